@@ -3,6 +3,7 @@ PYTHON ?= python3
 VENV   ?= .venv
 BIN    := $(VENV)/bin
 STAMP  := $(VENV)/.installed
+COMPILED := build/compiled
 
 MINUTES ?= 30
 NODES   ?= 5
@@ -13,8 +14,11 @@ SEED    ?=
 MODULE  ?=
 SECONDS ?= 1800
 
+# Where it is set, every start would compile all modules, and every run of pytest all tests.
+unexport PYTHONDONTWRITEBYTECODE
+
 .DEFAULT_GOAL := help
-.PHONY: help setup demo lab test extensive pythons lint types imports check interop chaos fuzz mutate bench failover deb format clean
+.PHONY: help setup demo lab test extensive pythons compiled lint types imports check interop packages chaos fuzz mutate bench failover deb wheel format clean
 
 help:  ## this list
 	@grep -hE '^[a-z]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /\t/' | expand -t 12
@@ -24,7 +28,6 @@ setup: $(STAMP)  ## a virtual environment with everything in it
 $(STAMP): pyproject.toml
 	$(PYTHON) -m venv $(VENV)
 	$(BIN)/pip install --quiet --disable-pip-version-check --editable '.[dev]'
-	$(BIN)/python -m compileall -q corosyncd coroipc lib*  # where PYTHONDONTWRITEBYTECODE is set, every start would compile them
 	touch $@
 
 demo: $(STAMP)  ## three daemons on this machine: a ring forms, orders messages, loses a node and takes it back
@@ -33,15 +36,25 @@ demo: $(STAMP)  ## three daemons on this machine: a ring forms, orders messages,
 lab: $(STAMP)  ## three daemons on this machine for your own programs, until you stop them
 	$(BIN)/python -m corosynclab
 
-test: $(STAMP)  ## the tests for every day, of every kind but interop; needs no root (about 3 minutes on two idle cores)
-	$(BIN)/python -m pytest -m 'not extensive' --numprocesses auto tests/unit tests/simulation tests/fuzz
-	$(BIN)/python -m pytest --numprocesses 4 --dist loadfile tests/cluster
+test: $(STAMP)  ## the tests for every day, of every kind but interop; needs no root (under 3 minutes on two idle cores)
+	$(BIN)/python -m pytest -m 'not extensive' --numprocesses 3 tests/unit tests/simulation tests/fuzz
+	$(BIN)/python -m pytest -m 'not extensive' --numprocesses 4 --dist loadfile tests/cluster
 
 extensive: $(STAMP)  ## the tests that make test leaves out because they take long
-	$(BIN)/python -m pytest -m extensive --numprocesses auto tests/unit tests/simulation tests/fuzz
+	$(BIN)/python -m pytest -m extensive --numprocesses 3 tests/unit tests/simulation tests/fuzz
+	$(BIN)/python -m pytest -m extensive --numprocesses 4 --dist loadfile tests/cluster
 
 pythons: $(STAMP)  ## the unit tests on the other supported versions of Python that this machine has
 	.ci/pythons $(VENV)
+
+compiled: $(COMPILED)  ## the hot modules as C do what the pure ones do: same simulated runs, same unit tests
+	.ci/compiled $(VENV) $(COMPILED)
+
+# What it holds is imported only by those who name this folder.
+$(COMPILED): $(STAMP) setup.py $(shell find corosync* coroipc lib* -name '*.py')
+	rm -rf build
+	COROSYNCD_COMPILE=1 $(BIN)/pip install --quiet --disable-pip-version-check --no-build-isolation --no-deps --target $@ .
+	touch $@
 
 lint: $(STAMP)  ## ruff: style and common mistakes
 	$(BIN)/ruff check .
@@ -56,7 +69,10 @@ imports: $(STAMP)  ## who may import whom
 check: lint types imports test extensive  ## everything that needs neither root nor packages
 
 interop: $(STAMP)  ## against the distribution's corosync: needs root, iproute2 and corosync (see tests/interop)
-	$(BIN)/python -m pytest --numprocesses 3 --dist loadfile tests/interop  # they wait for timers most of the time
+	$(BIN)/python -m pytest -m 'not extensive' --numprocesses 3 --dist loadfile tests/interop  # they wait for timers most of the time
+
+packages: $(STAMP)  ## the package for Debian on booted machines of each release, of which make interop takes the newest: needs what interop needs
+	$(BIN)/python -m pytest tests/interop/test_package.py
 
 chaos: $(STAMP)  ## real daemons under random faults, judged by checkers: MINUTES=30 NODES=5 UPSTREAM=0 TRANSPORT=knet SEED=; needs what interop needs
 	$(BIN)/python -m tests.chaos --minutes $(MINUTES) --corosyncd $(NODES) --upstream $(UPSTREAM) --transport $(TRANSPORT) $(if $(SEED),--seed $(SEED))
@@ -67,14 +83,17 @@ fuzz: $(STAMP)  ## hostile input for everything that decodes: INPUTS=200000 SEED
 mutate: $(STAMP)  ## change the code at random places, and list the changes that no unit test notices: MODULE=corosyncd/totem SECONDS=1800 SEED=1
 	$(BIN)/python -m tests.mutation --module '$(MODULE)' --seconds $(SECONDS) --seed $(or $(SEED),1)
 
-bench: $(STAMP)  ## a corosyncd cluster and an upstream one in turn, same C client: needs what interop needs, and gcc
-	$(BIN)/python -m bench
+bench: $(COMPILED)  ## clusters of corosyncd, pure and compiled, and of Corosync in turn, same C programs: needs what interop needs, and gcc
+	$(BIN)/python -m bench --compiled $(COMPILED)
 
 failover: $(STAMP)  ## kill daemons of corosyncd and of upstream in turn: how soon the others go on (about 15 minutes)
 	$(BIN)/python -m bench.failover
 
 deb:  ## a package for the Debian release of this machine, in dist/: it takes the place of the package corosync
 	packaging/debian/build
+
+wheel: $(STAMP)  ## in dist/: a pure wheel, and a compiled one for each supported Python of this machine
+	packaging/wheels $(VENV)
 
 format: $(STAMP)  ## let ruff rewrite the layout
 	$(BIN)/ruff check --fix .

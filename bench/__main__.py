@@ -1,4 +1,4 @@
-"""A corosyncd cluster and an upstream one, in turn, under the same C programs: ``make bench``, or ``python -m bench --help``."""
+"""Clusters of corosyncd, pure and compiled, and of upstream's daemon, in turn, under the same C programs: ``make bench``."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from types import FrameType
 from typing import NoReturn
 
 from bench import profiler, report
-from bench.figures import SIDES, WINDOWS, rows
+from bench.figures import COMPILED, SIDES, USUAL, WINDOWS, rows
 from bench.programs import BenchError, MissingRequirement, compiled
 from bench.run import run
 from bench.trial import Plan
@@ -30,7 +30,7 @@ ROUND_TRIPS_A_SECOND = 1000
 """Round trips to measure for each second of load: about as long as the other loads where one takes 1 ms."""
 FEWEST_ROUND_TRIPS = 100
 """Below that a 99th percentile says nothing."""
-PYTHON_PACKAGES = ("msgpack", "posix_ipc", "rich", "setproctitle", "structlog", "sysv_ipc", "yaml")
+PYTHON_PACKAGES = ("msgpack", "posix_ipc", "rich", "setproctitle", "sysv_ipc", "yaml")
 
 
 def main() -> int:
@@ -44,7 +44,7 @@ def main() -> int:
             plan = _plan(options)
             samples, facts = run(programs, plan, _say)
             if py_spy is not None:
-                _say(f"profile of our node: {options.profile}")
+                _say(f"profile of a node: {options.profile}")
                 profiler.record(py_spy, programs, plan.windows[0], options.sched_rr, options.profile)
     except MissingRequirement as error:
         print(f"bench: {error}", file=sys.stderr)
@@ -54,27 +54,34 @@ def main() -> int:
         return EXIT_FAILED
     except KeyboardInterrupt:
         return 128 + signal.SIGINT
-    table = list(rows(samples))
+    table = list(rows(samples, plan.sides))
     report.show(table, facts)
     if options.json is not None:
-        chosen = {name: value for name, value in vars(options).items() if name not in ("json", "profile")}
+        chosen = {name: value for name, value in vars(options).items() if name not in ("json", "profile", "compiled")}
         options.json.write_text(json.dumps(report.as_json(table, facts, chosen), indent=2, ensure_ascii=False) + "\n")
     return 0
 
 
 def _options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(
-        prog="bench", description="Three corosyncd nodes and three upstream nodes under the same C programs."
+        prog="bench", description="Three nodes of corosyncd, pure and compiled, and of upstream, under the same C programs."
     )
     parser.add_argument(
-        "--quick", action="store_true", help="about two minutes: short loads, one repeat, both clusters up at once"
+        "--quick", action="store_true", help="about two minutes: short loads, one repeat, all clusters up at once"
+    )
+    parser.add_argument(
+        "--compiled",
+        type=_installation,
+        metavar="FOLDER",
+        help="where the compiled build is (make bench: build/compiled); else it is left out",
     )
     parser.add_argument("--only", choices=SIDES, help="measure one side alone")
     parser.add_argument(
         "--rings",
         nargs="+",
         choices=[window.name for window in WINDOWS],
-        help="measure these settings of the ring alone: udpu's default and a wide window, knet in clear and encrypted",
+        default=[window.name for window in USUAL],
+        help="settings of the ring to measure (all but wide, a larger window)",
     )
     parser.add_argument("--seconds", type=_positive, help="of each load (3; quick: 1)")
     parser.add_argument(
@@ -92,19 +99,22 @@ def _options() -> argparse.Namespace:
         nargs="?",
         const=Path("bench-profile.svg"),
         metavar="FILE",
-        help="then profile our node under 64-byte messages with py-spy, as a flame graph (bench-profile.svg)",
+        help="then profile a node of corosyncd under 64-byte messages with py-spy, as a flame graph (bench-profile.svg)",
     )
     options = parser.parse_args()
     defaults = QUICK if options.quick else FULL
     options.seconds = options.seconds or defaults["seconds"]
     options.repeats = options.repeats or int(defaults["repeats"])
+    if options.only == COMPILED and options.compiled is None:
+        parser.error("--only compiled needs --compiled FOLDER")
     return options
 
 
 def _plan(options: argparse.Namespace) -> Plan:
     return Plan(
-        sides=(options.only,) if options.only else SIDES,
-        windows=tuple(window for window in WINDOWS if window.name in (options.rings or [window.name])),
+        sides=(options.only,) if options.only else tuple(side for side in SIDES if side != COMPILED or options.compiled),
+        compiled=options.compiled or Path(),
+        windows=tuple(window for window in WINDOWS if window.name in options.rings),
         repeats=options.repeats,
         together=options.quick,
         sched_rr=options.sched_rr,
@@ -126,6 +136,13 @@ def _count(text: str) -> int:
     if not 1 <= value <= 1000:
         raise argparse.ArgumentTypeError("a whole number from 1 to 1000")
     return value
+
+
+def _installation(text: str) -> Path:
+    path = Path(text).absolute()
+    if not (path / "corosyncd").is_dir():
+        raise argparse.ArgumentTypeError(f"{text} holds no corosyncd; make compiled makes build/compiled")
+    return path
 
 
 def _writable(text: str) -> Path:

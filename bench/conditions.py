@@ -8,7 +8,6 @@ import re
 from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
 
-import corosyncd.totem.state
 from corosynclab.waiting import execute
 
 PACKAGES = ("corosyncd", "uvloop", "msgpack", "posix_ipc")
@@ -22,7 +21,7 @@ def of_machine() -> dict[str, str]:
         "python": f"{platform.python_implementation()} {platform.python_version()}",
         "real-time priority": "permitted" if _realtime_permitted() else "not permitted",
         "load average before": load_average(),
-        "corosyncd": ", ".join(f"{name} {_version(name)}" for name in PACKAGES) + f", protocol core {_core()}",
+        "corosyncd": ", ".join(f"{name} {_version(name)}" for name in PACKAGES),
         "upstream": _upstream(),
     }
 
@@ -52,11 +51,6 @@ def _version(package: str) -> str:
         return version(package)
     except PackageNotFoundError:
         return "not installed"
-
-
-def _core() -> str:
-    source = corosyncd.totem.state.__file__ or ""
-    return "interpreted" if source.endswith(".py") else "compiled"
 
 
 def _upstream() -> str:

@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 
 from coroipc.layouts import encode
-from corosyncd.engines.cpg import CpgEngine
+from corosyncd.engines.cpg.engine import CpgEngine
 from corosyncd.engines.cpg.wire import Function
 from corosyncd.engines.engine import Buffer, Client, Host, MulticastClass
 from corosyncd.totem.events import RingId

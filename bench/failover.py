@@ -17,11 +17,12 @@ from datetime import datetime
 from typing import Final
 
 from bench import conditions
-from bench.figures import COROSYNCD, SIDES
 from corosynclab import Lab, LabError, Node, wait_until
 from corosynclab.namespaces import missing_requirements
 
 EXIT_FAILED, EXIT_MISSING = 1, 2
+COROSYNCD: Final = "corosyncd"
+SIDES: Final = (COROSYNCD, "upstream")
 NODES: Final = (1, 2, 3)
 LOADS: Final = ("idle", "busy")
 KILLS: Final = {"corosyncd": 20, "upstream": 2}
@@ -117,13 +118,14 @@ def formed_without(node: Node, target: int, since: float) -> Iterator[float]:
 
 def show(times: Times) -> None:
     """One line a side, load and target."""
-    print(f"{'':28}{'kills':>8}{'p50':>10}{'p95':>10}{'max':>10}   seconds")
+    print(f"{'':43}{'kills':>5}{'p50':>10}{'p95':>10}{'max':>10}   seconds")
     for side, load in dict.fromkeys((side, load) for side, load, _ in times):
         rows = {f"node {target}": times[side, load, target] for target in NODES}
         rows["node 1, the representative"] = rows.pop("node 1")
         for name, values in [*rows.items(), ("all", [value for row in rows.values() for value in row])]:
             p95 = statistics.quantiles(values, n=20, method="inclusive")[-1] if len(values) > 1 else values[0]
-            print(f"{side:6}{load:5}{name:26}{len(values):>5}{statistics.median(values):>10.3f}{p95:>10.3f}{max(values):>10.3f}")
+            figures = f"{statistics.median(values):>10.3f}{p95:>10.3f}{max(values):>10.3f}"
+            print(f"{f'{side}, {load}, {name}':43}{len(values):>5}{figures}")
 
 
 if __name__ == "__main__":

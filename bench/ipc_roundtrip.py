@@ -60,7 +60,7 @@ class Echo:
                 connection.respond(reply)
             else:
                 events.append(reply)
-        connection.notify_many(events)
+        connection.notify(events)
 
 
 def serve(service: str, pipe: Pipe, far_end: Pipe, profile: bool) -> None:

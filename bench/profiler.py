@@ -1,4 +1,4 @@
-"""Where our daemon's time goes while it is busy: py-spy over all processes of a node."""
+"""Where corosyncd's time goes while it is busy: py-spy over all processes of a node."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import sys
 from pathlib import Path
 from typing import Final
 
-from bench.figures import COROSYNCD, Window
+from bench.figures import PURE, Window
 from bench.programs import BenchError, MissingRequirement, Programs
 from bench.trial import SENDER, SMALL, cluster, run_load
 from corosynclab import DEADLINE
@@ -29,7 +29,7 @@ def find() -> str:
 
 def record(py_spy: str, programs: Programs, window: Window, sched_rr: str | None, output: Path) -> None:
     """Profile the sending node under 64-byte messages into a flame graph. Raises BenchError, LabError."""
-    with cluster(COROSYNCD, window, sched_rr) as ring:
+    with cluster(PURE, window, sched_rr) as ring:
         ring.wait_formed()
         daemon = ring.lab[SENDER].process
         assert daemon is not None

@@ -1,4 +1,4 @@
-"""All trials of a run: corosyncd and upstream in turn, in every window, as often as asked."""
+"""All trials of a run: the sides in turn, in every window, as often as asked."""
 
 from __future__ import annotations
 
@@ -6,9 +6,10 @@ import contextlib
 from collections.abc import Callable, Sequence
 
 from bench import conditions
-from bench.figures import Samples, Window
+from bench.figures import COMPILED, Samples, Window
 from bench.programs import Programs
 from bench.trial import Measured, Plan, cluster, measure
+from corosynclab.node import PACKAGES
 
 _USED = {frozenset({True}): "yes", frozenset({False}): "no", frozenset({True, False}): "at times"}
 
@@ -16,7 +17,7 @@ _USED = {frozenset({True}): "yes", frozenset({False}): "no", frozenset({True, Fa
 def run(programs: Programs, plan: Plan, say: Callable[[str], None]) -> tuple[Samples, dict[str, str]]:
     """The samples, and the conditions under which they were taken. Raises BenchError, LabError.
 
-    The side that goes first changes with each repeat, so that a drift of the machine meets both.
+    The side that goes first changes with each repeat, so that a drift of the machine meets all.
     """
     facts = conditions.of_machine()
     samples: Samples = {}
@@ -34,14 +35,17 @@ def run(programs: Programs, plan: Plan, say: Callable[[str], None]) -> tuple[Sam
     facts["real-time priority used"] = ", ".join(f"{side} {_USED[seen]}" for side, seen in realtime.items())
     facts["system.sched_rr"] = plan.sched_rr or "each daemon's default (corosyncd auto, upstream yes)"
     facts["loads"] = f"three nodes; {plan.load_seconds:g} s each, {plan.round_trips} round trips, {plan.idle_seconds:g} s idle"
-    facts["repeats"] = f"{plan.repeats}" + (", both clusters up at once" if plan.together and len(plan.sides) > 1 else "")
+    facts["repeats"] = f"{plan.repeats}" + (", all clusters up at once" if plan.together and len(plan.sides) > 1 else "")
     return samples, facts
 
 
 def _trial(sides: Sequence[str], window: Window, programs: Programs, plan: Plan) -> list[tuple[str, Measured]]:
     """Start the clusters of these sides, then measure one after the other."""
     with contextlib.ExitStack() as stack:
-        rings = [stack.enter_context(cluster(side, window, plan.sched_rr)) for side in sides]
+        rings = [
+            stack.enter_context(cluster(side, window, plan.sched_rr, plan.compiled if side == COMPILED else PACKAGES))
+            for side in sides
+        ]
         for ring in rings:
             ring.wait_formed()
         return [(ring.side, measure(ring, programs, plan)) for ring in rings]

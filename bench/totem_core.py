@@ -65,7 +65,7 @@ class Loop:
         """Count barriers; the last ends the round."""
         self.barriers[node] += barriers
         if self.barriers[node] == len(NODES):
-            self.rings[node].synchronization_complete(self.now)
+            self.rings[node].synchronization_complete()
 
     def run(self, done: Callable[[], bool]) -> None:
         """Hand frames on until done, or let time pass where nobody has any."""

@@ -6,19 +6,20 @@ import contextlib
 import os
 from collections.abc import Iterator
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Any, Final
 
-from bench.figures import COROSYNCD, DEFAULT, Window
+from bench.figures import COMPILED, PURE, UDPU, UPSTREAM, Window
 from bench.programs import BenchError, Client, Programs
 from bench.usage import processor_share, processor_time, proportional_set_size
-from corosynclab import DEADLINE, Lab, Node
+from corosynclab import DEADLINE, Lab, LabError, Node, wait_until
+from corosynclab.node import PACKAGES
 
 SENDER: Final = 1
 WITNESSES: Final = (2, 3)
 NODES: Final = (SENDER, *WITNESSES)
 SMALL: Final = 64
-BULK_64K: Final = 65_536
-BULK_1M: Final = 1_000_000
+BULK: Final = 1_000_000
 """Sizes of messages in bytes."""
 KEY, VALUE = "totem.cluster_name", "lab"
 """What is read from the map: the lab's configuration sets it."""
@@ -28,9 +29,11 @@ TRACKED_KEY: Final = "bench.tracked"
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """What a run measures, and for how long. ``together``: the clusters of both sides are up at once, one of them idle."""
+    """What a run measures, and for how long. ``together``: the clusters of all sides are up at once, all but one of them idle."""
 
     sides: tuple[str, ...]
+    compiled: Path
+    """Where the compiled corosyncd is installed."""
     windows: tuple[Window, ...]
     repeats: int
     together: bool
@@ -49,8 +52,11 @@ class Cluster:
     lab: Lab
 
     def wait_formed(self) -> None:
-        """Until all nodes are members of one ring. Raises LabError."""
+        """Until all nodes are members of one ring. Raises LabError, also where another build runs than should."""
         self.lab.wait_ring(NODES)
+        kind = {PURE: "corosyncd runs as pure Python", COMPILED: "corosyncd runs compiled"}.get(self.side, "")
+        if any(kind not in node.written() for node in self.lab):
+            raise LabError(f"no {kind!r} in the log of the side {self.side}")
 
     def daemon(self, number: int) -> frozenset[int]:
         """All processes of a node's daemon."""
@@ -71,11 +77,14 @@ class Measured:
 
 
 @contextlib.contextmanager
-def cluster(side: str, window: Window, sched_rr: str | None) -> Iterator[Cluster]:
-    """Start three daemons of one kind; all of it is gone at the end. ``sched_rr`` None leaves the daemon's default."""
+def cluster(side: str, window: Window, sched_rr: str | None, packages: Path = PACKAGES) -> Iterator[Cluster]:
+    """Start three daemons of one kind; all of it is gone at the end. ``sched_rr`` None leaves the daemon's default.
+
+    ``packages`` is where their corosyncd is installed.
+    """
     system = {} if sched_rr is None else {"sched_rr": sched_rr}
-    upstream = () if side == COROSYNCD else NODES
-    with Lab(len(NODES), namespaces=True, upstream=upstream, totem=window.totem, system=system) as lab:
+    upstream = NODES if side == UPSTREAM else ()
+    with Lab(len(NODES), namespaces=True, upstream=upstream, packages=packages, totem=window.totem, system=system) as lab:
         for node in lab:
             node.start()
         yield Cluster(side, window, lab)
@@ -86,24 +95,23 @@ def measure(ring: Cluster, programs: Programs, plan: Plan) -> Measured:
     realtime = ring.realtime()
     ring.wait_formed()
     start = max(processor_time(ring.daemon(number)) for number in NODES)
+    if ring.side != UPSTREAM and plan.sched_rr != "yes":
+        # corosyncd's main process has real-time priority at first, so that nothing delays a start. Three of them on one host then
+        # leave little to the programs: its usual state is what comes after that.
+        wait_until(lambda: True not in ring.realtime(), "the end of the start", ring.lab.logs)
+    figures = {}
+    if ring.window is UDPU:
+        figures = {"start_cpu": start * 1000} | _idle(ring, plan.idle_seconds) | _map(ring, programs, plan.load_seconds)
     small = run_load(ring, programs, "throughput", SMALL, plan.load_seconds)
-    bulk_64k = run_load(ring, programs, "throughput", BULK_64K, plan.load_seconds)
-    bulk_1m = run_load(ring, programs, "throughput", BULK_1M, plan.load_seconds)
+    bulk = run_load(ring, programs, "throughput", BULK, plan.load_seconds)
     round_trip = run_load(ring, programs, "latency", SMALL, plan.round_trips)
-    figures = {
+    figures |= {
         "small_rate": small["per_second"],
-        "bulk_64k_rate": bulk_64k["megabytes_per_second"],
-        "bulk_1m_rate": bulk_1m["megabytes_per_second"],
+        "bulk_rate": bulk["megabytes_per_second"],
         "round_trip_p50": round_trip["p50_us"],
         "round_trip_p99": round_trip["p99_us"],
-        **_rotations("small", small),
-        **_rotations("bulk", bulk_64k),
     }
-    realtime |= ring.realtime()
-    if ring.window is DEFAULT:
-        figures["start_cpu"] = start * 1000
-        figures |= _map(ring, programs, plan.load_seconds) | _idle(ring, plan.idle_seconds)
-    return Measured(figures, realtime)
+    return Measured(figures, realtime | ring.realtime())
 
 
 def run_load(ring: Cluster, programs: Programs, mode: str, size: int, amount: float) -> dict[str, Any]:
@@ -134,14 +142,6 @@ def run_load(ring: Cluster, programs: Programs, mode: str, size: int, amount: fl
     return sent
 
 
-def _rotations(load: str, report: dict[str, Any]) -> dict[str, float]:
-    rotations: int = report["rotations"]
-    if rotations <= 0:
-        raise BenchError(f"the daemon counted {rotations} tokens while it ordered {report['messages']} messages")
-    rate = rotations / report["seconds"]
-    return {f"{load}_rotations": rate, f"{load}_hop": 1e6 / rate / len(NODES)}
-
-
 def _map(ring: Cluster, programs: Programs, seconds: float) -> dict[str, float]:
     """One program that reads a key, then one that sets a key and waits for the notification of each change."""
     node: Node = ring.lab[SENDER]
@@ -152,17 +152,11 @@ def _map(ring: Cluster, programs: Programs, seconds: float) -> dict[str, float]:
 
     read = load("get", KEY, VALUE)
     told = load("notify", TRACKED_KEY)
-    return {
-        "cmap_rate": read["per_second"],
-        "cmap_p50": read["p50_us"],
-        "cmap_p99": read["p99_us"],
-        "notification_p50": told["p50_us"],
-        "notification_p99": told["p99_us"],
-    }
+    return {"cmap_p50": read["p50_us"], "notification_p50": told["p50_us"]}
 
 
 def _idle(ring: Cluster, seconds: float) -> dict[str, float]:
-    """Processor time and memory of the node that uses most of it, after the load."""
+    """Processor time and memory of the node that uses most of it, before it has had any load."""
     shares = processor_share(lambda: [ring.daemon(number) for number in NODES], seconds)
     sizes = [proportional_set_size(ring.daemon(number)) for number in NODES]
     return {"idle_cpu": max(shares), "memory": max(sizes) / 1e6}

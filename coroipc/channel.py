@@ -9,6 +9,7 @@ import os
 import select
 import socket
 import time
+from contextlib import suppress
 from types import TracebackType
 
 from coroipc import handshake
@@ -32,8 +33,6 @@ _DOORBELL = bytes(4096)
 class _CorruptionIsLoss:
     """Around every use of a ring: a ring that makes no sense is a lost connection to a client."""
 
-    __slots__ = ("_channel",)
-
     def __init__(self, channel: Channel) -> None:
         self._channel = channel
 
@@ -50,39 +49,20 @@ class _CorruptionIsLoss:
 class Channel:
     """A connection that was accepted. ``lost`` becomes True when the daemon has gone or made no sense."""
 
-    __slots__ = (
-        "_dead",
-        "_events",
-        "_guard",
-        "_interrupted",
-        "_prefixes",
-        "_requests",
-        "_responses",
-        "_server_pid",
-        "_server_uid",
-        "_socket",
-        "_unsent_wakeups",
-        "lost",
-        "max_message_size",
-        "service",
-    )
-
     def __init__(self, service: str, connection: socket.socket, accepted: handshake.Accepted) -> None:
         """Open the rings of an accepted connection. Raises LibraryError, NoSpace, AccessDenied, SecurityError."""
         self.service = service
         self.lost = False
         self.max_message_size = accepted.max_message_size
         self._socket = connection
-        self._server_pid = accepted.server_pid
-        self._server_uid = accepted.server_uid
-        self._prefixes = (accepted.request_prefix, accepted.response_prefix, accepted.event_prefix)
+        self._accepted = accepted
         self._unsent_wakeups = 0
         self._interrupted = False
         self._dead: bool | None = None
         self._guard = _CorruptionIsLoss(self)
         rings: list[RingBuffer] = []
         try:
-            for prefix in self._prefixes:
+            for prefix in accepted.prefixes:
                 rings.append(RingBuffer.open(prefix, accepted.files_uid))
         except (OSError, RingCorrupt) as error:
             for ring in rings:
@@ -99,7 +79,7 @@ class Channel:
     def connect(
         cls,
         service: str,
-        max_message_size: int = handshake.DEFAULT_MAX_MESSAGE_SIZE,
+        max_message_size: int = handshake.LARGE_MESSAGES,
         timeout: float | None = None,
         *,
         instance: str | None = None,
@@ -244,23 +224,20 @@ class Channel:
 
         The names come from the server: what one of another user has named, it may have replaced since.
         """
-        if self._server_pid <= 0 or self._server_uid not in (0, os.geteuid()):
+        server = self._accepted.server_pid
+        if server <= 0 or self._accepted.server_uid not in (0, os.geteuid()):
             return False
         for attempt in range(_DEATH_PROBES):
             if attempt:
                 time.sleep(_DEATH_PROBE_INTERVAL)
-            if is_dead(self._server_pid):
+            if is_dead(server):
                 return True
         return False
 
     def _remove_files(self) -> None:
-        for prefix in self._prefixes:
+        for prefix in self._accepted.prefixes:
             for suffix in ("-data", "-header"):
-                try:
+                with suppress(OSError):
                     os.unlink(prefix + suffix)
-                except OSError:
-                    pass
-        try:
-            os.rmdir(os.path.dirname(self._prefixes[0]))
-        except OSError:
-            pass  # Not empty, another user's, or gone: the next start of the daemon sweeps it.
+        with suppress(OSError):  # Not empty, another user's, or gone: the next start of the daemon sweeps it.
+            os.rmdir(os.path.dirname(self._accepted.prefixes[0]))

@@ -3,19 +3,15 @@
 Source: docs/protocol/ipc.md §1.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import pwd
-import select
 import socket
 import time
-from dataclasses import dataclass, replace
 from struct import Struct
-from typing import TypedDict
+from typing import NamedTuple, TypedDict
 
-from coroipc.errors import InvalidParameter, LibraryError, SecurityError, TimedOut, error_for, status_from_errno
+from coroipc.errors import InvalidParameter, LibraryError, SecurityError, Status, TimedOut, error_for, status_from_errno
 from coroipc.messages import AUTHENTICATE
 
 REQUEST = Struct("<i4xi4xI4x")
@@ -33,8 +29,10 @@ CREDENTIALS_SPACE = socket.CMSG_SPACE(CREDENTIALS.size)
 SOCKET_TRANSPORT = 0
 SHARED_MEMORY_TRANSPORT = 1
 
-DEFAULT_MAX_MESSAGE_SIZE = 1048576
-"""What every library of Corosync asks for."""
+LARGE_MESSAGES = 1 << 20
+"""Bytes of the largest message, as every library of Corosync asks for it."""
+SMALL_MESSAGES = 64 << 10
+"""What all services but cpg need. The daemon makes three rings of that size, which takes most of a connection's time."""
 
 FORCE_MARKER = "/etc/libqb/force-filesystem-sockets"
 """Where this file exists, client and server use sockets in the file system."""
@@ -42,6 +40,8 @@ FORCE_MARKER = "/etc/libqb/force-filesystem-sockets"
 DEFAULT_SOCKET_DIRECTORY = "/run"
 
 _ABSTRACT_PATH_SIZE = 108
+_SHORTEST_WAIT = 0.001
+"""Seconds: a socket whose timeout is 0 says that it would block, not that the time is over."""
 
 
 class Daemon(TypedDict, total=False):
@@ -106,14 +106,12 @@ def socket_address(service: str, instance: str | None = None, filesystem_directo
     return b"\0" + encoded.ljust(_ABSTRACT_PATH_SIZE - 1, b"\0")
 
 
-@dataclass(frozen=True, slots=True)
-class Accepted:
+class Accepted(NamedTuple):
     """What the server's response grants."""
 
     max_message_size: int
-    request_prefix: str
-    response_prefix: str
-    event_prefix: str
+    prefixes: tuple[str, ...]
+    """Paths of the request, the response and the event ring, without what each file has at its end."""
     server_pid: int
     """0 when the server lives in another PID namespace."""
     cookie: int = 0
@@ -145,18 +143,16 @@ def connect(
         # Before the request goes out, so that the kernel adds our credentials to it and the server's to the response.
         connection.setsockopt(socket.SOL_SOCKET, socket.SO_PASSCRED, 1)
         connection.sendall(REQUEST.pack(AUTHENTICATE, REQUEST.size, max(max_message_size, RESPONSE.size)))
-        connection.setblocking(False)
-        accepted = replace(_receive_response(connection, deadline), server_uid=server_uid)
+        accepted = _receive_response(connection, deadline)._replace(server_uid=server_uid)
         connection.setsockopt(socket.SOL_SOCKET, socket.SO_PASSCRED, 0)
-    except TimeoutError as error:
-        connection.close()
-        raise TimedOut("connecting to the daemon") from error
-    except (FileNotFoundError, ConnectionError) as error:
-        connection.close()
-        raise LibraryError(f"connecting to the daemon: {error.strerror}") from error
+        connection.setblocking(False)
     except OSError as error:
         connection.close()
-        raise error_for(status_from_errno(error.errno or 0), f"connecting to the daemon: {error.strerror}") from error
+        if isinstance(error, TimeoutError):
+            raise TimedOut("connecting to the daemon") from error
+        nobody = isinstance(error, (FileNotFoundError, ConnectionError))
+        status = Status.LIBRARY if nobody else status_from_errno(error.errno or 0)
+        raise error_for(status, f"connecting to the daemon: {error.strerror}") from error
     except BaseException:
         connection.close()
         raise
@@ -184,16 +180,10 @@ def _receive_response(connection: socket.socket, deadline: float | None) -> Acce
     """Read exactly the response: wake-up bytes may follow it at once."""
     received = bytearray()
     server_pid = 0
-    poll = select.poll()
-    poll.register(connection, select.POLLIN)
     while len(received) < RESPONSE.size:
-        remaining = None if deadline is None else max(deadline - time.monotonic(), 0.0)
-        if not poll.poll(None if remaining is None else remaining * 1000.0):
-            raise TimeoutError
-        try:
-            data, ancillary, _, _ = connection.recvmsg(RESPONSE.size - len(received), CREDENTIALS_SPACE)
-        except BlockingIOError:
-            continue
+        if deadline is not None:
+            connection.settimeout(max(deadline - time.monotonic(), _SHORTEST_WAIT))
+        data, ancillary, _, _ = connection.recvmsg(RESPONSE.size - len(received), CREDENTIALS_SPACE)
         if not data:
             raise LibraryError("the daemon closed the connection without an answer")
         received += data
@@ -213,10 +203,10 @@ def parse_response(response: bytes, server_pid: int) -> Accepted:
         raise error_for(status_from_errno(number), f"the daemon refused the connection ({errno.errorcode.get(number, number)})")
     if transport != SHARED_MEMORY_TRANSPORT:
         raise error_for(status_from_errno(errno.ENOTSUP), "the daemon offers no shared memory (system.qb_ipc_type)")
-    request, response_prefix, event = (os.fsdecode(prefix.split(b"\0", 1)[0]) for prefix in prefixes)
-    if not all(prefix.startswith("/") for prefix in (request, response_prefix, event)):
+    paths = tuple(os.fsdecode(prefix.split(b"\0", 1)[0]) for prefix in prefixes)
+    if not all(path.startswith("/") for path in paths):
         raise LibraryError("the daemon's answer names no rings")
-    return Accepted(max_message_size, request, response_prefix, event, server_pid, cookie)
+    return Accepted(max_message_size, paths, server_pid, cookie)
 
 
 def connection_response(

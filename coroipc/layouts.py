@@ -8,11 +8,10 @@ A message is a NamedTuple. The annotation of a field says how it travels; the or
         pid: U32
 
 ``encode`` and ``decode`` do the rest. The client packages declare their messages so, and the engines use the same declarations.
+Such a module does without ``from __future__ import annotations``, which would have Python compile each field at every start.
 
 Source: docs/protocol/client-api.md §1.1 (headers, alignment, the trailing padding of messages that end in a list).
 """
-
-from __future__ import annotations
 
 import functools
 import reprlib
@@ -137,62 +136,52 @@ def message(
 
 
 class Layout:
-    """Where the fields of one kind of message lie, and the two functions that write and read it."""
-
-    __slots__ = ("_lists", "decode", "encode", "function", "head", "identifier", "size")
+    """Where the fields of one kind of message lie."""
 
     def __init__(self, kind: type[Any]) -> None:
         """``layout`` builds one at the first use of a message."""
         declared = DECLARATIONS[kind]
         hints = get_type_hints(kind, include_extras=True)
         fields = [get_args(hints[name])[1] for name in kind._fields]
-        fixed = {
-            name: field.number if type(field) is ListField else field for name, field in zip(kind._fields, fields, strict=True)
-        }
         self._lists: list[tuple[int, ListField]] = [each for each in enumerate(fields) if type(each[1]) is ListField]
+        self._fixed: list[tuple[int, Field, int]] = []
+        """In the order of the fixed part: the field's place in the class, and how many items struct makes of it."""
+        for name in declared.order or kind._fields:
+            index = kind._fields.index(name)
+            field = fields[index].number if type(fields[index]) is ListField else fields[index]
+            self._fixed.append((index, field, _count_items(field.format)))
         self.identifier = declared.identifier
         self.function = declared.function
-        self.head = struct.Struct(declared.header + "".join(fixed[name].format for name in declared.order or fixed))
+        self.head = struct.Struct(declared.header + "".join(field.format for _, field, _ in self._fixed))
         """The header and the fixed part."""
         self.size = declared.size or self.head.size
         """The C structure's. Where a list begins before its end, as many unused bytes follow the list."""
-        self.encode: Callable[..., bytes]
-        self.decode: Callable[[Buffer], Any]
-        self._compile(kind, fixed, declared.order or tuple(fixed), "_status, " if declared.header == RESPONSE else "")
+        self._kind = kind
+        self._has_status = declared.header == RESPONSE
 
-    def _compile(self, kind: type[Any], fixed: dict[str, Field], order: tuple[str, ...], status: str) -> None:
-        """Write both functions for this message alone, as namedtuple does: a loop over the fields is half as fast."""
-        # Fields cannot begin with an underscore: these names are free.
-        names: dict[str, Any] = {
-            "_kind": kind,
-            "_head": self.head,
-            "_take_lists": self._take_lists,
-            "_too_short": self._too_short,
-        }
-        items = {name: [f"_{name}_{index}" for index in range(_count_items(field.format))] for name, field in fixed.items()}
-        for name, field in fixed.items():
-            names |= {f"_pack_{name}": field.pack, f"_unpack_{name}": field.unpack}
-        for index, listed in self._lists:
-            names[f"_list_{index}"] = listed.pack
-        to_write = "".join(f"*_pack_{name}({name}), " if fixed[name].pack else f"{name}, " for name in order)
-        to_read = "".join(f"{item}, " for name in order for item in items[name])
-        values = "".join(
-            f"_unpack_{name}({', '.join(items[name])}), " if fixed[name].unpack else f"{items[name][0]}, " for name in fixed
-        )
-        lists = " + ".join(f"_list_{index}({kind._fields[index]})" for index, _ in self._lists)
-        padding = bytes(self.size - self.head.size)
-        source = f"""
-def encode(_status, {", ".join(fixed)}):
-    _behind = {lists or repr(b"")}
-    return _head.pack({self.identifier}, {self.size} + len(_behind), {status}{to_write}) + _behind + {padding!r}
-def decode(_octets):
-    if len(_octets) < {self.head.size}:
-        raise _too_short(_octets, {self.head.size})
-    _, _, {status}{to_read} = _head.unpack_from(_octets)
-    return _kind({f"*_take_lists(_octets, [{values}])" if lists else values})
-"""
-        exec(source, names)
-        self.encode, self.decode = names["encode"], names["decode"]
+    def encode(self, status: int, values: tuple[Any, ...]) -> bytes:
+        """The bytes of a message; a request has no status."""
+        items = [self.identifier, 0, status] if self._has_status else [self.identifier, 0]
+        for index, (_, pack, _), _ in self._fixed:
+            if pack is None:
+                items.append(values[index])
+            else:
+                items += pack(values[index])
+        behind = b"".join([listed.pack(values[index]) for index, listed in self._lists])
+        items[1] = self.size + len(behind)
+        return self.head.pack(*items) + behind + bytes(self.size - self.head.size)
+
+    def decode(self, octets: Buffer) -> Any:
+        """Raises MessageError where the message is too short, and what the fields' own rules say."""
+        if len(octets) < self.head.size:
+            raise self._too_short(octets, self.head.size)
+        items = self.head.unpack_from(octets)
+        values: list[Any] = [None] * len(self._fixed)
+        start = 3 if self._has_status else 2
+        for index, (_, _, unpack), count in self._fixed:
+            values[index] = items[start] if unpack is None else unpack(*items[start : start + count])
+            start += count
+        return self._kind(*(self._take_lists(octets, values) if self._lists else values))
 
     def _take_lists(self, octets: Buffer, values: list[Any]) -> list[Any]:
         """Put the lists behind the fixed part in the place of their numbers of elements."""
@@ -222,7 +211,7 @@ def encode(values: tuple[Any, ...], status: int = Status.OK) -> bytes:
 
     Raises struct.error for a number out of range and what the fields' own rules say: the caller's values, never a peer's.
     """
-    return layout(type(values)).encode(status, *values)
+    return layout(type(values)).encode(status, values)
 
 
 def decode(kind: type[M], octets: Buffer) -> M:

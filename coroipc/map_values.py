@@ -1,12 +1,12 @@
-"""The types of the configuration map's values, as numbers on the wire and in memory: what its engine and its clients share.
+"""What the configuration map's engine and its clients share: the types of values and the kinds of change, as numbers on the wire.
 
-Source: cmap_keys(8), docs/protocol/client-api.md §2.2.
+Source: cmap_keys(8), cmap_track_add(3), docs/protocol/client-api.md §2.2 and §2.3.
 """
 
 from __future__ import annotations
 
 import struct
-from enum import IntEnum
+from enum import IntEnum, IntFlag
 from typing import Final
 
 
@@ -42,3 +42,12 @@ FORMATS: Final[dict[int, struct.Struct]] = {
     ValueType.DOUBLE: struct.Struct("=d"),
 }
 """Every type of a fixed size; the others are STRING and BINARY."""
+
+
+class Track(IntFlag):
+    """Bits of a tracker's type; DELETE, MODIFY and ADD are also the values of a notification's event field."""
+
+    DELETE = 1
+    MODIFY = 2
+    ADD = 4
+    PREFIX = 8

@@ -27,6 +27,7 @@ import errno
 import os
 import struct
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from mmap import PAGESIZE
 from typing import Any
 
@@ -86,20 +87,6 @@ class RingBuffer:
     ``semaphore`` is the ring's; ``largest`` is the size of the largest chunk that an empty ring takes.
     """
 
-    __slots__ = (
-        "_data",
-        "_data_view",
-        "_header",
-        "_mappings",
-        "_read",
-        "_size",
-        "_word_count",
-        "_words",
-        "_write",
-        "largest",
-        "semaphore",
-    )
-
     def __init__(self, header: _Characters, data: _Characters, semaphore: Semaphore, *, initialise: bool) -> None:
         """A ring over memory that is there already: ctypes character arrays (``from_buffer`` of any shared segment).
 
@@ -150,7 +137,8 @@ class RingBuffer:
                     os.ftruncate(descriptor, size)
                     os.posix_fallocate(descriptor, 0, size)
                     os.fchmod(descriptor, 0o600)
-                    _give_to(descriptor, uid, gid)
+                    with suppress(PermissionError):
+                        os.fchown(descriptor, uid, gid)
                     mappings.append(Mapping(descriptor, min(size, HEADER_SIZE) if path is header_path else size))
                 finally:
                     os.close(descriptor)
@@ -283,6 +271,10 @@ class RingBuffer:
             self._advance_write(start + words)
             self._post(count)
         return count
+
+    def has_news(self) -> bool:
+        """Whether something was written behind what was read last: a hint that costs next to nothing."""
+        return self._header[WRITE_POINTER] != self._read
 
     def next_size(self) -> int:
         """Size of the next unread chunk, 0 when there is none. Raises RingCorrupt."""
@@ -421,13 +413,6 @@ class RingBuffer:
             self.semaphore.post(count)
         except SemaphoreOverflow as error:
             raise RingCorrupt("the semaphore is at its maximum") from error
-
-
-def _give_to(descriptor: int, uid: int, gid: int) -> None:
-    try:
-        os.fchown(descriptor, uid, gid)
-    except PermissionError:
-        pass
 
 
 def _map_file(path: str, uid: int, size: int | None) -> Mapping:

@@ -14,7 +14,9 @@ from importlib import import_module
 from typing import Final
 
 from coroipc.errors import AccessDenied, CorosyncError, LibraryError, SecurityError, TryAgain
-from corosyncctl.tool import FAILURE, Failed, command_line
+from corosyncctl.tool import FAILURE, UNREACHABLE, Failed, command_line
+from corosyncd import VERSION
+from corosyncd.extras import needs
 
 COMMANDS: Final = {
     "status": ("status", "nodes, links and quorum (without a command, too)"),
@@ -22,11 +24,14 @@ COMMANDS: Final = {
     "groups": ("groups", "process groups and their members"),
     "map": ("map", "the configuration map and the statistics: list, get, set, delete, watch"),
     "events": ("events", "what has happened to this node: rings, quorum, links, pauses, reloads"),
+    "explain": ("explain", "why a node left, why there is no quorum, who does not reach whom"),
+    "doctor": ("doctor", "look for what will hurt this cluster: settings, network, host"),
     "reload": ("administration", "let every node read its configuration file again"),
     "leave": ("administration", "stop this node's daemon, unless that costs the others their quorum"),
     "expel": ("administration", "end the daemon of another node"),
     "reopen-logs": ("administration", "open this node's log files anew, after they were rotated"),
     "config": ("config", "configuration files: new, check, show, convert, diff"),
+    "key": ("key", "the key that encrypts the cluster: generate, rotate"),
     "install": ("install", "put the unit, the commands and the manual of this installation in place on the host"),
     "wait": ("administration", "wait until the cluster is quorate or nodes are members, for scripts"),
 }
@@ -34,8 +39,6 @@ COMMANDS: Final = {
 PATIENCE: Final = 10.0
 """Seconds for which a command is repeated that the daemon cannot answer yet."""
 RETRY_SECONDS: Final = 0.2
-UNREACHABLE: Final = 3
-"""Exit status where the daemon cannot be asked."""
 
 
 def main(arguments: list[str] | None = None) -> int:
@@ -49,7 +52,8 @@ def main(arguments: list[str] | None = None) -> int:
     deadline = time.monotonic() + PATIENCE
     while True:
         try:
-            status: int = options.run(options)
+            with needs("ctl"):
+                status: int = options.run(options)
             return status
         except TryAgain as error:  # Nothing was done: a new membership is being synchronised.
             if time.monotonic() > deadline:
@@ -71,6 +75,7 @@ def common_options() -> argparse.ArgumentParser:
     """Options that may stand anywhere."""
     options = argparse.ArgumentParser(add_help=False, allow_abbrev=False)
     options.add_argument("--instance", metavar="NAME", help="which daemon of this host (default: COROSYNC_INSTANCE)")
+    options.add_argument("--version", action="version", version=f"corosyncctl {VERSION}")
     return options
 
 
@@ -89,11 +94,13 @@ def parser(chosen: str | None) -> argparse.ArgumentParser:
 
 def explain(error: CorosyncError) -> str:
     """What an error means to an administrator, and what to do."""
+    if isinstance(error, AccessDenied):
+        return "the daemon does not let this user do it; be root, or name the user in the section uidgid of the configuration"
     if not isinstance(error, LibraryError):
         return str(error)
     instance = os.environ.get("COROSYNC_INSTANCE")
     daemon = f"no daemon of the instance {instance}" if instance else "no cluster daemon"
-    return f"{daemon} answers on this host; start it, for example with: systemctl start corosync"
+    return f"{daemon} answers on this host; start it: systemctl start corosync. corosyncctl explain says why it ended"
 
 
 if __name__ == "__main__":

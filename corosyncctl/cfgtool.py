@@ -6,12 +6,12 @@ Source: corosync-cfgtool(8), docs/protocol/tools.md §3.
 from __future__ import annotations
 
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Final
 
 from coroipc.errors import CorosyncError
-from corosyncctl.node_list import LINKS, configured_nodes
-from corosyncctl.tool import LARGEST_U32, Failed, error_name, parse_options, patiently, run, whole_number
+from corosyncctl.node_list import LINKS, configured_nodes, setting
+from corosyncctl.tool import LARGEST_U32, Failed, error_name, error_number, failure, parse_options, patiently, run, whole_number
 from libcfg import Cfg, NodeStatus, ShutdownFlag
 from libcmap import Cmap
 
@@ -85,29 +85,27 @@ def _run(arguments: Sequence[str]) -> int:
     return 0
 
 
-def connect(*, by_name: bool = False) -> Cfg:
-    """A connection to the cfg service. Raises Failed with the error's number, or ``by_name``."""
-    try:
+def connect(shown: Callable[[CorosyncError], object] = error_number) -> Cfg:
+    """A connection to the cfg service. Raises Failed, with the error as it is ``shown``."""
+    with failure("Could not initialize corosync configuration API error", shown):
         return Cfg()
-    except CorosyncError as error:
-        shown = error_name(error) if by_name else int(error.status)
-        raise Failed(f"Could not initialize corosync configuration API error {shown}") from None
 
 
 def _show(*, by_node: bool, brief: bool) -> None:
     with connect() as cfg:
-        try:
+        with failure("Could not initialize corosync cmap API error", error_number):
             cmap = Cmap()
-        except CorosyncError as error:
-            raise Failed(f"Could not initialize corosync cmap API error {int(error.status)}") from None
         with cmap:
-            keys = {key: value.value for key, value in cmap.items("totem.")}
-            nodes = [node.id for node in configured_nodes(cmap)]
+            configured = configured_nodes(cmap)
+            transport = str(setting(cmap, "totem.transport") or "knet")
+            knet = transport not in ("udp", "udpu")
+            used = {link for node in configured for link in node.addresses} if knet else set()
+            kinds = [
+                str(setting(cmap, f"totem.interface.{link}.knet_transport") or "udp") if link in used else "" for link in LINKS
+            ]
+        nodes = [node.id for node in configured]
         if not nodes:
             raise Failed("No nodes found in nodelist")
-        transport = str(keys.get("totem.transport", "knet"))
-        knet = transport not in ("udp", "udpu")
-        kinds = [str(keys.get(f"totem.interface.{link}.knet_transport", "udp" if knet else "")) for link in LINKS]
         local = cfg.local_nodeid()
         print(f"Local node ID {local}, transport {transport}")
         if by_node:
@@ -142,7 +140,7 @@ def _show_links(cfg: Cfg, nodes: list[int], local: int, kinds: list[str], *, bri
         try:
             statuses.append(cfg.node_status(node))
         except CorosyncError as error:
-            print(f"Could not get the node status for nodeid {node}, the error is: {int(error.status)}", file=sys.stderr)
+            print(f"Could not get the node status for nodeid {node}, the error is: {error_number(error)}", file=sys.stderr)
             statuses.append(NodeStatus())
     # A node has one link to itself, whatever the cluster has: the last other node says which links there are.
     others = [status for node, status in zip(nodes, statuses, strict=True) if node != local]
@@ -163,20 +161,14 @@ def _show_links(cfg: Cfg, nodes: list[int], local: int, kinds: list[str], *, bri
 
 def _reload() -> None:
     print("Reloading corosync.conf...", flush=True)
-    with connect(by_name=True) as cfg:
-        try:
-            cfg.reload_configuration()
-        except CorosyncError as error:
-            raise Failed(f"Could not reload configuration. Error {error_name(error)}", int(error.status)) from None
+    with connect(error_name) as cfg, failure("Could not reload configuration. Error", own_status=True):
+        cfg.reload_configuration()
     print("Done")
 
 
 def _reopen_logs() -> None:
-    with connect(by_name=True) as cfg:
-        try:
-            cfg.reopen_log_files()
-        except CorosyncError as error:
-            raise Failed(f"Could not reopen corosync logging files. Error {error_name(error)}", int(error.status)) from None
+    with connect(error_name) as cfg, failure("Could not reopen corosync logging files. Error", own_status=True):
+        cfg.reopen_log_files()
 
 
 def _kill(node_id: int) -> None:
@@ -204,7 +196,7 @@ def _shut_down(*, force: bool) -> None:
         try:
             patiently(lambda: cfg.try_shutdown(flag), SHUTDOWN_ATTEMPTS)
         except CorosyncError as error:
-            raise Failed(f"Could not shutdown (error = {int(error.status)})", 0) from None
+            raise Failed(f"Could not shutdown (error = {error_number(error)})", 0) from None
 
 
 if __name__ == "__main__":

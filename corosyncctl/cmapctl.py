@@ -9,11 +9,10 @@ import re
 import select
 import sys
 from collections.abc import Iterator, Sequence
-from pathlib import Path
 from typing import Final
 
 from coroipc.errors import CorosyncError, Status
-from corosyncctl.tool import FAILURE, Failed, error_name, escaped, parse_options, patiently, run
+from corosyncctl.tool import FAILURE, Failed, error_name, escaped, failure, parse_options, patiently, run
 from libcmap import Cmap, Map, Plain, Track, Value, ValueType
 
 USAGE: Final = """
@@ -80,10 +79,8 @@ class MapTool:
     def get(self, keys: Sequence[str]) -> None:
         """Print these keys, up to the first that fails."""
         for key in keys:
-            try:
+            with failure(f"Can't get key {key}. Error"):
                 value = self._value(key)
-            except CorosyncError as error:
-                raise Failed(f"Can't get key {key}. Error {error_name(error)}") from None
             self._print(key, value)
 
     def set(self, key: str, type_name: str, text: str) -> None:
@@ -91,18 +88,14 @@ class MapTool:
         value = parse_value(type_name, text)
         if value == b"":  # The C library takes no empty value.
             raise Failed(f"Failed to set key {key}. Error {error_name(Status.INVALID_PARAM)}")
-        try:
+        with failure(f"Failed to set key {key}. Error"):
             self._cmap.set(key, value, TYPES[type_name])
-        except CorosyncError as error:
-            raise Failed(f"Failed to set key {key}. Error {error_name(error)}") from None
 
     def delete(self, keys: Sequence[str]) -> None:
         """Delete these keys, up to the first that fails."""
         for key in keys:
-            try:
+            with failure(f"Can't delete key {key}. Error"):
                 self._cmap.delete(key)
-            except CorosyncError as error:
-                raise Failed(f"Can't delete key {key}. Error {error_name(error)}") from None
 
     def delete_prefix(self, prefix: str) -> None:
         """Delete every key that starts with ``prefix``; a refusal is printed and is no failure."""
@@ -139,10 +132,8 @@ class MapTool:
     def watch(self, keys: Sequence[str], *, prefix: bool) -> None:
         """Print changes until a line that starts with "q", or the end, comes from stdin."""
         for key in keys:
-            try:
+            with failure("Failed to add tracking function. Error"):
                 self._cmap.track(key, prefix=prefix)
-            except CorosyncError as error:
-                raise Failed(f"Failed to add tracking function. Error {error_name(error)}") from None
         print('Type "q" to finish', flush=True)
         while True:
             ready, _, _ = select.select([self._cmap, sys.stdin], [], [])
@@ -164,11 +155,9 @@ class MapTool:
                 sys.stdout.flush()
 
     def _keys(self, prefix: str) -> Iterator[tuple[str, int]]:
-        try:
+        with failure("Failed to initialize iteration. Error"):
             for entry in self._cmap.iterate(prefix):
                 yield entry.key, entry.kind
-        except CorosyncError as error:
-            raise Failed(f"Failed to initialize iteration. Error {error_name(error)}") from None
 
     def _value(self, key: str) -> Value:
         return patiently(lambda: self._cmap.get_typed(key), ATTEMPTS)
@@ -191,8 +180,11 @@ def parse_value(type_name: str, text: str) -> Plain:
     if type_name == "str":
         return text
     if type_name == "bin":
+        if text == "-":
+            return sys.stdin.buffer.read()
         try:
-            return sys.stdin.buffer.read() if text == "-" else Path(text).read_bytes()
+            with open(text, "rb") as file:
+                return file.read()
         except OSError as error:
             raise Failed(f"Can't open input file: {error.strerror}") from None
     fraction = type_name in ("flt", "dbl")
@@ -242,7 +234,9 @@ def _run(arguments: Sequence[str]) -> int:
                 chosen = Map.STATS
     if not keys and action not in ("", "-p", "-C"):
         raise Failed("Expected key after options")
-    with _connect(chosen) as cmap:
+    with failure("Failed to initialize the cmap API. Error"):
+        connection = patiently(lambda: Cmap(chosen), ATTEMPTS)
+    with connection as cmap:
         tool = MapTool(cmap, binary=binary, quiet=quiet)
         match action:
             case "":
@@ -264,18 +258,9 @@ def _run(arguments: Sequence[str]) -> int:
             case "-t" | "-T":
                 tool.watch(keys, prefix=action == "-T")
             case "-C":
-                try:
+                with failure(f"Can't set cmap stats clear key stats.clear.{argument}. Error"):
                     cmap.set(f"stats.clear.{argument}", 1)
-                except CorosyncError as error:
-                    raise Failed(f"Can't set cmap stats clear key stats.clear.{argument}. Error {error_name(error)}") from None
     return 0
-
-
-def _connect(chosen: Map) -> Cmap:
-    try:
-        return patiently(lambda: Cmap(chosen), ATTEMPTS)
-    except CorosyncError as error:
-        raise Failed(f"Failed to initialize the cmap API. Error {error_name(error)}") from None
 
 
 if __name__ == "__main__":

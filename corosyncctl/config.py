@@ -11,6 +11,7 @@ from typing import Any, Final
 
 from corosyncctl import new_cluster
 from corosyncctl.in_force import in_force, quorum_contradiction
+from corosyncctl.tool import counted
 from corosyncd.config import source
 from corosyncd.config.differences import comparable, differences
 from corosyncd.config.document import read_document
@@ -62,12 +63,11 @@ def _check(options: argparse.Namespace) -> int:
         return BAD if errors else 0
     _print_problems(loaded.warnings, " (warning)")
     _print_problems(errors)
-    count = f"{len(errors)} error{'s' if len(errors) > 1 else ''}"
     if errors:
-        print(f"{count}: the daemon would not start, and a reload would be refused")
+        print(f"{counted(len(errors), 'error')}: the daemon would not start, and a reload would be refused")
         return BAD
-    warned = f", {len(loaded.warnings)} warning{'s' if len(loaded.warnings) > 1 else ''}" if loaded.warnings else ""
-    print(f"{file} is good: {len(loaded.nodes)} node{'s' if len(loaded.nodes) > 1 else ''}{warned}")
+    warned = f", {counted(len(loaded.warnings), 'warning')}" if loaded.warnings else ""
+    print(f"{file} is good: {counted(len(loaded.nodes), 'node')}{warned}")
     return 0
 
 

@@ -34,7 +34,7 @@ def convert(path: str) -> Converted:
     document = read_document(tree, problems)
     tree = _converted(tree, "", notes)
     if from_conf:
-        if knet.used(document) and not knet.ENCRYPTION_KEYS & document.reader.values.keys():
+        if knet.used(document) and not knet.ENCRYPTION_KEYS & document.values.keys():
             tree = _unencrypted(tree)
             message = "the ring is not encrypted, and YAML has to say so: 'none' is added"
             notes.warning(tree.place, "totem.crypto_cipher", message)
@@ -59,8 +59,7 @@ def convert(path: str) -> Converted:
 
 def _converted(section: Mapping, path: str, notes: Problems) -> Mapping:
     """The section without what has no effect, true and false of YAML as the words that they stand for."""
-    model = schema.model_of(path) if path else None
-    kinds = model.kinds() if model else {}
+    kinds = schema.SECTIONS[path].kinds() if path in schema.SECTIONS else {}
 
     def converted(node: Node, name: str, kind: Kind | None) -> Node | None:
         if isinstance(node, Mapping):

@@ -11,8 +11,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from coroipc.errors import CorosyncError
-from corosyncctl.cfgtool import connect
-from corosyncctl.tool import Failed, escaped, parse_options, run
+from corosyncctl.tool import error_number, escaped, failure, parse_options, run
 from libcfg import Cfg
 from libcpg import Cpg
 
@@ -38,19 +37,17 @@ def _run(arguments: Sequence[str]) -> int:
     if "-h" in chosen:
         print(USAGE.format(os.path.basename(sys.argv[0])), end="")
         return 0
-    try:
+    with failure("Could not initialize corosync cpg API error", error_number):
         cpg = Cpg()
-    except CorosyncError as error:
-        raise Failed(f"Could not initialize corosync cpg API error {int(error.status)}") from None
-    with cpg, connect() as cfg:
+    with failure("Could not initialize corosync configuration API error", error_number):
+        cfg = Cfg()
+    with cpg, cfg:
         delimiter, raw = chosen.get("-d", "")[:1], "-e" in chosen
-        try:
+        with failure("cpg iteration error", error_number):
             if "-n" in chosen:
                 _names(cpg, delimiter, raw=raw)
             else:
                 _members(cpg, cfg, delimiter, raw=raw)
-        except CorosyncError as error:
-            raise Failed(f"cpg iteration error {int(error.status)}") from None
     return 0
 
 

@@ -3,24 +3,18 @@
 Source of the texts: docs/protocol/configuration.md §18.4; corosyncd's are the same, with the cause behind them.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import re
-import sys
 import time
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
 from datetime import datetime, timedelta
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
-from coroipc.errors import CorosyncError
-from libcmap import Cmap
+from corosyncctl.flight_record import FILES, read_entry, state_directory
+from corosyncctl.tool import Failed
 
-DEFAULT_FOLDER: Final = Path("/var/lib/corosync")
-FILES: Final = "fdata-events-*.jsonl"
 POLL_SECONDS: Final = 0.5
 KINDS: Final = {
     "start": r"Corosync Cluster Engine (?:'?[\w.]+'? )?(?:starting up|\(.*started and ready)",
@@ -34,20 +28,18 @@ KINDS: Final = {
     "link down": r"link:? (?:host: \d+ link: )?\d+ .*is down",
     "link up": r"(?:rx|link):? (?:host: \d+ link: )?\d+ .*is up",
     "killed": r"Killed by node (?P<detail>.*)",
-    "left": r"Node (?P<detail>\S+ was shut down by .*)",
+    "left": r"Node (?P<detail>\S+ (?:was shut down by|ends the daemon of) .*)",
     "reload": r"(?:Config reload requested by|Configuration was reloaded:?) ?(?P<detail>.*)",
 }
 """What a text tells, by its beginning; the first that fits counts. ``detail`` is what to show in place of the whole text."""
-_PATTERNS = {kind: re.compile(pattern) for kind, pattern in KINDS.items()}
-_LOG_LINE = re.compile(
+_LOG_LINE: Final = (
     r"(?P<time>\w{3} [ \d]\d \d\d:\d\d:\d\d(?:\.\d+)?) (?:\S+ corosync\[\d+\]: )?"
     r"(?P<level>\w*) *\[(?P<subsystem>\w+) *\] (?P<text>.*)"
 )
 """A line of a log file, or of syslog."""
 
 
-@dataclass(frozen=True, slots=True)
-class Event:
+class Event(NamedTuple):
     """One thing that happened, with local time."""
 
     time: datetime
@@ -59,6 +51,12 @@ class Event:
     detail: str
     """The part of it that ``kind`` does not say."""
     ring: str | None = None
+    boot: str = ""
+    """Names the time since the host was started, in the flight recorder only."""
+
+    def is_notable(self) -> bool:
+        """Whether it is of a known kind, or a warning or worse."""
+        return self.kind in KINDS or self.level not in ("notice", "info", "debug")
 
     def line(self) -> str:
         """For people."""
@@ -66,32 +64,29 @@ class Event:
         return f"{self.time:%m-%d %H:%M:%S}.{self.time.microsecond // 100_000}  {kind:12} {self.detail}".rstrip()
 
     def as_json(self) -> str:
-        """For programs."""
-        return json.dumps({"time": self.time.isoformat(), "kind": self.kind, "ring": self.ring, "text": self.text})
+        """For programs; ``parse`` reads it."""
+        entry = {"time": self.time.isoformat(), "kind": self.kind, "ring": self.ring, "text": self.text}
+        return json.dumps({**entry, "subsystem": self.subsystem, "level": self.level, "boot": self.boot})
 
 
-def event(moment: datetime, subsystem: str, level: str, text: str) -> Event:
+def event(moment: datetime, subsystem: str, level: str, text: str, boot: str = "") -> Event:
     """Classify a text; one that is not known is of the kind of its subsystem."""
-    for kind, pattern in _PATTERNS.items():
-        match = pattern.match(text)
+    for kind, pattern in KINDS.items():
+        match = re.match(pattern, text)
         if match:
             parts = match.groupdict()
             detail = text if "detail" not in parts else (parts["detail"] or "").strip(" :")
-            return Event(moment, subsystem, level, kind, text, detail, parts.get("ring"))
-    return Event(moment, subsystem, level, subsystem.lower(), text, text)
+            return Event(moment, subsystem, level, kind, text, detail, parts.get("ring"), boot)
+    return Event(moment, subsystem, level, subsystem.lower(), text, text, boot=boot)
 
 
 def parse(lines: Iterable[str]) -> Iterator[Event]:
     """Events from lines of the flight recorder or of a log file; a line that is neither, or was cut short, is skipped."""
     for line in lines:
         if line.startswith("{"):
-            try:
-                entry = json.loads(line)
-                words = (str(entry[name]) for name in ("subsystem", "level", "text"))
-                yield event(datetime.fromisoformat(entry["time"]).astimezone(), *words)
-            except (ValueError, KeyError, TypeError):
-                continue
-        elif match := _LOG_LINE.match(line):
+            if entry := read_entry(line):
+                yield event(*entry)
+        elif match := re.match(_LOG_LINE, line):
             form = "%Y %b %d %H:%M:%S.%f" if "." in match["time"] else "%Y %b %d %H:%M:%S"
             now = datetime.now().astimezone()
             moment = datetime.strptime(f"{now.year} {match['time']}", form).astimezone()
@@ -106,18 +101,9 @@ def read(paths: Iterable[Path]) -> list[Event]:
     return sorted(parse(lines), key=lambda each: each.time)
 
 
-def recorded(folder: Path) -> list[Event]:
+def recorded(folder: str) -> list[Event]:
     """Everything that the flight recorder has, in order."""
-    return read(folder.glob(FILES))
-
-
-def state_directory() -> Path:
-    """Where the running daemon keeps its state, or where it does by default."""
-    try:
-        with Cmap() as cmap:
-            return Path(str(cmap.get("system.state_dir")))
-    except CorosyncError:
-        return DEFAULT_FOLDER
+    return read(Path(folder).glob(FILES))
 
 
 def since(text: str) -> datetime:
@@ -141,7 +127,8 @@ def add_events(parser: argparse.ArgumentParser) -> None:
         "--since", type=since, metavar="TIME", help="only what came later: 10:00, 2026-12-17 10:00, 30m, 2h or 1d"
     )
     parser.add_argument("--follow", action="store_true", help="go on with what happens next, until it is interrupted")
-    parser.add_argument("--json", action="store_true", help="one JSON object a line")
+    parser.add_argument("--all", action="store_true", help="everything that was recorded, not only what matters most")
+    parser.add_argument("--json", action="store_true", help="one JSON object a line, of everything")
     parser.set_defaults(run=events)
 
 
@@ -150,12 +137,11 @@ def events(options: argparse.Namespace) -> int:
     folder = state_directory()
     found = read(options.files) if options.files else recorded(folder)
     if not found and not options.files and not options.follow:
-        print(f"corosyncctl: there is no flight record in {folder}; name a log file of the daemon instead", file=sys.stderr)
-        return 1
+        raise Failed(f"there is no flight record in {folder}; name a log file of the daemon instead")
     earliest = options.since
     while True:
         for each in found:
-            if earliest is None or each.time >= earliest:
+            if (earliest is None or each.time >= earliest) and (options.all or options.json or each.is_notable()):
                 print(each.as_json() if options.json else each.line(), flush=options.follow)
         if not options.follow:
             return 0

@@ -8,7 +8,7 @@ import re
 from typing import Any
 
 from corosyncctl.node_list import configured_nodes
-from corosyncctl.tool import escaped
+from corosyncctl.tool import counted, escaped
 from libcmap import Cmap, Map
 from libcpg import Cpg
 
@@ -43,7 +43,7 @@ def groups(options: argparse.Namespace) -> int:
     if not found:
         print("No program has joined a group.")
     for name, members in sorted(found.items()):
-        print(f"{name}  {len(members)} member{'' if len(members) == 1 else 's'}")
+        print(f"{name}  {counted(len(members), 'member')}")
         width = max(len(member["node"]) for member in members)
         for member in members:
             print(f"  {member['node']:{width}}  {member['pid']:>8}  {member['program'] or ''}".rstrip())

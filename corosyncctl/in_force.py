@@ -4,21 +4,18 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from corosyncd.config.load import Loaded
+from corosyncd.config.problems import Outcome
 from corosyncd.engines.engine import ConfigurationError
-from corosyncd.engines.votequorum.configuration import Reading, read_at_start
+from corosyncd.engines.votequorum.configuration import Reading, read
 from corosyncd.icmap.values import Value
 from corosyncd.log.settings import from_keys
 from corosyncd.totem.config import derive
-
-_LINK = ("mcastport", "knet_link_priority", "knet_ping_interval", "knet_ping_timeout", "knet_ping_precision", "knet_pong_count")
-"""What ``settings["knet"]["links"]`` has behind a link's number."""
 
 
 class _Keys:
     """The configuration as the votequorum engine reads it."""
 
-    def __init__(self, loaded: Loaded) -> None:
+    def __init__(self, loaded: Outcome) -> None:
         self._values = dict(loaded.keys)
 
     def key(self, name: str) -> Value | None:
@@ -28,14 +25,14 @@ class _Keys:
         return ((name, value) for name, value in sorted(self._values.items()) if name.startswith(prefix))
 
 
-def _votes(loaded: Loaded) -> Reading | None:
+def _votes(loaded: Outcome) -> Reading | None:
     """What votequorum makes of it; None without that provider. Raises ConfigurationError."""
     if loaded.settings["quorum_provider"] != "corosync_votequorum" or loaded.local is None:
         return None
-    return read_at_start(_Keys(loaded), loaded.local["node_id"], 0)
+    return read(_Keys(loaded), loaded.local.node_id, 0)
 
 
-def quorum_contradiction(loaded: Loaded) -> str:
+def quorum_contradiction(loaded: Outcome) -> str:
     """Why the quorum service would refuse to start; "" where it would not."""
     try:
         _votes(loaded)
@@ -44,7 +41,7 @@ def quorum_contradiction(loaded: Loaded) -> str:
     return ""
 
 
-def in_force(loaded: Loaded) -> dict[str, tuple[str, str | None]]:
+def in_force(loaded: Outcome) -> dict[str, tuple[str, str | None]]:
     """Every setting by its key: the value in force, and the one in the file, where it has one. The file has no errors."""
     written = {name: str(value.python()) for name, value in loaded.keys}
     settings = loaded.settings
@@ -57,8 +54,8 @@ def in_force(loaded: Loaded) -> dict[str, tuple[str, str | None]]:
     if knet is not None:
         found |= {"totem.link_mode": knet["mode"], "totem.crypto_cipher": knet["cipher"], "totem.crypto_hash": knet["hash"]}
         found["totem.knet_pmtud_interval"] = str(knet["pmtud_interval"])
-        for link, *values in knet["links"]:
-            found |= {f"totem.interface.{link}.{name}": str(value) for name, value in zip(_LINK, values, strict=True)}
+        for link, values in knet["links"].items():
+            found |= {f"totem.interface.{link}.{name}": str(value) for name, value in values.items()}
     log, _complaints = from_keys(loaded.keys, settings["log_dir"])
     for name in ("to_stderr", "to_syslog"):
         found.setdefault(f"logging.{name}", "yes" if getattr(log, name) else "no")

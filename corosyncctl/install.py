@@ -8,6 +8,7 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from dataclasses import dataclass
+from functools import cache
 from importlib.resources import files
 from pathlib import Path
 from typing import Final
@@ -49,6 +50,8 @@ class Item:
             self.path.symlink_to(self.content)
         else:
             self.path.write_text(self.content)
+            if self.content.startswith("#!"):
+                self.path.chmod(0o755)
 
 
 def add_install(parser: argparse.ArgumentParser) -> None:
@@ -126,7 +129,7 @@ def _documentation(root: Path) -> Iterator[Item]:
     import shtab
 
     from corosyncctl.__main__ import parser
-    from corosyncctl.manual import page, subcommands
+    from corosyncctl.manual import command_page, configuration_page, subcommands
 
     whole = parser(None)
     shells = {"bash": "usr/share/bash-completion/completions/corosyncctl", "zsh": "usr/share/zsh/vendor-completions/_corosyncctl"}
@@ -134,22 +137,29 @@ def _documentation(root: Path) -> Iterator[Item]:
         text = shtab.complete(whole, shell)
         first, _, rest = text.partition("\n")  # zsh wants its #compdef on the first line
         yield Item(root / path, f"{first}\n# {MARK}\n{rest}")
+    yield Item(root / "usr/share/man/man5/corosync.yaml.5", f'.\\" {MARK}\n{configuration_page()}')
+    yield Item(root / "usr/share/man/man5/corosync.conf.5", f'.\\" {MARK}\n.so man5/corosync.yaml.5\n')
     for name, summary in COMMANDS.items():
-        done = subprocess.run([Path(sys.prefix) / "bin" / name, "-h"], capture_output=True, text=True, check=False)
-        parts = {"SYNOPSIS": done.stdout or done.stderr}
-        if name == "corosyncctl":
-            parts |= {command.upper(): each.format_help() for command, each in subcommands(whole)}
-        yield Item(root / "usr/share/man/man8" / f"{name}.8", f'.\\" {MARK}\n{page(name, 8, summary, parts)}')
+        more = {command.upper(): each.format_help() for command, each in subcommands(whole)} if name == "corosyncctl" else {}
+        text = command_page(name, summary, _help(name), more)
+        yield Item(root / "usr/share/man/man8" / f"{name}.8", f'.\\" {MARK}\n{text}')
+
+
+@cache
+def _help(command: str) -> str:
+    folder = Path(sys.prefix) / "bin"
+    done = subprocess.run([folder / command, "-h"], capture_output=True, text=True, check=False)
+    return (done.stdout or done.stderr).replace(f"{folder}/", "")  # Some print the name that they were called by.
 
 
 def package_of(path: Path) -> str | None:
-    """The distribution's package that owns a path; None where there is none."""
+    """The distribution's package that owns a path, or the same page of the manual compressed; None where there is none."""
+    compressed = path.with_name(f"{path.name}.gz")
     if not path.exists():
-        return None
-    if shutil.which("dpkg-query"):
-        done = subprocess.run(["dpkg-query", "--search", str(path)], capture_output=True, text=True, check=False)
-        return done.stdout.partition(":")[0] if done.returncode == 0 else None
-    if shutil.which("rpm"):
-        done = subprocess.run(["rpm", "--query", "--file", str(path)], capture_output=True, text=True, check=False)
-        return done.stdout.strip() if done.returncode == 0 else None
+        return package_of(compressed) if compressed.exists() else None
+    for command in (["dpkg-query", "--search"], ["rpm", "--query", "--file"]):
+        if shutil.which(command[0]):
+            # dpkg-query prints the path behind the name.
+            done = subprocess.run([*command, path], capture_output=True, text=True, check=False)
+            return done.stdout.partition(":")[0].strip() if done.returncode == 0 else None
     return None

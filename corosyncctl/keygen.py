@@ -10,8 +10,7 @@ import os
 import sys
 from typing import NoReturn
 
-from corosyncd.config.knet import KEY_FILE
-from corosyncd.knet.crypto import LARGEST_KEY, SMALLEST_KEY
+from corosyncd.knet.key import KEY_FILE, LARGEST_KEY, SMALLEST_KEY
 
 USAGE = "corosync-keygen [-k <keyfile>] [-s size] [-r <randomfile>] [-l] [-h]"
 

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import argparse
 import json
-import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Any, Final
 
-from coroipc.errors import NotExist
+from coroipc.errors import AccessDenied, NotExist
 from corosyncctl.cmapctl import TYPE_NAMES, TYPES, parse_value
-from corosyncctl.tool import escaped
+from corosyncctl.tool import Failed, escaped
 from libcmap import Cmap, Map, Track, Value, ValueType
 
 SIGNS: Final = {Track.ADD: "+", Track.MODIFY: "~", Track.DELETE: "-"}
@@ -43,6 +44,17 @@ def _connect(options: argparse.Namespace) -> Cmap:
     return Cmap(Map.STATS if options.statistics else Map.ICMAP)
 
 
+@contextmanager
+def _explained(key: str) -> Iterator[None]:
+    """The daemon's answers about this key, as Failed with what to do."""
+    try:
+        yield
+    except NotExist:
+        raise Failed(f"there is no key {key}; corosyncctl map list shows all") from None
+    except AccessDenied:
+        raise Failed(f"{key} is read-only; the configuration file may have a setting for it") from None
+
+
 def _plain(value: Value) -> Any:
     return escaped(value.value) if isinstance(value.value, bytes) else value.value
 
@@ -62,18 +74,15 @@ def list_keys(options: argparse.Namespace) -> int:
 
 def get_key(options: argparse.Namespace) -> int:
     """Print a value."""
-    with _connect(options) as cmap:
-        try:
-            value = _plain(cmap.get_typed(options.key))
-        except NotExist:
-            return _unknown(options.key)
+    with _connect(options) as cmap, _explained(options.key):
+        value = _plain(cmap.get_typed(options.key))
     print(json.dumps(value) if options.json else value)
     return 0
 
 
 def set_key(options: argparse.Namespace) -> int:
     """Store a value."""
-    with _connect(options) as cmap:
+    with _connect(options) as cmap, _explained(options.key):
         kind = options.type
         if kind is None:
             try:
@@ -86,17 +95,9 @@ def set_key(options: argparse.Namespace) -> int:
 
 def delete_key(options: argparse.Namespace) -> int:
     """Delete a key."""
-    with _connect(options) as cmap:
-        try:
-            cmap.delete(options.key)
-        except NotExist:
-            return _unknown(options.key)
+    with _connect(options) as cmap, _explained(options.key):
+        cmap.delete(options.key)
     return 0
-
-
-def _unknown(key: str) -> int:
-    print(f"corosyncctl: there is no key {key}; corosyncctl map list shows all", file=sys.stderr)
-    return 1
 
 
 def watch_keys(options: argparse.Namespace) -> int:

@@ -9,11 +9,11 @@ import sys
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from corosyncctl.key import write_key
 from corosyncd.config import source
-from corosyncd.config.knet import KEY_FILE
 from corosyncd.config.resolver import is_numeric
+from corosyncd.knet.key import KEY_FILE
 
-KEY_BYTES: Final = 256
 DEFAULT_NAME: Final = "cluster"
 _NAME: Final = re.compile(r"[A-Za-z0-9]([A-Za-z0-9._-]{0,251}[A-Za-z0-9])?")
 
@@ -51,12 +51,12 @@ def new(options: argparse.Namespace) -> int:
         print(fault, file=sys.stderr)
         return 1
     try:
-        key_made = _write_key(Path(options.key_file))
+        key_made = write_key(Path(options.key_file))
         _write(Path(options.output), configuration(options.node, options.name, options.key_file))
     except OSError as error:
         print(f"{error.filename} cannot be written: {error.strerror}", file=sys.stderr)
         return 1
-    print(f"{options.output}  written: {len(options.node)} nodes, encrypted")
+    print(f"{options.output}  written: {len(options.node)} node{'s' if len(options.node) > 1 else ''}, encrypted")
     print(f"{options.key_file}  {'written: keep it secret' if key_made else 'kept: it existed already'}")
     other = next((file for file in source.DEFAULT_FILES if file != options.output and os.path.exists(file)), "")
     if other and options.output in source.DEFAULT_FILES:
@@ -113,15 +113,3 @@ def _write(path: Path, text: str) -> None:
     temporary = path.with_name(f".{path.name}.new")
     temporary.write_text(text)
     temporary.replace(path)
-
-
-def _write_key(path: Path) -> bool:
-    """Make the key, unless there is one; nobody but its owner can read it at any moment."""
-    path.parent.mkdir(parents=True, exist_ok=True)
-    try:
-        descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o400)
-    except FileExistsError:
-        return False
-    with open(descriptor, "wb") as file:
-        file.write(os.urandom(KEY_BYTES))
-    return True

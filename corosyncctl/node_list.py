@@ -1,11 +1,11 @@
-"""The configured nodes, as the map of either daemon lists them. Source: cmap_keys(8), nodelist.*."""
-
-from __future__ import annotations
+"""The configuration in force, as the map of either daemon has it: single settings, and the nodes. Source: cmap_keys(8)."""
 
 import re
+from itertools import count
 from typing import NamedTuple
 
-from libcmap import Cmap
+from coroipc.errors import CorosyncError
+from libcmap import Cmap, Plain
 
 LINKS = range(8)
 
@@ -17,6 +17,28 @@ class ConfiguredNode(NamedTuple):
     name: str
     addresses: dict[int, str]
     """By link, as the configuration has them."""
+
+
+def setting(cmap: Cmap, key: str) -> Plain | None:
+    """The value of a key; None where the daemon does not tell it."""
+    try:
+        return cmap.get(key)
+    except CorosyncError:
+        return None
+
+
+def node_names(cmap: Cmap) -> dict[int, str]:
+    """The configured names by node id, in a third of the requests that ``configured_nodes`` takes.
+
+    It ends at a gap, which only an operator makes who deletes keys.
+    """
+    names: dict[int, str] = {}
+    for place in count():
+        node = setting(cmap, f"nodelist.node.{place}.nodeid")
+        if not isinstance(node, int):
+            return names
+        names[node] = str(setting(cmap, f"nodelist.node.{place}.name") or "")
+    return names
 
 
 def configured_nodes(cmap: Cmap) -> list[ConfiguredNode]:

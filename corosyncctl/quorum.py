@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import argparse
 import json
-import sys
+import time
 from typing import Any, Final
 
-from corosyncctl.snapshot import Snapshot, take, votes_in_words
+from coroipc.errors import InvalidParameter
+from corosyncctl.snapshot import Node, Snapshot, take
+from corosyncctl.tool import Failed, counted
 from libvotequorum import Votequorum
 
 ESTIMATES: Final = {
@@ -16,6 +18,9 @@ ESTIMATES: Final = {
     "allow_downscale": "with allow_downscale the cluster needs fewer votes after a node has left in order",
 }
 """Settings by which a cluster may stay quorate where the plain count says that it does not."""
+DECISION_SECONDS: Final = 2.0
+"""Longest wait for the decision after a changed number: with wait_for_all, enough votes may not be enough."""
+POLL_SECONDS: Final = 0.05
 
 
 def add_quorum(parser: argparse.ArgumentParser) -> None:
@@ -31,24 +36,22 @@ def quorum(options: argparse.Namespace) -> int:
     """Show the votes, now and without some nodes; 0 where the cluster is, or would stay, quorate, else 2."""
     if options.action == "expect":
         if options.votes is None or options.votes < 1:
-            print(
-                "corosyncctl: say how many votes the cluster expects, for example: corosyncctl quorum expect 2", file=sys.stderr
-            )
-            return 1
+            raise Failed("say how many votes the cluster expects, for example: corosyncctl quorum expect 2")
         with Votequorum() as votequorum:
-            votequorum.setexpected(options.votes)
-    snapshot = take()
+            try:
+                votequorum.setexpected(options.votes)
+            except InvalidParameter:
+                present = votequorum.getinfo().total_votes
+                fitting = f"{present} to {2 * present - 1}"
+                raise Failed(
+                    f"{options.votes} does not fit the {counted(present, 'vote')} that are there; expect {fitting}"
+                ) from None
+    snapshot = decided() if options.action == "expect" else take()
     if snapshot.votes is None:
-        print("corosyncctl: votequorum is not the quorum provider here, so nodes have no votes", file=sys.stderr)
-        return 1
-    unknown = [name for name in options.without if snapshot.find(name) is None]
-    if unknown:
-        known = ", ".join(node.name for node in snapshot.nodes)
-        print(f"corosyncctl: no node {unknown[0]}; there are {known}", file=sys.stderr)
-        return 1
+        raise Failed("votequorum is not the quorum provider here, so nodes have no votes")
     cases = [count(snapshot, [])]
     if options.without:
-        cases.append(count(snapshot, options.without))
+        cases.append(count(snapshot, snapshot.members_named(options.without)))
     if options.json:
         print(json.dumps({"schema": 1, "cases": cases}))
     else:
@@ -56,11 +59,22 @@ def quorum(options: argparse.Namespace) -> int:
     return 0 if cases[-1]["quorate"] else 2
 
 
-def count(snapshot: Snapshot, without: list[str]) -> dict[str, Any]:
+def decided() -> Snapshot:
+    """The cluster once quorum has followed the votes: a changed number has to go round the ring first."""
+    deadline = time.monotonic() + DECISION_SECONDS
+    while True:
+        snapshot = take()
+        votes = snapshot.votes
+        if votes is None or snapshot.quorate == (votes.total >= votes.needed) or time.monotonic() > deadline:
+            return snapshot
+        time.sleep(POLL_SECONDS)
+
+
+def count(snapshot: Snapshot, without: list[Node]) -> dict[str, Any]:
     """The votes without some members, and whether they are enough."""
     votes = snapshot.votes
     assert votes is not None
-    lost = {node.id: node for name in without if (node := snapshot.find(name)) is not None and node.member}
+    lost = {node.id: node for node in without if node.member}
     left = votes.total - sum(node.votes or 0 for node in lost.values())
     quorate = snapshot.quorate and left >= votes.needed
     weights = [node.votes or 0 for node in snapshot.nodes if node.member and node.id not in lost]
@@ -81,7 +95,7 @@ def show(snapshot: Snapshot, cases: list[dict[str, Any]]) -> None:
     for title, case in zip(titles, cases, strict=True):
         outlook = "" if case["survives_next_loss"] else "; the next loss costs quorum"
         result = f"quorate{outlook}" if case["quorate"] else "NO QUORUM"
-        numbers = f"{votes_in_words(case['votes'])} of {votes.expected}, {case['needed']} needed"
+        numbers = f"{counted(case['votes'], 'vote')} of {votes.expected}, {case['needed']} needed"
         print(f"{title:{max(map(len, titles))}}  {numbers}   {result}")
     if votes.device is not None:
         print(f"The quorum device {votes.device} adds {votes.device_votes} and may decide otherwise after a loss.")

@@ -10,16 +10,19 @@ import sys
 import time
 from collections.abc import Sequence
 from contextlib import ExitStack
-from typing import Final, NamedTuple
+from functools import cached_property
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from coroipc.errors import CorosyncError, Status
-from corosyncctl.node_list import configured_nodes
-from corosyncctl.tool import LARGEST_INT, LARGEST_U32, Failed, error_name, parse_options, run, whole_number
+from corosyncctl.node_list import node_names, setting
+from corosyncctl.tool import LARGEST_INT, LARGEST_U32, Failed, error_name, failure, parse_options, run, whole_number
 from corosyncd import UPSTREAM_RELEASE
-from libcfg import Cfg
 from libcmap import Cmap
 from libquorum import Provider, Quorum, QuorumNotification, Track
 from libvotequorum import Info, InfoFlag, Votequorum
+
+if TYPE_CHECKING:
+    from libcfg import Cfg
 
 USAGE: Final = """\
 usage:
@@ -72,29 +75,32 @@ class QuorumTool:
     def __init__(self, display: Display, connections: ExitStack) -> None:
         """Connect; ``connections`` closes everything. Raises Failed."""
         self._display = display
+        self._connections = connections
         try:
             service = "initialize CMAP"
             self._cmap = connections.enter_context(Cmap())
             service = "initialize QUORUM"
             self._quorum = connections.enter_context(Quorum())
-            service = "initialise CFG"
-            self._cfg = connections.enter_context(Cfg())
             self.configured = self._quorum.provider != Provider.FREE
-            self._provider = self._key("quorum.provider") if self.configured else ""
+            self._provider = str(setting(self._cmap, "quorum.provider") or "") if self.configured else ""
             self.votes: Votequorum | None = None
             if self._provider == VOTEQUORUM:
                 service = "initialise VOTEQUORUM"
                 self.votes = connections.enter_context(Votequorum())
         except CorosyncError:
             raise Failed(f"Cannot {service} service") from None
-        self.node_id = int(self._key("runtime.votequorum.this_node_id") or 0) if self.votes else 0
-        self._names = {node.id: node.name for node in configured_nodes(self._cmap)}
+        self.node_id = int(setting(self._cmap, "runtime.votequorum.this_node_id") or 0) if self.votes else 0
+        self._names = {} if display.numeric else node_names(self._cmap)
 
-    def _key(self, key: str) -> str:
+    @cached_property
+    def _cfg(self) -> Cfg:
+        """Only addresses need it: loading it and connecting take a tenth of the command's time."""
+        from libcfg import Cfg
+
         try:
-            return str(self._cmap.get(key))
+            return self._connections.enter_context(Cfg())
         except CorosyncError:
-            return ""
+            raise Failed("Cannot initialise CFG service") from None
 
     def status(self) -> int:
         """Print everything once; 0 where this part of the cluster is quorate, else 2."""
@@ -121,17 +127,13 @@ class QuorumTool:
         return 0
 
     def _state(self, flags: int) -> QuorumNotification:
-        try:
+        with failure("Unable to start quorum status tracking:"):
             self._quorum.trackstart(flags)
-        except CorosyncError as error:
-            raise Failed(f"Unable to start quorum status tracking: {error_name(error)}") from None
         return self._next_state()
 
     def _next_state(self) -> QuorumNotification:
-        try:
+        with failure("Unable to dispatch quorum status:"):
             return next(event for event in self._quorum.events() if isinstance(event, QuorumNotification))
-        except CorosyncError as error:
-            raise Failed(f"Unable to dispatch quorum status: {error_name(error)}") from None
 
     def _show(self, state: QuorumNotification) -> None:
         print("Quorum information\n------------------")
@@ -143,10 +145,8 @@ class QuorumTool:
         print(f"Quorate:          {'Yes' if state.quorate else 'No'}")
         if self.votes is None:
             return
-        try:
+        with failure("Unable to get node info:"):
             info = self.votes.getinfo(self.node_id)
-        except CorosyncError as error:
-            raise Failed(f"Unable to get node info: {error_name(error)}") from None
         print("\nVotequorum information\n----------------------")
         print(f"Expected votes:   {info.expected_votes}")
         print(f"Highest expected: {info.highest_expected}")
@@ -190,7 +190,9 @@ class QuorumTool:
 
     def _name(self, node: int) -> str:
         """The configured name, or what the first address resolves to; with -a the other addresses, too."""
-        name = "" if self._display.numeric else self._names.get(node, "")
+        name = self._names.get(node, "")
+        if name and not self._display.every_address:
+            return name
         try:
             addresses = self._cfg.node_addresses(node)
         except CorosyncError as error:
@@ -209,32 +211,26 @@ class QuorumTool:
         """Change the votes of a node."""
         if self.votes is None:
             raise Failed("You cannot change node votes, corosync is not using votequorum")
-        try:
+        with failure(f"Unable to set votes {votes} for nodeid: {node}:"):
             self.votes.setvotes(votes, node)
-        except CorosyncError as error:
-            raise Failed(f"Unable to set votes {votes} for nodeid: {node}: {error_name(error)}") from None
         return 0
 
     def set_expected(self, votes: int) -> int:
         """Change the votes that the cluster expects."""
         if self.votes is None:
             raise Failed("You cannot change expected votes, corosync is not using votequorum")
-        try:
+        with failure("Unable to set expected votes:"):
             self.votes.setexpected(votes)
-        except CorosyncError as error:
-            raise Failed(f"Unable to set expected votes: {error_name(error)}") from None
         return 0
 
     def unregister_device(self) -> int:
         """End the registration of the quorum device, if there is one."""
         if self.votes is None:
             raise Failed("You cannot unregister quorum device, corosync is not using votequorum")
-        try:
+        with failure("Unable to unregister quorum device:"):
             info = self.votes.getinfo(self.node_id)
             if info.flags & InfoFlag.QDEVICE_REGISTERED:
                 self.votes.qdevice_unregister(info.qdevice_name)
-        except CorosyncError as error:
-            raise Failed(f"Unable to unregister quorum device: {error_name(error)}") from None
         return 0
 
 

@@ -5,11 +5,15 @@ Whatever a daemon does not tell is None, never zero. Source: cmap_keys(8), docs/
 
 from __future__ import annotations
 
-from dataclasses import asdict, dataclass
-from typing import Any, Final
+import contextlib
+import signal
+from collections.abc import Iterable, Iterator
+from types import FrameType
+from typing import Any, Final, NamedTuple, NoReturn
 
 from coroipc.errors import CorosyncError
-from corosyncctl.node_list import configured_nodes
+from corosyncctl.node_list import configured_nodes, setting
+from corosyncctl.tool import UNREACHABLE, Failed
 from libcfg import Cfg
 from libcmap import Cmap, Map, Plain
 from libquorum import Provider, Quorum, QuorumNotification, Track
@@ -17,10 +21,11 @@ from libvotequorum import Info, InfoFlag, Votequorum
 
 SCHEMA: Final = 1
 """Version of the JSON form; fields are only ever added to it."""
+ANSWER_SECONDS: Final = 10.0
+"""Within which a daemon answers, also while a membership is formed."""
 
 
-@dataclass(frozen=True, slots=True)
-class Link:
+class Link(NamedTuple):
     """One link to a node, with the node's own address on it."""
 
     number: int
@@ -28,8 +33,7 @@ class Link:
     connected: bool
 
 
-@dataclass(frozen=True, slots=True)
-class Node:
+class Node(NamedTuple):
     """A configured node or a member. ``votes`` is None where votequorum is not the provider or does not know the node."""
 
     id: int
@@ -39,8 +43,7 @@ class Node:
     links: tuple[Link, ...]
 
 
-@dataclass(frozen=True, slots=True)
-class Votes:
+class Votes(NamedTuple):
     """How votequorum counts. ``needed`` votes make a part of the cluster quorate."""
 
     total: int
@@ -54,8 +57,7 @@ class Votes:
     """Settings that change the count when nodes leave, by their names in the configuration."""
 
 
-@dataclass(frozen=True, slots=True)
-class Snapshot:
+class Snapshot(NamedTuple):
     """The cluster as this node sees it."""
 
     cluster: str
@@ -86,6 +88,25 @@ class Snapshot:
         """The node with this name or id."""
         return next((node for node in self.nodes if name in (node.name, str(node.id))), None)
 
+    def named(self, names: Iterable[str]) -> list[Node]:
+        """The nodes with these names or ids. Raises Failed for one that there is not."""
+        found = []
+        for name in names:
+            node = self.find(name)
+            if node is None:
+                raise Failed(f"no node {name}; there are {', '.join(each.name for each in self.nodes)}")
+            found.append(node)
+        return found
+
+    def members_named(self, names: Iterable[str]) -> list[Node]:
+        """The members with these names or ids. Raises Failed for one that is none."""
+        found = self.named(names)
+        for node in found:
+            if not node.member:
+                members = ", ".join(each.name for each in self.nodes if each.member)
+                raise Failed(f"{node.name} is no member; members are {members}")
+        return found
+
     def as_json(self) -> dict[str, Any]:
         """One object for programs."""
         return {
@@ -94,18 +115,13 @@ class Snapshot:
             "node": self.node,
             "quorate": self.quorate,
             "ring": {"representative": self.representative, "sequence": self.sequence},
-            "votes": self.votes and asdict(self.votes),
-            "nodes": [asdict(node) for node in self.nodes],
+            "votes": self.votes and self.votes._asdict(),
+            "nodes": [node._asdict() | {"links": [link._asdict() for link in node.links]} for node in self.nodes],
             "token_timeout_seconds": self.token_timeout_seconds,
             "frames_sent": self.frames_sent,
             "frames_resent": self.frames_resent,
             "problems": self.problems(),
         }
-
-
-def votes_in_words(count: int) -> str:
-    """``1 vote``, ``2 votes``."""
-    return f"{count} vote{'' if count == 1 else 's'}"
 
 
 _FEATURES: Final = {
@@ -118,17 +134,38 @@ _FEATURES: Final = {
 
 
 def take() -> Snapshot:
-    """Ask the daemon. Raises CorosyncError where it cannot be asked."""
+    """Ask the daemon. Raises CorosyncError where it cannot be asked, Failed where it does not answer."""
+    with time_limit(ANSWER_SECONDS):
+        return _ask()
+
+
+@contextlib.contextmanager
+def time_limit(seconds: float) -> Iterator[None]:
+    """End what the main thread does inside the block after so long. Raises Failed."""
+
+    def end(_number: int, _frame: FrameType | None) -> NoReturn:
+        raise Failed(f"the daemon has not answered for {seconds:g} s: it hangs, or this host is overloaded", UNREACHABLE)
+
+    before = signal.signal(signal.SIGALRM, end)
+    signal.setitimer(signal.ITIMER_REAL, seconds)
+    try:
+        yield
+    finally:
+        signal.setitimer(signal.ITIMER_REAL, 0)
+        signal.signal(signal.SIGALRM, before)
+
+
+def _ask() -> Snapshot:
     with Cmap() as cmap, Cfg() as cfg, Quorum() as quorum:
-        cluster = str(_optional(cmap, "totem.cluster_name") or "")
-        token = _number(_optional(cmap, "runtime.config.totem.token"))
+        cluster = str(setting(cmap, "totem.cluster_name") or "")
+        token = _number(setting(cmap, "runtime.config.totem.token"))
         quorum.trackstart(Track.CURRENT)
         ring = next(event for event in quorum.events() if isinstance(event, QuorumNotification))
         local = cfg.local_nodeid()
         infos: dict[int, Info] = {}
         configured = {node.id: (node.name or node.addresses.get(0, ""), node.addresses) for node in configured_nodes(cmap)}
         ids = sorted({*configured, *ring.members})
-        if quorum.provider != Provider.FREE and _optional(cmap, "quorum.provider") == "corosync_votequorum":
+        if quorum.provider != Provider.FREE and setting(cmap, "quorum.provider") == "corosync_votequorum":
             with Votequorum() as votequorum:
                 for node in ids:
                     try:
@@ -139,7 +176,7 @@ def take() -> Snapshot:
             _node(cfg, node, *configured.get(node, (f"node {node}", {})), node in ring.members, infos.get(node)) for node in ids
         )
     with Cmap(Map.STATS) as statistics:
-        sent, resent = (_optional(statistics, f"stats.srp.{name}") for name in ("mcast_tx", "mcast_retx"))
+        sent, resent = (setting(statistics, f"stats.srp.{name}") for name in ("mcast_tx", "mcast_retx"))
     return Snapshot(
         cluster=cluster,
         node=local,
@@ -152,13 +189,6 @@ def take() -> Snapshot:
         frames_sent=None if sent is None else _number(sent),
         frames_resent=None if resent is None else _number(resent),
     )
-
-
-def _optional(cmap: Cmap, key: str) -> Plain | None:
-    try:
-        return cmap.get(key)
-    except CorosyncError:
-        return None
 
 
 def _number(value: Plain | None) -> int:

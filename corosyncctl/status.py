@@ -3,20 +3,17 @@
 from __future__ import annotations
 
 import argparse
-import json
+import os
 import sys
 from itertools import combinations
 from typing import Final
 
-from rich.console import Console
-from rich.table import Table
-
-from corosyncctl.snapshot import Node, Snapshot, take, votes_in_words
+from corosyncctl.snapshot import Node, Snapshot, take
+from corosyncctl.tool import counted
 
 WARNING: Final = 1
 CRITICAL: Final = 2
-PIPE_WIDTH: Final = 200
-"""Columns where the output is no terminal: nothing is wrapped or cut."""
+RED: Final = "\x1b[31m{}\x1b[0m"
 
 
 def add_status(parser: argparse.ArgumentParser) -> None:
@@ -29,42 +26,40 @@ def status(options: argparse.Namespace) -> int:
     """Show the cluster; 0 where all is well, 1 where something is missing, 2 without quorum."""
     snapshot = take()
     if options.json:
+        import json  # Here, since people wait for the other form.
+
         print(json.dumps(snapshot.as_json()))
     else:
-        show(snapshot, console())
+        show(snapshot)
     return CRITICAL if not snapshot.quorate else WARNING if snapshot.problems() else 0
 
 
-def console() -> Console:
-    """The terminal, or a pipe without colours and without line breaks of its own."""
-    return Console(highlight=False, width=None if sys.stdout.isatty() else PIPE_WIDTH)
-
-
-def show(snapshot: Snapshot, out: Console) -> None:
+def show(snapshot: Snapshot) -> None:
     """Print the verdict, the nodes with their links, and the next step where there is one."""
     members = [node for node in snapshot.nodes if node.member]
-    out.print(
+    print(
         f"{snapshot.cluster} · {len(members)} of {len(snapshot.nodes)} nodes · {verdict(snapshot)} · "
-        f"ring {snapshot.representative:x}.{snapshot.sequence:x}\n",
-        markup=False,
+        f"ring {snapshot.representative:x}.{snapshot.sequence:x}\n"
     )
     numbers = sorted({link.number for node in snapshot.nodes for link in node.links})
-    table = Table(box=None, pad_edge=False, padding=(0, 2, 0, 0), header_style="")
-    table.add_column("  NODE", no_wrap=True)
-    table.add_column("VOTES", justify="right")
-    for number in numbers:
-        table.add_column(f"LINK {number}", no_wrap=True)
+    rows = [("  NODE", "VOTES", *(f"LINK {number}" for number in numbers))]
     for node in snapshot.nodes:
         name = f"{node.name} (here)" if node.id == snapshot.node else node.name
         votes = str(node.votes) if node.member and node.votes is not None else "-"
         links = {link.number: _link(snapshot, node, link.address, link.connected) for link in node.links}
-        style = None if node.member else "red"
-        table.add_row(f"{'●' if node.member else '○'} {name}", votes, *(links.get(number, "") for number in numbers), style=style)
-    out.print(table)
+        rows.append((f"{'●' if node.member else '○'} {name}", votes, *(links.get(number, "") for number in numbers)))
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    coloured = sys.stdout.isatty() and not os.environ.get("NO_COLOR")
+    for row, present in zip(rows, (True, *(node.member for node in snapshot.nodes)), strict=True):
+        name, votes, *texts = (cell.ljust(width) for cell, width in zip(row, widths, strict=True))
+        line = "  ".join((name, votes.strip().rjust(widths[1]), *texts)).rstrip()
+        print(line if present or not coloured else RED.format(line))
     if snapshot.frames_sent is not None and snapshot.frames_resent is not None:
-        out.print(f"\nFrames sent again: {snapshot.frames_resent:,} of {snapshot.frames_sent:,}.")
+        print(f"\nFrames sent again: {snapshot.frames_resent:,} of {snapshot.frames_sent:,}.")
+    if snapshot.problems():
+        print("\ncorosyncctl explain says why.")
     if not snapshot.quorate:
-        out.print(f"\n{way_back(snapshot)}", markup=False)
+        print(f"\n{way_back(snapshot)}")
 
 
 def _link(snapshot: Snapshot, node: Node, address: str, connected: bool) -> str:
@@ -76,7 +71,7 @@ def verdict(snapshot: Snapshot) -> str:
     votes = snapshot.votes
     if votes is None:
         return "quorate" if snapshot.quorate else "NO QUORUM"
-    numbers = f"{votes_in_words(votes.total)} of {max(votes.expected, votes.total)}, {votes.needed} needed"
+    numbers = f"{counted(votes.total, 'vote')} of {max(votes.expected, votes.total)}, {votes.needed} needed"
     return f"quorate: {numbers}" if snapshot.quorate else f"NO QUORUM: {numbers}"
 
 

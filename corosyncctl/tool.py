@@ -5,12 +5,15 @@ Source: getopt(3), docs/protocol/tools.md §1.
 
 from __future__ import annotations
 
+import gc
 import getopt
+import os
 import re
 import signal
 import sys
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from typing import Final, TypeVar
 
 from coroipc.errors import CorosyncError, Status, TryAgain
@@ -18,6 +21,8 @@ from coroipc.errors import CorosyncError, Status, TryAgain
 T = TypeVar("T")
 
 FAILURE: Final = 1
+UNREACHABLE: Final = 3
+"""Exit status of corosyncctl where the daemon cannot be asked."""
 LARGEST_U32: Final = 0xFFFFFFFF
 LARGEST_INT: Final = 0x7FFFFFFF
 
@@ -58,10 +63,13 @@ def command_line(arguments: Sequence[str] | None) -> Sequence[str]:
     """
     if arguments is not None:
         return arguments
+    gc.freeze()  # Or the collector looks through all modules once more before the process ends: a tenth of the command's time.
     signal.signal(signal.SIGINT, signal.SIG_DFL)
     signal.signal(signal.SIGPIPE, signal.SIG_DFL)
-    for stream in (sys.stdout, sys.stderr):
-        stream.reconfigure(encoding="utf-8", errors="surrogateescape")  # type: ignore[union-attr]
+    for name in ("stdout", "stderr"):
+        stream = getattr(sys, name) or open(os.devnull, "w")  # noqa: SIM115  # The caller may have closed it.
+        stream.reconfigure(encoding="utf-8", errors="surrogateescape")
+        setattr(sys, name, stream)
     return sys.argv[1:]
 
 
@@ -88,10 +96,32 @@ def whole_number(text: str, low: int, high: int) -> int | None:
     return number if number is not None and low <= number <= high else None
 
 
+def counted(number: int, word: str) -> str:
+    """``1 vote``, ``2 votes``."""
+    return f"{number} {word}{'' if number == 1 else 's'}"
+
+
 def error_name(error: CorosyncError | Status) -> str:
     """The name that C programs print for an error, for example CS_ERR_TRY_AGAIN."""
     status = error if isinstance(error, Status) else error.status
     return "CS_OK" if status == Status.OK else f"CS_ERR_{status.name}"
+
+
+def error_number(error: CorosyncError) -> int:
+    """The number of an error, which C programs print in some places."""
+    return int(error.status)
+
+
+@contextmanager
+def failure(text: str, shown: Callable[[CorosyncError], object] = error_name, *, own_status: bool = False) -> Iterator[None]:
+    """Where the daemon refuses what is asked of it inside, the command ends with this text and the error's name or number.
+
+    ``own_status``: the number is the command's exit status, too.
+    """
+    try:
+        yield
+    except CorosyncError as error:
+        raise Failed(f"{text} {shown(error)}", error_number(error) if own_status else FAILURE) from None
 
 
 def escaped(octets: bytes) -> str:

@@ -2,3 +2,15 @@
 
 UPSTREAM_RELEASE = "3.1.7"
 """The release of Corosync whose formats, commands and behaviour this project has. Tools look at the first dotted number."""
+VERSION = "0.1.0"
+TRANSPORTS = ("knet", "udpu", "udp")
+
+
+def version_text() -> str:
+    """What ``corosync -v`` prints. pcs and crmsh take the first version for the release whose formats the daemon speaks."""
+    return (
+        f"Corosync Cluster Engine, version '{UPSTREAM_RELEASE}'\n"
+        f"corosyncd {VERSION}, the engine in Python\n"
+        "\n"
+        f"Available transports: {' '.join(TRANSPORTS)}\n"
+    )

@@ -12,8 +12,20 @@
 docs/testing_clusters.md is the guide.
 """
 
-from corosynclab.lab import Lab
-from corosynclab.node import Node
-from corosynclab.waiting import DEADLINE, LabError, wait_until
+from importlib import import_module
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from corosynclab.lab import Lab
+    from corosynclab.node import Node
+    from corosynclab.waiting import DEADLINE, LabError, wait_until
 
 __all__ = ["DEADLINE", "Lab", "LabError", "Node", "wait_until"]
+_HOMES: Final = {"DEADLINE": "waiting", "Lab": "lab", "LabError": "waiting", "Node": "node", "wait_until": "waiting"}
+
+
+def __getattr__(name: str) -> object:
+    """Load a name's module on its first use: pytest loads this package, for its plugin, in projects that have no use for it."""
+    if name not in _HOMES:
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+    return getattr(import_module(f"{__name__}.{_HOMES[name]}"), name)

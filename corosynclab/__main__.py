@@ -14,9 +14,12 @@ from contextlib import suppress
 from types import FrameType
 from typing import Final, NoReturn
 
-from corosynclab.lab import Lab
-from corosynclab.node import Node
-from corosynclab.waiting import LabError
+from corosyncd.extras import needs
+
+with needs("daemon"):
+    from corosynclab.lab import Lab
+    from corosynclab.node import Node
+    from corosynclab.waiting import LabError
 
 LARGEST: Final = 9
 """Nodes: each is a dozen processes."""

@@ -16,7 +16,7 @@ import yaml
 from corosyncd.daemon.start_steps import sweep_leftovers
 from corosynclab.loopback import Loopback
 from corosynclab.namespaces import Namespaces
-from corosynclab.node import Node
+from corosynclab.node import PACKAGES, Node
 from corosynclab.processes import shared_files_of
 from corosynclab.waiting import LabError
 
@@ -35,6 +35,7 @@ class Lab:
         namespaces: bool = False,
         links: int = 1,
         upstream: Collection[int] = (),
+        packages: Path = PACKAGES,
         **sections: Mapping[str, Any] | list[Any],
     ) -> None:
         """Make so many nodes, numbered from 1; no daemon runs before ``start``. Raises LabError.
@@ -42,9 +43,11 @@ class Lab:
         ``name`` begins the nodes' instance names (default: one that no other lab has). ``namespaces``: each node has a network
         of its own, instead of a loopback address; the ``upstream`` ones, which need that, run the distribution's corosync, and
         several ``links`` (for the transport knet) need it too.
+        ``packages``: the folder of another corosyncd than this one, which the nodes shall run.
         ``sections`` of the configuration are merged into the lab's own, a level deep: ``totem={"token": 1000}``.
         """
         self.sections = sections
+        self.packages = packages
         numbers = range(1, nodes + 1)
         if links > 1 and not namespaces:
             raise LabError("nodes on loopback have one link; say namespaces=True for several")

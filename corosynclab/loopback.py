@@ -26,7 +26,7 @@ class Loopback:
         self._processes: dict[int, subprocess.Popen[Any]] = {}
         self._unreachable: dict[int, list[str]] = {number: [] for number in numbers}
         """By node: the addresses whose datagrams it does not receive."""
-        self.port = free_port(address for number in self._unreachable for address in self.addresses(number))
+        self.port, self._claim = free_port(address for number in self._unreachable for address in self.addresses(number))
 
     def addresses(self, number: int) -> list[str]:
         """The node's addresses in the nodelist: one."""
@@ -73,18 +73,23 @@ class Loopback:
         return socket_filter.drop_from(process.pid, self._unreachable[number])
 
     def close(self) -> None:
-        """Nothing is left to remove."""
+        """Let others have the port."""
+        self._claim.close()
 
 
-def free_port(addresses: Iterable[str]) -> int:
-    """A UDP port that is free on all these addresses. Raises LabError."""
+def free_port(addresses: Iterable[str]) -> tuple[int, socket.socket]:
+    """A UDP port that is free on all these addresses, and what keeps other labs from it until it is closed. Raises LabError."""
     addresses = list(addresses)
     for port in random.sample(PORTS, 100):
+        claim = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
         with ExitStack() as stack:
             try:
+                # Another lab may have found the port free as well, and not have started its nodes yet.
+                claim.bind(f"\0corosynclab port {port}")
                 for address in addresses:
                     stack.enter_context(socket.socket(socket.AF_INET, socket.SOCK_DGRAM)).bind((address, port))
             except OSError:
+                claim.close()
                 continue
-            return port
+            return port, claim
     raise LabError("no free UDP port")

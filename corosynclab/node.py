@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 PACKAGES: Final = Path(corosyncd.__path__[0]).resolve().parent
-"""Where the packages of this corosyncd are; programs on a node find them before all others."""
+"""Where the packages of this corosyncd are; programs on a node find them before all others, unless the lab has another place."""
 LOG_LINES: Final = 60
 
 
@@ -80,7 +80,7 @@ class Node:
 
     def environment(self) -> dict[str, str]:
         """What programs run with, so that they find the packages and this node's daemon."""
-        paths = [str(PACKAGES), *filter(None, [os.environ.get("PYTHONPATH")])]
+        paths = [str(self.lab.packages), *filter(None, [os.environ.get("PYTHONPATH")])]
         own = {"PYTHONPATH": os.pathsep.join(paths)} | ({"COROSYNC_INSTANCE": self.instance} if self.instance else {})
         return os.environ | own
 

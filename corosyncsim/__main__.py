@@ -14,20 +14,23 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 from time import perf_counter
 
-from corosyncsim import timeline
-from corosyncsim.faults import DISTANCES, Plan, draw
-from corosyncsim.history import History
-from corosyncsim.knet import LINKS_LIMIT
-from corosyncsim.link_faults import draw_with_links
-from corosyncsim.mutations import NAMES, Mutant, changes, needs_links, needs_services
-from corosyncsim.node_lists import with_mistakes
-from corosyncsim.run import Report, execute
-from corosyncsim.scenario import BadScenario
-from corosyncsim.scenario_runner import perform, told
-from corosyncsim.services.service_faults import with_services
-from corosyncsim.shrink import shrink
-from corosyncsim.spread import Done, each
-from corosyncsim.summary import Spent, summary
+from corosyncd.extras import needs
+
+with needs("daemon"):
+    from corosyncsim import timeline
+    from corosyncsim.faults import DISTANCES, Plan, draw
+    from corosyncsim.history import History
+    from corosyncsim.knet import LINKS_LIMIT
+    from corosyncsim.link_faults import draw_with_links
+    from corosyncsim.mutations import NAMES, Mutant, changes, needs_links, needs_services
+    from corosyncsim.node_lists import with_mistakes
+    from corosyncsim.run import Report, execute
+    from corosyncsim.scenario import BadScenario
+    from corosyncsim.scenario_runner import perform, told
+    from corosyncsim.services.service_faults import with_services
+    from corosyncsim.shrink import shrink
+    from corosyncsim.spread import Done, each
+    from corosyncsim.summary import Spent, summary
 
 SEEDS_LIMIT = 1_000_000
 NODES_LIMIT = 16

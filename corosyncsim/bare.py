@@ -8,8 +8,9 @@ from struct import Struct
 from corosyncd.totem.events import Configuration, ConfigurationKind, Group, Queue
 from corosyncsim import payload
 from corosyncsim.history import Message
-from corosyncsim.node import Power, RingCore, SimulatedNode
+from corosyncsim.node import Power, SimulatedNode
 from corosyncsim.recorder import Recorder
+from corosyncsim.ring_user import RingCore
 
 _BARRIER_RING = Struct("<IQ")
 """A barrier names the ring that it closes the synchronisation of, so that one of an earlier ring is not mistaken for it."""
@@ -60,7 +61,7 @@ class Bare:
         self._numbers += 1
         self._recorder.submitted(message, body)
         self.waiting[message] = None
-        self._core.submit(group, [body], queue, 0, self._node.now())
+        self._core.submit(group, [body], queue)
 
     # What the node's driver calls.
 

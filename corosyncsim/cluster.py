@@ -19,9 +19,10 @@ from corosyncsim.kernel import Kernel
 from corosyncsim.knet import NETMTU, KnetLinks, config, crypto, damaged_in_clear, damaged_when_sealed
 from corosyncsim.load import Programs
 from corosyncsim.network import Network
-from corosyncsim.node import MakeCore, MakeRingUser, Power, RingCore, SimulatedNode
+from corosyncsim.node import MakeCore, MakeRingUser, Power, SimulatedNode
 from corosyncsim.odd_nodes import OddNodes, listing_at_start
 from corosyncsim.recorder import Recorder
+from corosyncsim.ring_user import RingCore
 from corosyncsim.services.member import Member
 from corosyncsim.services.population import Population
 from corosyncsim.trace import Trace

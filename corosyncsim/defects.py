@@ -33,7 +33,8 @@ from corosyncd.totem.ring import Ring
 from corosyncd.totem.state import State
 from corosyncsim import wiretap
 from corosyncsim.network import FRAME_TYPE_OFFSET
-from corosyncsim.node import MakeCore, RingCore
+from corosyncsim.node import MakeCore
+from corosyncsim.ring_user import RingCore
 
 Messages = list[tuple[int, Group, bytes]]
 
@@ -115,16 +116,9 @@ class Mutated:
     def token_delay(self, seconds: float) -> None:
         self.core.token_delay = seconds
 
-    def submit(
-        self,
-        group: Group,
-        messages: Sequence[bytes],
-        queue: Queue = Queue.NORMAL,
-        tag: int = 0,
-        now: float = 0.0,
-    ) -> None:
+    def submit(self, group: Group, messages: Sequence[bytes], queue: Queue = Queue.NORMAL, tag: int = 0) -> None:
         if self._mutation.submits():
-            self.core.submit(group, messages, queue, tag, now=now)
+            self.core.submit(group, messages, queue, tag)
 
     @property
     def delivered(self) -> int:
@@ -139,8 +133,8 @@ class Mutated:
     def queued_bytes(self, tag: int) -> int:
         return self.core.queued_bytes(tag)
 
-    def synchronization_complete(self, now: float) -> None:
-        self.core.synchronization_complete(now)
+    def synchronization_complete(self) -> None:
+        self.core.synchronization_complete()
 
     def leave(self, now: float) -> None:
         self.core.leave(now)

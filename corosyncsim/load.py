@@ -9,8 +9,9 @@ from typing import TYPE_CHECKING, Final
 from corosyncsim.bare import Bare
 from corosyncsim.faults import Fault, Load
 from corosyncsim.history import Message, Process
-from corosyncsim.node import RingCore, SimulatedNode
+from corosyncsim.node import SimulatedNode
 from corosyncsim.payload import SMALLEST
+from corosyncsim.ring_user import RingCore
 
 if TYPE_CHECKING:
     from corosyncsim.cluster import Cluster

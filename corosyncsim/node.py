@@ -8,65 +8,31 @@ tells the core when it was not scheduled for long. A crash may fall between any 
 
 from __future__ import annotations
 
-from collections import deque
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable
 from enum import Enum
-from typing import Final, Protocol
 
 from corosyncd.totem.events import (
     Configuration,
     ConfigurationKind,
     Deliver,
-    Group,
     Multicast,
     Notice,
     Output,
-    Queue,
     RingId,
     StoreRingSequence,
     Unicast,
     Withheld,
 )
 from corosyncd.totem.node_list import contradictions
-from corosyncsim import wiretap
 from corosyncsim.checkers.ring_rules import Progress
 from corosyncsim.history import Process
 from corosyncsim.kernel import Kernel
 from corosyncsim.knet import KnetLinks
-from corosyncsim.network import FRAME_TYPE_OFFSET, Network
+from corosyncsim.network import Network
 from corosyncsim.node_lists import Listing
 from corosyncsim.recorder import Recorder
-
-RECEIVE_BUFFER_BYTES: Final = 1 << 20
-"""What a node's sockets hold while it is busy or paused; more is dropped, as by a kernel."""
-
-
-class RingCore(Protocol):
-    """The face of ``corosyncd.totem.ring.Ring`` that a driver and an executive use."""
-
-    token_delay: float
-
-    @property
-    def ring_id(self) -> RingId: ...
-    @property
-    def members(self) -> Sequence[int]: ...
-    @property
-    def delivered(self) -> int: ...
-    def confirmed(self, place: int, *, everywhere: bool) -> bool: ...
-    def start(self, now: float) -> None: ...
-    def receive(self, buffer: bytes, segment_size: int, now: float, source: int = ...) -> None: ...
-    def set_nodes(self, addresses: Mapping[int, str], now: float) -> None: ...
-    def handle_timer(self, now: float) -> None: ...
-    def next_timer(self) -> float | None: ...
-    def outputs(self) -> list[Output]: ...
-    def submit(self, group: Group, messages: Sequence[bytes], queue: Queue = ..., tag: int = ..., now: float = ...) -> None: ...
-    def withdraw(self, tag: int) -> int: ...
-    def queued_bytes(self, tag: int) -> int: ...
-    def synchronization_complete(self, now: float) -> None: ...
-    def leave(self, now: float) -> None: ...
-    def force_gather(self, now: float) -> None: ...
-    def resume_after_pause(self, gap: float, now: float, drain: Callable[[], None]) -> None: ...
-    def peer_port_refused(self, node: int, offender: int, now: float) -> None: ...
+from corosyncsim.ring_user import RingCore, RingUser
+from corosyncsim.socket_buffer import Datagram, SocketBuffer
 
 
 class Power(Enum):
@@ -75,43 +41,6 @@ class Power(Enum):
     DOWN = "down"
     UP = "up"
     PAUSED = "paused"
-
-
-class RingUser(Protocol):
-    """What uses the ring during one life of the node."""
-
-    synchronising: bool
-    """Whether the ring serves the queue of the round."""
-
-    def start(self, now: float) -> None:
-        """The life begins. Whenever it is ready, ``SimulatedNode.start_ring`` follows."""
-
-    def deliver(self, messages: Sequence[tuple[int, Group, bytes]], now: float) -> bool:
-        """Messages in total order; whether ``synchronization_complete`` is due behind them."""
-
-    def install(self, configuration: Configuration, now: float) -> bool:
-        """A configuration; whether ``synchronization_complete`` is due at once."""
-
-    def advance(self, now: float) -> None:
-        """All outputs of a step are carried out."""
-
-    def next_timer(self) -> float | None:
-        """When ``handle_timer`` is wanted."""
-
-    def handle_timer(self, now: float) -> None:
-        """The time has come."""
-
-    def has_work(self) -> bool:
-        """Whether something waits that comes behind datagrams and before timers."""
-
-    def work(self, now: float) -> None:
-        """Take one piece of it."""
-
-    def leave(self, now: float) -> None:
-        """The node is to stop in order: ``SimulatedNode.stop`` follows when it has."""
-
-    def end(self, *, machine: bool) -> None:
-        """The life has ended, with its whole machine or without."""
 
 
 MakeCore = Callable[[int, int, float], RingCore]
@@ -162,10 +91,7 @@ class SimulatedNode:
         self._progress = progress
         self._pause_limit = pause_limit
         self._listening = False
-        self._data: deque[tuple[bytes, int, int, int]] = deque()
-        """(bytes, segment size, sender by the node list or with knet the host, link)."""
-        self._tokens: deque[tuple[bytes, int, int, int]] = deque()
-        self._waiting_bytes = 0
+        self._sockets = SocketBuffer()
         self._paused_at = 0.0
         self._fell_asleep = 0.0
         """The same by the node's own clock."""
@@ -177,7 +103,6 @@ class SimulatedNode:
         self._rebuilding = 0
         self._refusals: list[tuple[int, int, int]] = []
         self._crash_after: int | None = None
-        self.dropped = 0
 
     @property
     def process(self) -> Process:
@@ -323,9 +248,7 @@ class SimulatedNode:
         self.configuration = None
         self._crash_after = None
         self._armed = None
-        self._data.clear()
-        self._tokens.clear()
-        self._waiting_bytes = 0
+        self._sockets.clear()
         self._listening = False
         upper, self.upper = self.upper, None
         if upper is not None:
@@ -359,20 +282,10 @@ class SimulatedNode:
             return
         if self.links is not None:
             source = sender
-        if self.power is Power.UP and self._listening and self._kernel.now >= self._busy_until and not self._waiting_bytes:
-            self._feed(buffer, segment_size, source, link)
-            return
-        if self._waiting_bytes + len(buffer) > RECEIVE_BUFFER_BYTES:
-            self.dropped += 1
-            return
-        self._waiting_bytes += len(buffer)
-        is_token = (
-            self.links is None
-            and len(buffer) > FRAME_TYPE_OFFSET
-            and buffer[FRAME_TYPE_OFFSET] in (wiretap.TOKEN, wiretap.COMMIT)
-        )
-        (self._tokens if is_token else self._data).append((buffer, segment_size, source, link))
-        if self._listening:
+        datagram = Datagram(buffer, segment_size, source, link)
+        if self.power is Power.UP and self._listening and self._kernel.now >= self._busy_until and not self._sockets:
+            self._feed(datagram)
+        elif self._sockets.add(datagram, with_knet=self.links is not None) and self._listening:
             self.wake()
 
     def wake(self) -> None:
@@ -388,11 +301,8 @@ class SimulatedNode:
             if self._kernel.now < self._busy_until:
                 self.wake()
                 return
-            waiting = (self._data or self._tokens) if self._listening else None
-            if waiting:
-                buffer, segment_size, source, link = waiting.popleft()
-                self._waiting_bytes -= len(buffer)
-                self._feed(buffer, segment_size, source, link)
+            if self._sockets and self._listening:
+                self._feed(self._sockets.take())
             elif self.upper.has_work():
                 self._busy_until = self._kernel.now + self.step_cost
                 self.upper.work(self.now())
@@ -403,16 +313,15 @@ class SimulatedNode:
 
     def _read_dry(self) -> None:
         """Read all that waits in the sockets, at one moment; the processor is busy for as long as it takes."""
-        waiting = len(self._data) + len(self._tokens)
-        while (self._data or self._tokens) and self.core is not None:
-            buffer, segment_size, source, link = (self._data or self._tokens).popleft()
-            self._waiting_bytes -= len(buffer)
-            self._feed(buffer, segment_size, source, link)
+        waiting = len(self._sockets)
+        while self._sockets and self.core is not None:
+            self._feed(self._sockets.take())
         self._busy_until = self._kernel.now + waiting * self.step_cost
 
-    def _feed(self, buffer: bytes, segment_size: int, source: int, link: int) -> None:
+    def _feed(self, datagram: Datagram) -> None:
         if self.core is None:
             return
+        buffer, segment_size, source, link = datagram
         self._busy_until = self._kernel.now + self.step_cost
         if self.links is None:
             self._recorder.read(self.process, buffer, segment_size)
@@ -433,7 +342,7 @@ class SimulatedNode:
         if self.power is not Power.UP or self.core is None or self.upper is None:
             return
         now = self._kernel.now
-        if now < self._busy_until or (self._waiting_bytes and self._listening) or self.upper.has_work():
+        if now < self._busy_until or (self._sockets and self._listening) or self.upper.has_work():
             self.wake()
             return
         due, upper_due = self.core.next_timer(), self.upper.next_timer()
@@ -494,7 +403,7 @@ class SimulatedNode:
             if self.links is not None:
                 self.links.flush()
             if complete:
-                self.core.synchronization_complete(self.now())
+                self.core.synchronization_complete()
                 self.upper.synchronising = False
         if self.core is None or self.upper is None:
             return

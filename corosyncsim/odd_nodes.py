@@ -9,9 +9,10 @@ from typing import TYPE_CHECKING, Final
 from corosyncsim.bare import Bare
 from corosyncsim.faults import Fault
 from corosyncsim.history import NodeLists
-from corosyncsim.node import RingCore, SimulatedNode
+from corosyncsim.node import SimulatedNode
 from corosyncsim.node_lists import HARMLESS, RELOAD, Listing, Mistake, true_listing
 from corosyncsim.recorder import Recorder
+from corosyncsim.ring_user import RingCore
 
 if TYPE_CHECKING:
     from corosyncsim.cluster import Cluster

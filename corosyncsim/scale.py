@@ -132,7 +132,7 @@ class Host:
         """The same while this node is at work already (``on_delivery``)."""
         now = self._world.kernel.now
         body = _NUMBER.pack(self.node_id, now) + bytes(size - _NUMBER.size)
-        self.ring.submit(Group.ENGINES, [body] * count, Queue.NORMAL, 1, now)
+        self.ring.submit(Group.ENGINES, [body] * count, Queue.NORMAL, 1)
         self._owed += count * self._world.costs.hand_over
 
     def fail(self, *, host_too: bool) -> None:
@@ -221,7 +221,7 @@ class Host:
                 spent = self._send(frames, 0, b"", spent)
             if complete:
                 self.synchronised_at = self._world.kernel.now
-                ring.synchronization_complete(self._world.kernel.now)
+                ring.synchronization_complete()
         self._world.kernel.after(spent * MICROSECOND, self._work)
 
     def _send(self, frames: list[bytes], target: int, token: bytes, spent: float) -> float:
@@ -275,7 +275,7 @@ class Host:
 
     def _send_barrier(self, ring_id: RingId) -> None:
         body = _BARRIER.pack(*ring_id, self._step)
-        self.ring.submit(Group.SYNC, [self.node_id.to_bytes(4, "little") + body], Queue.SYNC, 0, self._world.kernel.now)
+        self.ring.submit(Group.SYNC, [self.node_id.to_bytes(4, "little") + body], Queue.SYNC)
 
     def _barrier(self, body: bytes) -> bool:
         """Whether the last service's barriers are all here."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from hashlib import sha256
 from typing import Final
 
 from corosyncsim.checkers import PROPERTIES
@@ -40,9 +41,15 @@ def summary(reports: Sequence[Report], spent: Spent) -> Iterator[str]:
     faults: Counter[str] = sum((report.faults for report in reports), Counter())
     yield f"{faults.total():,} faults: " + ", ".join(f"{count:,} × {kind}" for kind, count in sorted(faults.items()))
     yield from _longest(reports)
+    yield f"trace digest {_digest(reports)}"
     judged = frozenset[int]().union(*(report.properties for report in reports))
     yield f"properties checked: {', '.join(f'{number} {PROPERTIES[number]}' for number in sorted(judged))}"
     yield _verdict(reports)
+
+
+def _digest(reports: Sequence[Report]) -> str:
+    """The same for the same seeds and options wherever they run; another one means that a run went differently."""
+    return sha256("".join(report.trace_digest for report in reports).encode()).hexdigest()
 
 
 def _speed(actions: int, simulated: float, seconds: float) -> str:

@@ -6,8 +6,16 @@ with Cfg() as cfg:
         print(interface.name, interface.status)
 """
 
-from libcfg.api import AsyncCfg, Cfg
+from typing import TYPE_CHECKING
+
+from coroipc.library import on_demand
+from libcfg.api import Cfg
 from libcfg.messages import Interface, LinkStatus, NodeStatus, ShutdownFlag, ShutdownRequested
+
+if TYPE_CHECKING:
+    from libcfg.async_api import AsyncCfg
+else:
+    __getattr__ = on_demand(__name__, "AsyncCfg")
 
 __all__ = [
     "AsyncCfg",

@@ -3,12 +3,9 @@
 Source: corosync/cfg.h, docs/protocol/client-api.md §6 and §11.
 """
 
-from __future__ import annotations
-
-import ipaddress
 import struct
 from enum import IntEnum
-from typing import Annotated, Final, NamedTuple
+from typing import Annotated, Final, NamedTuple, Self
 
 from coroipc.errors import InvalidParameter, MessageError
 from coroipc.layouts import (
@@ -76,10 +73,6 @@ class Response(IntEnum):
     RELOAD_CONFIG = 14
     REOPEN_LOG_FILES = 15
     NODE_STATUS_GET = 16
-
-
-RESPONSE_IDS: Final[dict[int, int]] = {request: Response[request.name] for request in Request}
-"""The response id that answers each request."""
 
 
 class ShutdownFlag(IntEnum):
@@ -196,8 +189,10 @@ class GetNodeAddrsResponse(NamedTuple):
     addresses: Annotated[tuple[bytes, ...], ListField(number_of_elements("I"), _ADDRESS_SIZE, b"".join, _split_addresses)] = ()
 
     @classmethod
-    def from_text(cls, addresses: tuple[str, ...]) -> GetNodeAddrsResponse:
+    def from_text(cls, addresses: tuple[str, ...]) -> Self:
         """Of addresses as text; the family is the first one's. Raises ValueError for what is no address."""
+        import ipaddress  # Only the engine needs it.
+
         parsed = [ipaddress.ip_address(text) for text in addresses]
         family = AF_INET6 if parsed and parsed[0].version == 6 else AF_INET
         return cls(family if parsed else 0, tuple(address.packed.ljust(_ADDRESS_SIZE, b"\0") for address in parsed))
@@ -207,6 +202,8 @@ class GetNodeAddrsResponse(NamedTuple):
         length = {AF_INET: 4, AF_INET6: 16}.get(self.family)
         if length is None and self.addresses:
             raise MessageError(f"corosync_cfg_get_node_addrs: unknown address family {self.family}")
+        import ipaddress
+
         return tuple(str(ipaddress.ip_address(address[:length])) for address in self.addresses)
 
 

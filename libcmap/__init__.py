@@ -7,11 +7,19 @@ with Cmap() as cmap:
         print(key, value.value)
 """
 
+from typing import TYPE_CHECKING
+
+from coroipc.library import on_demand
 from coroipc.map_values import ValueType
-from libcmap.api import AsyncCmap, Cmap
+from libcmap.api import Cmap
 from libcmap.messages import IterationNextResponse, Map, Track
 from libcmap.session import KeyChange, Tracker
 from libcmap.values import Plain, Value
+
+if TYPE_CHECKING:
+    from libcmap.async_api import AsyncCmap
+else:
+    __getattr__ = on_demand(__name__, "AsyncCmap")
 
 __all__ = [
     "AsyncCmap",

@@ -5,12 +5,13 @@ Source: cmap_overview(8), docs/protocol/client-api.md §2.
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import Iterator
+from functools import partial
 from typing import Unpack
 
-from coroipc.errors import NoSections, NotExist
+from coroipc.errors import NotExist
 from coroipc.handshake import Daemon
-from coroipc.library import AsyncLibrary, BlockingLibrary, call
+from coroipc.library import BlockingLibrary, call
 from libcmap import messages
 from libcmap.messages import IterationNextResponse, Map, Track
 from libcmap.session import ANY_CHANGE, KeyChange, Session, Tracker, set_value
@@ -131,16 +132,7 @@ class Cmap(BlockingLibrary[KeyChange]):
 
         C: cmap_iter_init, _next, _finalize. Raises NameTooLong, LibraryError.
         """
-        handle = self.iteration_initialize(prefix)
-        try:
-            while True:
-                try:
-                    yield self.iteration_next(handle)
-                except NoSections:
-                    return
-        finally:
-            if not self._closed:
-                self.iteration_finalize(handle)
+        return self._iterate(partial(self.iteration_initialize, prefix), self.iteration_next, self.iteration_finalize)
 
     def items(self, prefix: str = "") -> Iterator[tuple[str, Value]]:
         """Yield the keys that start with ``prefix`` with their values; a key deleted meanwhile is left out.
@@ -150,89 +142,6 @@ class Cmap(BlockingLibrary[KeyChange]):
         for entry in self.iterate(prefix):
             try:
                 value = self.get_typed(entry.key)
-            except NotExist:
-                continue
-            yield entry.key, value
-
-
-class AsyncCmap(AsyncLibrary[KeyChange]):
-    """One connection to the configuration map or, with ``Map.STATS``, to the statistics, for asyncio."""
-
-    def __init__(self, map_id: int = Map.ICMAP, **daemon: Unpack[Daemon]) -> None:
-        """The arguments are those of ``Cmap``; nothing happens before ``connect``."""
-        session = self._session = Session(map_id)
-        super().__init__("cmap", session.event, session.choose_map, **daemon)
-
-    async def get(self, key: str) -> Plain:
-        """``Cmap.get`` for asyncio."""
-        return (await self._run(self._session.get(key))).value
-
-    async def get_typed(self, key: str) -> Value:
-        """``Cmap.get_typed`` for asyncio."""
-        return await self._run(self._session.get(key))
-
-    async def set(self, key: str, value: Plain, kind: int | None = None) -> None:
-        """``Cmap.set`` for asyncio."""
-        await self._run(set_value(key, value, kind))
-
-    async def delete(self, key: str) -> None:
-        """``Cmap.delete`` for asyncio."""
-        await self._run(call(messages.DeleteRequest(key)))
-
-    async def adjust(self, key: str, step: int) -> None:
-        """``Cmap.adjust`` for asyncio."""
-        await self._run(call(messages.AdjustRequest(key, step)))
-
-    async def increment(self, key: str) -> None:
-        """``Cmap.increment`` for asyncio."""
-        await self._run(call(messages.AdjustRequest(key, 1)))
-
-    async def decrement(self, key: str) -> None:
-        """``Cmap.decrement`` for asyncio."""
-        await self._run(call(messages.AdjustRequest(key, -1)))
-
-    async def iteration_initialize(self, prefix: str = "") -> int:
-        """``Cmap.iteration_initialize`` for asyncio."""
-        return (await self._run(call(messages.IterationRequest(prefix), messages.IterationResponse))).handle
-
-    async def iteration_next(self, handle: int) -> IterationNextResponse:
-        """``Cmap.iteration_next`` for asyncio."""
-        return await self._run(call(messages.IterationNextRequest(handle), IterationNextResponse))
-
-    async def iteration_finalize(self, handle: int) -> None:
-        """``Cmap.iteration_finalize`` for asyncio."""
-        await self._run(call(messages.IterationFinalizeRequest(handle)))
-
-    async def set_current_map(self, map_id: int) -> None:
-        """``Cmap.set_current_map`` for asyncio."""
-        await self._run(call(messages.SetCurrentMapRequest(map_id)))
-
-    async def track(self, key: str = "", kind: Track = ANY_CHANGE, *, prefix: bool = False) -> Tracker:
-        """``Cmap.track`` for asyncio."""
-        return await self._run(self._session.track(key, kind, prefix=prefix))
-
-    async def untrack(self, tracker: Tracker) -> None:
-        """``Cmap.untrack`` for asyncio."""
-        await self._run(self._session.untrack(tracker))
-
-    async def iterate(self, prefix: str = "") -> AsyncIterator[IterationNextResponse]:
-        """``Cmap.iterate`` for asyncio."""
-        handle = await self.iteration_initialize(prefix)
-        try:
-            while True:
-                try:
-                    yield await self.iteration_next(handle)
-                except NoSections:
-                    return
-        finally:
-            if self._usable:
-                await self.iteration_finalize(handle)
-
-    async def items(self, prefix: str = "") -> AsyncIterator[tuple[str, Value]]:
-        """``Cmap.items`` for asyncio."""
-        async for entry in self.iterate(prefix):
-            try:
-                value = await self.get_typed(entry.key)
             except NotExist:
                 continue
             yield entry.key, value

@@ -3,10 +3,8 @@
 Source: cmap_overview(8), docs/protocol/client-api.md §2.1 to §2.3 and §11.
 """
 
-from __future__ import annotations
-
 import struct
-from enum import IntEnum, IntFlag
+from enum import IntEnum
 from typing import Annotated, Final, NamedTuple
 
 from coroipc.errors import InvalidParameter, NameTooLong
@@ -26,13 +24,10 @@ from coroipc.layouts import (
     message,
     number_of_elements,
 )
+from coroipc.map_values import Track as Track
 
 KEY_LIMIT: Final = 255
 """Longest key name (CMAP_KEYNAME_MAXLEN)."""
-KEY_MINIMUM: Final = 3
-"""Shortest key name (CMAP_KEYNAME_MINLEN); the daemon checks it for new keys."""
-VALUE_LIMIT: Final = 16384
-"""Longest value in bytes; the daemon checks it."""
 
 
 class Request(IntEnum):
@@ -66,10 +61,7 @@ class Response(IntEnum):
     SET_CURRENT_MAP = 10
 
 
-RESPONSE_IDS: Final[dict[int, int]] = {
-    **{number: number for number in range(Request.SET, Request.SET_CURRENT_MAP)},
-    Request.SET_CURRENT_MAP: Response.SET_CURRENT_MAP,
-}
+RESPONSE_IDS: Final[dict[int, int]] = {request: Response[request.name] for request in Request}
 """The response id that answers each request."""
 
 
@@ -78,15 +70,6 @@ class Map(IntEnum):
 
     ICMAP = 0
     STATS = 1
-
-
-class Track(IntFlag):
-    """Bits of a tracker's type; DELETE, MODIFY and ADD are also the values of a notification's event field."""
-
-    DELETE = 1
-    MODIFY = 2
-    ADD = 4
-    PREFIX = 8
 
 
 def _pack_key(key: str) -> tuple[int, bytes]:

@@ -3,10 +3,7 @@
 Source: cmap_get(3), cmap_track_add(3), docs/protocol/client-api.md §2.1 and §2.3.
 """
 
-from __future__ import annotations
-
-from dataclasses import dataclass
-from typing import Final
+from typing import Final, NamedTuple
 
 from coroipc.errors import InvalidParameter, MessageError, TryAgain
 from coroipc.library import Operation, call
@@ -23,8 +20,7 @@ GET_ATTEMPTS: Final = 8
 """How often a value that grows between two requests is asked for again."""
 
 
-@dataclass(frozen=True, slots=True)
-class Tracker:
+class Tracker(NamedTuple):
     """One interest in changes, as ``track`` returns it and ``untrack`` takes it."""
 
     instance: int
@@ -35,8 +31,7 @@ class Tracker:
     """The daemon's own name for it."""
 
 
-@dataclass(frozen=True, slots=True)
-class KeyChange:
+class KeyChange(NamedTuple):
     """A key was added, modified or deleted. ``tracker`` is the ``instance`` of the Tracker that it matched."""
 
     tracker: int

@@ -3,9 +3,8 @@
 Source: cmap_overview(8), docs/protocol/client-api.md §2.2.
 """
 
-from __future__ import annotations
-
 import struct
+from contextlib import suppress
 from typing import NamedTuple
 
 from coroipc.errors import InvalidParameter, MessageError
@@ -33,10 +32,8 @@ def guess_type(value: Plain) -> ValueType:
             return ValueType.UINT8
         case int():
             for kind in (ValueType.UINT32, ValueType.INT32, ValueType.UINT64, ValueType.INT64):
-                width = FORMATS[kind].size * 8
-                signed = kind in (ValueType.INT32, ValueType.INT64)
-                low, high = (-(1 << width - 1), 1 << width - 1) if signed else (0, 1 << width)
-                if low <= value < high:
+                with suppress(struct.error):
+                    FORMATS[kind].pack(value)
                     return kind
             raise InvalidParameter(f"cmap value {value} needs more than 64 bits")
         case float():

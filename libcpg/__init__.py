@@ -7,7 +7,10 @@ with Cpg() as cpg:
         print(event)
 """
 
-from libcpg.api import AsyncCpg, Cpg
+from typing import TYPE_CHECKING
+
+from coroipc.library import on_demand
+from libcpg.api import Cpg
 from libcpg.messages import (
     ATOMIC_MESSAGE_LIMIT,
     GROUP_NAME_LIMIT,
@@ -22,6 +25,11 @@ from libcpg.messages import (
 )
 from libcpg.session import Event
 from libcpg.zero_copy_buffer import ZeroCopyBuffer
+
+if TYPE_CHECKING:
+    from libcpg.async_api import AsyncCpg
+else:
+    __getattr__ = on_demand(__name__, "AsyncCpg")
 
 __all__ = [
     "ATOMIC_MESSAGE_LIMIT",

@@ -5,21 +5,21 @@ Source: cpg_overview(8), docs/protocol/client-api.md §3.
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterator, Sequence
+from collections.abc import Iterator, Sequence
+from functools import partial
 from typing import Unpack
 
-from coroipc.errors import NoSections
-from coroipc.handshake import Daemon
+from coroipc.handshake import LARGE_MESSAGES, Daemon
 from coroipc.layouts import Buffer
-from coroipc.library import AsyncLibrary, BlockingLibrary, call
+from coroipc.library import BlockingLibrary, call
 from libcpg import messages, zero_copy_buffer
 from libcpg.assembly import ASSEMBLY_LIMIT
-from libcpg.messages import ATOMIC_MESSAGE_LIMIT, Address, Guarantee, Iteration, IterationNextResponse
-from libcpg.session import FLOW_CONTROL_DISABLED, Event, Group, Session, group_name, open_iteration
+from libcpg.messages import Address, Guarantee, Iteration, IterationNextResponse
+from libcpg.session import Event, Group, LocalAnswers, Session, group_name, open_iteration
 from libcpg.zero_copy_buffer import ZeroCopyBuffer
 
 
-class Cpg(BlockingLibrary[Event]):
+class Cpg(BlockingLibrary[Event], LocalAnswers):
     """One connection to the cpg service; one connection joins one group, once."""
 
     def __init__(
@@ -34,7 +34,7 @@ class Cpg(BlockingLibrary[Event]):
         yet), AccessDenied.
         """
         session = self._session = Session(initial_totem_configuration=initial_totem_configuration, assembly_limit=assembly_limit)
-        super().__init__("cpg", session.event, closing=session.finalize, **daemon)
+        super().__init__("cpg", session.event, closing=session.finalize, max_message_size=LARGE_MESSAGES, **daemon)
 
     def join(self, group: Group) -> None:
         """Join a group. The effect is the ConfigurationChange that lists this process as joined; wait for it.
@@ -128,112 +128,5 @@ class Cpg(BlockingLibrary[Event]):
         C: cpg_iteration_initialize, _next, _finalize. Raises InvalidParameter, NameTooLong, LibraryError.
         """
         kind = Iteration.ONE_GROUP if group is not None else Iteration.NAME_ONLY if names_only else Iteration.ALL
-        handle = self.iteration_initialize(kind, group or b"")
-        try:
-            while True:
-                try:
-                    yield self.iteration_next(handle)
-                except NoSections:
-                    return
-        finally:
-            if not self._closed:
-                self.iteration_finalize(handle)
-
-    @property
-    def max_atomic_message_size(self) -> int:
-        """Longest message in bytes that travels in one piece (C: cpg_max_atomic_msgsize_get)."""
-        return ATOMIC_MESSAGE_LIMIT
-
-    @property
-    def flow_control_state(self) -> int:
-        """Always 0, disabled: real back pressure is TryAgain (C: cpg_flow_control_state_get)."""
-        return FLOW_CONTROL_DISABLED
-
-    @property
-    def dropped_messages(self) -> int:
-        """Fragmented messages dropped because they broke their announcement or ``assembly_limit``."""
-        return self._session.assembly.dropped
-
-
-class AsyncCpg(AsyncLibrary[Event]):
-    """One connection to the cpg service, for asyncio; one connection joins one group, once."""
-
-    def __init__(
-        self, *, initial_totem_configuration: bool = False, assembly_limit: int = ASSEMBLY_LIMIT, **daemon: Unpack[Daemon]
-    ) -> None:
-        """The arguments are those of ``Cpg``; nothing happens before ``connect``."""
-        session = self._session = Session(initial_totem_configuration=initial_totem_configuration, assembly_limit=assembly_limit)
-        super().__init__("cpg", session.event, closing=session.finalize, **daemon)
-
-    async def join(self, group: Group) -> None:
-        """``Cpg.join`` for asyncio."""
-        await self._run(self._session.join(group))
-
-    async def leave(self, group: Group) -> None:
-        """``Cpg.leave`` for asyncio."""
-        await self._run(self._session.leave(group))
-
-    async def mcast(self, data: Buffer | Sequence[Buffer], guarantee: int = Guarantee.AGREED) -> None:
-        """``Cpg.mcast`` for asyncio."""
-        await self._run(self._session.mcast(data, guarantee))
-
-    async def zero_copy_allocate(self, size: int) -> ZeroCopyBuffer:
-        """``Cpg.zero_copy_allocate`` for asyncio."""
-        return await self._run(zero_copy_buffer.allocate(size))
-
-    async def zero_copy_mcast(self, buffer: ZeroCopyBuffer, length: int | None = None, guarantee: int = Guarantee.AGREED) -> None:
-        """``Cpg.zero_copy_mcast`` for asyncio."""
-        await self._run(zero_copy_buffer.mcast(buffer, length, guarantee))
-
-    async def zero_copy_free(self, buffer: ZeroCopyBuffer) -> None:
-        """``Cpg.zero_copy_free`` for asyncio."""
-        await self._run(zero_copy_buffer.free(buffer))
-
-    async def membership(self, group: Group) -> tuple[Address, ...]:
-        """``Cpg.membership`` for asyncio."""
-        return (await self._run(call(messages.MembershipRequest(group_name(group)), messages.MembershipResponse))).members
-
-    async def local_nodeid(self) -> int:
-        """``Cpg.local_nodeid`` for asyncio."""
-        return (await self._run(call(messages.LocalRequest(), messages.LocalResponse))).nodeid
-
-    async def iteration_initialize(self, kind: int, group: Group = b"") -> int:
-        """``Cpg.iteration_initialize`` for asyncio."""
-        return await self._run(open_iteration(kind, group))
-
-    async def iteration_next(self, handle: int) -> IterationNextResponse:
-        """``Cpg.iteration_next`` for asyncio."""
-        return await self._run(call(messages.IterationNextRequest(handle), IterationNextResponse))
-
-    async def iteration_finalize(self, handle: int) -> None:
-        """``Cpg.iteration_finalize`` for asyncio."""
-        await self._run(call(messages.IterationFinalizeRequest(handle)))
-
-    async def iterate(self, group: Group | None = None, *, names_only: bool = False) -> AsyncIterator[IterationNextResponse]:
-        """``Cpg.iterate`` for asyncio."""
-        kind = Iteration.ONE_GROUP if group is not None else Iteration.NAME_ONLY if names_only else Iteration.ALL
-        handle = await self.iteration_initialize(kind, group or b"")
-        try:
-            while True:
-                try:
-                    yield await self.iteration_next(handle)
-                except NoSections:
-                    return
-        finally:
-            if self._usable:
-                await self.iteration_finalize(handle)
-
-    @property
-    def max_atomic_message_size(self) -> int:
-        """Longest message in bytes that travels in one piece (C: cpg_max_atomic_msgsize_get)."""
-        return ATOMIC_MESSAGE_LIMIT
-
-    @property
-    def flow_control_state(self) -> int:
-        """Always 0, disabled: real back pressure is TryAgain (C: cpg_flow_control_state_get)."""
-        return FLOW_CONTROL_DISABLED
-
-    @property
-    def dropped_messages(self) -> int:
-        """Fragmented messages dropped because they broke their announcement or ``assembly_limit``."""
-        return self._session.assembly.dropped
+        start = partial(self.iteration_initialize, kind, group or b"")
+        return self._iterate(start, self.iteration_next, self.iteration_finalize)

@@ -3,8 +3,6 @@
 Source: cpg_overview(8), docs/protocol/client-api.md §3.1, §3.2 and §11.
 """
 
-from __future__ import annotations
-
 from enum import IntEnum
 from typing import Annotated, Final, NamedTuple
 

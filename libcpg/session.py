@@ -13,27 +13,9 @@ from typing import Any, Final
 from coroipc.errors import Busy, CorosyncError, InvalidParameter, NameTooLong, NotExist, TryAgain
 from coroipc.layouts import Buffer, encode
 from coroipc.library import OneWay, Operation, Sleep, call
+from libcpg import messages
 from libcpg.assembly import ASSEMBLY_LIMIT, Assembly
-from libcpg.messages import (
-    ATOMIC_MESSAGE_LIMIT,
-    GROUP_NAME_LIMIT,
-    ConfigurationChange,
-    Deliver,
-    FinalizeRequest,
-    Fragment,
-    Guarantee,
-    Iteration,
-    IterationRequest,
-    IterationResponse,
-    JoinFlag,
-    JoinRequest,
-    LeaveRequest,
-    McastRequest,
-    PartialDeliver,
-    PartialMcastRequest,
-    TotemConfiguration,
-    decode_event,
-)
+from libcpg.messages import ATOMIC_MESSAGE_LIMIT, ConfigurationChange, Deliver, Fragment, Guarantee, TotemConfiguration
 
 Group = str | bytes
 """A group's name: bytes, or text that is taken as UTF-8."""
@@ -65,7 +47,7 @@ class Session:
         ``pid`` is what groups know this program by, where that is not the process that runs here (a simulated program).
         """
         self._pid = pid
-        self.flags = JoinFlag.INITIAL_TOTEM_CONFIGURATION if initial_totem_configuration else 0
+        self.flags = messages.JoinFlag.INITIAL_TOTEM_CONFIGURATION if initial_totem_configuration else 0
         self.assembly = Assembly(assembly_limit)
         self._in_group = False
         # Receivers know the fragments of a message by their sender alone: only one message of a connection may be under way.
@@ -73,8 +55,8 @@ class Session:
 
     def event(self, message: bytes) -> Event | None:
         """None for a fragment that does not complete its message. Raises MessageError."""
-        event = decode_event(message)
-        if isinstance(event, PartialDeliver):
+        event = messages.decode_event(message)
+        if isinstance(event, messages.PartialDeliver):
             return self.assembly.add(event)
         if isinstance(event, ConfigurationChange):
             for address in event.left:
@@ -83,13 +65,13 @@ class Session:
 
     def join(self, group: Group) -> Operation[None]:
         """Join a group, once an earlier join or leave of this connection is through."""
-        request = JoinRequest(group_name(group), self._pid or os.getpid(), self.flags)
+        request = messages.JoinRequest(group_name(group), self._pid or os.getpid(), self.flags)
         yield from _repeat(request, Busy, BUSY_RETRIES)
         self._in_group = True
 
     def leave(self, group: Group) -> Operation[None]:
         """Leave a group, once the join is through."""
-        yield from _repeat(LeaveRequest(group_name(group), self._pid or os.getpid()), Busy, BUSY_RETRIES)
+        yield from _repeat(messages.LeaveRequest(group_name(group), self._pid or os.getpid()), Busy, BUSY_RETRIES)
         self._in_group = False
 
     def mcast(self, data: Buffer | Sequence[Buffer], guarantee: int = Guarantee.AGREED) -> Operation[None]:
@@ -102,7 +84,7 @@ class Session:
             if not self._in_group:
                 # The daemon does not answer these: it drops the message, and the C library reports success.
                 raise NotExist("cpg_mcast_joined: this connection has joined no group")
-            yield OneWay(encode(McastRequest(b"".join(pieces), guarantee)), MCAST_FLOW_LIMIT)
+            yield OneWay(encode(messages.McastRequest(b"".join(pieces), guarantee)), MCAST_FLOW_LIMIT)
             return
         if total > 0xFFFFFFFF:
             raise InvalidParameter(f"cpg_mcast_joined: {total} bytes")
@@ -112,7 +94,7 @@ class Session:
             sent = 0
             for part in _cut(pieces):
                 kind = Fragment.FIRST if sent == 0 else Fragment.LAST if sent + len(part) == total else Fragment.CONTINUED
-                request = PartialMcastRequest(bytes(part), total, kind, guarantee)
+                request = messages.PartialMcastRequest(bytes(part), total, kind, guarantee)
                 yield from _repeat(request, TryAgain, NO_ROOM_RETRIES, MCAST_FLOW_LIMIT)
                 sent += len(part)
         finally:
@@ -120,22 +102,43 @@ class Session:
 
     def finalize(self) -> Operation[None]:
         """The last operation: no more events, and everything multicast before is on its way when it is answered."""
-        yield from _repeat(FinalizeRequest(), TryAgain, NO_ROOM_RETRIES)
+        yield from _repeat(messages.FinalizeRequest(), TryAgain, NO_ROOM_RETRIES)
+
+
+class LocalAnswers:
+    """What ``Cpg`` and ``AsyncCpg`` know without asking the daemon."""
+
+    _session: Session
+
+    @property
+    def max_atomic_message_size(self) -> int:
+        """Longest message in bytes that travels in one piece (C: cpg_max_atomic_msgsize_get)."""
+        return ATOMIC_MESSAGE_LIMIT
+
+    @property
+    def flow_control_state(self) -> int:
+        """Always 0, disabled: real back pressure is TryAgain (C: cpg_flow_control_state_get)."""
+        return FLOW_CONTROL_DISABLED
+
+    @property
+    def dropped_messages(self) -> int:
+        """Fragmented messages dropped because they broke their announcement or ``assembly_limit``."""
+        return self._session.assembly.dropped
 
 
 def group_name(group: Group) -> bytes:
     """The bytes of a group's name. Raises NameTooLong past 128."""
     name = group.encode() if isinstance(group, str) else bytes(group)
-    if len(name) > GROUP_NAME_LIMIT:
-        raise NameTooLong(f"cpg group name of {len(name)} bytes, at most {GROUP_NAME_LIMIT}")
+    if len(name) > messages.GROUP_NAME_LIMIT:
+        raise NameTooLong(f"cpg group name of {len(name)} bytes, at most {messages.GROUP_NAME_LIMIT}")
     return name
 
 
 def open_iteration(kind: int, group: Group) -> Operation[int]:
     """Open a snapshot of all groups and return its handle."""
-    if bool(group) != (kind == Iteration.ONE_GROUP):
+    if bool(group) != (kind == messages.Iteration.ONE_GROUP):
         raise InvalidParameter("cpg iteration: a group is given for ONE_GROUP and for no other kind")
-    return (yield from call(IterationRequest(group_name(group), kind), IterationResponse)).handle
+    return (yield from call(messages.IterationRequest(group_name(group), kind), messages.IterationResponse)).handle
 
 
 def _length(piece: Buffer) -> int:

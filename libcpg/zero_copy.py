@@ -6,13 +6,11 @@ mcast request follows, and the message behind it is what the program writes.
 Source: docs/protocol/client-api.md §3.1 and §3.7.
 """
 
-from __future__ import annotations
-
 import struct
 from typing import Annotated, Final, NamedTuple
 
-from coroipc.layouts import REQUEST, U64, Field, layout, message
-from libcpg.messages import McastRequest, Request
+from coroipc.layouts import REQUEST, U64, Field, message
+from libcpg.messages import Request
 
 DIRECTORY: Final = "/dev/shm"
 FILE_PREFIX: Final = "corosync_zerocopy-"
@@ -24,7 +22,8 @@ SIZE: Final = struct.Struct("=i")
 ADDRESS: Final = struct.Struct("=Q")
 ADDRESS_OFFSET: Final = 8
 MESSAGE_OFFSET: Final = 16
-DATA_OFFSET: Final = MESSAGE_OFFSET + layout(McastRequest).size
+DATA_OFFSET: Final = MESSAGE_OFFSET + 40
+"""Behind the header and the fixed part of an McastRequest."""
 
 
 @message(REQUEST, Request.ZERO_COPY_ALLOCATE, "cpg_zcb_alloc")

@@ -37,12 +37,12 @@ class ZeroCopyBuffer:
 
     def __init__(self, size: int) -> None:
         """Use ``zero_copy_allocate`` of a connection. Raises CorosyncError by errno: NoSpace where /dev/shm is full."""
-        self._file_size = DATA_OFFSET + size
+        self.file_size = DATA_OFFSET + size
         try:
             self.path, descriptor = _make_file()
             try:
-                os.posix_fallocate(descriptor, 0, self._file_size)
-                self._memory = mmap.mmap(descriptor, self._file_size)
+                os.posix_fallocate(descriptor, 0, self.file_size)
+                self._memory = mmap.mmap(descriptor, self.file_size)
             except BaseException:
                 self.unlink()
                 raise
@@ -52,7 +52,7 @@ class ZeroCopyBuffer:
             raise error_for(status_from_errno(error.errno or 0), f"a zero-copy buffer of {size} bytes") from error
         self.data = memoryview(self._memory)[DATA_OFFSET:]
         """The message's place, writable."""
-        SIZE.pack_into(self._memory, 0, self._file_size)
+        SIZE.pack_into(self._memory, 0, self.file_size)
         self._freed = False
 
     @property
@@ -60,11 +60,6 @@ class ZeroCopyBuffer:
         """What the daemon calls it; 0 when it has not taken it."""
         address: int = ADDRESS.unpack_from(self._memory, ADDRESS_OFFSET)[0]
         return address
-
-    @property
-    def file_size(self) -> int:
-        """Bytes of the file."""
-        return self._file_size
 
     def prepare(self, length: int, guarantee: int) -> None:
         """Write the head of a message of the first ``length`` bytes."""

@@ -7,7 +7,10 @@ with Quorum() as quorum:
         print(event)
 """
 
-from libquorum.api import AsyncQuorum, Quorum
+from typing import TYPE_CHECKING
+
+from coroipc.library import on_demand
+from libquorum.api import Quorum
 from libquorum.messages import (
     Event,
     Model,
@@ -17,6 +20,11 @@ from libquorum.messages import (
     QuorumNotificationV0,
     Track,
 )
+
+if TYPE_CHECKING:
+    from libquorum.async_api import AsyncQuorum
+else:
+    __getattr__ = on_demand(__name__, "AsyncQuorum")
 
 __all__ = [
     "AsyncQuorum",

@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import Unpack
 
 from coroipc.handshake import Daemon
-from coroipc.library import AsyncLibrary, BlockingLibrary, Operation, call
+from coroipc.library import BlockingLibrary, Operation, call
 from libquorum import messages
 from libquorum.messages import Event, Model, Provider, Track, decode_event
 
@@ -63,32 +63,6 @@ class Quorum(BlockingLibrary[Event]):
         C: quorum_trackstop. Raises LibraryError.
         """
         self._run(call(messages.TrackstopRequest()))
-
-    @property
-    def provider(self) -> int:
-        """Whether a quorum provider decides: a Provider, as the daemon said at connect."""
-        return self._session.provider
-
-
-class AsyncQuorum(AsyncLibrary[Event]):
-    """One connection to the quorum service, for asyncio."""
-
-    def __init__(self, model: int = Model.V1, **daemon: Unpack[Daemon]) -> None:
-        """The arguments are those of ``Quorum``; nothing happens before ``connect``."""
-        self._session = Session(model)
-        super().__init__("quorum", decode_event, self._session.choose_model, **daemon)
-
-    async def getquorate(self) -> bool:
-        """``Quorum.getquorate`` for asyncio."""
-        return (await self._run(call(messages.GetquorateRequest(), messages.GetquorateResponse))).quorate
-
-    async def trackstart(self, flags: int = Track.CHANGES) -> None:
-        """``Quorum.trackstart`` for asyncio."""
-        await self._run(call(messages.TrackstartRequest(flags)))
-
-    async def trackstop(self) -> None:
-        """``Quorum.trackstop`` for asyncio."""
-        await self._run(call(messages.TrackstopRequest()))
 
     @property
     def provider(self) -> int:

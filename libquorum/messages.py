@@ -3,10 +3,8 @@
 Source: quorum_overview(3), docs/protocol/client-api.md §4 and §11.
 """
 
-from __future__ import annotations
-
 from enum import IntEnum, IntFlag
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from coroipc.layouts import REQUEST, RESPONSE, U32, U64, Buffer, Flag, PackedWords, Words, decode_event_of, message
 
@@ -32,16 +30,6 @@ class Response(IntEnum):
     MODEL_GETTYPE = 5
     NOTIFICATION_V1 = 6
     NODELIST = 7
-
-
-RESPONSE_IDS: Final[dict[int, int]] = {
-    Request.GETQUORATE: Response.GETQUORATE,
-    Request.TRACKSTART: Response.TRACKSTART,
-    Request.TRACKSTOP: Response.TRACKSTOP,
-    Request.GETTYPE: Response.GETTYPE,
-    Request.MODEL_GETTYPE: Response.MODEL_GETTYPE,
-}
-"""The response id that answers each request."""
 
 
 class Model(IntEnum):

@@ -7,9 +7,11 @@ from __future__ import annotations
 
 import os
 import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Unpack
 
-from coroipc.errors import InvalidParameter
+from coroipc.errors import BadHandle, InvalidParameter
 from coroipc.handshake import Daemon
 from libcmap import Cmap
 from libquorum import Quorum
@@ -17,7 +19,7 @@ from libsam.health import HealthCheck, HeartbeatThread
 from libsam.pipes import Command, Message, ProgramEnd
 from libsam.policy import Policy, Settings, checked_data, checked_settings, checked_signal
 from libsam.quorum import QuorumWatch
-from libsam.states import Call, State, following
+from libsam.states import TRANSITIONS, State
 from libsam.status_keys import StatusKeys
 from libsam.supervisor import Supervisor
 
@@ -55,12 +57,11 @@ class Sam:
         With QUORUM, connect to the quorum service. C: sam_initialize. Raises BadHandle (done already), InvalidParameter;
         with QUORUM also LibraryError, SecurityError, TryAgain, AccessDenied.
         """
-        with self._lock:
-            after = following(Call.INITIALIZE, self._state)
+        with self._call("sam_initialize"):
             settings = checked_settings(interval_ms, policy)
             if settings.policy & Policy.QUORUM:
                 self._quorum = QuorumWatch(lambda: Quorum(**self._daemon))
-            self._settings, self._state = settings, after
+            self._settings = settings
 
     def register(self) -> int:
         """Become supervised: the process forks, its parent stays in this call as the supervisor, the child returns.
@@ -72,22 +73,18 @@ class Sam:
         all instances share. C: sam_register. Raises BadHandle, LibraryError (no pipe, no process); with CMAP also TryAgain,
         AccessDenied.
         """
-        with self._lock:
-            after = following(Call.REGISTER, self._state)
+        with self._call("sam_register"):
             record = StatusKeys(lambda: Cmap(**self._daemon), os.getpid()) if self._settings.policy & Policy.CMAP else None
             self._program = Supervisor(self._settings, self._quorum, record).register()
             self._quorum = None
-            self._state = after
             return self._settings.instance
 
     def start(self) -> None:
         """Have the health checked from now on: ``hc_send`` must follow within each interval. With QUORUM, wait for quorum first;
         calls of other threads wait with it. C: sam_start. Raises BadHandle, LibraryError (no supervisor).
         """
-        with self._lock:
-            after = following(Call.START, self._state)
+        with self._call("sam_start"):
             self._tell(Message(Command.START))
-            self._state = after
             if self._heartbeats is not None:
                 self._heartbeats.resume()
 
@@ -96,10 +93,8 @@ class Sam:
 
         C: sam_stop. Raises BadHandle, LibraryError (no supervisor), Busy (in a signal handler, in the middle of another call).
         """
-        with self._lock:
-            after = following(Call.STOP, self._state)
+        with self._call("sam_stop"):
             self._tell(Message(Command.STOP))
-            self._state = after
             if self._heartbeats is not None:
                 self._heartbeats.pause()
 
@@ -108,8 +103,7 @@ class Sam:
 
         C: sam_hc_send. Raises BadHandle, LibraryError (no supervisor).
         """
-        with self._lock:
-            following(Call.HC_SEND, self._state)
+        with self._call("sam_hc_send"):
             self._tell(Message(Command.HEARTBEAT))
 
     def hc_callback_register(self, check: HealthCheck | None) -> None:
@@ -119,8 +113,7 @@ class Sam:
         "well".) C: sam_hc_callback_register. Raises BadHandle, InvalidParameter (without an interval, or None where there was no
         callback).
         """
-        with self._lock:
-            following(Call.HC_CALLBACK_REGISTER, self._state)
+        with self._call("sam_hc_callback_register"):
             if self._settings.interval_ms == 0:
                 raise InvalidParameter("sam_hc_callback_register: there is no interval in which to ask")
             if check is None and self._heartbeats is None:
@@ -134,8 +127,7 @@ class Sam:
 
         C: sam_warn_signal_set. Raises BadHandle, InvalidParameter (no signal), LibraryError (no supervisor), Busy.
         """
-        with self._lock:
-            following(Call.WARN_SIGNAL_SET, self._state)
+        with self._call("sam_warn_signal_set"):
             number = checked_signal(signal)
             self._tell(Message(Command.WARN_SIGNAL, signal=number))
             self._settings.warn_signal = number
@@ -145,8 +137,7 @@ class Sam:
 
         C: sam_data_store. Raises BadHandle, TooBig (past DATA_LIMIT), LibraryError (no supervisor), Busy.
         """
-        with self._lock:
-            following(Call.DATA_STORE, self._state)
+        with self._call("sam_data_store"):
             kept = checked_data(data)
             self._tell(Message(Command.DATA_STORE, data=kept))
             self._settings.data = kept
@@ -156,8 +147,7 @@ class Sam:
 
         C: sam_data_restore. Raises BadHandle.
         """
-        with self._lock:
-            following(Call.DATA_RESTORE, self._state)
+        with self._call("sam_data_restore"):
             return self._settings.data
 
     def data_getsize(self) -> int:
@@ -165,8 +155,7 @@ class Sam:
 
         C: sam_data_getsize. Raises BadHandle.
         """
-        with self._lock:
-            following(Call.DATA_GETSIZE, self._state)
+        with self._call("sam_data_getsize"):
             return len(self._settings.data or b"")
 
     def mark_failed(self) -> None:
@@ -174,8 +163,7 @@ class Sam:
 
         C: sam_mark_failed. Raises BadHandle, InvalidParameter (policy without CMAP), LibraryError (no supervisor).
         """
-        with self._lock:
-            following(Call.MARK_FAILED, self._state)
+        with self._call("sam_mark_failed"):
             if not self._settings.policy & Policy.CMAP:
                 raise InvalidParameter("sam_mark_failed: only with the policy CMAP")
             self._tell(Message(Command.MARK_FAILED))
@@ -185,17 +173,27 @@ class Sam:
 
         C: sam_finalize. Raises BadHandle, LibraryError (no supervisor), Busy.
         """
-        with self._lock:
-            after = following(Call.FINALIZE, self._state)
+        with self._call("sam_finalize"):
             if self._program is not None:
                 self._program.check_idle(Command.STOP)
             if self._state == State.STARTED:
                 self._tell(Message(Command.STOP))
-            self._state = after
             if self._heartbeats is not None:
                 self._heartbeats.end()
             if self._quorum is not None:
                 self._quorum.close()
+
+    @contextmanager
+    def _call(self, name: str) -> Iterator[None]:
+        """Around a call: one at a time, and the program is in the call's next state when it has succeeded. Raises BadHandle."""
+        with self._lock:
+            before = self._state
+            after = TRANSITIONS[name].get(before)
+            if after is None:
+                raise BadHandle(f"{name}: the program is {before.value}")
+            yield
+            if after != before:  # Else a signal's handler may have called too, and changed it.
+                self._state = after
 
     def _tell(self, message: Message) -> None:
         """Tell the supervisor; before there is one, it is enough that this process knows."""

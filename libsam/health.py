@@ -26,49 +26,33 @@ class HeartbeatThread:
         self._pause_seconds = interval / HEARTBEATS_PER_INTERVAL
         self._send = send
         self._check = check
-        self._changed = threading.Condition()
-        self._sending = False
-        self._ended = False
+        self._sending = threading.Event()
+        self._ended = threading.Event()
         self._thread = threading.Thread(target=self._run, name="libsam-heartbeats", daemon=True)
         self._thread.start()
 
     def resume(self) -> None:
         """Health is checked from now on."""
-        self._become(sending=True)
+        self._sending.set()
 
     def pause(self) -> None:
         """Health is not checked any more."""
-        self._become(sending=False)
+        self._sending.clear()
 
     def end(self) -> None:
         """No more heartbeats, ever. Does not wait for the thread, which may be in the callback that called this."""
-        self._become(sending=False, ended=True)
-
-    def _become(self, *, sending: bool, ended: bool = False) -> None:
-        with self._changed:
-            self._sending = sending
-            self._ended |= ended
-            self._changed.notify()
+        self._ended.set()
+        self._sending.set()
 
     def _run(self) -> None:
         sent = 0
-        while self._next():
+        while self._sending.wait() and not self._ended.wait(self._pause_seconds):
             try:
                 self._send()
             except BadHandle:
-                continue  # Stopped in this very moment.
+                continue  # Stopped meanwhile.
             except LibraryError:
                 return  # The supervisor has gone: nobody listens.
             sent += 1
             if sent % HEARTBEATS_PER_INTERVAL == 0 and not self._check():
                 return
-
-    def _next(self) -> bool:
-        """Sleep until the next heartbeat is due; False: there will be none."""
-        with self._changed:
-            while not self._ended:
-                if not self._sending:
-                    self._changed.wait()
-                elif not self._changed.wait_for(lambda: self._ended or not self._sending, self._pause_seconds):
-                    return True
-        return False

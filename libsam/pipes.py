@@ -1,8 +1,7 @@
 """What a program and its supervisor say to each other, over two pipes.
 
-A command is a byte and, for two of them, a payload; the supervisor answers all but heartbeats and marks of failure, each exactly
-once: with byte 0, or with byte 1 and a status. One answer comes unasked, when the supervisor is ready for the program. Both ends
-are this library, so that the layout is its own affair.
+The supervisor answers all commands but heartbeats and marks of failure with one byte, exactly once. One answer comes unasked,
+when the supervisor is ready for the program. Both ends are this library, so that the layout is its own affair.
 
 Source: docs/protocol/client-api.md §7.2, docs/protocol/services.md §7.
 """
@@ -15,7 +14,7 @@ import struct
 from enum import IntEnum
 from typing import Final, NamedTuple
 
-from coroipc.errors import Busy, LibraryError, MessageError, Status, check
+from coroipc.errors import Busy, LibraryError, MessageError
 from libsam.policy import DATA_LIMIT
 
 READ_SIZE: Final = 1 << 20
@@ -23,7 +22,7 @@ READ_SIZE: Final = 1 << 20
 
 
 class Command(IntEnum):
-    """The first byte of what a program sends."""
+    """What a program says."""
 
     START = 0
     STOP = 1
@@ -35,12 +34,11 @@ class Command(IntEnum):
 
 UNANSWERED: Final = frozenset({Command.HEARTBEAT, Command.MARK_FAILED})
 
-_LENGTH: Final = struct.Struct("=q")
-_NUMBER: Final = struct.Struct("=i")
+_HEAD: Final = struct.Struct("=Biq")
+"""The command, the signal's number, and the length of the data, which follow."""
 _NO_DATA: Final = -1
-"""Length of a DATA_STORE that deletes what is stored."""
-_OK: Final = b"\0"
-_ERROR: Final = b"\1"
+"""The length where there are none."""
+_ANSWER: Final = b"\0"
 
 
 class Message(NamedTuple):
@@ -54,12 +52,8 @@ class Message(NamedTuple):
 
     def encode(self) -> bytes:
         """The bytes on the pipe."""
-        head = bytes((self.command,))
-        if self.command == Command.DATA_STORE:
-            return head + (_LENGTH.pack(_NO_DATA) if self.data is None else _LENGTH.pack(len(self.data)) + self.data)
-        if self.command == Command.WARN_SIGNAL:
-            return head + _NUMBER.pack(self.signal)
-        return head
+        length = _NO_DATA if self.data is None else len(self.data)
+        return _HEAD.pack(self.command, self.signal, length) + (self.data or b"")
 
 
 class Reader:
@@ -73,49 +67,17 @@ class Reader:
         """The commands that are whole now. Raises MessageError for what is no command or too long."""
         self._buffer += received
         messages = []
-        while (message := self._next()) is not None:
-            messages.append(message)
+        while len(self._buffer) >= _HEAD.size:
+            command, signal, length = _HEAD.unpack_from(self._buffer)
+            if command not in tuple(Command) or not _NO_DATA <= length <= DATA_LIMIT:
+                raise MessageError(f"command {command} of a supervised program, with {length} bytes")
+            end = _HEAD.size + max(length, 0)
+            if len(self._buffer) < end:
+                break
+            data = None if length == _NO_DATA else bytes(self._buffer[_HEAD.size : end])
+            del self._buffer[:end]
+            messages.append(Message(Command(command), data, signal))
         return messages
-
-    def _next(self) -> Message | None:
-        if not self._buffer:
-            return None
-        try:
-            command = Command(self._buffer[0])
-        except ValueError:
-            raise MessageError(f"command {self._buffer[0]} of a supervised program") from None
-        if command == Command.DATA_STORE:
-            return self._data()
-        if command == Command.WARN_SIGNAL:
-            taken = self._take(1 + _NUMBER.size)
-            return None if taken is None else Message(command, signal=_NUMBER.unpack_from(taken, 1)[0])
-        self._take(1)
-        return Message(command)
-
-    def _data(self) -> Message | None:
-        head = 1 + _LENGTH.size
-        if len(self._buffer) < head:
-            return None
-        (length,) = _LENGTH.unpack_from(self._buffer, 1)
-        if length == _NO_DATA:
-            self._take(head)
-            return Message(Command.DATA_STORE)
-        if not 0 <= length <= DATA_LIMIT:
-            raise MessageError(f"a supervised program stores {length} bytes")
-        taken = self._take(head + length)
-        return None if taken is None else Message(Command.DATA_STORE, data=taken[head:])
-
-    def _take(self, size: int) -> bytes | None:
-        if len(self._buffer) < size:
-            return None
-        taken = bytes(self._buffer[:size])
-        del self._buffer[:size]
-        return taken
-
-
-def encode_reply(status: int = Status.OK) -> bytes:
-    """The bytes of a supervisor's answer."""
-    return _OK if status == Status.OK else _ERROR + _NUMBER.pack(status)
 
 
 class ProgramEnd:
@@ -131,16 +93,16 @@ class ProgramEnd:
     def admitted(self) -> bool:
         """Wait for the first answer, which nothing has asked for: the supervisor is ready. False: there will be none."""
         try:
-            return self._reply() == Status.OK
+            self._await_answer()
         except OSError:
             return False
+        return True
 
     def tell(self, message: Message) -> None:
         """Send a command and take its answer, if it has one.
 
         A handler of a signal may call this in the middle of another call: what has no answer passes, unless data are on their
-        way; the rest is Busy. Raises LibraryError (no supervisor, or an exception broke off an earlier call), Busy, or what
-        the answer says.
+        way; the rest is Busy. Raises LibraryError (no supervisor, or an exception broke off an earlier call), Busy.
         """
         if message.command not in UNANSWERED or self._answered == Command.DATA_STORE:
             self.check_idle(message.command)
@@ -148,7 +110,7 @@ class ProgramEnd:
             if message.command in UNANSWERED:
                 self._write(message.encode())
             else:
-                check(self._exchange(message), message.command.name)
+                self._exchange(message)
         except OSError as error:
             raise LibraryError(f"the supervisor has gone: {error}") from error
 
@@ -164,35 +126,25 @@ class ProgramEnd:
         os.close(self._commands)
         os.close(self._replies)
 
-    def _exchange(self, message: Message) -> int:
+    def _exchange(self, message: Message) -> None:
         self._answered = message.command
         try:
             self._write(message.encode())
-            status = self._reply()
+            self._await_answer()
         except BaseException:
             self._broken = True  # Half a command, or an answer, may still be on its way.
             raise
         finally:
             self._answered = None
-        return status
 
     def _write(self, encoded: bytes) -> None:
         rest = memoryview(encoded)
         while rest:
             rest = rest[os.write(self._commands, rest) :]
 
-    def _reply(self) -> int:
-        kind = self._read(1)
-        return int(Status.OK) if kind == _OK else int(_NUMBER.unpack(self._read(_NUMBER.size))[0])
-
-    def _read(self, size: int) -> bytes:
-        parts = bytearray()
-        while len(parts) < size:
-            part = os.read(self._replies, size - len(parts))
-            if not part:
-                raise BrokenPipeError("end of the pipe")
-            parts += part
-        return bytes(parts)
+    def _await_answer(self) -> None:
+        if not os.read(self._replies, len(_ANSWER)):
+            raise BrokenPipeError("end of the pipe")
 
 
 class SupervisorEnd:
@@ -220,10 +172,10 @@ class SupervisorEnd:
         self.at_end = not received
         return self._reader.feed(received)
 
-    def reply(self, status: int = Status.OK) -> None:
+    def answer(self) -> None:
         """Answer a command; nobody hears it where the program has gone."""
         with contextlib.suppress(BrokenPipeError):
-            os.write(self._replies, encode_reply(status))
+            os.write(self._replies, _ANSWER)
 
     def close(self) -> None:
         """Close both."""

@@ -22,16 +22,12 @@ class QuorumWatch:
     def __init__(self, connect: Callable[[], Quorum]) -> None:
         """Connect. Raises LibraryError, TryAgain, AccessDenied."""
         self._connect = connect
-        self._quorum: Quorum | None = None
+        self.connection: Quorum | None = None
+        """The connection, if there is one now."""
         self.quorate = False
         self.deadline: float | None = None
         """When ``look`` has something to do even if nothing is readable."""
         self._open()
-
-    @property
-    def connection(self) -> Quorum | None:
-        """The connection, if there is one now."""
-        return self._quorum
 
     def look(self, now: float) -> list[bool]:
         """Take what waits, or try to connect when it is time to; how ``quorate`` changed, in order.
@@ -41,8 +37,8 @@ class QuorumWatch:
         changes: list[bool] = []
         before = self.quorate
         try:
-            if self._quorum is not None:
-                for event in self._quorum.events(0.0):
+            if self.connection is not None:
+                for event in self.connection.events(0.0):
                     if isinstance(event, (QuorumNotification, QuorumNotificationV0)):
                         changes.append(event.quorate)
             elif self.deadline is None or now >= self.deadline:
@@ -59,12 +55,12 @@ class QuorumWatch:
     def close(self) -> None:
         """End the connection."""
         self.quorate = False
-        if self._quorum is not None:
-            self._quorum.close()
-            self._quorum = None
+        if self.connection is not None:
+            self.connection.close()
+            self.connection = None
 
     def _open(self) -> None:
-        self._quorum = quorum = self._connect()
+        self.connection = quorum = self._connect()
         try:
             quorum.trackstart(Track.CHANGES)  # Before the question, so that no change falls between the two.
             self.quorate = quorum.getquorate()

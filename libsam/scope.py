@@ -42,12 +42,10 @@ class supervised:  # noqa: N801  As with the standard library's context managers
         self._check = check
         self._warn_signal = warn_signal
         self._daemon = daemon
-        self._sam: Sam | None = None
+        self._sam = Sam(**daemon)
 
     def __enter__(self) -> Sam:
         """Initialise, register and start. Raises what these raise; BadHandle when entered again."""
-        if self._sam is None:
-            self._sam = Sam(**self._daemon)
         sam = self._sam
         sam.initialize(self._interval_ms, self._policy)
         if self._warn_signal is not None:
@@ -60,7 +58,7 @@ class supervised:  # noqa: N801  As with the standard library's context managers
 
     def __exit__(self, kind: type[BaseException] | None, *unused: object) -> None:
         """Finalise, unless an exception leaves the block or the block has done it."""
-        if kind is None and self._sam is not None and self._sam.state != State.FINALIZED:
+        if kind is None and self._sam.state != State.FINALIZED:
             self._sam.finalize()
 
     def __call__(self, function: Callable[Concatenate[Sam, P], R]) -> Callable[P, R]:

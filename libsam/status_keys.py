@@ -25,13 +25,6 @@ STATES: Final[dict[Phase, str]] = {
 """The key ``state``; the other phases leave it as it is."""
 FAILED: Final = "failed"
 
-_TYPES: Final[dict[str, ValueType]] = {
-    "recovery": ValueType.STRING,
-    "poll_period": ValueType.UINT64,
-    "last_updated": ValueType.UINT64,
-    "state": ValueType.STRING,
-}
-
 
 class StatusKeys:
     """The keys of one program, written by its supervisor."""
@@ -41,12 +34,8 @@ class StatusKeys:
         self._connect = connect
         self._prefix = f"resources.process.{pid}."
         self._values: dict[str, Plain] = {}
-        self._map: Cmap | None = connect()
-
-    @property
-    def connection(self) -> Cmap | None:
+        self.connection: Cmap | None = connect()
         """The connection, if there is one now."""
-        return self._map
 
     def register(self, settings: Settings) -> None:
         """The first instance is about to be forked. Raises what cmap_set raises."""
@@ -56,8 +45,8 @@ class StatusKeys:
             "last_updated": time.monotonic_ns(),
             "state": STATES[Phase.STOPPED],
         }
-        self._map = self._map or self._connect()
-        self._write(self._map, self._values)
+        self.connection = self.connection or self._connect()
+        self._write(self.connection, self._values)
 
     def touch(self) -> None:
         """The program has said something."""
@@ -71,31 +60,30 @@ class StatusKeys:
     def remove(self) -> None:
         """The program has ended as it should."""
         with contextlib.suppress(CorosyncError):
-            cmap = self._map or self._connect()
-            self._map = cmap
-            for name in _TYPES:
-                cmap.delete(self._prefix + name)
+            self.connection = self.connection or self._connect()
+            for name in self._values:
+                self.connection.delete(self._prefix + name)
 
     def close(self) -> None:
         """End the connection; the keys stay."""
-        if self._map is not None:
-            self._map.close()
-            self._map = None
+        if self.connection is not None:
+            self.connection.close()
+            self.connection = None
 
     def _update(self, name: str, value: Plain) -> None:
         self._values[name] = value
-        if self._map is not None:
+        if self.connection is not None:
             try:
-                self._write(self._map, {name: value})
+                self._write(self.connection, {name: value})
                 return
             except CorosyncError:
                 self.close()  # The daemon has gone, and may be back already.
         try:
-            self._map = self._connect()
-            self._write(self._map, self._values)
+            self.connection = self._connect()
+            self._write(self.connection, self._values)
         except CorosyncError:
             self.close()  # The next update tries again, with all keys.
 
     def _write(self, cmap: Cmap, values: dict[str, Plain]) -> None:
         for name, value in values.items():
-            cmap.set(self._prefix + name, value, _TYPES[name])
+            cmap.set(self._prefix + name, value, ValueType.UINT64 if isinstance(value, int) else ValueType.STRING)

@@ -127,7 +127,7 @@ class Supervisor:
             settings.instance = before
             raise LibraryError(f"sam_register: {error}") from error
         program.close()
-        supervisor.reply()
+        supervisor.answer()
         return program, instance
 
     def _enter(self, program: ProgramEnd, supervisor: SupervisorEnd) -> None:
@@ -204,7 +204,7 @@ class Supervisor:
         if self._status_keys is not None and supervision.phase in STATES:
             self._status_keys.show(STATES[supervision.phase])  # Before the answer: whoever was answered finds it in the map.
         if action == Action.REPLY:
-            instance.pipes.reply()
+            instance.pipes.answer()
         elif action == Action.WARN:
             signal.pidfd_send_signal(instance.pidfd, self._settings.warn_signal)
         elif action == Action.KILL:

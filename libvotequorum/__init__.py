@@ -5,7 +5,10 @@ with Votequorum() as votequorum:
     print(info.total_votes, "of", info.expected_votes)
 """
 
-from libvotequorum.api import AsyncVotequorum, Votequorum
+from typing import TYPE_CHECKING
+
+from coroipc.library import on_demand
+from libvotequorum.api import Votequorum
 from libvotequorum.messages import (
     Event,
     ExpectedVotesNotification,
@@ -17,6 +20,11 @@ from libvotequorum.messages import (
     QuorumNotification,
     Track,
 )
+
+if TYPE_CHECKING:
+    from libvotequorum.async_api import AsyncVotequorum
+else:
+    __getattr__ = on_demand(__name__, "AsyncVotequorum")
 
 __all__ = [
     "AsyncVotequorum",

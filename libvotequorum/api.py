@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import Unpack
 
 from coroipc.handshake import Daemon
-from coroipc.library import AsyncLibrary, BlockingLibrary, call
+from coroipc.library import BlockingLibrary, call
 from libvotequorum import messages
 from libvotequorum.messages import Event, Info, Track, decode_event
 
@@ -100,51 +100,3 @@ class Votequorum(BlockingLibrary[Event]):
         AccessDenied (not in this configuration), LibraryError.
         """
         self._run(call(messages.QdeviceMasterWinsRequest(name, allow)))
-
-
-class AsyncVotequorum(AsyncLibrary[Event]):
-    """One connection to the votequorum service, for asyncio."""
-
-    def __init__(self, **daemon: Unpack[Daemon]) -> None:
-        """The arguments are those of ``Votequorum``; nothing happens before ``connect``."""
-        super().__init__("votequorum", decode_event, **daemon)
-
-    async def getinfo(self, nodeid: int = 0) -> Info:
-        """``Votequorum.getinfo`` for asyncio."""
-        return await self._run(call(messages.GetinfoRequest(nodeid), Info))
-
-    async def setexpected(self, expected_votes: int) -> None:
-        """``Votequorum.setexpected`` for asyncio."""
-        await self._run(call(messages.SetexpectedRequest(expected_votes)))
-
-    async def setvotes(self, votes: int, nodeid: int) -> None:
-        """``Votequorum.setvotes`` for asyncio."""
-        await self._run(call(messages.SetvotesRequest(votes, nodeid)))
-
-    async def trackstart(self, context: int = 0, flags: int = Track.CHANGES) -> None:
-        """``Votequorum.trackstart`` for asyncio."""
-        await self._run(call(messages.TrackstartRequest(context, flags)))
-
-    async def trackstop(self) -> None:
-        """``Votequorum.trackstop`` for asyncio."""
-        await self._run(call(messages.TrackstopRequest()))
-
-    async def qdevice_register(self, name: str) -> None:
-        """``Votequorum.qdevice_register`` for asyncio."""
-        await self._run(call(messages.QdeviceRegisterRequest(name)))
-
-    async def qdevice_unregister(self, name: str) -> None:
-        """``Votequorum.qdevice_unregister`` for asyncio."""
-        await self._run(call(messages.QdeviceUnregisterRequest(name)))
-
-    async def qdevice_update(self, old_name: str, new_name: str) -> None:
-        """``Votequorum.qdevice_update`` for asyncio."""
-        await self._run(call(messages.QdeviceUpdateRequest(old_name, new_name)))
-
-    async def qdevice_poll(self, name: str, cast_vote: bool, ring_nodeid: int, ring_sequence: int) -> None:
-        """``Votequorum.qdevice_poll`` for asyncio."""
-        await self._run(call(messages.QdevicePollRequest(name, cast_vote, ring_nodeid, ring_sequence)))
-
-    async def qdevice_master_wins(self, name: str, allow: bool) -> None:
-        """``Votequorum.qdevice_master_wins`` for asyncio."""
-        await self._run(call(messages.QdeviceMasterWinsRequest(name, allow)))

@@ -3,8 +3,6 @@
 Source: votequorum_overview(3), docs/protocol/client-api.md §5 and §11.
 """
 
-from __future__ import annotations
-
 from enum import IntEnum, IntFlag
 from typing import Annotated, Final, NamedTuple
 
@@ -53,12 +51,6 @@ class Response(IntEnum):
     QUORUM = 3
     EXPECTED_VOTES = 4
     NODELIST = 5
-
-
-RESPONSE_IDS: Final[dict[int, int]] = {
-    number: Response.GETINFO if number == Request.GETINFO else Response.STATUS for number in Request
-}
-"""The response id that answers each request."""
 
 
 class NodeState(IntEnum):

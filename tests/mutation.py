@@ -15,6 +15,7 @@ import ast
 import cProfile
 import gc
 import importlib
+import mmap
 import os
 import pickle
 import random
@@ -26,7 +27,7 @@ import sys
 import tempfile
 import time
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from types import CodeType, FunctionType
 from typing import Any, NamedTuple
@@ -43,8 +44,8 @@ REPORTING = {"statistics", "log", "notice", "drop"}
 """Calls and counters that only tell an operator something; statements about them are not changed."""
 PROCESSOR_FACTOR, PROCESSOR_MARGIN = 10, 3
 """With a mutant, a test may take this many times the processor time that it took before, and these seconds more."""
-WALL_FACTOR, WALL_MARGIN = 10, 60
-"""The same for the elapsed time of all its tests: a mutant may wait for ever. Time in which it lacked a processor is free."""
+WALL_FACTOR, WALL_MARGIN = 10, 10
+"""The same for the test's elapsed time: a mutant may wait for ever. Time in which it lacked a processor is free."""
 
 KILLED, SURVIVED, TIMED_OUT, NOT_REACHED, INVALID = "killed", "survived", "timed out", "not reached", "invalid"
 EXIT_KILLED, EXIT_INVALID = 1, 3
@@ -258,13 +259,14 @@ class Mutation:
         if not items:
             return NOT_REACHED
         items.sort(key=lambda item: runs[item.nodeid].elapsed)
+        started = memoryview(mmap.mmap(-1, 4)).cast("I")  # shared with the fork: which test is running
         child = os.fork()
         if child == 0:
             os.setpgid(0, 0)
             _silence()
             _become(mutant, self._functions[mutant.function], self._source)
-            _run(session, items, [runs[item.nodeid].processor for item in items])
-        status = _wait(child, WALL_MARGIN + WALL_FACTOR * sum(runs[item.nodeid].elapsed for item in items))
+            _run(session, items, [runs[item.nodeid].processor for item in items], started)
+        status = _wait(child, [WALL_MARGIN + WALL_FACTOR * runs[item.nodeid].elapsed for item in items], started)
         if os.WIFSIGNALED(status):
             return TIMED_OUT if os.WTERMSIG(status) in (signal.SIGXCPU, signal.SIGKILL) else KILLED
         return {0: SURVIVED, EXIT_INVALID: INVALID}.get(os.WEXITSTATUS(status), KILLED)
@@ -301,7 +303,7 @@ def _record(session: pytest.Session) -> dict[str, TestRun]:
             pickle.dump(runs, answer)
             answer.flush()
             os._exit(0)
-        _wait(child, float("inf"))
+        _wait(child, [float("inf")], [0])
         answer.seek(0)
         recorded: dict[str, TestRun] = pickle.load(answer)
     for item in session.items:
@@ -334,10 +336,11 @@ def _intercept(change: Callable[[list[str]], list[str]]) -> None:
     subprocess.Popen.__init__ = start  # type: ignore[method-assign, assignment]
 
 
-def _run(session: pytest.Session, items: list[pytest.Item], processor: list[float]) -> None:
+def _run(session: pytest.Session, items: list[pytest.Item], processor: list[float], started: memoryview) -> None:
     """In the fork: run the tests, and exit at the first that fails. One that takes much longer than before ends the process."""
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
-    for item, following, usual in zip(items, [*items[1:], None], processor, strict=True):
+    for index, (item, following, usual) in enumerate(zip(items, [*items[1:], None], processor, strict=True)):
+        started[0] = index
         limit = int(time.process_time() + PROCESSOR_FACTOR * usual + PROCESSOR_MARGIN)
         resource.setrlimit(resource.RLIMIT_CPU, (limit, resource.RLIM_INFINITY))
         item.config.hook.pytest_runtest_protocol(item=item, nextitem=following)
@@ -352,16 +355,19 @@ def _silence() -> None:
         os.dup2(nothing, stream)
 
 
-def _wait(child: int, seconds: float) -> int:
-    """The wait status of a fork. It is ended, with all that it has started, after so many seconds that were its own:
+def _wait(child: int, seconds: Sequence[float], started: Sequence[int] | memoryview) -> int:
+    """The wait status of a fork. It is ended, with all that it has started, when a test has taken too long.
 
-    time in which one of its processes was ready to run and others had the processor does not count.
+    ``seconds`` is a limit for each test, ``started[0]`` the number of the one that is running.
+    Time in which one of its processes was ready to run and others had the processor does not count.
     """
-    handle, last, starved, used = os.pidfd_open(child), time.monotonic(), 0.0, 0.0
-    while not select.select([handle], [], [], 1.0)[0] and used <= seconds:
+    handle, last, starved, used, test = os.pidfd_open(child), time.monotonic(), 0.0, 0.0, 0
+    while not select.select([handle], [], [], 1.0)[0] and used <= seconds[test]:
         now, delay = time.monotonic(), _starved(child)
         used += max(0.0, now - last - max(0.0, delay - starved))
         last, starved = now, delay
+        if started[0] != test:
+            test, used = started[0], 0.0
     os.close(handle)
     try:
         os.killpg(child, signal.SIGKILL)

@@ -52,8 +52,6 @@ class Waiting(Protocol):
 class Backlog:
     """The clients of a server for which events wait."""
 
-    __slots__ = ("_by_user", "_delay", "_handle", "_loop", "_peak", "_poll", "_total", "_waiting", "limit", "user_limit")
-
     def __init__(self, loop: asyncio.AbstractEventLoop, limit: int = OVERFLOW_LIMIT) -> None:
         """``limit`` is that of one client, in bytes."""
         self.limit = limit

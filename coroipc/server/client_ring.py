@@ -33,8 +33,6 @@ class MemoryNote:
 
     SIZE: Final = 16
 
-    __slots__ = ("words",)
-
     def __init__(self, memory: memoryview | None = None) -> None:
         """``memory`` is SIZE bytes, aligned to 8; None: nobody looks."""
         self.words = (memoryview(bytearray(self.SIZE)) if memory is None else memory).cast("Q")
@@ -51,20 +49,6 @@ class MemoryNote:
 
 class ClientRing:
     """One ring of one client. All that it does is done by a ``RingBuffer``, and the client is noted meanwhile."""
-
-    __slots__ = (
-        "_get_word",
-        "_set_word",
-        "close",
-        "free_bytes",
-        "largest",
-        "next_size",
-        "read_many",
-        "refuse",
-        "unread",
-        "write",
-        "write_many",
-    )
 
     def __init__(self, make: Callable[[], RingBuffer], client: ClientProcess, note: MemoryNote) -> None:
         """``make`` makes the ring, which nobody else may use. Raises what ``make`` raises."""
@@ -95,14 +79,6 @@ class ClientRing:
         self.free_bytes: Callable[[], int] = noted(ring.free_bytes)
         self.refuse: Callable[[], None] = noted(ring.refuse)
         self.close: Callable[[], None] = noted(lambda: ring.close(destroy=True))
-        self._get_word: Callable[[], int] = noted(lambda: ring.user_word)
-        self._set_word: Callable[[int], None] = noted(lambda value: setattr(ring, "user_word", value))
-
-    @property
-    def user_word(self) -> int:
-        """The header's user word: flow control on a request ring."""
-        return self._get_word()
-
-    @user_word.setter
-    def user_word(self, value: int) -> None:
-        self._set_word(value)
+        self.flow_control: Callable[[], int] = noted(lambda: ring.user_word)
+        """The header's user word, which means that on a request ring."""
+        self.set_flow_control: Callable[[int], None] = noted(lambda value: setattr(ring, "user_word", value))

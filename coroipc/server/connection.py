@@ -85,7 +85,7 @@ class Connection:
     gid: int = field(init=False)
     procname: str = field(init=False)
     closed: bool = False
-    state: object = None
+    state: object | None = None
     """The handler's own."""
     requests: int = 0
     responses: int = 0
@@ -126,13 +126,11 @@ class Connection:
             return
         self.responses += 1
 
-    def notify(self, event: bytes) -> None:
-        """Hand one event to the client. A client that has gone is ignored; for one past its limit see ``EventQueue.overflow``."""
-        if not (self.closed or self._leaving):
-            self._event_queue.put((event,))
+    def notify(self, events: Sequence[bytes]) -> None:
+        """Hand events to the client, in order and with one wake-up for all: much cheaper than one by one.
 
-    def notify_many(self, events: Sequence[bytes]) -> None:
-        """Hand events to the client, in order and with one wake-up for all: much cheaper than one by one."""
+        A client that has gone is ignored; for one past its limit see ``EventQueue.overflow``.
+        """
         if events and not (self.closed or self._leaving):
             self._event_queue.put(events)
 
@@ -141,9 +139,9 @@ class Connection:
         if self.closed:
             return
         ring = self._files.requests
-        if value and ring.user_word != value:
+        if value and ring.flow_control() != value:
             self.flow_control_count += 1
-        ring.user_word = value
+        ring.set_flow_control(value)
 
     def resume(self) -> None:
         """The budget has grown: go on reading."""
@@ -214,7 +212,7 @@ class Connection:
             "dispatched": event_queue.dispatched,
             "send_retries": event_queue.send_retries,
             "recv_retries": self.recv_retries,
-            "flow_control": 0 if self.closed else self._files.requests.user_word,
+            "flow_control": 0 if self.closed else self._files.requests.flow_control(),
             "flow_control_count": self.flow_control_count,
         }
 

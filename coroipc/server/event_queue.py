@@ -36,14 +36,14 @@ ACTIVE_SECONDS = 5.0
 
 
 class Owner(Protocol):
-    """The connection that an outbox belongs to."""
+    """The connection that an event queue belongs to."""
 
     uid: int
 
     def close(self, reason: str) -> None:
         """The client has lost its connection by its own doing."""
 
-    def hang_up(self, reason: str = ...) -> None:
+    def hang_up(self, reason: str = "") -> None:
         """The client is dead, or must be taken for it: hand over what it had sent, and close."""
 
     def slow(self, queued_bytes: int) -> None:

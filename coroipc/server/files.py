@@ -13,6 +13,7 @@ import re
 import resource
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 
 from coroipc.mapping import shortage
@@ -59,10 +60,8 @@ class ConnectionFiles:
             for prefix in prefixes:
                 rings.append(ClientRing(partial(RingBuffer.create, prefix, max_message_size, uid, gid), client, note))
             os.chmod(self.directory, 0o770)
-            try:
+            with suppress(PermissionError):  # Not root: the peer is our own user, or its open fails.
                 os.chown(self.directory, uid, gid)
-            except PermissionError:
-                pass  # Not root: the peer is our own user, or its open fails.
         except BaseException as error:
             for ring in rings:
                 ring.close()
@@ -89,13 +88,12 @@ class ConnectionFiles:
             if (status.st_dev, status.st_ino) != self._identity:
                 return
             for name in self._names:
-                _unlink_at(name, descriptor)
+                with suppress(OSError):
+                    os.unlink(name, dir_fd=descriptor)
         finally:
             os.close(descriptor)
-        try:
+        with suppress(OSError):  # The client may have put something of its own there.
             os.rmdir(self.directory)
-        except OSError:
-            pass  # The client has put something of its own there.
 
 
 def sweep(pid_is_dead: Callable[[int], bool], base: str = DEFAULT_DIRECTORY, seconds: float = math.inf) -> list[str]:
@@ -125,7 +123,8 @@ def sweep(pid_is_dead: Callable[[int], bool], base: str = DEFAULT_DIRECTORY, sec
                 if _RING_FILE.fullmatch(name):
                     if name.endswith("-header"):
                         _refuse(f"/proc/self/fd/{descriptor}/{name}", os.fstat(descriptor).st_uid)
-                    _unlink_at(name, descriptor)
+                    with suppress(OSError):
+                        os.unlink(name, dir_fd=descriptor)
         finally:
             os.close(descriptor)
         try:
@@ -153,20 +152,5 @@ def _make_directory(template: str) -> str:
 
 def _refuse(header: str, uid: int) -> None:
     """Mark a ring as refused without mapping it, since its client owns the file."""
-    try:
-        descriptor = open_owned(header, uid)
-    except OSError:
-        return
-    try:
-        os.pwrite(descriptor, bytes(4), 4 * REFERENCE_COUNT)
-    except OSError:
-        pass
-    finally:
-        os.close(descriptor)
-
-
-def _unlink_at(name: str, directory: int) -> None:
-    try:
-        os.unlink(name, dir_fd=directory)
-    except OSError:
-        pass
+    with suppress(OSError), open(open_owned(header, uid), "r+b", buffering=0) as file:
+        os.pwrite(file.fileno(), bytes(4), 4 * REFERENCE_COUNT)

@@ -8,6 +8,7 @@ from __future__ import annotations
 import errno
 import os
 import socket
+from contextlib import suppress
 
 from coroipc.handshake import listener_of, socket_address, socket_directory
 
@@ -27,7 +28,8 @@ def listen(service: str, *, instance: str | None = None, directory: str | None =
         # Accepted sockets inherit it: credentials come with data that was sent before accept().
         listening.setsockopt(socket.SOL_SOCKET, socket.SO_PASSCRED, 1)
         if isinstance(address, str):
-            _remove_path(address)
+            with suppress(FileNotFoundError):
+                os.unlink(address)
         try:
             listening.bind(address)
         except OSError as error:
@@ -46,12 +48,10 @@ def listen(service: str, *, instance: str | None = None, directory: str | None =
 
 def close_listener(listening: socket.socket) -> None:
     """Close a listening socket, and remove its path if it has one."""
-    try:
+    with suppress(OSError):
         address = listening.getsockname()
         if isinstance(address, str) and address:
-            _remove_path(address)
-    except OSError:
-        pass
+            os.unlink(address)
     listening.close()
 
 
@@ -63,10 +63,3 @@ def _holder(address: bytes | str) -> str:
         except OSError:
             return "a process that does not answer"
         return "process {} of user {}".format(*listener_of(connection))
-
-
-def _remove_path(path: str) -> None:
-    try:
-        os.unlink(path)
-    except FileNotFoundError:
-        pass

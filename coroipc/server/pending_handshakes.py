@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import socket
 from collections.abc import Callable
+from dataclasses import dataclass, field
 
 from coroipc.handshake import CREDENTIALS, CREDENTIALS_SPACE, REQUEST
 from coroipc.messages import AUTHENTICATE
@@ -25,20 +26,10 @@ Complete = Callable[[socket.socket, ClientProcess, int], None]
 class PendingHandshakes:
     """The half-open connections of a server; each becomes complete or is closed."""
 
-    __slots__ = ("_complete", "_limit", "_loop", "_sockets", "_timeout")
-
-    def __init__(
-        self,
-        loop: asyncio.AbstractEventLoop,
-        complete: Complete,
-        limit: int = HALF_OPEN_LIMIT,
-        timeout: float = HANDSHAKE_TIMEOUT,
-    ) -> None:
+    def __init__(self, loop: asyncio.AbstractEventLoop, complete: Complete) -> None:
         """``complete`` gets the socket, the client and the wanted message size; the socket is its own from then on."""
         self._loop = loop
         self._complete = complete
-        self._limit = limit
-        self._timeout = timeout
         self._sockets: dict[socket.socket, _Request] = {}
 
     def __len__(self) -> int:
@@ -48,9 +39,9 @@ class PendingHandshakes:
     def add(self, connection: socket.socket) -> None:
         """Take an accepted, non-blocking socket."""
         connection.setsockopt(socket.SOL_SOCKET, socket.SO_PASSCRED, 1)
-        if len(self._sockets) >= self._limit:
+        if len(self._sockets) >= HALF_OPEN_LIMIT:
             self._discard(next(iter(self._sockets)))
-        expiry = self._loop.call_later(self._timeout, self._discard, connection)
+        expiry = self._loop.call_later(HANDSHAKE_TIMEOUT, self._discard, connection)
         self._sockets[connection] = _Request(expiry)
         self._loop.add_reader(connection.fileno(), self._readable, connection)
         # C clients have sent their request before we accept.
@@ -101,10 +92,8 @@ class PendingHandshakes:
         connection.close()
 
 
+@dataclass(slots=True)
 class _Request:
-    __slots__ = ("client", "expiry", "received")
-
-    def __init__(self, expiry: asyncio.TimerHandle) -> None:
-        self.expiry = expiry
-        self.received = bytearray()
-        self.client: ClientProcess | None = None
+    expiry: asyncio.TimerHandle
+    received: bytearray = field(default_factory=bytearray)
+    client: ClientProcess | None = None

@@ -16,7 +16,7 @@ from coroipc.server.client_ring import ClientProcess, MemoryNote
 from coroipc.server.connection import Connection, Handler
 from coroipc.server.files import DEFAULT_DIRECTORY, ConnectionFiles, is_spare
 from coroipc.server.listener import close_listener
-from coroipc.server.pending_handshakes import HALF_OPEN_LIMIT, HANDSHAKE_TIMEOUT, PendingHandshakes
+from coroipc.server.pending_handshakes import PendingHandshakes
 
 MAX_MESSAGE_SIZE_LIMIT = 1 << 20
 """Largest max_msg_size that is granted, and what Corosync's libraries ask for. Three rings of that size are made for a client:
@@ -42,8 +42,6 @@ class Server:
         directory: str = DEFAULT_DIRECTORY,
         overflow_limit: int = OVERFLOW_LIMIT,
         user_connection_limit: int = USER_CONNECTION_LIMIT,
-        half_open_limit: int = HALF_OPEN_LIMIT,
-        handshake_timeout: float = HANDSHAKE_TIMEOUT,
     ) -> None:
         """``note`` names the client whose memory is in use; ``directory`` is where the rings are made.
 
@@ -61,7 +59,7 @@ class Server:
         self._user_connection_limit = user_connection_limit
         self._identifiers = itertools.count(1)
         self._departed: list[tuple[Connection, str]] = []
-        self._pending_handshakes = PendingHandshakes(loop, self._complete, half_open_limit, handshake_timeout)
+        self._pending_handshakes = PendingHandshakes(loop, self._complete)
         self._accept_pause: asyncio.TimerHandle | None = None
         self._closed = False
 
@@ -141,11 +139,8 @@ class Server:
         """The limits of this server: 0, or a negative errno."""
         if is_spare(connection.fileno()):
             return -errno.EMFILE
-        uid = client[1]
-        open_ones = (other for other in self.connections.values() if not other.closed)
-        if uid and sum(other.uid == uid for other in open_ones) >= self._user_connection_limit:
-            return -errno.EMFILE
-        return 0
+        same_user = (other.uid == client.uid and not other.closed for other in self.connections.values())
+        return -errno.EMFILE if client.uid and sum(same_user) >= self._user_connection_limit else 0
 
 
 def _answer(connection: socket.socket, response: bytes) -> bool:

@@ -10,6 +10,7 @@ import errno
 import fcntl
 import os
 import re
+from contextlib import suppress
 from typing import Final
 
 from coroipc.errors import CorosyncError, InvalidParameter, NoResources, error_for, status_from_errno
@@ -99,19 +100,11 @@ def sweep(prefix: str = ZERO_COPY_PREFIX, directory: str = DEFAULT_DIRECTORY) ->
     pattern = re.compile(re.escape(prefix) + _SUFFIX.decode())
     for name in filter(pattern.fullmatch, os.listdir(directory)):
         path = os.path.join(directory, name)
-        try:
-            descriptor = open_owned(path, os.lstat(path).st_uid)
-        except OSError:
-            continue
-        try:
+        with suppress(OSError), open(open_owned(path, os.lstat(path).st_uid), "rb", buffering=0) as file:
             # Given only for a file that nobody else has open or mapped.
-            fcntl.fcntl(descriptor, fcntl.F_SETLEASE, fcntl.F_WRLCK)
+            fcntl.fcntl(file, fcntl.F_SETLEASE, fcntl.F_WRLCK)
             os.unlink(path)
             removed.append(path)
-        except OSError:
-            pass
-        finally:
-            os.close(descriptor)
     return removed
 
 
@@ -121,9 +114,7 @@ def _failed(error: OSError, what: str) -> CorosyncError:
 
 def _remove(path: bytes, found: os.stat_result) -> None:
     """Unlink the name, unless it is another file's by now."""
-    try:
+    with suppress(FileNotFoundError):  # Its owner may be quicker.
         now = os.stat(path, follow_symlinks=False)
         if (now.st_dev, now.st_ino) == (found.st_dev, found.st_ino):
             os.unlink(path)
-    except FileNotFoundError:
-        pass  # Its owner was quicker.

@@ -10,8 +10,6 @@ import socket
 
 BROADCAST = "255.255.255.255"
 INTERFACE_UP = 1
-MAXIMUM_INTERFACE_ADDRESSES = 4096
-"""Guards the walk along the kernel's list."""
 
 
 def is_elsewhere(address: str) -> bool:
@@ -32,7 +30,7 @@ class _SocketAddress(ctypes.Structure):
 
 
 class _InterfaceAddress(ctypes.Structure):
-    """struct ifaddrs, getifaddrs(3)."""
+    """The start of struct ifaddrs, getifaddrs(3)."""
 
 
 _InterfaceAddress._fields_ = (
@@ -40,13 +38,10 @@ _InterfaceAddress._fields_ = (
     ("name", ctypes.c_char_p),
     ("flags", ctypes.c_uint),
     ("address", ctypes.POINTER(_SocketAddress)),
-    ("netmask", ctypes.c_void_p),
-    ("destination", ctypes.c_void_p),
-    ("data", ctypes.c_void_p),
 )
 
-# Where sockaddr_in and sockaddr_in6 keep the address behind their family, and how long it is.
-_PLACES: dict[int, tuple[int, int]] = {socket.AF_INET: (2, 4), socket.AF_INET6: (6, 16)}
+# Where sockaddr_in and sockaddr_in6 keep the address, behind their family.
+_PLACES: dict[int, slice] = {socket.AF_INET: slice(2, 6), socket.AF_INET6: slice(6, 22)}
 _SCOPE = slice(22, 26)
 """Where sockaddr_in6 keeps the interface of a link-local address."""
 
@@ -74,16 +69,14 @@ def _interfaces() -> list[tuple[str, str]]:
     found: list[tuple[str, str]] = []
     try:
         entry = first
-        while entry and len(found) < MAXIMUM_INTERFACE_ADDRESSES:
+        while entry:
             interface = entry.contents
-            if interface.address and interface.flags & INTERFACE_UP:
-                address = interface.address.contents
-                if address.family in _PLACES:
-                    start, length = _PLACES[address.family]
-                    text = socket.inet_ntop(address.family, bytes(address.data[start : start + length]))
-                    scoped = address.family == socket.AF_INET6 and any(address.data[_SCOPE])
-                    name = os.fsdecode(interface.name)
-                    found.append((name, f"{text}%{name}" if scoped else text))
+            address = interface.address.contents if interface.address else None
+            if address and address.family in _PLACES and interface.flags & INTERFACE_UP:
+                text = socket.inet_ntop(address.family, bytes(address.data[_PLACES[address.family]]))
+                scoped = address.family == socket.AF_INET6 and any(address.data[_SCOPE])
+                name = os.fsdecode(interface.name)
+                found.append((name, f"{text}%{name}" if scoped else text))
             entry = interface.next
     finally:
         libc.freeifaddrs(first)

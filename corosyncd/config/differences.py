@@ -21,7 +21,7 @@ def comparable(document: Document) -> dict[str, str]:
     """Keys and their values as texts, right after ``read_document``. Nodes go by their names, or else by their ids."""
     labels = {str(entry.position): entry.name or str(entry.node_id or entry.position) for entry in document.nodes}
     found = {}
-    for key, value in document.reader.values.items():
+    for key, value in document.values.items():
         if key.startswith(_NODE):
             position, _, rest = key.removeprefix(_NODE).partition(".")
             key = f"{_NODE}{labels.get(position, position)}.{rest}"

@@ -11,10 +11,10 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from corosyncd.config import schema
-from corosyncd.config.problems import STATUS_LOGGING, Place, Problems
+from corosyncd.config.problems import Place, Problems
 from corosyncd.config.reader import Fields, Reader, quoted
 from corosyncd.config.tree import Mapping, Node, Scalar
-from corosyncd.icmap.values import Value, text, uint8
+from corosyncd.icmap.values import text, uint8
 
 MAXIMUM_LINKS = 8
 MAXIMUM_NODES = 384
@@ -44,15 +44,12 @@ class NodeEntry:
 
 
 @dataclass(slots=True)
-class Document:
+class Document(Reader):
     """The configuration as read, before the rules between its parts."""
 
-    reader: Reader
     nodes: list[NodeEntry] = field(default_factory=list)
     links: dict[int, Place] = field(default_factory=dict)
     """Links that have keys of their own in ``totem.interface``, and where."""
-    members: Place | None = None
-    """Where an old ``member`` section stands."""
     engines: list[dict[str, str | int]] = field(default_factory=list)
     users: list[tuple[str, Scalar]] = field(default_factory=list)
     """("uid" or "gid", name or number) in file order."""
@@ -60,7 +57,7 @@ class Document:
     @property
     def is_corosync_conf(self) -> bool:
         """Whether it is written in that format, whose defaults are upstream's."""
-        return self.reader.place("").file in self.reader.problems.corosync_confs
+        return self.whole.file in self.problems.corosync_confs
 
 
 def _wants_strict(tree: Mapping) -> bool:
@@ -73,116 +70,105 @@ def _wants_strict(tree: Mapping) -> bool:
 
 def read_document(tree: Mapping, problems: Problems) -> Document:
     """Read every section in file order."""
-    reader = Reader(problems, Place(tree.place.file))
+    document = Document(problems, Place(tree.place.file))
     problems.strict = problems.strict or _wants_strict(tree)
-    document = Document(reader)
-    known = [*schema.TOP, *schema.TOP_LISTS, *schema.WITHOUT_EFFECT]
     lists: dict[str, Callable[[Document, Node], None]] = {
         "totem.interface": _read_interfaces,
         "nodelist.node": _read_nodes,
         "logging.logger_subsys": _read_loggers,
         "logging.logging_daemon": _read_logging_daemons,
+        "uidgid": read_users,
+        "engines": _read_engines,
     }
     for key, node in tree.entries:
         name = key.text
         if name in schema.TOP:
-            for list_name, nodes in reader.section(schema.TOP[name], node, name).items():
+            found = {name: [node]} if name in lists else document.section(name, node)
+            for list_name, nodes in found.items():
                 for item in nodes:
-                    lists[f"{name}.{list_name}"](document, item)
-        elif name == "uidgid":
-            read_users(document, node)
-        elif name == "engines":
-            _read_engines(document, node)
+                    lists[list_name](document, item)
         else:
             if name in schema.WITHOUT_EFFECT:
-                reader.doubt(key, name, "nothing reads this section any more; remove it")
+                document.doubt(key, name, "nothing reads this section any more; remove it")
             elif isinstance(node, Scalar) and (owner := _owner(name)):
                 message = f"this key stands outside of its section; move it into {owner}, in YAML by indenting it"
                 harmless = owner not in ("quorum", "nodelist")
-                reader.problems.error(key.place, name, message, found=name, allowed=owner, upstream_accepts=harmless)
+                document.error(name, message, found=name, allowed=owner, upstream_accepts=harmless, place=key.place)
             else:
-                reader.judge_unknown_section(key, "", known)
-            reader.strings(node, name)
+                document.judge_unknown_section(key, "", [*schema.TOP, *schema.WITHOUT_EFFECT])
+            document.strings(node, name)
     return document
 
 
 def _owner(key: str) -> str:
     """The section that has this key; "" where none has."""
-    return next((name for name, model in schema.TOP.items() if key in model.kinds()), "")
+    return next((name for name in schema.TOP if name not in schema.LISTS and key in schema.SECTIONS[name].kinds()), "")
 
 
 def read_users(document: Document, node: Node) -> None:
     """``uidgid``: who may connect; a key may hold a list."""
-    reader = document.reader
-    for mapping in reader.mappings(node, "uidgid"):
+    for mapping in document.mappings(node, "uidgid"):
         for key, value in mapping.entries:
             if key.text in ("uid", "gid"):
-                document.users += [(key.text, scalar) for scalar in reader.scalars(value, f"uidgid.{key.text}")]
+                document.users += [(key.text, scalar) for scalar in document.scalars(value, f"uidgid.{key.text}")]
             else:
                 message = "only uid and gid may stand in a uidgid section; remove this key"
-                reader.problems.error(key.place, f"uidgid.{key.text}", message, found=key.text, allowed="uid, gid")
+                document.error(f"uidgid.{key.text}", message, found=key.text, allowed="uid, gid", place=key.place)
 
 
 def _read_interfaces(document: Document, node: Node) -> None:
-    reader = document.reader
-    for mapping in reader.mappings(node, "totem.interface"):
-        fields = reader.fields(schema.Interface, mapping, "totem.interface")
+    kinds = schema.Interface.kinds()
+    for mapping in document.mappings(node, "totem.interface"):
+        fields = document.fields("totem.interface", mapping)
         link = fields.number("linknumber")
-        if fields.known.keys() - {"linknumber"} and link >= MAXIMUM_LINKS:
+        if link >= MAXIMUM_LINKS and any(name in kinds and name != "linknumber" for name in fields.values):
             message = f"link number {link} is too high; links are numbered from 0 to {MAXIMUM_LINKS - 1}"
-            reader.problems.error(fields.place_of("linknumber"), "totem.interface.linknumber", message, found=str(link))
+            document.error("totem.interface.linknumber", message, found=str(link), place=fields.place_of("linknumber"))
             continue
-        for name, (value, scalar) in fields.known.items():
-            if name != "linknumber":
-                reader.store(f"totem.interface.{link}.{name}", value, scalar.place)
+        for name, (value, scalar) in fields.values.items():
+            if name not in kinds:
+                document.store(f"totem.interface.{name}", value, scalar.place)
+            elif name != "linknumber":
+                document.store(f"totem.interface.{link}.{name}", value, scalar.place)
                 document.links.setdefault(link, fields.place)
-        for name, (value, scalar) in fields.unknown.items():
-            reader.store(f"totem.interface.{name}", value, scalar.place)
-        for name, (key, nested) in fields.nested.items():
-            if name == "member":
-                document.members = key.place
-                _read_members(document, nested, link)
-            else:
-                reader.judge_unknown_section(key, "totem.interface", schema.Interface.kinds())
-                reader.strings(nested, f"totem.interface.{name}")
+        if "member" in fields.nested:
+            key, members = fields.nested["member"]
+            message = "members are taken from the nodelist and this section is ignored; remove it"
+            document.warning("totem.interface.member", message, place=key.place)
+            _read_members(document, members, link)
+        document.unknown_sections(fields, "totem.interface")
 
 
 def _read_members(document: Document, node: Node, link: int) -> None:
-    reader = document.reader
-    for position, mapping in enumerate(reader.mappings(node, "totem.interface.member")):
+    for position, mapping in enumerate(document.mappings(node, "totem.interface.member")):
         for key, value in mapping.entries:
             if key.text == "memberaddr":
-                for scalar in reader.scalars(value, "totem.interface.member.memberaddr")[-1:]:
-                    reader.store(f"totem.interface.{link}.member.{position}", text(scalar.text), scalar.place)
+                for scalar in document.scalars(value, "totem.interface.member.memberaddr")[-1:]:
+                    document.store(f"totem.interface.{link}.member.{position}", text(scalar.text), scalar.place)
             else:
                 message = "only memberaddr may stand in a member section; remove this key"
-                reader.problems.error(key.place, f"totem.interface.member.{key.text}", message, found=key.text)
+                document.error(f"totem.interface.member.{key.text}", message, found=key.text, place=key.place)
 
 
 def _read_nodes(document: Document, node: Node) -> None:
-    reader = document.reader
-    mappings = reader.mappings(node, "nodelist.node")
+    mappings = document.mappings(node, "nodelist.node")
     if document.nodes and mappings:
         message = "a second nodelist would take the place of the first one, node by node; put all nodes into one"
-        reader.problems.error(mappings[0].place, "nodelist", message)
+        document.error("nodelist", message, found="", place=mappings[0].place)
         return
     if len(mappings) > MAXIMUM_NODES:
         message = f"the nodelist has {len(mappings)} nodes; at most {MAXIMUM_NODES} are possible"
-        reader.problems.error(mappings[MAXIMUM_NODES].place, "nodelist.node", message, found=str(len(mappings)))
+        document.error("nodelist.node", message, found=str(len(mappings)), place=mappings[MAXIMUM_NODES].place)
         mappings = mappings[:MAXIMUM_NODES]
     for position, mapping in enumerate(mappings):
         path = f"nodelist.node.{position}"
         known = Mapping([entry for entry in mapping.entries if not _is_high_link(document, entry[0], path)], mapping.place)
-        fields = reader.fields(schema.Node, known, path)
-        reader.store_fields(fields, path + ".")
-        for name, (key, nested) in fields.nested.items():
-            reader.judge_unknown_section(key, path, schema.Node.kinds())
-            reader.strings(nested, f"{path}.{name}")
-        addresses = {}
-        for name, (_, scalar) in fields.known.items():
-            match = _RING_ADDRESS.fullmatch(name)
-            if match:
-                addresses[int(match[1])] = scalar
+        fields = document.fields("nodelist.node", known, path)
+        document.sections[path] = fields.place
+        document.store_fields(fields, path + ".")
+        document.unknown_sections(fields, path)
+        names = {link: f"ring{link}_addr" for link in range(MAXIMUM_LINKS)}
+        addresses = {link: fields.values[name][1] for link, name in names.items() if name in fields.values}
         document.nodes.append(NodeEntry(position, fields, addresses))
 
 
@@ -192,68 +178,59 @@ def _is_high_link(document: Document, key: Scalar, path: str) -> bool:
     if match is None or int(match[1]) < MAXIMUM_LINKS:
         return False
     message = f"link number {match[1]} is too high; links are numbered from 0 to {MAXIMUM_LINKS - 1}"
-    document.reader.problems.error(key.place, f"{path}.{key.text}", message, found=key.text, allowed="ring0_addr to ring7_addr")
+    document.error(f"{path}.{key.text}", message, found=key.text, allowed="ring0_addr to ring7_addr", place=key.place)
     return True
 
 
 def _read_loggers(document: Document, node: Node) -> None:
-    reader = document.reader
-    for mapping in reader.mappings(node, "logging.logger_subsys"):
-        fields = reader.fields(schema.LoggerSubsystem, mapping, "logging.logger_subsys", first_wins=True)
+    for mapping in document.mappings(node, "logging.logger_subsys"):
+        fields = document.fields("logging.logger_subsys", mapping, first_wins=True)
         name = fields.text("subsys")
         if name:
-            reader.store_fields(fields, f"logging.logger_subsys.{name}.")
+            document.store_fields(fields, f"logging.logger_subsys.{name}.")
         elif not any(key.text == "subsys" for key, _ in mapping.entries):
             message = "the subsystem's name is missing; add a line such as 'subsys: TOTEM'"
-            reader.problems.error(mapping.place, "logging.logger_subsys.subsys", message, status=STATUS_LOGGING)
-        _judge_nested(reader, fields, "logging.logger_subsys", f"logging.logger_subsys.{name}")
+            document.error("logging.logger_subsys.subsys", message, found="", place=mapping.place)
+        document.unknown_sections(fields, f"logging.logger_subsys.{name}")
 
 
 def _read_logging_daemons(document: Document, node: Node) -> None:
-    reader = document.reader
-    for mapping in reader.mappings(node, "logging.logging_daemon"):
-        fields = reader.fields(schema.LoggingDaemon, mapping, "logging.logging_daemon", first_wins=True)
+    for mapping in document.mappings(node, "logging.logging_daemon"):
+        fields = document.fields("logging.logging_daemon", mapping, first_wins=True)
         daemon = fields.text("name")
         subsystem = fields.text("subsys")
         if not daemon:
             message = "the daemon's name is missing; better move these keys into logging or logger_subsys"
-            reader.problems.error(mapping.place, "logging.logging_daemon.name", message, status=STATUS_LOGGING)
+            document.error("logging.logging_daemon.name", message, found="", place=mapping.place)
             continue
         prefix = "logging."
         if daemon != "corosync":
             prefix += f"logging_daemon.{daemon}." + (f"{subsystem}." if subsystem else "")
         elif subsystem:
             prefix += f"logger_subsys.{subsystem}."
-        fields.known.pop("name")
+        fields.values.pop("name")
         if not subsystem:
-            fields.known.pop("subsys", None)
-        reader.store_fields(fields, prefix)
-        _judge_nested(reader, fields, "logging.logging_daemon", prefix.rstrip("."))
-
-
-def _judge_nested(reader: Reader, fields: Fields, path: str, stored_under: str) -> None:
-    for name, (key, nested) in fields.nested.items():
-        reader.judge_unknown_section(key, path, schema.LoggerSubsystem.kinds())
-        reader.strings(nested, f"{stored_under}.{name}")
+            fields.values.pop("subsys", None)
+        document.store_fields(fields, prefix)
+        document.unknown_sections(fields, prefix.rstrip("."))
 
 
 def _read_engines(document: Document, node: Node) -> None:
     """``engines``: checked here for what the daemon needs to start them; stored under ``system.engines.<position>.``."""
-    reader = document.reader
-    mappings = reader.mappings(node, "engines")
+    mappings = document.mappings(node, "engines")
     if len(mappings) > MAXIMUM_ENGINES:
         message = f"at most {MAXIMUM_ENGINES} engines can be loaded"
-        reader.problems.error(mappings[MAXIMUM_ENGINES].place, "engines", message, found=str(len(mappings)))
+        document.error("engines", message, found=str(len(mappings)), place=mappings[MAXIMUM_ENGINES].place)
         mappings = mappings[:MAXIMUM_ENGINES]
     for position, mapping in enumerate(mappings):
-        fields = reader.fields(schema.LoadableEngine, mapping, "engines")
+        fields = document.fields("engines", mapping)
         given = {key.text for key, _ in mapping.entries}
         for name in ("name", "import", "id"):
             if name not in given:
                 message = f"the engine's {name} is missing; give {schema.LoadableEngine.kinds()[name].allowed}"
-                reader.problems.error(mapping.place, f"engines.{name}", message)
-        reader.store_fields(fields, f"system.engines.{position}.")
-        _judge_nested(reader, fields, "engines", f"system.engines.{position}")
+                document.error(f"engines.{name}", message, found="", place=mapping.place)
+        document.store_fields(fields, f"system.engines.{position}.")
+        document.unknown_sections(fields, f"system.engines.{position}")
         engine: dict[str, str | int] = {
             "name": fields.text("name"),
             "import": fields.text("import"),
@@ -263,21 +240,21 @@ def _read_engines(document: Document, node: Node) -> None:
         for same in ("name", "id"):
             if any(other[same] == engine[same] and engine[same] for other in document.engines):
                 message = f"another engine has the {same} {quoted(str(engine[same]))} already; give each its own"
-                reader.problems.error(fields.place_of(same), f"engines.{same}", message, found=str(engine[same]))
+                document.error(f"engines.{same}", message, found=str(engine[same]), place=fields.place_of(same))
         document.engines.append(engine)
 
 
-def grant(document: Document, identifiers: dict[str, Callable[[str], int | None]]) -> None:
-    """Store ``uidgid.config.<uid|gid>.<number>``; ``identifiers`` turns a user's or a group's name into its number."""
-    reader = document.reader
+def grant(document: Document, identifiers: dict[str, Callable[[str], int]]) -> None:
+    """Store ``uidgid.config.<uid|gid>.<number>``; ``identifiers`` turns a user's or a group's name into its number, or raises
+    KeyError."""
     for kind, scalar in document.users:
-        number = int(scalar.text) if re.fullmatch(r"[0-9]{1,10}", scalar.text, re.ASCII) else identifiers[kind](scalar.text)
+        try:
+            number = int(scalar.text) if re.fullmatch(r"[0-9]{1,10}", scalar.text, re.ASCII) else identifiers[kind](scalar.text)
+        except (KeyError, ValueError):  # ValueError: a NUL in the name.
+            number = None
         if number is None or number >= 1 << 32:
             what = "user" if kind == "uid" else "group"
             message = f"there is no {what} {quoted(scalar.text)} on this host; give the name or number of one that exists"
-            reader.problems.error(scalar.place, f"uidgid.{kind}", message, found=scalar.text, allowed=f"an existing {what}")
+            document.error(f"uidgid.{kind}", message, found=scalar.text, allowed=f"an existing {what}", place=scalar.place)
             continue
-        reader.store(f"uidgid.config.{kind}.{number}", _GRANTED, scalar.place)
-
-
-_GRANTED: Value = uint8(1)
+        document.store(f"uidgid.config.{kind}.{number}", uint8(1), scalar.place)

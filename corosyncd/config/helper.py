@@ -4,52 +4,29 @@ from __future__ import annotations
 
 import asyncio
 import os
-import select
 import signal
 import subprocess
 import sys
-import time
 import traceback
-from dataclasses import dataclass, field
+from dataclasses import asdict
 from pathlib import Path
-from typing import Any, NoReturn
 
 import msgpack
 
-from corosyncd.config.problems import STATUS_CONFIGURATION, Problem
+from corosyncd.config.problems import STATUS_CONFIGURATION, Outcome, Problem, RingNode
 from corosyncd.icmap.values import Value
 
 TIMEOUT_SECONDS = 60.0
 """For name servers that do not answer."""
-_PIECE = 1 << 16
 TOO_SLOW = f"the configuration was not checked within {TIMEOUT_SECONDS:.0f} s; does name resolution work?"
 REQUESTS = frozenset({signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2})
 """Signals that ask a daemon for something and should end nobody."""
 NOT_STARTED = "the process that checks the configuration cannot be started: {}"
 
 
-@dataclass(slots=True)
-class Outcome:
-    """The helper's answer; see ``corosyncd.config.load.Loaded``. With errors only these and ``warnings`` are of use."""
-
-    keys: list[tuple[str, Value]] = field(default_factory=list)
-    warnings: list[Problem] = field(default_factory=list)
-    errors: list[Problem] = field(default_factory=list)
-    local: dict[str, Any] | None = None
-    nodes: list[dict[str, Any]] = field(default_factory=list)
-    settings: dict[str, Any] = field(default_factory=dict)
-    knet_key: bytes = field(default=b"", repr=False)
-
-    @property
-    def exit_status(self) -> int:
-        """What the daemon ends with if it cannot go on: that of the first error in the file; 0 without errors."""
-        return self.errors[0].status if self.errors else 0
-
-
-def command(path: str, *, strict: bool = False, local_node: str = "") -> list[str]:
-    """The helper's command line."""
-    line = [sys.executable, "-m", "corosyncd.config", *(["--strict"] if strict else [])]
-    return [*line, *(["--local-node", local_node] if local_node else []), "--", path]
+def command(path: str, strict: bool, local_node: str) -> list[str]:
+    """The helper's command line: this module, with the arguments of ``_answer``."""
+    return [sys.executable, "-m", "corosyncd.config.helper", path, "strict" if strict else "", local_node]
 
 
 def environment() -> dict[str, str]:
@@ -59,26 +36,22 @@ def environment() -> dict[str, str]:
     return os.environ | {"PYTHONPATH": os.pathsep.join(paths)}
 
 
-def decode(path: str, answer: bytes, complaint: bytes = b"", status: int = 0) -> Outcome:
-    """The helper's answer; one that cannot be read becomes one error.
+def decode(path: str, answer: bytes, status: int = 0) -> Outcome:
+    """The helper's answer; one that cannot be read becomes one error, which ends with the answer's last line.
 
-    That says by which signal the helper was killed (``status`` is minus its number), or else ends with ``complaint``, its stderr.
+    ``status`` is the helper's exit status, or minus the number of the signal that killed it.
     """
     try:
-        document = msgpack.unpackb(answer, unicode_errors="surrogateescape")
-        return Outcome(
-            keys=[(name, Value(kind, data)) for name, kind, data in document["keys"]],
-            warnings=[Problem(**problem) for problem in document["warnings"]],
-            errors=[Problem(**problem) for problem in document["errors"]],
-            local=document["local"],
-            nodes=document["nodes"],
-            settings=document["settings"],
-            knet_key=document["knet_key"],
-        )
+        document = dict(msgpack.unpackb(answer, unicode_errors="surrogateescape", strict_map_key=False))
+        keys = [(name, Value(*value)) for name, value in document.pop("keys")]
+        warnings, errors = ([Problem(**each) for each in document.pop(kind)] for kind in ("warnings", "errors"))
+        nodes, local = [RingNode(**each) for each in document.pop("nodes")], document.pop("local")
+        return Outcome(keys, warnings, errors, RingNode(**local) if local else None, nodes, **document)
     except (ValueError, TypeError, KeyError):
-        killed = f"it was killed by {signal.Signals(-status).name}" if status < 0 else "it ended silently"
-        last_line = complaint.decode("utf-8", "replace").strip().rpartition("\n")[2]
-        return failed(path, f"the process that checks the configuration gave no answer: {last_line or killed}")
+        reason = answer.decode("utf-8", "replace").strip().rpartition("\n")[2] or "it ended silently"
+        if status < 0:
+            reason = f"it was killed by {signal.Signals(-status).name}"
+        return failed(path, f"the process that checks the configuration gave no answer: {reason}")
 
 
 def failed(path: str, message: str) -> Outcome:
@@ -100,7 +73,7 @@ async def run_beside(path: str, strict: bool = False, local_node: str = "") -> O
 async def _attempt(path: str, strict: bool, local_node: str) -> Outcome | None:
     try:
         process = await asyncio.create_subprocess_exec(
-            *command(path, strict=strict, local_node=local_node),
+            *command(path, strict, local_node),
             env=environment(),
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
@@ -117,7 +90,7 @@ async def _attempt(path: str, strict: bool, local_node: str) -> Outcome | None:
             process.kill()
             await process.wait()
     assert process.returncode is not None
-    return None if -process.returncode in REQUESTS else decode(path, answer, complaint, process.returncode)
+    return None if -process.returncode in REQUESTS else decode(path, answer or complaint, process.returncode)
 
 
 def run(path: str, strict: bool = False, local_node: str = "") -> Outcome:
@@ -133,40 +106,32 @@ def run(path: str, strict: bool = False, local_node: str = "") -> Outcome:
         os.close(writer)
         return failed(path, NOT_STARTED.format(error.strerror))
     if pid == 0:
-        os.close(reader)
-        _answer(writer, path, strict, local_node)
+        try:
+            os.close(reader)
+            signal.signal(signal.SIGALRM, signal.SIG_DFL)  # It ends the process.
+            signal.setitimer(signal.ITIMER_REAL, TIMEOUT_SECONDS)
+            with open(writer, "wb") as file:
+                file.write(_answer(path, strict, local_node))
+        finally:
+            os._exit(0)
     os.close(writer)
-    try:
-        answer = _read_all(reader, time.monotonic() + TIMEOUT_SECONDS)
-    finally:
-        os.close(reader)
-        os.kill(pid, signal.SIGKILL)
-        os.waitpid(pid, 0)
-    return failed(path, TOO_SLOW) if answer is None else decode(path, answer, answer)
+    with open(reader, "rb") as file:
+        answer = file.read()
+    status = os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
+    return failed(path, TOO_SLOW) if status == -signal.SIGALRM else decode(path, answer, status)
 
 
-def _answer(writer: int, path: str, strict: bool, local_node: str) -> NoReturn:
-    """In the child: write the answer, or a traceback in its place."""
+def _answer(path: str, strict: bool, local_node: str) -> bytes:
+    """In the helper: what ``decode`` takes, or a traceback in its place."""
     try:
         # Here, since nothing of it belongs into the daemon's process.
         from corosyncd.config.load import load
 
-        answer = msgpack.packb(load(path, strict=strict, hint=local_node).document(), unicode_errors="surrogateescape")
+        answer: bytes = msgpack.packb(asdict(load(path, strict=strict, hint=local_node)), unicode_errors="surrogateescape")
     except BaseException:
         answer = traceback.format_exc().encode(errors="replace")
-    try:
-        with open(writer, "wb") as file:
-            file.write(answer)
-    finally:
-        os._exit(0)
+    return answer
 
 
-def _read_all(reader: int, deadline: float) -> bytes | None:
-    """Everything until the writer has ended; None where that takes too long."""
-    answer = b""
-    while select.select([reader], [], [], max(0.0, deadline - time.monotonic()))[0]:
-        part = os.read(reader, _PIECE)
-        if not part:
-            return answer
-        answer += part
-    return None
+if __name__ == "__main__":
+    sys.stdout.buffer.write(_answer(sys.argv[1], bool(sys.argv[2]), sys.argv[3]))

@@ -11,10 +11,8 @@ from importlib.util import find_spec
 from typing import Any, Final
 
 from corosyncd.config.document import Document
-from corosyncd.config.problems import Place
-from corosyncd.knet.crypto import LARGEST_KEY, SMALLEST_KEY
+from corosyncd.knet.key import KEY_FILE, LARGEST_KEY, SMALLEST_KEY
 
-KEY_FILE: Final = "/etc/corosync/authkey"
 DEFAULT_PONG_COUNT: Final = 2
 DEFAULT_PRECISION: Final = 2048
 DEFAULT_PMTUD_INTERVAL: Final = 30
@@ -27,64 +25,58 @@ _OTHERS: Final = stat.S_IRWXG | stat.S_IRWXO
 
 def used(document: Document) -> bool:
     """Whether the file asks for knet, which is the default; not where it asks for something that does not exist."""
-    refused = any(problem.key == "totem.transport" for problem in document.reader.problems.errors)
-    return not refused and document.reader.text("totem.transport", "knet") == "knet"
+    return document.text("totem.transport", "knet") == "knet" and not document.problems.refused("totem.transport")
 
 
 def encryption(document: Document) -> tuple[str, str]:
     """Cipher and hash; ``secauth`` stands for aes256 and sha256 where they are not given."""
-    text = document.reader.text
+    text = document.text
     cipher, digest = ("aes256", "sha256") if text("totem.secauth") == "on" else ("none", "none")
     return text("totem.crypto_cipher", cipher), text("totem.crypto_hash", digest)
 
 
 def check(document: Document) -> None:
     """The rules of keys that only knet has."""
-    reader = document.reader
     cipher, digest = encryption(document)
-    if not ENCRYPTION_KEYS & reader.values.keys() and not document.is_corosync_conf:
+    if not ENCRYPTION_KEYS & document.values.keys() and not document.is_corosync_conf:
         message = (
             "say how the ring's packets are encrypted: 'crypto_cipher: aes256' and 'crypto_hash: sha256' in the totem section,"
             " with a key that corosync-keygen makes, or 'crypto_cipher: none'"
         )
-        _error(document, "totem.crypto_cipher", message, "nothing", "aes256, aes192, aes128, none")
+        document.error("totem.crypto_cipher", message, "aes256, aes192, aes128, none")
     elif cipher != "none" and digest == "none":
-        _error(
-            document, "totem.crypto_hash", f"{cipher} needs a hash; add 'crypto_hash: sha256'", digest, "sha256, sha384, sha512"
-        )
+        message = f"{cipher} needs a hash; add 'crypto_hash: sha256'"
+        document.error("totem.crypto_hash", message, "sha256, sha384, sha512", found=digest)
     elif digest == "none":
         message = "the ring's packets are not encrypted: whoever reaches this network can read and forge them"
-        reader.problems.warning(reader.place("totem.crypto_cipher"), "totem.crypto_cipher", message, found="none")
+        document.warning("totem.crypto_cipher", message, found="none")
     elif cipher != "none" and find_spec("cryptography") is None:
         message = "encryption needs the Python package cryptography; install it with pip install 'corosyncd[knet]'"
-        _error(document, "totem.crypto_cipher", message, cipher, "none")
-    model = reader.text("totem.knet_compression_model", "none")
+        document.error("totem.crypto_cipher", message, "none", found=cipher)
+    model = document.text("totem.knet_compression_model", "none")
     if model == "lzo2":
-        _error(
-            document, "totem.knet_compression_model", "this daemon has no lzo2; choose another model", model, "zlib, lz4, zstd …"
-        )
+        document.error("totem.knet_compression_model", "this daemon has no lzo2; choose another model", "zlib, lz4, zstd …")
     elif model in _LIBRARIES and find_spec(_LIBRARIES[model]) is None:
         message = f"{model} needs the Python package {_LIBRARIES[model]}; install it with pip install 'corosyncd[compression]'"
-        _error(document, "totem.knet_compression_model", message, model, "zlib, lzma, bzip2")
+        document.error("totem.knet_compression_model", message, "zlib, lzma, bzip2")
     for link in document.links:
         key = f"totem.interface.{link}.knet_transport"
-        if reader.text(key, "udp") != "udp":
-            _error(document, key, "links of SCTP are not available; remove this key, on every node", reader.text(key), "udp")
+        if document.text(key, "udp") != "udp":
+            document.error(key, "links of SCTP are not available; remove this key, on every node", "udp")
 
 
 def read_key(document: Document) -> bytes:
     """The key of the ring; empty without encryption, and where it is refused."""
-    reader = document.reader
     if encryption(document)[1] == "none":
         return b""
-    if "totem.keyfile" in reader.values or "totem.key" not in reader.values:
-        key = _read_key_file(document, reader.text("totem.keyfile", KEY_FILE))
+    if "totem.keyfile" in document.values or "totem.key" not in document.values:
+        key = _read_key_file(document, document.text("totem.keyfile", KEY_FILE))
     else:
-        key = os.fsencode(reader.text("totem.key")) + b"\0"  # Corosync takes the text with the zero that ends it.
+        key = os.fsencode(document.text("totem.key")) + b"\0"  # Corosync takes the text with the zero that ends it.
     if key is not None and not SMALLEST_KEY <= len(key) <= LARGEST_KEY:
         message = f"the key has {len(key)} bytes; make one with corosync-keygen and copy it to every node"
-        allowed = f"{SMALLEST_KEY} to {LARGEST_KEY} bytes"
-        _error(document, "totem.keyfile", message, str(len(key)), allowed, upstream_accepts=len(key) > LARGEST_KEY)
+        allowed, accepted = f"{SMALLEST_KEY} to {LARGEST_KEY} bytes", len(key) > LARGEST_KEY
+        document.error("totem.keyfile", message, allowed, found=str(len(key)), upstream_accepts=accepted)
     return (key or b"")[:LARGEST_KEY]
 
 
@@ -95,34 +87,34 @@ def _read_key_file(document: Document, path: str) -> bytes | None:
             mode = os.fstat(file.fileno()).st_mode
             key = file.read(LARGEST_KEY + 1)
     except OSError as error:
-        _error(document, "totem.keyfile", f"the key file {path} cannot be read: {error.strerror}; {advice}", path, "a key file")
+        message = f"the key file {path} cannot be read: {error.strerror}; {advice}"
+        document.error("totem.keyfile", message, "a key file", found=path)
         return None
     if mode & _OTHERS:
         message = f"the key file {path} is open to others than its owner; make it safe with chmod 0400 {path}, and the key anew"
-        _error(document, "totem.keyfile", message, f"{stat.S_IMODE(mode):04o}", "0400", upstream_accepts=True)
+        document.error("totem.keyfile", message, "0400", found=f"{stat.S_IMODE(mode):04o}", upstream_accepts=True)
     return key
 
 
 def settings(document: Document, links: tuple[int, ...], token_ms: int, ports: dict[int, int]) -> dict[str, Any]:
-    """What the transport is made of, but for the key; times in milliseconds, links as lists behind their numbers."""
-    number, text = document.reader.number, document.reader.text
+    """What the transport is made of, but for the key; times in milliseconds, links with their keys of the interface section."""
+    number, text = document.number, document.text
     cipher, digest = encryption(document)
 
-    def link_settings(link: int) -> list[int]:
+    def link_settings(link: int) -> dict[str, int]:
         prefix = f"totem.interface.{link}."
         pongs = number(prefix + "knet_pong_count") or DEFAULT_PONG_COUNT
-        return [
-            link,
-            ports[link],
-            number(prefix + "knet_link_priority", 1),
-            number(prefix + "knet_ping_interval") or token_ms // (pongs * 2),
-            number(prefix + "knet_ping_timeout") or token_ms // pongs,
-            number(prefix + "knet_ping_precision") or DEFAULT_PRECISION,
-            pongs,
-        ]
+        return {
+            "mcastport": ports[link],
+            "knet_link_priority": number(prefix + "knet_link_priority", 1),
+            "knet_ping_interval": number(prefix + "knet_ping_interval") or token_ms // (pongs * 2),
+            "knet_ping_timeout": number(prefix + "knet_ping_timeout") or token_ms // pongs,
+            "knet_ping_precision": number(prefix + "knet_ping_precision") or DEFAULT_PRECISION,
+            "knet_pong_count": pongs,
+        }
 
     return {
-        "links": [link_settings(link) for link in links],
+        "links": {link: link_settings(link) for link in links},
         "mode": text("totem.link_mode", "passive"),
         "mtu": number("totem.knet_mtu"),
         "pmtud_interval": number("totem.knet_pmtud_interval") or DEFAULT_PMTUD_INTERVAL,
@@ -132,8 +124,3 @@ def settings(document: Document, links: tuple[int, ...], token_ms: int, ports: d
         "compression_threshold": number("totem.knet_compression_threshold"),
         "compression_level": number("totem.knet_compression_level"),
     }
-
-
-def _error(document: Document, key: str, message: str, found: str, allowed: str, *, upstream_accepts: bool = False) -> None:
-    place: Place = document.reader.place(key)
-    document.reader.problems.error(place, key, message, found=found, allowed=allowed, upstream_accepts=upstream_accepts)

@@ -9,51 +9,26 @@ import grp
 import os
 import pwd
 import socket
-from collections.abc import Callable, Iterable
-from dataclasses import dataclass, field
+from collections.abc import Callable
+from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Protocol
+from typing import Any
 
 from corosyncd.config import knet, local_node, rules, source, udp
 from corosyncd.config.addresses import interface_addresses, is_elsewhere
 from corosyncd.config.differences import comparable, differences
 from corosyncd.config.document import Document, grant, read_document, read_users
-from corosyncd.config.nodelist import RingNode, ip_version, nodes_on_link_0, port_of_link, ring_nodes
-from corosyncd.config.problems import STATUS_TOTEM, Place, Problem, Problems
+from corosyncd.config.nodelist import ip_version, nodes_on_link_0, port_of_link, ring_nodes
+from corosyncd.config.problems import STATUS_TOTEM, Outcome, Place, Problems, RingNode
 from corosyncd.config.reader import quoted
-from corosyncd.config.resolver import Address, SystemResolver
+from corosyncd.config.resolver import Resolver, SystemResolver
 from corosyncd.icmap import runtime_keys
-from corosyncd.icmap.values import Value
 from corosyncd.totem.config import derive
 
 DEFAULT_STATE_DIRECTORY = "/var/lib/corosync"
 DEFAULT_RUN_DIRECTORY = "/run"
 DEFAULT_LOG_DIRECTORY = "/var/log/corosync"
 USERS_DIRECTORY = "uidgid.d"
-
-
-class HostResolver(local_node.Resolver, Protocol):
-    """Name resolution under one ``ip_version``; see ``SystemResolver``."""
-
-    def prepare(self, names: Iterable[str]) -> None:
-        """Ask for all these names at the same time."""
-
-    def lookup(self, name: str) -> Address | None:
-        """The address that a node's frames go to. Raises TimeoutError where no name server answers."""
-
-
-def _user_id(name: str) -> int | None:
-    try:
-        return pwd.getpwnam(name).pw_uid
-    except KeyError:
-        return None
-
-
-def _group_id(name: str) -> int | None:
-    try:
-        return grp.getgrnam(name).gr_gid
-    except KeyError:
-        return None
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,44 +38,17 @@ class HostFacts:
     name: Callable[[], str] = socket.gethostname
     addresses: Callable[[], list[str]] = interface_addresses
     is_elsewhere: Callable[[str], bool] = is_elsewhere
-    resolver: Callable[[str], HostResolver] = SystemResolver
-    user_id: Callable[[str], int | None] = _user_id
-    group_id: Callable[[str], int | None] = _group_id
+    resolver: Callable[[str], Resolver] = SystemResolver
+    user_id: Callable[[str], int] = lambda name: pwd.getpwnam(name).pw_uid
+    """Raises KeyError for a name that nobody has, like the next one."""
+    group_id: Callable[[str], int] = lambda name: grp.getgrnam(name).gr_gid
     state_directory: Callable[[], str] = lambda: os.environ.get("STATE_DIRECTORY", "").split(":")[0] or DEFAULT_STATE_DIRECTORY
 
 
 THIS_HOST = HostFacts()
 
 
-@dataclass(slots=True)
-class Loaded:
-    """The outcome. With errors the rest is what could be made out, for a report only."""
-
-    keys: list[tuple[str, Value]]
-    warnings: list[Problem]
-    errors: list[Problem]
-    local: dict[str, Any] | None = None
-    """node_id, position, address, family (4 or 6), port."""
-    knet_key: bytes = b""
-    """The ring's key; apart from the settings, which are handed to engines."""
-    nodes: list[dict[str, Any]] = field(default_factory=list)
-    """Every node of the ring in nodelist order: node_id, name, address, family, position."""
-    settings: dict[str, Any] = field(default_factory=dict)
-
-    def document(self) -> dict[str, Any]:
-        """As plain data for the helper's answer."""
-        return {
-            "keys": [[name, value.type, value.data] for name, value in self.keys],
-            "warnings": [problem.document() for problem in self.warnings],
-            "errors": [problem.document() for problem in self.errors],
-            "local": self.local,
-            "nodes": self.nodes,
-            "settings": self.settings,
-            "knet_key": self.knet_key,
-        }
-
-
-def load(path: str = "", *, strict: bool = False, hint: str = "", host: HostFacts = THIS_HOST) -> Loaded:
+def load(path: str = "", *, strict: bool = False, hint: str = "", host: HostFacts = THIS_HOST) -> Outcome:
     """Read, check and resolve a configuration file; without a path the one that ``source.choose`` finds.
 
     ``hint`` says which node is local and overrides ``system.local_node``.
@@ -110,40 +58,31 @@ def load(path: str = "", *, strict: bool = False, hint: str = "", host: HostFact
     tree = source.read(path, problems)
     if problems.errors:
         errors, warnings = problems.finished()
-        return Loaded([], warnings, errors)
+        return Outcome([], warnings, errors)
     document = read_document(tree, problems)
     if other:
         _compare(document, path, other)
     _read_users_directory(document, path)
     grant(document, {"uid": host.user_id, "gid": host.group_id})
     rules.check(document, nodes_on_link_0(document))
-    state_directory = document.reader.text("system.state_dir") or host.state_directory()
+    state_directory = document.text("system.state_dir") or host.state_directory()
     rules.check_files(document, state_directory)
     resolver = host.resolver(ip_version(document))
     resolver.prepare(scalar.text for node in document.nodes for scalar in node.addresses.values())
     nodes = ring_nodes(document, resolver.lookup)
     local = _find_local(document, nodes, hint, host, resolver)
     key = knet.read_key(document) if knet.used(document) else b""
-    multicast = udp.settings(document, local) if udp.used(document) and local else None
-    document.reader.values.pop("totem.key", None)  # Programs may read the map.
+    port = port_of_link(document, next(iter(local.links))) if local else 0
+    multicast = udp.settings(document, local.address, port) if udp.used(document) and local else None
+    document.values.pop("totem.key", None)  # Programs may read the map.
     errors, warnings = problems.finished()
-    return Loaded(
-        keys=list(document.reader.values.items()),
+    return Outcome(
+        keys=list(document.values.items()),
         warnings=warnings,
         errors=errors,
         local=local,
-        nodes=[
-            {
-                "node_id": n.node_id,
-                "name": n.name,
-                "address": n.address,
-                "family": n.family,
-                "position": n.position,
-                "links": list(n.links.items()),
-            }
-            for n in nodes
-        ],
-        settings=_settings(document, state_directory, nodes) | {"udp": multicast},
+        nodes=nodes,
+        settings=_settings(document, state_directory, nodes) | {"port": port, "udp": multicast},
         knet_key=b"" if errors else key,
     )
 
@@ -159,13 +98,13 @@ def _compare(document: Document, path: str, other: str) -> None:
     message = (
         f"{quoted(here)} here, but {quoted(there)} in {other}; remove the file that is not meant, or name the right one with -c"
     )
-    document.reader.problems.error(Place(path), key, message, found=here, allowed=there)
+    document.problems.error(Place(path), key, message, found=here, allowed=there)
 
 
 def _read_users_directory(document: Document, path: str) -> None:
     """``uidgid.d`` beside the file: every file there may hold uidgid sections and nothing else, in either format."""
     directory = Path(path).absolute().parent / USERS_DIRECTORY
-    problems = document.reader.problems
+    problems = document.problems
     try:
         files = sorted(entry for entry in directory.iterdir() if entry.is_file())
     except OSError:
@@ -182,57 +121,48 @@ def _read_users_directory(document: Document, path: str) -> None:
                 problems.error(key.place, key.text, message, found=key.text, allowed="uidgid")
 
 
-def _find_local(
-    document: Document, nodes: list[RingNode], hint: str, host: HostFacts, resolver: HostResolver
-) -> dict[str, Any] | None:
+def _find_local(document: Document, nodes: list[RingNode], hint: str, host: HostFacts, resolver: Resolver) -> RingNode | None:
     """This host's node, written into the map too."""
-    reader = document.reader
     if not any(entry.addresses for entry in document.nodes):
         return None
     running = bool(hint)
-    hint = hint or reader.text("system.local_node")
-    ids = {node.position: node.node_id for node in nodes}
-    candidates = [
-        local_node.Candidate(
-            entry.name,
-            entry.addresses[0].text if 0 in entry.addresses else "",
-            ids.get(entry.position, entry.node_id),
-            tuple(scalar.text for scalar in entry.addresses.values()),
-        )
-        for entry in document.nodes
-    ]
+    hint = hint or document.text("system.local_node")
     if hint:
-        position = local_node.find_hinted(candidates, hint)
+        position = _find_hinted(document, nodes, hint)
         missing = f'no node has the name, address or node id "{hint}" that says which node is this host'
     else:
-        position = local_node.find(candidates, host.name(), host.addresses(), resolver)
+        entries = [(entry.name, entry.addresses[0].text if 0 in entry.addresses else "") for entry in document.nodes]
+        position = local_node.find(entries, host.name(), host.addresses(), resolver)
         missing = f'no node is this host, "{host.name()}": neither its name nor one of its addresses is in the nodelist'
     if position is None:
-        if any(problem.key.endswith("_addr") for problem in reader.problems.errors):
+        if any(problem.key.endswith("_addr") for problem in document.problems.errors):
             return None  # Perhaps one of the addresses that are refused already.
-        place = reader.place("system.local_node" if "system.local_node" in reader.values else "nodelist")
+        place = document.place("system.local_node" if "system.local_node" in document.values else "nodelist")
         message = f"{missing}; add it, or say with system.local_node which node it is"
-        reader.problems.error(place, "nodelist", message, found=hint or host.name(), allowed="a node of the nodelist")
+        document.problems.error(place, "nodelist", message, found=hint or host.name(), allowed="a node of the nodelist")
         return None
     node = next((node for node in nodes if node.position == position), None)
     if node is None:
         if not document.nodes[position].addresses:
             place = document.nodes[position].fields.place
             message = "this node is the local one, and it has no address; add its ring0_addr"
-            reader.problems.error(place, f"nodelist.node.{position}.ring0_addr", message)
+            document.problems.error(place, f"nodelist.node.{position}.ring0_addr", message)
         return None  # its address or node id is refused already
     if not running:  # A daemon that runs knows who it is, and an interface that is down now does not matter to it.
         _check_own_addresses(document, node, nodes, hint, host)
     written = {link: document.nodes[position].addresses[link].text for link in node.links}
     for name, value in runtime_keys.local_node(position, written):
-        reader.store(name, value, document.nodes[position].fields.place)
-    return {
-        "node_id": node.node_id,
-        "position": position,
-        "address": node.address,
-        "family": node.family,
-        "port": port_of_link(document, node.link),
-    }
+        document.store(name, value, document.nodes[position].fields.place)
+    return node
+
+
+def _find_hinted(document: Document, nodes: list[RingNode], hint: str) -> int | None:
+    """The entry that ``system.local_node`` names: by name, else by an address as written, else by node id."""
+    made_ids = {node.position: node.node_id for node in nodes}
+    names = [[entry.name] for entry in document.nodes]
+    addresses = [[scalar.text for scalar in entry.addresses.values()] for entry in document.nodes]
+    ids = [[str(made_ids.get(entry.position, entry.node_id) or "")] for entry in document.nodes]
+    return next((position for words in (names, addresses, ids) for position, known in enumerate(words) if hint in known), None)
 
 
 def _check_own_addresses(document: Document, node: RingNode, nodes: list[RingNode], hint: str, host: HostFacts) -> None:
@@ -247,12 +177,12 @@ def _check_own_addresses(document: Document, node: RingNode, nodes: list[RingNod
         key = f"nodelist.node.{node.position}.ring{link}_addr"
         if others:
             message = local_node.other_host(node.node_id, node.links[link], others[0].node_id, host.name(), hint)
-            document.reader.problems.error(
+            document.problems.error(
                 written.place, key, message, found=written.text, allowed="an address of this host", status=STATUS_TOTEM
             )
             return
         message = f"this host does not have the address {node.links[link]} yet; link {link} works as soon as it has"
-        document.reader.problems.warning(written.place, key, message, found=written.text, allowed="an address of this host")
+        document.problems.warning(written.place, key, message, found=written.text, allowed="an address of this host")
 
 
 def _settings(document: Document, state_directory: str, nodes: list[RingNode]) -> dict[str, Any]:
@@ -260,10 +190,10 @@ def _settings(document: Document, state_directory: str, nodes: list[RingNode]) -
 
     ``priority`` None: leave the nice value; a limit of None: the IPC server's own.
     """
-    text, number = document.reader.text, document.reader.number
+    text, number = document.text, document.number
     node_count = nodes_on_link_0(document)
     return {
-        "file": document.reader.place("").file,
+        "file": document.whole.file,
         "instance": text("system.instance"),
         "run_dir": text("system.run_dir", DEFAULT_RUN_DIRECTORY),
         "state_dir": state_directory,
@@ -276,7 +206,6 @@ def _settings(document: Document, state_directory: str, nodes: list[RingNode]) -
         "priority": text("system.priority") or None,
         "move_to_root_cgroup": text("system.move_to_root_cgroup", "auto"),
         "quorum_provider": text("quorum.provider"),
-        "cluster_name": text("totem.cluster_name"),
         "transport": text("totem.transport", "knet"),
         "ip_version": ip_version(document),
         "totem": rules.totem_settings(document),
@@ -288,7 +217,7 @@ def _settings(document: Document, state_directory: str, nodes: list[RingNode]) -
 
 def _knet_settings(document: Document, nodes: list[RingNode], node_count: int) -> dict[str, Any] | None:
     """None with another transport."""
-    if not knet.used(document) or not nodes or document.reader.problems.errors:
+    if not knet.used(document) or not nodes or document.problems.errors:
         return None
     links = tuple(nodes[0].links)
     token = derive(rules.totem_settings(document), node_count).published["token"]

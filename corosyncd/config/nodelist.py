@@ -7,49 +7,30 @@ from __future__ import annotations
 
 import socket
 from collections.abc import Callable
-from dataclasses import dataclass
 from ipaddress import ip_address
 
 from corosyncd.config import knet, udp
 from corosyncd.config.document import Document, NodeEntry
-from corosyncd.config.problems import Place
+from corosyncd.config.problems import RingNode
 from corosyncd.config.reader import quoted
-from corosyncd.config.resolver import Address
 from corosyncd.icmap.values import uint32
 
 DEFAULT_PORT = 5405
 HIGH_BIT = 1 << 31
 _RESOLVABLE = "a resolvable address"
 
-Lookup = Callable[[str], Address | None]
-
-
-@dataclass(frozen=True, slots=True)
-class RingNode:
-    """A node of the ring: where its frames go. ``address``, ``written`` and ``family`` are those of its first link."""
-
-    position: int
-    node_id: int
-    name: str
-    link: int
-    written: str
-    """The address as the file has it."""
-    address: str
-    family: int
-    """4 or 6."""
-    links: dict[int, str]
-    """Its address on every link."""
+Lookup = Callable[[str], str | None]
 
 
 def ip_version(document: Document) -> str:
     """The address families that names may resolve to."""
-    return document.reader.text("totem.ip_version", "ipv4" if udp.used(document) else "ipv6-4")
+    return document.text("totem.ip_version", "ipv4" if udp.used(document) else "ipv6-4")
 
 
 def port_of_link(document: Document, link: int) -> int:
     """``totem.interface.<link>.mcastport``; 0 or nothing stands for 5405 and the link's number, twice that with broadcast."""
     step = 2 if udp.broadcasts(document, link) else 1
-    return document.reader.number(f"totem.interface.{link}.mcastport") or DEFAULT_PORT + link * step
+    return document.number(f"totem.interface.{link}.mcastport") or DEFAULT_PORT + link * step
 
 
 def nodes_on_link_0(document: Document) -> int:
@@ -65,13 +46,12 @@ def ring_nodes(document: Document, lookup: Lookup) -> list[RingNode]:
     link = links[0]
     found: list[RingNode] = []
     ids: dict[int, NodeEntry] = {}
-    clear_high_bit = document.reader.text("totem.clear_node_high_bit") == "yes"
     for entry in document.nodes:
         if link not in entry.addresses:
             message = "this node has no ring0_addr, so nothing can be sent to it; add its address or remove the node"
-            document.reader.problems.warning(entry.fields.place, f"nodelist.node.{entry.position}", message)
+            document.warning(f"nodelist.node.{entry.position}", message)
             continue
-        node = _ring_node(document, entry, links, lookup, clear_high_bit)
+        node = _ring_node(document, entry, links, lookup)
         if node is not None and _is_new_id(document, node, ids, entry):
             found.append(node)
     _check_names(document)
@@ -81,33 +61,27 @@ def ring_nodes(document: Document, lookup: Lookup) -> list[RingNode]:
     return found
 
 
-def _error(document: Document, place: Place, key: str, message: str, found: str = "", allowed: str = "") -> None:
-    document.reader.problems.error(place, key, message, found=found, allowed=allowed)
-
-
 def _check_links(document: Document) -> tuple[int, ...]:
     """The numbers of the links that all nodes use; none where they are wrong."""
     used = {link for node in document.nodes for link in node.addresses}
-    if not used and any(problem.key.startswith("nodelist") for problem in document.reader.problems.errors):
-        return ()
     if not used:
-        message = "no node has an address; list every node under nodelist.node with its ring0_addr"
-        _error(document, document.reader.place("nodelist"), "nodelist", message, allowed="at least one node with ring0_addr")
+        if not any(problem.key.startswith("nodelist") for problem in document.problems.errors):
+            message = "no node has an address; list every node under nodelist.node with its ring0_addr"
+            document.error("nodelist", message, "at least one node with ring0_addr", found="")
         return ()
     if knet.used(document):
         _check_every_link(document, used)
     elif len(used) > 1:
-        transport = document.reader.text("totem.transport")
+        transport = document.text("totem.transport")
         for node in document.nodes:
             for link in sorted(node.addresses)[1:] or (sorted(node.addresses) if min(node.addresses, default=0) else []):
-                key = f"nodelist.node.{node.position}.ring{link}_addr"
                 message = f"{len(used)} links are configured, but {transport} has one; remove this address"
-                _error(document, node.addresses[link].place, key, message, found=node.addresses[link].text, allowed="ring0_addr")
+                document.error(f"nodelist.node.{node.position}.ring{link}_addr", message, "ring0_addr")
         return ()
     for other in sorted(document.links.keys() - used):
         message = f"link {other} is configured here, but no node has ring{other}_addr; remove this section"
-        allowed = ", ".join(map(str, sorted(used)))
-        _error(document, document.links[other], "totem.interface.linknumber", message, found=str(other), allowed=allowed)
+        key, allowed = "totem.interface.linknumber", ", ".join(map(str, sorted(used)))
+        document.error(key, message, allowed, found=str(other), place=document.links[other])
     return tuple(sorted(used))
 
 
@@ -117,30 +91,25 @@ def _check_every_link(document: Document, used: set[int]) -> None:
         path = f"nodelist.node.{node.position}"
         for link in sorted(used - node.addresses.keys()) if node.addresses else ():
             message = f"this node has no ring{link}_addr, but others have; give every node an address on every link"
-            _error(document, node.fields.place, f"{path}.ring{link}_addr", message, "nothing", _RESOLVABLE)
+            document.error(f"{path}.ring{link}_addr", message, _RESOLVABLE)
         if len(used) > 1 and not node.name:
             message = "with several links every node needs a name; add it"
-            _error(document, node.fields.place, f"{path}.name", message, "nothing", "the host's name")
+            document.error(f"{path}.name", message, "the host's name", found="nothing", place=node.fields.place)
 
 
-def _ring_node(
-    document: Document, entry: NodeEntry, links: tuple[int, ...], lookup: Lookup, clear_high_bit: bool
-) -> RingNode | None:
+def _ring_node(document: Document, entry: NodeEntry, links: tuple[int, ...], lookup: Lookup) -> RingNode | None:
     """One node, with its addresses on all links and its id."""
     resolved = {link: _resolve(document, entry, link, lookup) for link in links if link in entry.addresses}
-    first = resolved.get(links[0])
-    if first is None or None in resolved.values():
+    addresses = {link: address for link, address in resolved.items() if address is not None}
+    if len(addresses) < len(resolved):
         return None
-    node_id = _node_id(document, entry, links[0], first, clear_high_bit)
-    if node_id is None:
-        return None
-    addresses = {link: address.text for link, address in resolved.items() if address is not None}
-    written = entry.addresses[links[0]].text
-    return RingNode(entry.position, node_id, entry.name, links[0], written, first.text, first.family, addresses)
+    node_id = _node_id(document, entry, links[0], addresses[links[0]])
+    return None if node_id is None else RingNode(entry.position, node_id, entry.name, addresses)
 
 
-def _resolve(document: Document, entry: NodeEntry, link: int, lookup: Lookup) -> Address | None:
-    path = f"nodelist.node.{entry.position}"
+def _resolve(document: Document, entry: NodeEntry, link: int, lookup: Lookup) -> str | None:
+    """The numeric address of a node on a link; None where it is refused."""
+    key = f"nodelist.node.{entry.position}.ring{link}_addr"
     written = entry.addresses[link]
     try:
         resolved = lookup(written.text) if written.text else None
@@ -149,49 +118,47 @@ def _resolve(document: Document, entry: NodeEntry, link: int, lookup: Lookup) ->
             f"no name server has answered for {quoted(written.text)}; correct name resolution, or give the numeric address, here"
             " or in /etc/hosts"
         )
-        _error(document, written.place, f"{path}.ring{link}_addr", message, written.text, _RESOLVABLE)
+        document.error(key, message, _RESOLVABLE)
         return None
     if resolved is None:
-        _error(document, written.place, f"{path}.ring{link}_addr", _unresolved(document, written.text), written.text, _RESOLVABLE)
+        document.error(key, _unresolved(document, written.text), _RESOLVABLE)
         return None
-    numeric = ip_address(resolved.text.partition("%")[0])
-    if numeric.is_link_local and numeric.version == 6 and "%" not in resolved.text:
-        message = f"{resolved.text} is valid on one interface only; name it, as in {resolved.text}%eth0"
-        _error(document, written.place, f"{path}.ring{link}_addr", message, written.text, "an address with its interface")
+    numeric = ip_address(resolved.partition("%")[0])
+    if numeric.is_link_local and numeric.version == 6 and "%" not in resolved:
+        message = f"{resolved} is valid on one interface only; name it, as in {resolved}%eth0"
+        document.error(key, message, "an address with its interface")
         return None
     if numeric.is_unspecified or numeric.is_multicast:
-        message = f"{resolved.text} is not the address of a node; give the address that the node has on this network"
-        _error(document, written.place, f"{path}.ring{link}_addr", message, found=written.text, allowed="a unicast address")
+        message = f"{resolved} is not the address of a node; give the address that the node has on this network"
+        document.error(key, message, "a unicast address")
         return None
     return resolved
 
 
-def _node_id(document: Document, entry: NodeEntry, link: int, resolved: Address, clear_high_bit: bool) -> int | None:
+def _node_id(document: Document, entry: NodeEntry, link: int, address: str) -> int | None:
     """The node's id; without one it is made from an IPv4 address, but for knet, whose packets have room for 16 bits."""
-    path = f"nodelist.node.{entry.position}"
+    key = f"nodelist.node.{entry.position}.nodeid"
     written = entry.addresses[link]
     node_id = entry.node_id
     if knet.used(document) and not 0 < node_id < knet.NODE_ID_LIMIT:
-        if not any(problem.key == f"{path}.nodeid" for problem in document.reader.problems.errors):
+        if not document.problems.refused(key):
             message = "with knet every node needs a nodeid below 65536; give each node a number of its own"
-            _error(document, entry.fields.place, f"{path}.nodeid", message, str(node_id or "nothing"), "a number from 1 to 65535")
+            document.error(key, message, "a number from 1 to 65535", found=str(node_id or "nothing"), place=entry.fields.place)
         return None
     if node_id == 0:
-        if "nodeid" in entry.fields.known:
+        if "nodeid" in entry.fields.values:
             message = "0 is no node id; give the node a number of its own, or remove the line to have one made from its address"
-            place, allowed = entry.fields.place_of("nodeid"), "a number from 1 to 4294967295"
-            problems = document.reader.problems
-            problems.error(place, f"{path}.nodeid", message, found="0", allowed=allowed, upstream_accepts=True)
-        if any(problem.key == f"{path}.nodeid" for problem in document.reader.problems.errors):
-            return None  # there is one, and it is refused already
-        if resolved.family == 6:
-            message = "a node with an IPv6 address needs a nodeid; give each node a number of its own"
-            _error(document, written.place, f"{path}.nodeid", message, found="nothing", allowed="a number from 1 to 4294967295")
+            document.error(key, message, "a number from 1 to 4294967295", upstream_accepts=True)
+        if document.problems.refused(key):
             return None
-        node_id = int(ip_address(resolved.text))
-        if clear_high_bit:
+        if ":" in address:
+            message = "a node with an IPv6 address needs a nodeid; give each node a number of its own"
+            document.error(key, message, "a number from 1 to 4294967295", place=written.place)
+            return None
+        node_id = int(ip_address(address))
+        if document.text("totem.clear_node_high_bit") == "yes":
             node_id &= ~HIGH_BIT
-        document.reader.store(f"{path}.nodeid", uint32(node_id), written.place)
+        document.store(key, uint32(node_id), written.place)
     return node_id
 
 
@@ -210,12 +177,10 @@ def _is_new_id(document: Document, node: RingNode, ids: dict[int, NodeEntry], en
     first = ids.setdefault(node.node_id, entry)
     if first is entry:
         return True
-    place = entry.fields.place_of("nodeid")
     how = f" (made from {node.address})" if entry.node_id == 0 else ""
     message = f"the node id {node.node_id}{how} is taken by the node in line {first.fields.place.line}; give each node its own"
-    _error(
-        document, place, f"nodelist.node.{node.position}.nodeid", message, str(node.node_id), "a number that no other node has"
-    )
+    key, place = f"nodelist.node.{node.position}.nodeid", entry.fields.place_of("nodeid")
+    document.error(key, message, "a number that no other node has", found=str(node.node_id), place=place)
     return False
 
 
@@ -225,12 +190,12 @@ def _check_loopback(document: Document, nodes: list[RingNode], link: int) -> Non
     if len(loopback) == len(nodes):
         return
     for node in loopback:
+        written = document.nodes[node.position].addresses[link]
         message = (
-            f"{quoted(node.written)} resolves to {node.address}, a loopback address, so this host and the other nodes cannot"
+            f"{quoted(written.text)} resolves to {node.address}, a loopback address, so this host and the other nodes cannot"
             " reach each other; give the node's address on the network, or take its name out of the 127... lines of /etc/hosts"
         )
-        place = document.nodes[node.position].addresses[link].place
-        document.reader.problems.warning(place, f"nodelist.node.{node.position}.ring{link}_addr", message, found=node.written)
+        document.warning(f"nodelist.node.{node.position}.ring{link}_addr", message, found=written.text)
 
 
 def _check_families(document: Document, nodes: list[RingNode], link: int) -> None:
@@ -239,17 +204,16 @@ def _check_families(document: Document, nodes: list[RingNode], link: int) -> Non
     with_link = [node for node in nodes if link in node.links]
     for node in with_link:
         address, other = node.links[link], with_link[0].links[link]
-        place = document.nodes[node.position].addresses[link].place
         key = f"nodelist.node.{node.position}.ring{link}_addr"
         if (":" in address) != (":" in other):
             family, wanted = (6, 4) if ":" in address else (4, 6)
             message = f"{address} is IPv{family}, but {other} is IPv{wanted}; use one family on a link"
-            _error(document, place, key, message, found=address, allowed=f"an IPv{wanted} address")
+            document.error(key, message, f"an IPv{wanted} address", found=address)
         first = seen.setdefault(address, node)
         if first is not node:
             line = document.nodes[first.position].fields.place.line
             message = f"the node in line {line} has the address {address}, too; give each node its own"
-            _error(document, place, key, message, found=address, allowed="an address that no other node has")
+            document.error(key, message, "an address that no other node has", found=address)
 
 
 def _check_names(document: Document) -> None:
@@ -259,5 +223,4 @@ def _check_names(document: Document) -> None:
         first = seen.setdefault(node.name, node)
         if node.name and first is not node:
             message = f"the node in line {first.fields.place.line} has the name {quoted(node.name)}, too; give each node its own"
-            place = node.fields.place_of("name")
-            _error(document, place, f"nodelist.node.{node.position}.name", message, node.name, "a name that no other node has")
+            document.error(f"nodelist.node.{node.position}.name", message, "a name that no other node has")

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass, field
 from typing import Any, NamedTuple
+
+from corosyncd.icmap.values import Value
 
 STATUS_LOGGING = 7
 STATUS_CONFIGURATION = 8
@@ -48,9 +50,48 @@ class Problem:
         place = str(Place(self.file, self.line, self.column))
         return f"{place}: {self.key}: {self.message}" if self.key else f"{place}: {self.message}"
 
-    def document(self) -> dict[str, Any]:
-        """As a plain mapping, for the helper's answer."""
-        return asdict(self)
+
+@dataclass(frozen=True, slots=True)
+class RingNode:
+    """A node of the ring."""
+
+    position: int
+    """In the nodelist."""
+    node_id: int
+    name: str
+    links: dict[int, str]
+    """Its numeric address on every link, the first link first."""
+
+    @property
+    def address(self) -> str:
+        """That of its first link."""
+        return next(iter(self.links.values()))
+
+
+@dataclass(slots=True)
+class Outcome:
+    """What a configuration file says. With errors the rest is what could be made out, for a report only."""
+
+    keys: list[tuple[str, Value]] = field(default_factory=list)
+    warnings: list[Problem] = field(default_factory=list)
+    errors: list[Problem] = field(default_factory=list)
+    local: RingNode | None = None
+    """The one that is this host."""
+    nodes: list[RingNode] = field(default_factory=list)
+    """Every node of the ring, in the order of the nodelist."""
+    settings: dict[str, Any] = field(default_factory=dict)
+    knet_key: bytes = field(default=b"", repr=False)
+    """The ring's key; apart from the settings, which are handed to engines."""
+
+    @property
+    def addresses(self) -> dict[int, str]:
+        """Node id to address, for every node of the ring."""
+        return {node.node_id: node.address for node in self.nodes}
+
+    @property
+    def exit_status(self) -> int:
+        """What the daemon ends with if it cannot go on: that of the first error in the file; 0 without errors."""
+        return self.errors[0].status if self.errors else 0
 
 
 class Problems:
@@ -93,6 +134,10 @@ class Problems:
             self.warnings.append(Problem(*place, key, found, allowed, message, 0))
         else:
             self._uncounted["warnings"] += 1
+
+    def refused(self, key: str) -> bool:
+        """Whether there is an error of this key: then what follows from it is not reported."""
+        return any(problem.key == key for problem in self.errors)
 
     def finished(self) -> tuple[list[Problem], list[Problem]]:
         """Errors and warnings, each in the order of the file, with a last line for those beyond the limit."""

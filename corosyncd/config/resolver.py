@@ -9,10 +9,10 @@ import socket
 import threading
 import time
 from collections.abc import Callable, Iterable
-from concurrent.futures import Future
+from concurrent.futures import Future, wait
 from ipaddress import ip_address
 from queue import SimpleQueue
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, Protocol
 
 PATIENCE_SECONDS: Final = 10.0
 """Without any answer. resolv.conf(5) moves on to the second name server after 5 s, and gives up a name after 10 s for each."""
@@ -21,16 +21,32 @@ LATER_PATIENCE_SECONDS: Final = 1.0
 MAXIMUM_THREADS: Final = 32
 
 
-class Address(NamedTuple):
-    """A numeric address; ``family`` is 4 or 6."""
-
-    family: int
-    text: str
-
-
 # Families in order of preference; with more than one, the first that has an answer.
-_FAMILIES: Final[dict[str, tuple[int, ...]]] = {"ipv4": (4,), "ipv6": (6,), "ipv4-6": (4, 6), "ipv6-4": (6, 4)}
-_NUMBERS: Final = {4: socket.AF_INET, 6: socket.AF_INET6}
+_FAMILIES: Final = {
+    "ipv4": (socket.AF_INET,),
+    "ipv6": (socket.AF_INET6,),
+    "ipv4-6": (socket.AF_INET, socket.AF_INET6),
+    "ipv6-4": (socket.AF_INET6, socket.AF_INET),
+}
+
+
+class Resolver(Protocol):
+    """Name resolution under one ``ip_version``."""
+
+    def prepare(self, names: Iterable[str]) -> None:
+        """Ask for all these names at the same time, so that many of them take no longer than one."""
+
+    def lookup(self, name: str) -> str | None:
+        """The first numeric address of the preferred family, else of the other one; None where there is none.
+
+        Raises TimeoutError where no name server answers.
+        """
+
+    def addresses(self, name: str) -> list[str]:
+        """Every address of a name, as far as a name server answers."""
+
+    def reverse(self, address: str) -> str | None:
+        """The name of an address; None where it has none, or no name server answers."""
 
 
 class SystemResolver:
@@ -39,58 +55,46 @@ class SystemResolver:
     def __init__(self, ip_version: str) -> None:
         """``ip_version`` is totem.ip_version: ipv4, ipv6, ipv4-6 or ipv6-4."""
         self._families = _FAMILIES[ip_version]
-        self._answers: dict[tuple[object, ...], Future[Any]] = {}
-        self._questions: SimpleQueue[tuple[Future[Any], Callable[..., Any], tuple[Any, ...]]] = SimpleQueue()
+        self._answers: dict[tuple[object, ...], Future[list[str]]] = {}
+        self._questions: SimpleQueue[tuple[Future[list[str]], Callable[..., list[str]], tuple[Any, ...]]] = SimpleQueue()
         self._threads = 0
         self._last_answer = 0.0
         self._patience = PATIENCE_SECONDS
 
     def prepare(self, names: Iterable[str]) -> None:
-        """Ask for all these names at the same time, so that many of them take no longer than one."""
         for name in names:
             for family in self._families:
                 self._ask(_query, name, family)
 
-    def lookup(self, name: str) -> Address | None:
-        """The first address of the preferred family, else of the other one; None where there is none.
-
-        Raises TimeoutError where no name server answers.
-        """
+    def lookup(self, name: str) -> str | None:
         for family in self._families:
-            found: list[Address] = self._answer(_query, name, family)
-            if found:
+            if found := self._answer(_query, name, family):
                 return found[0]
         return None
 
     def addresses(self, name: str) -> list[str]:
-        """Every address of a name, as far as a name server answers."""
         try:
-            return [address.text for family in self._families for address in self._answer(_query, name, family)]
+            return [address for family in self._families for address in self._answer(_query, name, family)]
         except TimeoutError:
             return []
 
     def reverse(self, address: str) -> str | None:
-        """The name of an address; None where it has none, or no name server answers."""
         try:
-            name: str | None = self._answer(_reverse, address)
-            return name
+            return next(iter(self._answer(_reverse, address)), None)
         except TimeoutError:
             return None
 
-    def _answer(self, question: Callable[..., Any], *arguments: Any) -> Any:
+    def _answer(self, question: Callable[..., list[str]], *arguments: Any) -> list[str]:
         future = self._ask(question, *arguments)
-        while not future.done():
-            remaining = self._last_answer + self._patience - time.monotonic()
-            if remaining <= 0:
-                self._patience = LATER_PATIENCE_SECONDS
-                raise TimeoutError
-            try:
-                future.result(remaining)
-            except TimeoutError:
-                continue  # Others may have been answered meanwhile.
+        # Another answer prolongs the patience.
+        while not future.done() and (remaining := self._last_answer + self._patience - time.monotonic()) > 0:
+            wait([future], remaining)
+        if not future.done():
+            self._patience = LATER_PATIENCE_SECONDS
+            raise TimeoutError
         return future.result()
 
-    def _ask(self, question: Callable[..., Any], *arguments: Any) -> Future[Any]:
+    def _ask(self, question: Callable[..., list[str]], *arguments: Any) -> Future[list[str]]:
         key = (question, *arguments)
         if key not in self._answers:
             future = self._answers[key] = Future()
@@ -108,26 +112,22 @@ class SystemResolver:
         """A thread: it ends with the process, whatever it waits for."""
         while True:
             future, question, arguments = self._questions.get()
-            try:
-                future.set_result(question(*arguments))
-            except BaseException as error:
-                future.set_exception(error)
+            future.set_result(question(*arguments))
             self._last_answer = time.monotonic()
 
 
-def _query(name: str, family: int) -> list[Address]:
+def _query(name: str, family: socket.AddressFamily) -> list[str]:
     try:
-        answers = socket.getaddrinfo(name, None, family=_NUMBERS[family], type=socket.SOCK_DGRAM)
+        return [_numeric(*answer[4]) for answer in socket.getaddrinfo(name, None, family=family, type=socket.SOCK_DGRAM)]
     except (OSError, UnicodeError):
         return []
-    return [Address(family, _numeric(*answer[4])) for answer in answers]
 
 
-def _reverse(address: str) -> str | None:
+def _reverse(address: str) -> list[str]:
     try:
-        return socket.getnameinfo((address, 0), socket.NI_NAMEREQD)[0]
+        return [socket.getnameinfo((address, 0), socket.NI_NAMEREQD)[0]]
     except OSError:
-        return None
+        return []
 
 
 def is_numeric(name: str) -> bool:

@@ -7,49 +7,31 @@ quorum engine at its start, which ends it with exit status 20.
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Mapping
 from ipaddress import ip_address
 
 from corosyncd.config import knet
 from corosyncd.config.document import Document
-from corosyncd.config.problems import STATUS_LOGGING, STATUS_STATE_DIRECTORY, Place
+from corosyncd.config.problems import STATUS_STATE_DIRECTORY
 from corosyncd.config.reader import quoted
 from corosyncd.totem import config
 
-# Beside the timers, what else the executive wants to know as numbers before it has a map.
-SETTINGS = (*config.DEFAULTS, "token_retransmit", "hold", "consensus", "config_version", "ip_dscp")
+SETTINGS = (*config.DEFAULTS, "token_retransmit", "hold", "consensus")
 FLAGS = {"block_unlisted_ips": "yes", "cancel_token_hold_on_retransmit": "no", "fast_failover": "yes"}
 """Flags that are words in the file and numbers in force, with their defaults."""
 
-# Words in the messages of ``timeouts.derive``, and the key that each is about; longer ones first.
-_TIMER_KEYS = (
-    ("max_network_delay", "max_network_delay"),
-    ("token retransmit timeout", "token_retransmit"),
-    ("token_retransmits_before_loss_const", "token"),
-    ("token hold timeout", "hold"),
-    ("token warning", "token_warning"),
-    ("token timeout", "token"),
-    ("consensus timeout", "consensus"),
-    ("join timeout", "join"),
-    ("merge timeout", "merge"),
-    ("downcheck timeout", "downcheck"),
-    ("netmtu", "netmtu"),
-    ("window_size", "window_size"),
-)
-_ADVICE = {
-    "token": "raise token, or leave it out for the default of 3000 ms",
-}
-
+# What the messages of ``config.derive`` begin with where a setting is too small or too large; others are about the token timeout.
+_SETTING = re.compile(r"The (.*?)(?: timeout)? parameter .* (?:less than|between) ")
 WATCHDOG_SECONDS = (2, 120)
 
 
 def totem_settings(document: Document) -> dict[str, int]:
-    """The totem section's numbers as ``timeouts.derive`` takes them; what the file lacks is absent, flags are 0 or 1."""
-    reader = document.reader
+    """The totem section's numbers as ``config.derive`` takes them; what the file lacks is absent, flags are 0 or 1."""
     settings = {
-        name: reader.number(f"totem.{name}") for name in SETTINGS if f"totem.{name}" in reader.values and name not in FLAGS
+        name: document.number(f"totem.{name}") for name in SETTINGS if f"totem.{name}" in document.values and name not in FLAGS
     }
-    settings |= {name: int(reader.text(f"totem.{name}", default) == "yes") for name, default in FLAGS.items()}
+    settings |= {name: int(document.text(f"totem.{name}", default) == "yes") for name, default in FLAGS.items()}
     if knet.used(document):
         settings.setdefault("netmtu", config.MAXIMUM_NETMTU)  # Its messages are cut into fragments.
     return settings
@@ -65,27 +47,10 @@ def check(document: Document, node_count: int) -> None:
     _warn(document)
 
 
-def _error(document: Document, key: str, message: str, allowed: str = "", *, upstream_accepts: bool = False) -> None:
-    place = document.reader.place(key)
-    found = str(_found(document, key))
-    document.reader.problems.error(place, key, message, found=found, allowed=allowed, upstream_accepts=upstream_accepts)
-
-
-def _found(document: Document, key: str) -> object:
-    return document.reader.values[key].python() if key in document.reader.values else "nothing"
-
-
-def _failed(document: Document, key: str) -> bool:
-    """Whether an error of this key is known already: then what follows from it is not reported."""
-    return any(problem.key == key for problem in document.reader.problems.errors)
-
-
 def _check_totem(document: Document) -> None:
-    reader = document.reader
-    if reader.number("totem.version") != 2 and not _failed(document, "totem.version"):
-        _error(
-            document, "totem.version", "the version of the configuration is missing; add 'version: 2' to the totem section", "2"
-        )
+    if document.number("totem.version") != 2 and not document.problems.refused("totem.version"):
+        message = "the version of the configuration is missing; add 'version: 2' to the totem section"
+        document.error("totem.version", message, "2")
 
 
 def _check_encryption(document: Document) -> None:
@@ -93,12 +58,12 @@ def _check_encryption(document: Document) -> None:
     if knet.used(document):
         knet.check(document)
         return
-    if _failed(document, "totem.transport"):
+    if document.problems.refused("totem.transport"):
         return
     chosen = zip(("totem.crypto_cipher", "totem.crypto_hash"), knet.encryption(document), strict=True)
-    wanted = [key if key in document.reader.values else "totem.secauth" for key, value in chosen if value != "none"]
+    wanted = [key if key in document.values else "totem.secauth" for key, value in chosen if value != "none"]
     for key in wanted[:1]:
-        _error(document, key, "crypto_cipher and crypto_hash work with the knet transport only; remove the setting", "none")
+        document.error(key, "crypto_cipher and crypto_hash work with the knet transport only; remove the setting", "none")
 
 
 def check_timers(document: Document, settings: Mapping[str, int], node_count: int) -> None:
@@ -110,59 +75,56 @@ def check_timers(document: Document, settings: Mapping[str, int], node_count: in
             return
         except ValueError as error:
             text = str(error)
-        name = next((key for words, key in _TIMER_KEYS if words in text), "token")
+        setting = _SETTING.match(text)
+        name = setting[1].replace("token hold", "hold").replace(" ", "_") if setting else "token"
         if "Not appropriate" in text and name not in remaining:
             name = "token_retransmits_before_loss_const"
-        advice = _ADVICE.get(name, f"correct {name}, or leave it out for the default")
+        advice = f"correct {name}, or leave it out for the default"
+        if name == "token":
+            advice = "raise token, or leave it out for the default of 3000 ms"
         corrected = "must be between" in text and name in ("netmtu", "window_size")
-        _error(document, f"totem.{name}", f"{text.rstrip('.')}; {advice}", upstream_accepts=corrected)
+        document.error(f"totem.{name}", f"{text.rstrip('.')}; {advice}", upstream_accepts=corrected)
         if remaining.pop(name, None) is None:
             return
-        document.reader.values.pop(f"totem.{name}", None)
+        document.values.pop(f"totem.{name}", None)
 
 
 def _check_links(document: Document) -> None:
     """Keys of ``totem.interface`` that a transport does not have, and addresses that are none."""
-    reader = document.reader
-    transport = reader.text("totem.transport", "knet")
+    transport = document.text("totem.transport", "knet")
     for link in sorted(document.links):
         prefix = f"totem.interface.{link}."
-        if transport != "knet" and reader.number(prefix + "knet_link_priority", 1) != 1:
-            _error(
-                document,
-                prefix + "knet_link_priority",
-                "links have priorities with the knet transport only; remove this key",
-                "1",
-            )
-        if transport != "udp" and reader.number(prefix + "ttl", 1) != 1:
-            _error(document, prefix + "ttl", "only the transport udp has a ttl; remove this key", "1")
-        address = reader.text(prefix + "mcastaddr")
+        if transport != "knet" and document.number(prefix + "knet_link_priority", 1) != 1:
+            message = "links have priorities with the knet transport only; remove this key"
+            document.error(prefix + "knet_link_priority", message, "1")
+        if transport != "udp" and document.number(prefix + "ttl", 1) != 1:
+            document.error(prefix + "ttl", "only the transport udp has a ttl; remove this key", "1")
+        address = document.text(prefix + "mcastaddr")
         if address and _multicast(address) is not True:
             message = f"{quoted(address)} is not a multicast address; remove this key: udp makes one from cluster_name"
             accepted = _multicast(address) is False and transport != "udp"
-            _error(document, prefix + "mcastaddr", message, "a numeric multicast address", upstream_accepts=accepted)
-        address = reader.text(prefix + "bindnetaddr")
+            document.error(prefix + "mcastaddr", message, "a numeric multicast address", upstream_accepts=accepted)
+        address = document.text(prefix + "bindnetaddr")
         if address and _multicast(address) is None and not document.is_corosync_conf:
             message = f"{quoted(address)} is not a numeric address; remove this key, the nodelist has the addresses"
-            _error(document, prefix + "bindnetaddr", message, "a numeric address")
+            document.error(prefix + "bindnetaddr", message, "a numeric address")
 
 
 def _check_quorum(document: Document) -> None:
     """What would let two parts of the cluster have quorum at the same time."""
-    reader = document.reader
     nodes = len(document.nodes)
-    if reader.number("quorum.two_node") and nodes > 2:
+    if document.number("quorum.two_node") and nodes > 2:
         message = f"two_node is for clusters of two nodes, and this one has {nodes}: each part would go on alone; remove two_node"
-        tie_breaker = reader.number("quorum.auto_tie_breaker") > 0  # it switches two_node off
-        _error(document, "quorum.two_node", message, "0", upstream_accepts=tie_breaker)
-    if "quorum.provider" not in reader.values and nodes > 1 and not reader.problems.errors:
+        tie_breaker = document.number("quorum.auto_tie_breaker") > 0  # it switches two_node off
+        document.error("quorum.two_node", message, "0", upstream_accepts=tie_breaker)
+    if "quorum.provider" not in document.values and nodes > 1 and not document.problems.errors:
         message = "every part of a divided cluster has quorum; add 'provider: corosync_votequorum' to the quorum section"
-        reader.problems.warning(reader.place("quorum.provider"), "quorum.provider", message)
-    expected = reader.number("quorum.expected_votes")
+        document.warning("quorum.provider", message)
+    expected = document.number("quorum.expected_votes")
     votes = sum(node.fields.number("quorum_votes", 1) for node in document.nodes)
     if expected and 2 * (expected // 2 + 1) <= votes:
         message = f"the nodes have {votes} votes, so two parts of the cluster can have quorum; remove expected_votes"
-        reader.problems.warning(reader.place("quorum.expected_votes"), "quorum.expected_votes", message, found=str(expected))
+        document.warning("quorum.expected_votes", message, found=str(expected))
 
 
 def _multicast(address: str) -> bool | None:
@@ -175,51 +137,36 @@ def _multicast(address: str) -> bool | None:
 
 def _warn(document: Document) -> None:
     """Settings that are accepted and do not do what they seem to."""
-    reader = document.reader
-    warn = reader.problems.warning
     for link in sorted(document.links):
         key = f"totem.interface.{link}.bindnetaddr"
-        if key in reader.values and document.nodes:
-            warn(reader.places[key], key, "the nodelist's address is used instead; remove bindnetaddr", found=reader.text(key))
-    if document.members is not None:
-        message = "members are taken from the nodelist and this section is ignored; remove it"
-        warn(document.members, "totem.interface.member", message)
+        if key in document.values and document.nodes:
+            document.warning(key, "the nodelist's address is used instead; remove bindnetaddr", found=document.text(key))
     low, high = WATCHDOG_SECONDS
-    seconds = reader.number("resources.watchdog_timeout", low)
+    seconds = document.number("resources.watchdog_timeout", low)
     if not low <= seconds <= high:
-        key = "resources.watchdog_timeout"
-        warn(reader.places[key], key, f"{seconds} is outside {low} to {high} seconds; 6 is used", found=str(seconds))
-    if "nozzle.name" in reader.values:
-        warn(reader.places["nozzle.name"], "nozzle.name", "a nozzle device needs the knet transport; the section is ignored")
-    on = ("yes", "on")
-    if reader.text("logging.to_logfile") in on and not reader.text("logging.logfile"):
-        warn(
-            reader.places["logging.to_logfile"],
-            "logging.to_logfile",
-            "there is no logging.logfile, so nothing is written to a file",
-        )
+        message = f"{seconds} is outside {low} to {high} seconds; 6 is used"
+        document.warning("resources.watchdog_timeout", message, found=str(seconds))
+    if "nozzle.name" in document.values:
+        document.warning("nozzle.name", "a nozzle device needs the knet transport; the section is ignored")
+    if document.text("logging.to_logfile") in ("yes", "on") and not document.text("logging.logfile"):
+        document.warning("logging.to_logfile", "there is no logging.logfile, so nothing is written to a file")
 
 
 def check_files(document: Document, state_directory: str) -> None:
     """What the daemon must be able to open on this host: its state directory and the log files."""
-    reader = document.reader
     reason = _directory_fault(state_directory)
     if reason:
-        place = reader.place("system.state_dir")
+        place = document.place("system.state_dir")
         message = f"the state directory {state_directory} cannot be used: {reason}; create it, or name another"
-        reader.problems.error(place, "system.state_dir", message, found=state_directory, status=STATUS_STATE_DIRECTORY)
-    directory = reader.text("system.log_dir")
-    for key, place in list(reader.places.items()):
+        document.problems.error(place, "system.state_dir", message, found=state_directory, status=STATUS_STATE_DIRECTORY)
+    directory = document.text("system.log_dir")
+    for key in list(document.places):
         if key.startswith("logging.") and key.endswith(".logfile") and not key.startswith("logging.logging_daemon."):
-            path = os.path.join(directory, reader.text(key))
+            path = os.path.join(directory, document.text(key))
             reason = _log_file_fault(path)
             if reason:
-                _log_error(document, place, key, path, reason)
-
-
-def _log_error(document: Document, place: Place, key: str, path: str, reason: str) -> None:
-    message = f"the log file {path} cannot be opened: {reason}; create its directory, or name another file"
-    document.reader.problems.error(place, key, message, found=path, allowed="a file that can be written", status=STATUS_LOGGING)
+                message = f"the log file {path} cannot be opened: {reason}; create its directory, or name another file"
+                document.error(key, message, "a file that can be written", found=path)
 
 
 def _directory_fault(path: str) -> str:

@@ -1,8 +1,8 @@
 """Every section and key of the configuration file: a table of types, ranges and choices.
 
-The attributes of a section that are a ``Kind`` are its known keys, its ``sections`` the known subsections. There are no defaults:
-a key that the file lacks is absent from the map, as with upstream. Source: corosync.conf(5), docs/protocol/configuration.md §3 to
-§11.
+The attributes of a section that are a ``Kind`` are its known keys; ``SECTIONS`` has every section by its name. There are no
+defaults: a key that the file lacks is absent from the map, as with upstream. Source: corosync.conf(5),
+docs/protocol/configuration.md §3 to §11.
 """
 
 from __future__ import annotations
@@ -12,9 +12,8 @@ from functools import cache
 from typing import ClassVar
 
 from coroipc.map_values import ValueType as T
+from corosyncd import TRANSPORTS
 from corosyncd.config.kinds import Choice, Dscp, Kind, Text, Whole
-
-AVAILABLE_TRANSPORTS = ("knet", "udpu", "udp")
 
 U8 = Whole(T.UINT8)
 U16 = Whole(T.UINT16)
@@ -44,10 +43,6 @@ COMPRESSION_MODELS = ("zlib", "lz4", "lz4hc", "lzo2", "lzma", "bzip2", "zstd")
 class Section:
     """Base of the sections, which are tables and have no instances. A key that is a word of Python has ``_`` behind it here."""
 
-    sections: ClassVar[dict[str, type[Section]]] = {}
-    """Known subsections that need no special treatment."""
-    lists: ClassVar[tuple[str, ...]] = ()
-    """Known subsections that the reader treats by itself."""
     obsolete: ClassVar[dict[str, str]] = {}
     """Keys that are accepted and do nothing, with what to know about them."""
     free: ClassVar[bool] = False
@@ -67,7 +62,6 @@ _OLD = "it belongs to Corosync 1 and 2 and has no effect; remove it"
 class Totem(Section):
     """``totem``: the protocol, its timers and its transport."""
 
-    lists: ClassVar[tuple[str, ...]] = ("interface",)
     obsolete: ClassVar[dict[str, str]] = {
         "nodeid": "the node id is taken from the nodelist; remove it",
         "threads": "it has no effect; remove it",
@@ -84,7 +78,7 @@ class Totem(Section):
     cluster_name = String
     cluster_uuid = String
     config_version = U64
-    transport = Choice(AVAILABLE_TRANSPORTS)
+    transport = Choice(TRANSPORTS)
     link_mode = Choice(("passive", "active", "rr"))
     ip_version = Choice(("ipv4", "ipv6", "ipv4-6", "ipv6-4"))
     ip_dscp = Dscp()
@@ -129,7 +123,6 @@ class Totem(Section):
 class Interface(Section):
     """``totem.interface``: one link."""
 
-    lists: ClassVar[tuple[str, ...]] = ("member",)
     obsolete: ClassVar[dict[str, str]] = {"ringnumber": "write linknumber"}
 
     linknumber = U8
@@ -150,12 +143,6 @@ class Member(Section):
     """``totem.interface.member``: the node list of old udpu configurations."""
 
     memberaddr = String
-
-
-class NodeList(Section):
-    """``nodelist``."""
-
-    lists: ClassVar[tuple[str, ...]] = ("node",)
 
 
 class Node(Section):
@@ -192,8 +179,6 @@ QUORUM_PROVIDERS = ("corosync_votequorum",)
 
 class Quorum(Section):
     """``quorum``: values that contradict each other are judged by the quorum engine at its start."""
-
-    sections: ClassVar[dict[str, type[Section]]] = {"device": Device}
 
     provider = Choice(QUORUM_PROVIDERS)
     expected_votes = U32
@@ -247,8 +232,6 @@ class LoggingDaemon(LoggerSubsystem):
 class Logging(Subsystem):
     """``logging``."""
 
-    lists: ClassVar[tuple[str, ...]] = ("logger_subsys", "logging_daemon")
-
     timestamp = Choice(("on", "off", "hires"), booleans=("on", "off"))
     fileline = OnOff
     function_name = OnOff
@@ -296,16 +279,8 @@ class Load(Section):
     poll_period = String
 
 
-class SystemResources(Section):
-    """``resources.system``."""
-
-    sections: ClassVar[dict[str, type[Section]]] = {"memory_used": MemoryUsed, "load_15min": Load}
-
-
 class Resources(Section):
     """``resources``: the watchdog and what it watches."""
-
-    sections: ClassVar[dict[str, type[Section]]] = {"system": SystemResources}
 
     watchdog_device = String
     watchdog_timeout = U32
@@ -340,35 +315,36 @@ class LoadableEngine(Section):
     crash_policy = Choice(("restart", "leave"))
 
 
-TOP: dict[str, type[Section]] = {
+SECTIONS: dict[str, type[Section]] = {
     "totem": Totem,
-    "nodelist": NodeList,
-    "quorum": Quorum,
-    "logging": Logging,
-    "system": System,
-    "resources": Resources,
-    "nozzle": Nozzle,
-}
-TOP_LISTS = ("uidgid", "engines")
-WITHOUT_EFFECT = ("service", "aisexec", "amf", "compatibility", "cfg", "pload", "logger")
-"""Sections that upstream stores and nothing reads from the file."""
-
-LISTS: dict[str, type[Section]] = {
     "totem.interface": Interface,
     "totem.interface.member": Member,
+    "nodelist": Section,
     "nodelist.node": Node,
+    "quorum": Quorum,
+    "quorum.device": Device,
+    "logging": Logging,
     "logging.logger_subsys": LoggerSubsystem,
     "logging.logging_daemon": LoggingDaemon,
+    "system": System,
+    "resources": Resources,
+    "resources.system": Section,
+    "resources.system.memory_used": MemoryUsed,
+    "resources.system.load_15min": Load,
+    "nozzle": Nozzle,
     "uidgid": UidGid,
     "engines": LoadableEngine,
 }
+TOP = [path for path in SECTIONS if "." not in path]
+LISTS = (
+    *("totem.interface", "totem.interface.member", "nodelist.node", "logging.logger_subsys", "logging.logging_daemon"),
+    *("uidgid", "engines"),
+)
 """Sections that may occur more than once, each occurrence on its own."""
+WITHOUT_EFFECT = ("service", "aisexec", "amf", "compatibility", "cfg", "pload", "logger")
+"""Sections that upstream stores and nothing reads from the file."""
 
 
-def model_of(path: str) -> type[Section] | None:
-    """The table of a section, "" being the file itself; None for one that no table describes."""
-    if path in LISTS or "." not in path:
-        return LISTS.get(path) or TOP.get(path)
-    parent, _, name = path.rpartition(".")
-    model = model_of(parent)
-    return model.sections.get(name) if model else None
+def names(section: str) -> list[str]:
+    """Every key and subsection of a section."""
+    return [*SECTIONS[section].kinds(), *(path.rpartition(".")[2] for path in SECTIONS if path.rpartition(".")[0] == section)]

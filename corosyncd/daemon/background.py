@@ -53,12 +53,8 @@ def become_daemon() -> Outcome:
 
 
 def _end_as_told(reader: int) -> None:
-    told = b""
-    while part := os.read(reader, 4096):
-        told += part
-    if not told:
-        print("corosyncd: the daemon ended before it had started: see its log", file=sys.stderr)
-    elif len(told) > 1:
-        print(told[1:].decode(errors="replace"), file=sys.stderr)
-    sys.stderr.flush()
-    os._exit(told[0] if told else EXIT_SILENT)
+    with open(reader, "rb") as pipe:
+        told = pipe.read() or bytes([EXIT_SILENT]) + b"corosyncd: the daemon ended before it had started: see its log"
+    if len(told) > 1:
+        print(told[1:].decode(errors="replace"), file=sys.stderr, flush=True)
+    os._exit(told[0])

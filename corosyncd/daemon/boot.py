@@ -13,14 +13,16 @@ from collections.abc import Mapping
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
+from types import FunctionType
 from typing import Final
 
 from coroipc.server.listener import close_listener
 from corosyncd import UPSTREAM_RELEASE
-from corosyncd.config.helper import Outcome, run_beside
-from corosyncd.daemon import background, persistent_counter, process
+from corosyncd.config.helper import run_beside
+from corosyncd.config.problems import Outcome
+from corosyncd.daemon import background, persistent_counter, process, start_steps
 from corosyncd.daemon.engine_links import EngineLinks
-from corosyncd.daemon.engine_specs import engine_specs, uses_votequorum
+from corosyncd.daemon.engine_specs import UPSTREAM_ENGINES, engine_specs, uses_votequorum
 from corosyncd.daemon.event_loop import new_event_loop
 from corosyncd.daemon.fork_server import ForkServer, ServerGone
 from corosyncd.daemon.helper_process import HelperProcess
@@ -28,18 +30,8 @@ from corosyncd.daemon.node import Node, Parts
 from corosyncd.daemon.persistent_counter import PersistentCounter
 from corosyncd.daemon.pid_lock import PidLock
 from corosyncd.daemon.priority import Priority, lock_memory
-from corosyncd.daemon.reload import Reload, blocks_unlisted, keys_in_force, node_addresses
-from corosyncd.daemon.start_steps import (
-    EXIT_SERVICES,
-    START_FAILURES,
-    StartError,
-    check_shared_memory,
-    listen,
-    pid_file,
-    prepare_folders,
-    sweep_leftovers,
-    tracks_expected_votes,
-)
+from corosyncd.daemon.reload import Reload, keys_in_force
+from corosyncd.daemon.start_error import StartError
 from corosyncd.daemon.statistics_keys import Delays, link_keys, ring_keys, transport_keys
 from corosyncd.daemon.transports import NAMES, Transport, key_change, link_statistics, open_transport
 from corosyncd.executive.engine_state import EngineState
@@ -48,7 +40,8 @@ from corosyncd.icmap import runtime_keys
 from corosyncd.icmap.config_map import ConfigMap
 from corosyncd.icmap.rules import EXPECTED_VOTES_BARRIER, VOTEQUORUM_READ_ONLY_KEYS
 from corosyncd.icmap.values import Value, uint32
-from corosyncd.log import producer
+from corosyncd.log.levels import Logger
+from corosyncd.log.producer import Channel
 from corosyncd.log.settings import from_keys
 from corosyncd.totem.config import derive
 from corosyncd.totem.ring import Ring
@@ -65,11 +58,11 @@ class Boot:
         assert outcome.local is not None
         self._outcome = outcome
         self._settings = outcome.settings
-        self._node_id: int = outcome.local["node_id"]
+        self._node_id = outcome.local.node_id
         self._read_again = partial(run_beside, config_file, strict, str(self._node_id))
-        self._pid_file = pid_file(outcome.settings, lock_file)
+        self._pid_file = start_steps.pid_file(outcome.settings, lock_file)
         self._stack = ExitStack()
-        self._logging = False
+        self._log: Channel | None = None
 
     def run(self, caller: background.Outcome | None = None) -> int:
         """Start, work, stop; the exit status. Raises START_FAILURES.
@@ -83,62 +76,72 @@ class Boot:
                 try:
                     node = self._make()
                 except ServerGone as error:
-                    raise StartError(str(error.strerror), EXIT_SERVICES) from error
+                    raise StartError(str(error.strerror), start_steps.EXIT_SERVICES) from error
                 if caller is not None:
                     caller.tell(0)
                 return node.run()
-            except START_FAILURES as error:
-                if self._logging:
+            except start_steps.START_FAILURES as error:
+                if self._log is not None:
                     # In the background nobody sees what the caller prints.
-                    producer.write("MAIN", "error", str(error))
+                    reason, status = start_steps.start_failed(error)
+                    self._log.write("MAIN", "error", f"Corosync Cluster Engine exiting with status {status}: {reason}")
                 raise
 
     def _make(self) -> Node:
-        settings, write = self._settings, producer.write
-        prepare_folders(settings)
+        settings = self._settings
+        start_steps.prepare_folders(settings)
         lock = PidLock(self._pid_file)
         self._stack.callback(lock.release)
         process.raise_descriptor_limit(FILE_LIMIT)
-        sweep_leftovers()
+        process.keep_heap()
+        start_steps.sweep_leftovers()
         # Before the loop, sockets, real-time priority and locked memory: children should have none of these.
         fork_server = ForkServer.start()
         self._stack.callback(fork_server.close)
-        log_process = self._start_log(fork_server)
+        # Before it forks anything, so that its children share them. Engines of the user may fail to load: they follow the log.
+        fork_server.load(["corosyncd.log.sink", *[spec.module for spec in UPSTREAM_ENGINES]])
+        log_process = HelperProcess(fork_server, "log", "corosyncd.log.sink:main")
+        self._stack.callback(log_process.close)
+        log = self._log = self._open_log(log_process)
+        write = log.write
         write("MAIN", "notice", f"Corosync Cluster Engine {UPSTREAM_RELEASE} starting up")
+        write("MAIN", "info", f"corosyncd runs {'as pure Python' if isinstance(Node.run, FunctionType) else 'compiled'}")
         write("MAIN", "info", f"The configuration is that of {self._settings['file']}")
         for warning in self._outcome.warnings:
             write("MAIN", "warning", str(warning))
-        ring_sequence, ring_store = self._stored(persistent_counter.ring_sequence(Path.cwd(), self._node_id), fork_server)
-        highest_votes, votes_store = 0, None
-        if tracks_expected_votes(self._outcome):
-            highest_votes, votes_store = self._stored(persistent_counter.highest_expected_votes(Path.cwd()), fork_server)
+        ring_store = PersistentCounter(persistent_counter.ring_sequence(Path.cwd(), self._node_id), fork_server)
+        self._stack.callback(ring_store.close)
+        votes_store = None
+        if start_steps.tracks_expected_votes(self._outcome):
+            votes_store = PersistentCounter(persistent_counter.highest_expected_votes(Path.cwd()), fork_server)
+            self._stack.callback(votes_store.close)
         specs = engine_specs(settings)
-        fork_server.load([spec.path.partition(":")[0] for spec in specs])
+        fork_server.load([spec.module for spec in specs])
         listeners = {}
         # Now, since a restarted engine inherits its socket: clients queue instead of being refused.
         for spec in specs:
             if spec.serves_clients:
-                listeners[spec.name] = listen(spec.name, settings)
+                listeners[spec.name] = start_steps.listen(spec.name, settings)
                 self._stack.callback(close_listener, listeners[spec.name])
-        check_shared_memory(specs, settings)
-        addresses = node_addresses(self._outcome)
-        transport = open_transport(self._outcome, addresses, block_unlisted=blocks_unlisted(self._outcome))
+        start_steps.check_shared_memory(specs, settings)
+        addresses = self._outcome.addresses
+        transport = open_transport(self._outcome)
         self._stack.callback(transport.close)
-        process.set_title("executive")
+        process.set_title("executive", "corosync")  # What scripts and ``pcs cluster kill`` look for.
         parameters = derive(settings["totem"], settings["node_count"])
-        priority = Priority(settings["sched_rr"], settings["priority"], parameters.token, write)
+        priority = Priority(settings["sched_rr"], settings["priority"], settings["move_to_root_cgroup"], parameters.token, write)
         lock_memory(write)
         loop = new_event_loop()
         self._stack.callback(_close_loop, loop)
-        log_process.watch(loop, write, lambda: producer.reconnect(log_process.socket), lambda _reason: None)
+        log_process.watch(loop, write, lambda: log.reconnect(log_process.socket), lambda _reason: None)
         links = EngineLinks(loop, fork_server, specs, listeners, self._node_id, settings, write)
         self._stack.callback(links.close)
-        ring = Ring(self._node_id, parameters, ring_sequence, loop.time())
+        ring = Ring(self._node_id, parameters, ring_store.number, loop.time())
         ring.set_nodes(addresses, loop.time())
         delays = Delays(parameters.token, time.time)
         space = self._config_map(parameters.published)
         if votes_store is not None:
-            space.set(EXPECTED_VOTES_BARRIER, uint32(highest_votes), client=False)
+            space.set(EXPECTED_VOTES_BARRIER, uint32(votes_store.number), client=False)
         executive = Executive(
             self._node_id,
             ring,
@@ -154,7 +157,7 @@ class Boot:
         executive.on_clear("knet", transport.clear)
         executive.on_clear("schedmiss", delays.clear)
         change = key_change(self._outcome, transport, loop, ring, executive, write)
-        self._announce(addresses)
+        self._announce(addresses, write)
         parts = Parts(
             ring=ring,
             executive=executive,
@@ -164,37 +167,27 @@ class Boot:
             links=links,
             priority=priority,
             log=write,
-            reload=Reload(self._outcome, self._read_again, addresses, ring, transport, executive, change),
-            reopen_logs=producer.reopen,
+            reload=Reload(self._outcome, self._read_again, addresses, ring, transport, executive, change, log),
+            reopen_logs=log.reopen,
             delays=delays,
         )
         return Node(loop, parts)
 
-    def _stored(self, stored: persistent_counter.CounterFile, fork_server: ForkServer) -> tuple[int, PersistentCounter]:
-        """A stored number, and the counter that stores the next ones. Raises StoreError."""
-        number = stored.load()
-        store = PersistentCounter(stored, fork_server)
-        self._stack.callback(store.close)
-        return number, store
-
-    def _start_log(self, fork_server: ForkServer) -> HelperProcess:
-        log_process = HelperProcess(fork_server, "log", "corosyncd.log.sink:main")
-        self._stack.callback(log_process.close)
+    def _open_log(self, log_process: HelperProcess) -> Channel:
         settings, complaints = from_keys(self._outcome.keys, self._settings["log_dir"], self._settings["state_dir"])
-        producer.configure(log_process.socket, settings)
-        self._logging = True
+        log = Channel(log_process.socket, settings)
         for complaint in complaints:
-            producer.write("MAIN", "warning", complaint)
-        return log_process
+            log.write("MAIN", "warning", complaint)
+        return log
 
-    def _announce(self, addresses: Mapping[int, str]) -> None:
+    def _announce(self, addresses: Mapping[int, str], write: Logger) -> None:
         transport = self._settings["transport"]
-        producer.write("TOTEM", "notice", f"Initializing transport ({NAMES[transport]}).")
+        write("TOTEM", "notice", f"Initializing transport ({NAMES[transport]}).")
         if transport != "knet":
-            producer.write("TOTEM", "notice", f"The network interface [{addresses[self._node_id]}] is now up.")
+            write("TOTEM", "notice", f"The network interface [{addresses[self._node_id]}] is now up.")
         if transport == "udpu":
             for address in addresses.values():
-                producer.write("TOTEM", "notice", f"adding new UDPU member {{{address}}}")
+                write("TOTEM", "notice", f"adding new UDPU member {{{address}}}")
 
     def _config_map(self, published: Mapping[str, int]) -> ConfigMap:
         space = ConfigMap(VOTEQUORUM_READ_ONLY_KEYS if uses_votequorum(self._settings) else ())
@@ -206,7 +199,7 @@ class Boot:
 def _own_statistics(ring: Ring, transport: Transport, delays: Delays, now: float) -> dict[str, Value]:
     ring.statistics.refresh(now)
     links = link_keys(ring.broken_pairs(now)) | link_statistics(transport)
-    return ring_keys(ring.statistics, 1) | links | transport_keys(transport.counters) | delays.keys()
+    return ring_keys(ring.statistics) | links | transport_keys(transport.counters) | delays.keys()
 
 
 def _close_loop(loop: asyncio.AbstractEventLoop) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 
+from corosyncd import version_text
 from corosyncd.config import helper
 from corosyncd.daemon import options as command_line
 from corosyncd.daemon.background import become_daemon
@@ -15,7 +16,7 @@ def run(arguments: list[str]) -> int:
     """Do what the command line asks for; returns the exit status."""
     options = command_line.parse(arguments)
     if options.version:
-        sys.stdout.write(command_line.version_text())
+        sys.stdout.write(version_text())
         return 0
     outcome = helper.run(options.file, options.strict)
     for warning in outcome.warnings:

@@ -1,4 +1,4 @@
-"""The process around one engine: its event loop, its link to the executive, its programs' connections, its timer.
+"""What is around an engine in its process: its link to the executive, its programs' connections, its timer.
 
 In one turn of the loop everything that has arrived is worked off; then the events for programs are written, and only then the
 link: what the executive is told has happened, the programs can see.
@@ -11,10 +11,12 @@ import importlib
 import socket
 import time
 import traceback
-from typing import Any, Final
+from collections.abc import Sequence
+from typing import Any
 
 from corosyncd.daemon.engine_options import EngineOptions
 from corosyncd.daemon.event_loop import new_event_loop
+from corosyncd.daemon.fork_server import EXIT_ENGINE_FAILED
 from corosyncd.daemon.ipc_clients import IpcClients
 from corosyncd.daemon.log_relay import LogWriter
 from corosyncd.daemon.machine import LocalMachine
@@ -26,20 +28,24 @@ from corosyncd.link.frames import Frame
 from corosyncd.link.link import LinkEnd
 from corosyncd.link.loop import LinkLoop
 
-EXIT_ENGINE_FAILED: Final = 70
-"""Exit status after an error of the engine's own, which was logged (EX_SOFTWARE)."""
+
+class NoEngine(Exception):
+    """The configuration names an engine that cannot be loaded; the text is one line for the operator."""
 
 
 def load_engine(path: str) -> type[Engine]:
-    """The class that ``module:Class`` names. Raises ImportError, AttributeError, TypeError when it is no engine."""
+    """The class that ``module:Class`` names. Raises NoEngine, and what the module raises."""
     module, _, name = path.partition(":")
-    engine = getattr(importlib.import_module(module), name)
-    if not (isinstance(engine, type) and issubclass(engine, Engine)):
-        raise TypeError(f"{path} is not a service engine")
+    try:
+        engine = getattr(importlib.import_module(module), name)
+        if not (isinstance(engine, type) and issubclass(engine, Engine)):
+            raise TypeError(f"{name} is not a service engine")
+    except (ImportError, AttributeError, TypeError) as error:
+        raise NoEngine(f"the engine {path} cannot be loaded ({error}); correct its import, or PYTHONPATH") from error
     return engine
 
 
-class EngineProcess:
+class EngineDriver:
     """Drives an ``EngineHost``: the only place where an engine meets the clock and descriptors."""
 
     def __init__(
@@ -48,7 +54,7 @@ class EngineProcess:
         options: EngineOptions,
         doorbell: socket.socket,
         log: socket.socket,
-        listener: socket.socket | None,
+        listener: socket.socket | None = None,
     ) -> None:
         """Attach to the link and create the engine. Raises OSError, and what the engine's constructor raises."""
         self.status = 0
@@ -59,11 +65,9 @@ class EngineProcess:
         self._timer_at: float | None = None
         engine = load_engine(options.engine)
         end = LinkEnd.attach(options.link, doorbell)
-        self._clients: Clients
-        if listener is None or not engine.description.requests:
-            self._clients = Clients()
-        else:
-            self._clients = IpcClients(loop, listener, engine.description, options, end.memory_note, self)
+        self._clients = Clients()
+        if listener is not None and engine.description.requests:
+            self._clients = IpcClients(loop, listener, engine.description, options, end.memory_note, self.begin_turn)
         writer, write = end.writer, self._log.write
         self.host = EngineHost(engine, options.node_id, options.saved_state, writer, self._clients, write, LocalMachine())
         self._end = end
@@ -126,7 +130,10 @@ class EngineProcess:
         self._loop.stop()
 
     def _loop_failed(self, loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
-        """An error outside a program's request: the engine's state can no longer be trusted."""
+        """An error outside a program's request: the engine's state can no longer be trusted.
+
+        Where engines share a process, the last one reports it for all; the traceback says whose error it is.
+        """
         error = context.get("exception")
         text = "".join(traceback.format_exception(error)) if error is not None else context.get("message", "")
         self._log.write("crit", f"the engine has failed and ends:\n{text}")
@@ -134,21 +141,30 @@ class EngineProcess:
         loop.stop()
 
 
-def run_engine(options: EngineOptions, doorbell: socket.socket, log: socket.socket, listener: socket.socket | None = None) -> int:
-    """Run one engine until the executive closes the link; returns the exit status of the process."""
+def run_engines(engines: Sequence[tuple[EngineOptions, Sequence[socket.socket]]]) -> int:
+    """Run the engines of this process until the executive closes a link; returns the exit status.
+
+    Each has its options, and the sockets of ``NewEngine``.
+    """
     ignore_stop_signals()
     loop = new_event_loop()
+    drivers = []
     try:
-        try:
-            process = EngineProcess(loop, options, doorbell, log, listener)
-        except Exception:
-            if _has_ended(doorbell):
-                return 0  # The executive has given up the start, and taken the link's names away.
-            LogWriter(log).write("crit", f"the engine {options.engine} cannot start:\n{traceback.format_exc()}")
-            return EXIT_ENGINE_FAILED
+        for options, (doorbell, log, *listener) in engines:
+            try:
+                drivers.append(EngineDriver(loop, options, doorbell, log, *listener))
+            except NoEngine as error:
+                LogWriter(log).write("crit", str(error))
+                return EXIT_ENGINE_FAILED
+            except Exception:
+                if _has_ended(doorbell):
+                    return 0  # The executive has given up the start, and taken the link's names away.
+                LogWriter(log).write("crit", f"the engine {options.engine} cannot start:\n{traceback.format_exc()}")
+                return EXIT_ENGINE_FAILED
         loop.run_forever()
-        process.close()
-        return process.status
+        for driver in drivers:
+            driver.close()
+        return max(driver.status for driver in drivers)
     finally:
         loop.close()
 

@@ -17,13 +17,14 @@ from typing import Any
 from corosyncd.daemon import process
 from corosyncd.daemon.engine_options import EngineOptions
 from corosyncd.daemon.engine_specs import EngineSpec
-from corosyncd.daemon.fork_server import Exited, ForkServer, PriorityRefused, Spawned, SpawnFailed
+from corosyncd.daemon.fork_server import Exited, ForkServer, NewEngine, PriorityRefused, Spawned, SpawnFailed
 from corosyncd.daemon.log_relay import log_channel, read_lines
 from corosyncd.link.frame_writer import BacklogFull
 from corosyncd.link.frames import Frame
-from corosyncd.link.link import LinkEnd
+from corosyncd.link.link import RING_BYTES, LinkEnd
 from corosyncd.link.loop import PEER_ENDED, LinkLoop
 from corosyncd.link.messages import Refuse, ToEngine
+from corosyncd.log.levels import Logger
 from corosyncd.totem.events import RingId
 
 _BY_FOREIGN_MEMORY = frozenset({signal.SIGBUS, signal.SIGABRT})
@@ -34,7 +35,6 @@ Frames = Callable[[str, list[Frame]], None]
 Death = Callable[[str, str, bool], None]
 """Name, reason, and whether a client was the cause that is refused from now on."""
 Loss = Callable[[str], None]
-Logger = Callable[[str, str, str], None]
 
 
 class _Child:
@@ -76,11 +76,11 @@ class EngineLinks:
         self._log = log
         self._children: dict[str, _Child] = {}
         self._touched: set[_Child] = set()
+        self._polled: dict[str, LinkLoop] = {}
+        self._sharing: list[NewEngine] = []
+        """Engines that get one process, in the next turn of the loop."""
         self._refused_users: dict[int, int] = {}
         """Refused users: user id to group id. Each has ended an engine through shared memory."""
-        self._frames: Frames | None = None
-        self._death: Death | None = None
-        self._loss: Loss | None = None
 
     def start(self, frames: Frames, death: Death, loss: Loss) -> None:
         """From now on frames and deaths are reported, and ``loss`` of the fork server: no engine can follow another then."""
@@ -95,7 +95,7 @@ class EngineLinks:
         try:
             end, description, doorbell = LinkEnd.create(name, self._settings["link_semaphores"], spec.ring_bytes)
         except OSError as error:
-            self._loop.call_soon(self._report, name, f"no link could be made: {error.strerror}")
+            self._loop.call_soon(self._death, name, f"no link could be made: {error.strerror}", False)
             return
         reader, writer = log_channel()
         child = _Child(end, reader)
@@ -112,25 +112,41 @@ class EngineLinks:
             client_queue_limit=self._settings["client_queue_limit"],
             user_connection_limit=self._settings["user_connection_limit"],
         )
-        try:
-            # One step below the executive's priority.
-            below_maximum = 1 if self._settings["sched_rr"] == "yes" else None
-            self._fork_server.spawn(name, options, doorbell, writer, self._listeners.get(name), below_maximum)
-        except OSError as error:
-            child.link_gone = True
-            child.exit_reason = f"the fork server cannot be reached: {error.strerror}"
-            self._loop.call_soon(self._settle, name, child)
-        finally:
-            doorbell.close()
-            writer.close()
+        listener = self._listeners.get(name)
+        engine = NewEngine(name, options, (doorbell, writer) if listener is None else (doorbell, writer, listener))
+        if spec.shares_process:
+            if not self._sharing:
+                self._loop.call_soon(self._fork_shared)
+            self._sharing.append(engine)
+        else:
+            self._fork([engine])
         self._loop.add_reader(reader.fileno(), self._on_log, name, child)
         child.loop = LinkLoop(
             self._loop,
             end,
-            lambda frames: self._on_frames(name, frames),
+            lambda frames: self._frames(name, frames),
             lambda: None,
             lambda reason: self._on_link_broken(name, child, reason),
         )
+
+    def _fork_shared(self) -> None:
+        engines, self._sharing = self._sharing, []
+        self._fork(engines)
+
+    def _fork(self, engines: list[NewEngine]) -> None:
+        """Start one process for these engines."""
+        try:
+            self._fork_server.spawn(engines, realtime=self._settings["sched_rr"] == "yes")
+        except OSError as error:
+            for engine in engines:
+                child = self._children[engine.name]
+                child.link_gone = True
+                child.exit_reason = f"the fork server cannot be reached: {error.strerror}"
+                self._loop.call_soon(self._settle, engine.name, child)
+        for engine in engines:
+            doorbell, log, *_listener = engine.sockets
+            doorbell.close()
+            log.close()
 
     def kill(self, name: str) -> None:
         """End an engine's process at once; its death is reported as usual."""
@@ -139,7 +155,7 @@ class EngineLinks:
             try:
                 os.kill(child.pid, signal.SIGKILL)
             except ProcessLookupError:
-                pass  # it is being reaped
+                pass  # it is being reaped, or its end has broken the link
 
     def cpu_time(self, name: str) -> float | None:
         """CPU seconds that an engine's process has had, if it is ready to run.
@@ -172,15 +188,25 @@ class EngineLinks:
                     child.loop.flush()
             self._touched.clear()
 
+    def set_polled(self, polled: bool) -> None:
+        """True: ``poll`` will be called again and again, so that engines with clients' messages need not wake this process."""
+        loops = self._polled
+        if polled:
+            children = self._children.items()
+            loops = {name: child.loop for name, child in children if child.loop and self._specs[name].ring_bytes == RING_BYTES}
+        self._polled = loops if polled else {}
+        for loop in loops.values():
+            loop.set_polled(polled)
+
+    def poll(self) -> list[tuple[str, list[Frame]]]:
+        """What those engines have said without a doorbell."""
+        return [(name, frames) for name, loop in self._polled.items() if (frames := loop.poll())]
+
     def close(self) -> None:
         """Let go of every link; the processes end when their doorbells close."""
         self._loop.remove_reader(self._fork_server.fileno())
         for name in list(self._children):
             self._drop(name)
-
-    def _on_frames(self, name: str, frames: list[Frame]) -> None:
-        if self._frames is not None:
-            self._frames(name, frames)
 
     def _on_log(self, name: str, child: _Child) -> None:
         lines = read_lines(child.log)
@@ -210,8 +236,7 @@ class EngineLinks:
                 self._settle(report.name, child)
         if self._fork_server.closed:
             self._loop.remove_reader(self._fork_server.fileno())
-            if self._loss is not None:
-                self._loss(self._fork_server.describe_end())
+            self._loss(self._fork_server.describe_end())
             for name, child in list(self._children.items()):
                 child.link_gone = True
                 child.exit_reason = child.exit_reason or "the fork server has died"
@@ -247,21 +272,18 @@ class EngineLinks:
         child.link_gone = True
         if reason != PEER_ENDED:
             self._log("SERV", "error", f"Engine {name} has broken the protocol of its link: {reason}")
-        if child.pid:
-            try:
-                os.kill(child.pid, signal.SIGKILL)
-            except ProcessLookupError:
-                pass  # its end has caused this
+        self.kill(name)
         self._settle(name, child)
 
     def _settle(self, name: str, child: _Child) -> None:
         if child.link_gone and child.exit_reason and self._children.get(name) is child:
             self._drop(name)
-            self._report(name, child.exit_reason, child.by_client)
+            self._death(name, child.exit_reason, child.by_client)
 
     def _drop(self, name: str) -> None:
         child = self._children.pop(name)
         self._touched.discard(child)
+        self._polled.pop(name, None)
         if child.loop is not None:
             child.loop.close()
         child.end.close()
@@ -270,7 +292,3 @@ class EngineLinks:
             if child.log.fileno() >= 0:
                 self._loop.remove_reader(child.log.fileno())
                 child.log.close()
-
-    def _report(self, name: str, reason: str, by_client: bool = False) -> None:
-        if self._death is not None:
-            self._death(name, reason, by_client)

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 from typing import Any
-
-from msgpack import packb, unpackb
 
 
 @dataclass(frozen=True, slots=True)
@@ -19,8 +17,6 @@ class EngineOptions:
     """The link's description (``LinkEnd.create``)."""
     saved_state: bytes | None = None
     """The state that the previous process handed over."""
-    socket_name: str = ""
-    """Service name that the IPC files bear; empty: the engine's own."""
     serves_later: bool = False
     """A restarted engine: programs that connect wait until its first round is complete, instead of being told to try again."""
     daemon_uid: int = 0
@@ -33,13 +29,3 @@ class EngineOptions:
     """Bytes of events that may wait for one program; None: the IPC server's own limit."""
     user_connection_limit: int | None = None
     """Connections of one user that is not root; None: the IPC server's own limit."""
-
-    def pack(self) -> bytes:
-        """The options as bytes."""
-        packed: bytes = packb(asdict(self))
-        return packed
-
-    @classmethod
-    def unpack(cls, packed: bytes) -> EngineOptions:
-        """The options from what ``pack`` returned."""
-        return cls(**unpackb(packed))

@@ -21,17 +21,24 @@ class EngineSpec:
     serves_clients: bool = True
     ring_bytes: int = SMALL_RING_BYTES
     """Size of each of the link's two rings."""
+    shares_process: bool = False
+    """It has so little to do that it lives in one process with the others that say so: each would take 4 MB of its own."""
     crash_policy: str = "restart"
     """After the engine's death: "restart" starts it again, "leave" stops the node."""
+
+    @property
+    def module(self) -> str:
+        """The module that holds its class."""
+        return self.path.partition(":")[0]
 
 
 UPSTREAM_ENGINES: Final = (
     EngineSpec("cmap", "corosyncd.engines.cmap.engine:CmapEngine", "CMAP"),
     EngineSpec("cfg", "corosyncd.engines.cfg.engine:CfgEngine", "CFG"),
     EngineSpec("cpg", "corosyncd.engines.cpg.engine:CpgEngine", "CPG", ring_bytes=RING_BYTES),
-    EngineSpec("pload", "corosyncd.engines.pload.engine:PloadEngine", "PLOAD", serves_clients=False),
-    EngineSpec("mon", "corosyncd.engines.mon.engine:MonEngine", "MON", serves_clients=False),
-    EngineSpec("wd", "corosyncd.engines.wd.engine:WdEngine", "WD", serves_clients=False),
+    EngineSpec("pload", "corosyncd.engines.pload.engine:PloadEngine", "PLOAD", serves_clients=False, shares_process=True),
+    EngineSpec("mon", "corosyncd.engines.mon.engine:MonEngine", "MON", serves_clients=False, shares_process=True),
+    EngineSpec("wd", "corosyncd.engines.wd.engine:WdEngine", "WD", serves_clients=False, shares_process=True),
     EngineSpec("votequorum", "corosyncd.engines.votequorum.engine:VoteQuorumEngine", "VOTEQ"),
     EngineSpec("quorum", "corosyncd.engines.quorum.engine:QuorumEngine", "QUORUM"),
 )

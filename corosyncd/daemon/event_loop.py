@@ -10,6 +10,8 @@ from collections.abc import Callable
 
 new_event_loop: Callable[[], asyncio.AbstractEventLoop]
 try:
-    from uvloop import new_event_loop
+    import uvloop
 except ImportError:
     new_event_loop = asyncio.new_event_loop
+else:
+    new_event_loop = uvloop.new_event_loop

@@ -16,6 +16,9 @@ import socket
 import sys
 import traceback
 from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import asdict
+from itertools import islice
 from typing import Any, Final, NamedTuple
 
 from msgpack import packb, unpackb
@@ -30,13 +33,21 @@ EXIT_ENGINE_FAILED: Final = 70
 _REQUEST_LIMIT: Final = 4096
 _REPORT_LIMIT: Final = 4096
 _REPORTS_AT_ONCE: Final = 64
-_DESCRIPTOR_LIMIT: Final = 4
+_DESCRIPTOR_LIMIT: Final = 16
 _LOAD, _HELPER, _ENGINE, _SWEEP = range(4)
 """Kinds of requests."""
-_SWEEPER: Final = "sweeper"
 _SWEEPER_NICENESS: Final = 10
 _SWEEPER_SECONDS: Final = 60.0
 _HOST: Final = "corosyncd.daemon.engine_host"
+
+
+class NewEngine(NamedTuple):
+    """An engine that is to be started."""
+
+    name: str
+    options: EngineOptions
+    sockets: tuple[socket.socket, ...]
+    """Its ends of the doorbell and of the log, and the socket at which its clients connect, if it has any."""
 
 
 class Spawned(NamedTuple):
@@ -117,7 +128,7 @@ class ForkServer:
 
     def run(self, title: str, target: str, *descriptors: int) -> None:
         """Start a helper: ``module:function``, called with copies of the descriptors. Raises OSError as ``spawn`` does."""
-        self._ask([_HELPER, title, target], *descriptors)
+        self._ask([_HELPER, [title], target], *descriptors)
 
     def _ask(self, request: list[Any], *descriptors: int) -> None:
         try:
@@ -131,28 +142,18 @@ class ForkServer:
         how = f"was killed by {signal.Signals(-status).name}" if status < 0 else f"has ended with exit status {status}"
         return f"the fork server {how}, and the engines with it"
 
-    def spawn(
-        self,
-        name: str,
-        options: EngineOptions,
-        doorbell: socket.socket,
-        log: socket.socket,
-        listener: socket.socket | None = None,
-        realtime_below_maximum: int | None = None,
-    ) -> None:
-        """Ask for an engine's process; Spawned and at its end Exited follow. The caller closes its copies of the sockets.
+    def spawn(self, engines: Sequence[NewEngine], realtime: bool = False) -> None:
+        """Ask for one process for these engines; Spawned and at its end Exited follow for each.
 
-        ``realtime_below_maximum``: schedule it in real time so many steps below the highest priority. Raises OSError when the
-        server has died or does not read.
+        The caller closes its copies of the sockets. ``realtime``: schedule it in real time, one step below the executive. Raises
+        OSError when the server has died or does not read.
         """
         descriptor = os.memfd_create("engine options", os.MFD_CLOEXEC)
         try:
             with open(descriptor, "wb", closefd=False) as file:
-                file.write(options.pack())
-            descriptors = [descriptor, doorbell.fileno(), log.fileno()]
-            if listener is not None:
-                descriptors.append(listener.fileno())
-            self._ask([_ENGINE, name, realtime_below_maximum], *descriptors)
+                file.write(packb([(len(engine.sockets), asdict(engine.options)) for engine in engines]))
+            sockets = [sock.fileno() for engine in engines for sock in engine.sockets]
+            self._ask([_ENGINE, [engine.name for engine in engines], realtime], descriptor, *sockets)
         finally:
             os.close(descriptor)
 
@@ -193,11 +194,9 @@ class _Server:
     def __init__(self, control: socket.socket, parent: int) -> None:
         self._control = control
         self._parent = parent
-        self._children: dict[int, tuple[str, int]] = {}
-        """Process descriptor to name and pid."""
-        self._helpers: set[int] = set()
-        """The pids of those that are no engines."""
-        self._realtime = True
+        self._children: dict[int, tuple[int, list[str], int]] = {}
+        """Process descriptor to kind, names and pid."""
+        self._realtime_permitted = True
         self._poll = select.poll()
 
     def run(self) -> None:
@@ -234,53 +233,53 @@ class _Server:
     def _load(self, modules: list[str]) -> None:
         # Not at the top: the executive imports this module, and engines' code has no place there.
         for module in (_HOST, *modules):
-            importlib.import_module(module)
+            with suppress(Exception):  # The engine's own process fails again, and logs it.
+                importlib.import_module(module)
         gc.freeze()
 
-    def _fork(self, kind: int, name: str, detail: Any, descriptors: list[int]) -> None:
-        """``detail``: an engine's priority, or what a helper runs."""
+    def _fork(self, kind: int, names: list[str], detail: Any, descriptors: list[int]) -> None:
+        """``detail``: whether an engine runs in real time, or what a helper runs."""
         server = os.getpid()
         try:
             pid = os.fork()
         except OSError as error:
-            self._report(SpawnFailed(name, str(error)))
+            for name in names:
+                self._report(SpawnFailed(name, str(error)))
         else:
             if pid == 0:
-                self._become(kind, name, detail, server, descriptors)
+                self._become(kind, names, detail, server, descriptors)
             descriptor = os.pidfd_open(pid)
-            self._children[descriptor] = (name, pid)
+            self._children[descriptor] = (kind, names, pid)
             self._poll.register(descriptor, select.POLLIN)
             if kind == _ENGINE:
-                self._set_priority(pid, detail)
-                self._report(Spawned(name, pid))
-            elif kind == _HELPER:
-                self._helpers.add(pid)
+                if detail and self._realtime_permitted:
+                    self._raise_priority(pid)
+                for name in names:
+                    self._report(Spawned(name, pid))
         for descriptor in descriptors:
             os.close(descriptor)
 
-    def _set_priority(self, pid: int, below_maximum: int | None) -> None:
-        if below_maximum is None or not self._realtime:
-            return
+    def _raise_priority(self, pid: int) -> None:
         try:
-            set_realtime(pid, below_maximum)
+            set_realtime(pid, below_maximum=1)
         except ProcessLookupError:
             pass  # It has ended already, which is reported by itself.
         except OSError as error:
-            self._realtime = False
+            self._realtime_permitted = False
             self._report(PriorityRefused(str(error)))
 
-    def _become(self, kind: int, name: str, detail: Any, server: int, descriptors: list[int]) -> None:
+    def _become(self, kind: int, names: list[str], detail: Any, server: int, descriptors: list[int]) -> None:
         """In the child: never returns."""
         status = EXIT_ENGINE_FAILED
         try:
             self._control.close()
             for descriptor in self._children:
                 os.close(descriptor)
-            set_title(name)
+            set_title(", ".join(names))
             gc.enable()
             if kind == _ENGINE:
                 die_with_parent(server)
-                status = _run_engine(descriptors)
+                status = _run_engines(descriptors)
             else:
                 module, _, function = detail.partition(":")
                 getattr(importlib.import_module(module), function)(*descriptors)
@@ -291,22 +290,21 @@ class _Server:
             os._exit(status)
 
     def _reap(self, descriptor: int) -> None:
-        name, pid = self._children.pop(descriptor)
+        kind, names, pid = self._children.pop(descriptor)
         self._poll.unregister(descriptor)
         os.close(descriptor)
         status = os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
-        if pid in self._helpers:
-            self._helpers.remove(pid)  # Its socket has told the executive.
-        elif name != _SWEEPER:
+        if kind == _ENGINE:  # The end of a helper is told by its socket.
             if status:
-                self._fork(_SWEEP, _SWEEPER, f"{__name__}:sweep_connections", [])
-            self._report(Exited(name, pid, status))
+                self._fork(_SWEEP, ["sweeper"], f"{__name__}:sweep_connections", [])
+            for name in names:
+                self._report(Exited(name, pid, status))
 
     def _end_children(self) -> None:
-        for _name, pid in self._children.values():
-            if pid not in self._helpers:
+        for kind, _names, pid in self._children.values():
+            if kind != _HELPER:
                 os.kill(pid, signal.SIGKILL)
-        for _name, pid in self._children.values():
+        for _kind, _names, pid in self._children.values():
             os.waitpid(pid, 0)
 
     def _report(self, report: Report) -> None:
@@ -325,12 +323,13 @@ def sweep_connections() -> None:
     files.sweep(is_dead, seconds=_SWEEPER_SECONDS)
 
 
-def _run_engine(descriptors: list[int]) -> int:
-    """Run an engine until its link ends: the descriptors are those of ``ForkServer.spawn``. Its exit status."""
-    options, *sockets = descriptors
-    with open(options, "rb") as file:
+def _run_engines(descriptors: list[int]) -> int:
+    """Run engines until their links end: the descriptors are those of ``ForkServer.spawn``. The process's exit status."""
+    memory, *numbers = descriptors
+    with open(memory, "rb") as file:
         file.seek(0)
-        packed = file.read()
-    run_engine = importlib.import_module(_HOST).run_engine
-    status: int = run_engine(EngineOptions.unpack(packed), *[socket.socket(fileno=number) for number in sockets])
+        content = unpackb(file.read(), use_list=False)
+    sockets = (socket.socket(fileno=number) for number in numbers)
+    engines = [(EngineOptions(**options), list(islice(sockets, count))) for count, options in content]
+    status: int = importlib.import_module(_HOST).run_engines(engines)
     return status

@@ -8,14 +8,13 @@ from collections.abc import Callable
 from typing import Final
 
 from corosyncd.daemon.fork_server import ForkServer, ServerGone
+from corosyncd.log.levels import Logger
 
 SEND_BUFFER: Final = 1 << 20
 """Bytes that may wait for a helper (the kernel's limit may be lower)."""
 RESTART_PAUSE: Final = 1.0
 """Seconds between the end of a helper and its next start: one that cannot live does not take the processor."""
 _REASON_LIMIT: Final = 1024
-
-Logger = Callable[[str, str, str], None]
 
 
 class HelperProcess:

@@ -11,8 +11,8 @@ import errno
 import os
 import socket
 from collections import deque
-from collections.abc import Sequence
-from typing import Final, Protocol
+from collections.abc import Callable, Sequence
+from typing import Final
 
 from coroipc.errors import Status
 from coroipc.map_values import ValueType
@@ -40,13 +40,6 @@ _STATISTIC_TYPES: Final = {
 
 _ORDERLY_ENDS: Final = frozenset({"the client has gone", "it has disconnected", "the service ends"})
 """Reasons for a disconnect that are not logged."""
-
-
-class Turns(Protocol):
-    """The engine's process: it writes the events, then the link, at the end of a loop iteration."""
-
-    def begin_turn(self) -> EngineHost:
-        """Return the host with the current time set, and schedule the end of the loop iteration."""
 
 
 class _ConnectedClient:
@@ -77,18 +70,19 @@ class IpcClients(Clients):
         description: Description,
         options: EngineOptions,
         note: MemoryNote,
-        turns: Turns,
+        begin_turn: Callable[[], EngineHost],
     ) -> None:
         """Programs are told to try again until ``accept``; those of a restarted engine wait unanswered in the socket's queue.
 
-        ``note`` names the client whose memory is in use.
+        ``note`` names the client whose memory is in use. ``begin_turn`` returns the host with the current time set, and schedules
+        the end of the loop's iteration, where events are written, then the link.
         """
         self._loop = loop
         self._description = description
         self._daemon_uid = options.daemon_uid
         self._refused_users = frozenset(options.refused_users)
         self._refused_groups = frozenset(options.refused_groups)
-        self._turns = turns
+        self._begin_turn = begin_turn
         self._accepting = False
         self._closed: list[Client] | None = None
         self._connected: dict[int, _ConnectedClient] = {}
@@ -99,7 +93,7 @@ class IpcClients(Clients):
         self._identifier_base = os.getpid() << 32
         self._closed_before = 0
         self._server = Server(
-            options.socket_name or description.name,
+            description.name,
             listener,
             loop,
             self,
@@ -119,7 +113,7 @@ class IpcClients(Clients):
             return -errno.EAGAIN
         if self._admits(uid, gid):
             return 0
-        self._turns.begin_turn().complain("error", uid, "denied", f"Denied connection attempt from {uid}:{gid}")
+        self._begin_turn().complain("error", uid, "denied", f"Denied connection attempt from {uid}:{gid}")
         return -errno.EACCES
 
     def _admits(self, uid: int, gid: int) -> bool:
@@ -128,7 +122,7 @@ class IpcClients(Clients):
         if uid in self._refused_users:
             return False
         group = None if gid in self._refused_groups else gid
-        return group == 0 or self._turns.begin_turn().allowed(uid, group)
+        return group == 0 or self._begin_turn().allowed(uid, group)
 
     def connected(self, connection: Connection) -> None:
         identifier = self._identifier_base + connection.identifier
@@ -136,7 +130,7 @@ class IpcClients(Clients):
         program = _ConnectedClient(client, connection)
         connection.state = program
         self._connected[client.identifier] = program
-        host = self._turns.begin_turn()
+        host = self._begin_turn()
         host.connection_changed(True, self._statistics_of(program))
         host.connected(client)
 
@@ -146,7 +140,7 @@ class IpcClients(Clients):
         if left_out is not None:
             more = f" ({left_out} more were refused since the last such line)" if left_out else ""
             text = f"Process {client[0]} of user {client[1]} cannot connect: {reason}{more}"
-            self._turns.begin_turn().log("error", text)
+            self._begin_turn().log("error", text)
 
     def budget(self, connection: Connection) -> int:
         """Room on the ring is judged request by request: what has none waits here."""
@@ -162,19 +156,19 @@ class IpcClients(Clients):
     def slow(self, connection: Connection, queued_bytes: int) -> None:
         who = f"process {connection.pid} ({connection.procname})"
         text = f"{who} does not read its events: {queued_bytes} bytes wait for it"
-        self._turns.begin_turn().complain("warning", connection.uid, "slow", text)
+        self._begin_turn().complain("warning", connection.uid, "slow", text)
 
     def missed(self, connection: Connection, reason: str) -> None:
         who = f"process {connection.pid} ({connection.procname})"
         what = f"{who} has missed events: {reason}. It may go on sending; its connection ends when it reads"
-        self._turns.begin_turn().log("warning", what)
+        self._begin_turn().log("warning", what)
 
     def gone(self, connection: Connection, reason: str) -> None:
         program = self._program_of(connection)
         program.events.clear()
         program.waiting.clear()
         del self._connected[program.client.identifier]
-        host = self._turns.begin_turn()
+        host = self._begin_turn()
         who = f"process {connection.pid} ({connection.procname}) of user {connection.uid}"
         text = f"the connection of {who} has ended: {reason}"
         if reason in _ORDERLY_ENDS:
@@ -195,7 +189,7 @@ class IpcClients(Clients):
     def _serve(self, program: _ConnectedClient) -> None:
         """Hand what waits to the engine, as far as it admits them."""
         waiting = program.waiting
-        host = self._turns.begin_turn()
+        host = self._begin_turn()
         client = program.client
         connection = program.connection
         before = len(waiting)
@@ -324,7 +318,7 @@ class IpcClients(Clients):
 
     def _write_events(self, program: _ConnectedClient) -> None:
         events, program.events = program.events, []
-        program.connection.notify_many(events)
+        program.connection.notify(events)
 
     def _schedule_resume(self) -> None:
         if not self._resume_due:

@@ -17,7 +17,6 @@ from __future__ import annotations
 import asyncio
 import os
 import struct
-from collections.abc import Callable
 from typing import Final
 
 from coroipc.layouts import encode
@@ -25,6 +24,7 @@ from corosyncd.engines import wire
 from corosyncd.engines.cfg.wire import CryptoPhase, Function
 from corosyncd.knet.crypto import IN_CLEAR, Encryption
 from corosyncd.knet.knet import Knet
+from corosyncd.log.levels import Logger
 from corosyncd.totem.events import Group, RingId
 from corosyncd.totem.ring import Ring
 
@@ -43,7 +43,7 @@ class KeyChange:
         ring: Ring,
         knet: Knet,
         encryption: Encryption,
-        log: Callable[[str, str, str], None],
+        log: Logger,
     ) -> None:
         """``encryption`` is what ``knet`` uses; nothing happens before a reload."""
         self._loop = loop
@@ -105,7 +105,7 @@ class KeyChange:
 
     def _announce(self, said: CryptoPhase) -> None:
         self._announced, self._announced_on = said, self._ring.ring_id
-        self._ring.submit(Group.ENGINES, [encode(said)], now=self._loop.time())
+        self._ring.submit(Group.ENGINES, [encode(said)])
 
     def _advance(self) -> None:
         """Use the key that this node has said to have, and forget the old ones, as soon as the others allow it."""

@@ -35,6 +35,7 @@ def knet_keys(knet: Knet) -> dict[str, Value]:
     handle = dict.fromkeys((*_HANDLE, *(f"{timed}_time_{what}" for timed in _TIMED for what in ("ave", "max"))), 0)
     handle |= {f"{timed}_time_min": _NEVER for timed in _TIMED}
     handle |= {"tx_crypt_packets": knet.sealed_packets, "rx_crypt_packets": knet.opened_packets}
+    handle["key_number"] = knet.key
     return keys | {f"stats.knet.handle.{name}": uint64(value) for name, value in handle.items()}
 
 

@@ -7,26 +7,22 @@ from typing import Final
 
 from msgpack import packb, unpackb
 
+from corosyncd.log.levels import WORDS
+
 LINE_LIMIT: Final = 16 * 1024
 """Characters of one line, a traceback included; longer ones are cut."""
 LINES_AT_ONCE: Final = 64
 """Lines read in one go, so that a chattering engine does not hold up the loop."""
 _DATAGRAM: Final = 4 * LINE_LIMIT + 64
-_LEVELS: Final = frozenset(("emerg", "alert", "crit", "error", "warning", "notice", "info", "debug", "trace"))
 
 
 def log_channel() -> tuple[socket.socket, socket.socket]:
     """The executive's end and the engine's end of a new relay."""
-    reader, writer = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
-    reader.setblocking(False)
-    writer.setblocking(False)
-    return reader, writer
+    return socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET | socket.SOCK_NONBLOCK)
 
 
 class LogWriter:
     """The engine's end. A line that the executive has no room for is lost, and the next one says how many were."""
-
-    __slots__ = ("_lost", "_socket")
 
     def __init__(self, sock: socket.socket) -> None:
         """Takes the socket over."""
@@ -57,7 +53,7 @@ def read_lines(sock: socket.socket) -> list[tuple[str, str]] | None:
         except BlockingIOError:
             break
         except OSError:
-            return lines or None
+            datagram = b""
         if not datagram:
             return lines or None
         lines.append(parse_line(datagram))
@@ -68,8 +64,8 @@ def parse_line(datagram: bytes) -> tuple[str, str]:
     """Level and text of a datagram; one that holds no line becomes a warning that says so."""
     try:
         level, text = unpackb(datagram, unicode_errors="surrogateescape")
+        if level in WORDS and type(text) is str:
+            return level, text
     except (ValueError, TypeError):
-        return "warning", f"an engine sent {len(datagram)} bytes that are no log line"
-    if type(level) is not str or level not in _LEVELS or type(text) is not str:
-        return "warning", f"an engine sent {len(datagram)} bytes that are no log line"
-    return level, text
+        pass
+    return "warning", f"an engine sent {len(datagram)} bytes that are no log line"

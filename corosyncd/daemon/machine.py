@@ -12,7 +12,8 @@ import struct
 from pathlib import Path
 from typing import Final
 
-from corosyncd.engines.machine import Watchdog
+from corosyncd.daemon.process import check
+from corosyncd.engines.machine import Machine, Watchdog
 
 _WDIOC_SETTIMEOUT: Final = 0xC0045706
 _WDIOC_GETTIMEOUT: Final = 0x80045707
@@ -53,7 +54,7 @@ class WatchdogDevice:
             os.close(self._descriptor)
 
 
-class LocalMachine:
+class LocalMachine(Machine):
     """The machine that this process runs on."""
 
     def memory_used(self) -> int:
@@ -73,13 +74,7 @@ class LocalMachine:
         return WatchdogDevice(path)
 
     def restart(self) -> None:
-        _reboot(_RB_AUTOBOOT)
+        check(_libc.reboot(_RB_AUTOBOOT))
 
     def power_off(self) -> None:
-        _reboot(_RB_POWER_OFF)
-
-
-def _reboot(what: int) -> None:
-    if _libc.reboot(ctypes.c_int(what)) != 0:
-        number = ctypes.get_errno()
-        raise OSError(number, os.strerror(number))
+        check(_libc.reboot(_RB_POWER_OFF))

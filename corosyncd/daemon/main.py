@@ -6,7 +6,7 @@ import gc
 import signal
 import sys
 
-from corosyncd.daemon import process
+from corosyncd import version_text
 
 
 def main(arguments: list[str] | None = None) -> int:
@@ -15,14 +15,18 @@ def main(arguments: list[str] | None = None) -> int:
     A reload that is asked for while it starts is done once it runs; until there is something to clean up, signals that stop it
     end it at once.
     """
+    words = sys.argv[1:] if arguments is None else arguments
+    if words == ["-v"]:  # pcs and crmsh ask often, and nothing has to be loaded for the answer.
+        sys.stdout.write(version_text())
+        return 0
+    from corosyncd.daemon import process
+    from corosyncd.extras import needs
+
     signal.pthread_sigmask(signal.SIG_BLOCK, set(process.SIGNALS) - set(process.STOP_SIGNALS))
     signal.signal(signal.SIGINT, signal.SIG_DFL)
     # Modules are no garbage, and the collector would take a tenth of the start. Later the node and the engines see to it.
     gc.disable()
-    from corosyncd.daemon import command
+    with needs("daemon"):
+        from corosyncd.daemon import command
 
-    return command.run(sys.argv[1:] if arguments is None else arguments)
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+    return command.run(words)

@@ -19,8 +19,6 @@ ISOLATION_WARNING_DELAY: Final = 30.0
 class NetworkMonitor:
     """Watches one node's counters and configurations."""
 
-    __slots__ = ("_alone_since", "_counters", "_foreign", "_group", "_listed", "_node_id", "_port", "_ring", "_unsent")
-
     def __init__(self, ring: Ring, counters: Counters, listed: Callable[[], Collection[int]], port: int, group: str = "") -> None:
         """``listed``: the node ids of the present node list; ``port``: the ring's UDP port; ``group``: where multicasts go."""
         self._ring = ring

@@ -17,27 +17,18 @@ from typing import Any
 
 from corosyncd.daemon import process
 from corosyncd.daemon.engine_links import EngineLinks
+from corosyncd.daemon.link_polling import LinkPolling
 from corosyncd.daemon.network_monitor import NetworkMonitor
 from corosyncd.daemon.notify import notify
-from corosyncd.daemon.persistent_counter import PersistentCounter, StoreError
+from corosyncd.daemon.persistent_counter import EXIT_RING_STORE, PersistentCounter, StoreError
 from corosyncd.daemon.priority import Priority
 from corosyncd.daemon.reload import Reload
 from corosyncd.daemon.statistics_keys import Delays
 from corosyncd.daemon.transports import Transport
-from corosyncd.executive.actions import (
-    Exit,
-    KillEngine,
-    Log,
-    Ready,
-    ReloadConfiguration,
-    ReopenLogs,
-    SettingsChanged,
-    SpawnEngine,
-    StartRing,
-    StoreExpectedVotes,
-)
+from corosyncd.executive import actions
 from corosyncd.executive.executive import Executive
 from corosyncd.link.frames import Frame
+from corosyncd.log.levels import Logger
 from corosyncd.log.rate_limit import RateLimit
 from corosyncd.log.text import one_line
 from corosyncd.totem.events import Configuration, Deliver, Multicast, Notice, StoreRingSequence, Unicast
@@ -45,16 +36,14 @@ from corosyncd.totem.ring import PAUSE_FRACTION, Ring
 
 EXIT_FAILED = 15
 """After an error of the executive's own."""
-EXIT_RING_STORE = 21
 DRY_LIMIT = 64
 """Reads before an expired timer is looked at even though datagrams keep coming."""
+FEW_FRAMES = 2
+"""Frames of a visit whose deliveries may come before their sending."""
 FULL_COLLECTION = 200
 """Checks between two collections of the whole young heap; the others collect its youngest generation."""
 WATCH_PERIODS = 2
 """Checks of the driver's own scheduling within the shortest pause that it must notice."""
-
-Logger = Callable[[str, str, str], None]
-"""subsystem, priority word, text."""
 
 
 @dataclass(slots=True)
@@ -93,6 +82,7 @@ class Node:
         self._network_monitor = NetworkMonitor(
             parts.ring, transport.counters, lambda: transport.node_ids, transport.port, transport.group
         )
+        self._polling = LinkPolling(loop, parts.links)
         self._pause_limit = parts.ring.config.token * PAUSE_FRACTION
         self._reading = False
         self._alive_at = loop.time()
@@ -110,23 +100,27 @@ class Node:
         # What came during the start waits for the running loop (uvloop hears no signal before it runs).
         found_mask = signal.pthread_sigmask(signal.SIG_BLOCK, process.SIGNALS)
         loop.call_soon(signal.pthread_sigmask, signal.SIG_UNBLOCK, process.SIGNALS)
-        self._parts.links.start(self._on_frames, self._on_engine_death, self._on_fork_server_death)
         self._parts.ring_store.watch(loop, self._parts.log, lambda reason: self._stop(EXIT_RING_STORE, reason))
         if self._parts.votes_store is not None:
             self._parts.votes_store.watch(loop, self._parts.log, self._on_votes_store_lost)
         # Not collected first: a start leaves a few hundred objects of garbage, and looking for them takes 20 ms.
         gc.freeze()
         gc.disable()
-        now = loop.time()
-        self._executive.start(now)
-        self._process_outputs(now)
-        self._watch_due = loop.time()
-        self._watch()
+        self.start()
         loop.run_forever()
         signal.pthread_sigmask(signal.SIG_SETMASK, found_mask)
         for number in process.SIGNALS:
             loop.remove_signal_handler(number)
         return EXIT_FAILED if self._status is None else self._status
+
+    def start(self) -> None:
+        """Ask for the engines; the rest happens on the loop."""
+        self._parts.links.start(self._on_frames, self._on_engine_death, self._on_fork_server_death)
+        now = self._loop.time()
+        self._executive.start(now)
+        self._process_outputs(now)
+        self._watch_due = self._loop.time()
+        self._watch()
 
     # What comes in.
 
@@ -134,13 +128,17 @@ class Node:
         now = self._now()
         statistics = self._ring.statistics
         tokens = statistics.orf_token_rx
+        heard = self._parts.links.poll() if self._polling.active else ()
+        for name, frames in heard:
+            self._receive_frames(name, frames, now)
         self._receive_datagrams(now)
-        if self._process_ring_outputs(now):
+        if self._process_ring_outputs(now) or heard or self._executive.watches_ring:
             self._process_executive(now)
         else:
-            self._arm(now)  # a sign of life: the executive has nothing to do
+            self._arm(now)  # the token has passed by: the executive has nothing to do
         if statistics.orf_token_rx != tokens:
             statistics.token_worked(self._loop.time() - now)
+            self._polling.token_came(soon_again=self._ring.rotating and not self._executive.sync.in_process)
 
     def _receive_datagrams(self, now: float) -> bool:
         if not self._reading:
@@ -186,13 +184,16 @@ class Node:
 
     def _on_frames(self, name: str, frames: list[Frame]) -> None:
         now = self._now()
+        self._receive_frames(name, frames, now)
+        self._process_outputs(now)
+
+    def _receive_frames(self, name: str, frames: list[Frame], now: float) -> None:
         try:
             for frame in frames:
                 self._executive.receive(name, frame, now)
         except ValueError as error:
             self._parts.log("SERV", "error", f"Engine {name} has broken the protocol of its link: {error}")
             self._parts.links.kill(name)
-        self._process_outputs(now)
 
     def _on_engine_death(self, name: str, reason: str, by_client: bool) -> None:
         now = self._now()
@@ -264,14 +265,19 @@ class Node:
         self._process_executive(now)
 
     def _process_ring_outputs(self, now: float) -> bool:
-        """Process the ring's outputs; return whether there were any."""
+        """Process the ring's outputs; return whether there were any besides a token."""
         ring, transport = self._ring, self._transport
         any_output = False
         while True:
             outputs = ring.outputs()
             if not outputs:
                 return any_output
+            if len(outputs) == 1 and type(outputs[0]) is Unicast:
+                transport.send([], outputs[0].node_id, outputs[0].frame)
+                continue
             any_output = True
+            if len(outputs) == 2 and type(outputs[0]) is Multicast and len(outputs[0].frames) <= FEW_FRAMES:
+                self._deliver_first(now)
             frames: list[bytes] = []
             for output in outputs:
                 kind = type(output)
@@ -287,6 +293,16 @@ class Node:
                     self._process_ring_event(output, now)
             if frames:
                 transport.send(frames)
+
+    def _deliver_first(self, now: float) -> None:
+        """Serve this node's own programs before a visit's few frames leave, outside of a synchronisation.
+
+        Sending wakes the next node's process. On a busy host that takes the processor away while a program waits for its message.
+        """
+        if not self._executive.sync.in_process:
+            for output in self._ring.deliveries():
+                self._process_ring_event(output, now)
+            self._run_actions(now)
 
     def _process_executive(self, now: float) -> None:
         """Run the executive's actions, and set the timer."""
@@ -310,64 +326,56 @@ class Node:
 
     def _run_actions(self, now: float) -> None:
         links = self._parts.links
-        executive = self._executive
         while True:
-            actions = executive.actions()
-            for action in actions:
-                if isinstance(action, Log):
-                    self._parts.log(action.subsystem, action.level, action.text)
-                elif isinstance(action, SpawnEngine):
-                    links.spawn(action.name, action.saved_state, action.serves_later)
-                elif isinstance(action, KillEngine):
-                    self._parts.log("SERV", "error", f"Engine {action.name} is ended: {action.reason}")
-                    links.kill(action.name)
-                elif isinstance(action, StartRing):
-                    self._reading = True
-                    self._loop.add_reader(self._transport.fileno(), self._on_datagrams)
-                    self._loop.add_reader(self._transport.errors_fileno(), self._on_refusals)
-                    self._ring.start(now)
-                    self._loop.call_soon(self._on_timer)
-                elif isinstance(action, Ready):
-                    notify("READY=1")
-                    self._parts.priority.node_ready(now)
-                elif isinstance(action, ReloadConfiguration):
-                    self._reload()
-                elif isinstance(action, ReopenLogs):
-                    self._parts.reopen_logs()
-                elif isinstance(action, SettingsChanged):
-                    self._parts.reload.apply_settings(action.keys)
-                    self._pause_limit = self._ring.config.token * PAUSE_FRACTION
-                elif isinstance(action, StoreExpectedVotes):
-                    self._store_votes(action.expected_votes)
-                elif isinstance(action, Exit):
-                    self._exit(action)
-            for engine in executive.engines.values():
+            pending = self._executive.actions()
+            for action in pending:
+                self._run_action(action, now)
+            for engine in self._executive.engines.values():
                 if engine.pending_messages:
                     messages, engine.pending_messages = engine.pending_messages, []
                     links.send(engine.name, messages)
-            if not actions:
+            if not pending:
                 break
         links.flush()
 
-    def _store_votes(self, expected_votes: int) -> None:
-        if self._parts.votes_store is not None:
-            with contextlib.suppress(StoreError):
-                self._parts.votes_store.store(expected_votes)
+    def _run_action(self, action: actions.Action, now: float) -> None:
+        parts = self._parts
+        match action:
+            case actions.Log(subsystem, level, text):
+                parts.log(subsystem, level, text)
+            case actions.SpawnEngine(name, saved_state, serves_later):
+                parts.links.spawn(name, saved_state, serves_later)
+            case actions.KillEngine(name, reason):
+                parts.log("SERV", "error", f"Engine {name} is ended: {reason}")
+                parts.links.kill(name)
+            case actions.StartRing():
+                self._reading = True
+                self._loop.add_reader(self._transport.fileno(), self._on_datagrams)
+                self._loop.add_reader(self._transport.errors_fileno(), self._on_refusals)
+                self._ring.start(now)
+                self._loop.call_soon(self._on_timer)
+            case actions.Ready():
+                notify("READY=1")
+                parts.priority.node_ready(now)
+            case actions.ReloadConfiguration():
+                parts.reload.start(self._on_configuration_read)
+            case actions.ReopenLogs():
+                parts.reopen_logs()
+            case actions.SettingsChanged(keys):
+                parts.reload.apply_settings(keys)
+                self._pause_limit = self._ring.config.token * PAUSE_FRACTION
+            case actions.StoreExpectedVotes(expected_votes):
+                if parts.votes_store is not None:
+                    with contextlib.suppress(StoreError):
+                        parts.votes_store.store(expected_votes)
+            case actions.Exit(status, reason):
+                notify("STOPPING=1")
+                self._stop(status, reason if status else "")
 
-    def _reload(self) -> None:
-        def answer(status: int) -> None:
-            now = self._now()
-            self._executive.configuration_read(status, now)
-            self._process_outputs(now)
-
-        self._parts.reload.start(answer)
-
-    def _exit(self, action: Exit) -> None:
-        notify("STOPPING=1")
-        if action.status == 0:
-            self._stop(0, "")
-        else:
-            self._stop(action.status, action.reason)
+    def _on_configuration_read(self, status: int) -> None:
+        now = self._now()
+        self._executive.configuration_read(status, now)
+        self._process_outputs(now)
 
     def _stop(self, status: int, reason: str) -> None:
         if self._status is not None:

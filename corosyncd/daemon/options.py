@@ -8,23 +8,22 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import NoReturn
 
-from corosyncd import UPSTREAM_RELEASE
 from corosyncd.config.source import DEFAULT_FILES
 
 EXIT_USAGE = 1
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Options:
     """What the command line says."""
 
-    file: str
+    file: str = ""
     """"" where the command line names none."""
-    foreground: bool
-    test: bool
-    version: bool
-    strict: bool
-    lock_file: Path | None
+    foreground: bool = False
+    test: bool = False
+    version: bool = False
+    strict: bool = False
+    lock_file: Path | None = None
 
 
 class _Parser(argparse.ArgumentParser):
@@ -45,37 +44,24 @@ class _Help(argparse.Action):
 def parse(arguments: list[str]) -> Options:
     """Raises SystemExit(1) with a text on standard error for -h and for a wrong command line."""
     parser = _Parser(prog="corosyncd", description="Corosync's cluster engine.", add_help=False)
-    parser.add_argument("-h", action=_Help, nargs=0, help="show this help")
+    parser.add_argument("-h", action=_Help, nargs=0, default=argparse.SUPPRESS, help="show this help")
     parser.add_argument(
-        "-c", dest="file", type=Path, metavar="FILE", help=f"configuration (default {' or '.join(DEFAULT_FILES)})"
+        "-c",
+        dest="file",
+        type=lambda path: str(_absolute(path)),
+        metavar="FILE",
+        help=f"configuration (default {' or '.join(DEFAULT_FILES)})",
     )
     parser.add_argument(
-        "-l", dest="lock_file", type=Path, metavar="FILE", help="pid and lock file (default corosync.pid in run_dir)"
+        "-l", dest="lock_file", type=_absolute, metavar="FILE", help="pid and lock file (default corosync.pid in run_dir)"
     )
     parser.add_argument("-f", dest="foreground", action="store_true", help="stay in the foreground")
     parser.add_argument("-t", dest="test", action="store_true", help="check the configuration and exit")
     parser.add_argument("-v", dest="version", action="store_true", help="show the version and exit")
     parser.add_argument("--strict", action="store_true", help="unknown keys are errors")
-    namespace = parser.parse_args(arguments)
-    return Options(
-        file=str(namespace.file.absolute()) if namespace.file else "",
-        foreground=namespace.foreground,
-        test=namespace.test,
-        version=namespace.version,
-        strict=namespace.strict,
-        lock_file=namespace.lock_file.absolute() if namespace.lock_file else None,
-    )
+    return parser.parse_args(arguments, Options())
 
 
-def version_text() -> str:
-    """What ``-v`` prints. pcs and crmsh take the first version for the release whose formats the daemon speaks."""
-    from importlib.metadata import version  # only here: a daemon needs neither of the two modules
-
-    from corosyncd.config.schema import AVAILABLE_TRANSPORTS
-
-    return (
-        f"Corosync Cluster Engine, version '{UPSTREAM_RELEASE}'\n"
-        f"corosyncd {version('corosyncd')}, the engine in Python\n"
-        "\n"
-        f"Available transports: {' '.join(AVAILABLE_TRANSPORTS)}\n"
-    )
+def _absolute(path: str) -> Path:
+    """The daemon changes its working directory."""
+    return Path(path).absolute()

@@ -14,17 +14,26 @@ import socket
 import struct
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 from corosyncd.daemon.fork_server import ForkServer
-from corosyncd.daemon.helper_process import HelperProcess, Logger
+from corosyncd.daemon.helper_process import HelperProcess
+from corosyncd.daemon.start_error import StartError
+from corosyncd.log.levels import Logger
 from corosyncd.totem.wire import MAXIMUM_RING_SEQUENCE
 
 _LARGEST_NUMBER = 8
+EXIT_RING_STORE = 21
+"""Exit status of a daemon that cannot store the ring sequence number."""
 
 
-class StoreError(Exception):
-    """The file cannot be read or written; the text names it. For the ring id, the daemon's exit status is 21."""
+class StoreError(StartError):
+    """The file cannot be read or written; the text names it."""
+
+    def __init__(self, message: str) -> None:
+        """Also raised by a node that runs, which ends then."""
+        super().__init__(message, EXIT_RING_STORE)
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,7 +52,15 @@ class CounterFile:
             content = self.path.read_bytes() if self.path.exists() else b""
         except OSError as error:
             raise self._unusable(error) from error
-        return self._checked(int(self.layout.unpack(content)[0])) if len(content) == self.layout.size else None
+        if len(content) != self.layout.size:
+            return None
+        number: int = self.layout.unpack(content)[0]
+        if number > self.largest:
+            text = (
+                f"the {self.title} file {self.path} holds {number}, and no more than {self.largest} is possible: remove the file"
+            )
+            raise StoreError(text)
+        return number
 
     def load(self) -> int:
         """What is stored; a missing or short file counts as 0 and is created. Raises StoreError."""
@@ -51,25 +68,14 @@ class CounterFile:
         if number is not None:
             return number
         try:
-            descriptor = os.open(self.path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
-            try:
-                os.write(descriptor, self.layout.pack(0))
-            finally:
-                os.close(descriptor)
+            with open(self.path, "wb", opener=partial(os.open, mode=0o600)) as file:
+                file.write(self.layout.pack(0))
         except OSError as error:
             raise self._unusable(error) from error
         return 0
 
     def _unusable(self, error: OSError) -> StoreError:
         return StoreError(f"cannot use the {self.title} file {self.path}: {error.strerror}")
-
-    def _checked(self, number: int) -> int:
-        if number > self.largest:
-            text = (
-                f"the {self.title} file {self.path} holds {number}, and no more than {self.largest} is possible: remove the file"
-            )
-            raise StoreError(text)
-        return number
 
 
 def ring_sequence(state_directory: Path, node_id: int) -> CounterFile:
@@ -84,12 +90,13 @@ def highest_expected_votes(state_directory: Path) -> CounterFile:
 
 
 class PersistentCounter:
-    """Sends numbers to the process that writes them. ``process`` is that one: whoever has a loop watches it."""
+    """Sends numbers to the process that writes them."""
 
     def __init__(self, stored: CounterFile, fork_server: ForkServer) -> None:
-        """Raises StoreError when the file cannot be opened, ServerGone."""
+        """Raises StoreError when the file cannot be used, ServerGone."""
         self._stored = stored
-        self._newest: int | None = None
+        self.number = stored.load()
+        """The newest one."""
         try:
             self._file = os.open(stored.path, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600)
         except OSError as error:
@@ -98,7 +105,7 @@ class PersistentCounter:
 
     def store(self, number: int) -> None:
         """Hand over one number. Raises StoreError when the writer is so far behind that the socket's buffer is full."""
-        self._newest = number
+        self.number = number
         try:
             self.process.socket.send(self._stored.layout.pack(number))
         except BlockingIOError as error:
@@ -110,15 +117,8 @@ class PersistentCounter:
 
     def watch(self, loop: asyncio.AbstractEventLoop, log: Logger, failed: Callable[[str], None]) -> None:
         """Replace a writer that was killed; ``failed`` is told why the file cannot be written any more."""
-
-        def restarted() -> None:
-            if self._newest is not None:
-                self.store(self._newest)
-
-        stored = self._stored
-        self.process.watch(
-            loop, log, restarted, lambda reason: failed(f"the {stored.title} file {stored.path} cannot be written: {reason}")
-        )
+        unwritable = f"the {self._stored.title} file {self._stored.path} cannot be written"
+        self.process.watch(loop, log, lambda: self.store(self.number), lambda reason: failed(f"{unwritable}: {reason}"))
 
     def close(self) -> None:
         """Let the writer finish, and wait for it."""

@@ -7,24 +7,17 @@ import os
 import struct
 from pathlib import Path
 
+from corosyncd.daemon.start_error import StartError
+
 EXIT_NO_LOCK = 17
 EXIT_RUNNING = 18
 _LOCK = struct.Struct("hhqqi4x")
 """struct flock: type, whence, start, length, pid."""
 
 
-class LockError(Exception):
-    """The lock cannot be had; ``status`` is the daemon's exit status."""
-
-    def __init__(self, message: str, status: int) -> None:
-        """``message`` is one line for the operator."""
-        super().__init__(message)
-        self.status = status
-
-
-def cannot_create(file: Path, error: OSError) -> LockError:
+def cannot_create(file: Path, error: OSError) -> StartError:
     """The pid file cannot be had."""
-    return LockError(f"cannot create the pid file {file}: {error.strerror}", EXIT_NO_LOCK)
+    return StartError(f"cannot create the pid file {file}: {error.strerror}", EXIT_NO_LOCK)
 
 
 def is_held(file: Path) -> bool:
@@ -44,7 +37,7 @@ class PidLock:
     """Holds the lock while this process lives."""
 
     def __init__(self, file: Path) -> None:
-        """Take the lock and write this process's pid. Raises LockError."""
+        """Take the lock and write this process's pid. Raises StartError."""
         self._file = file
         try:
             self._descriptor = os.open(file, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o640)
@@ -54,7 +47,7 @@ class PidLock:
             fcntl.lockf(self._descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except OSError as error:
             os.close(self._descriptor)
-            raise LockError(f"Another Corosync instance is already running (it holds {file}).", EXIT_RUNNING) from error
+            raise StartError(f"Another Corosync instance is already running (it holds {file}).", EXIT_RUNNING) from error
         os.ftruncate(self._descriptor, 0)
         os.write(self._descriptor, f"{os.getpid()}\n".encode())
 

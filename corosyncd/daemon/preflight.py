@@ -14,23 +14,12 @@ from pathlib import Path
 
 from coroipc.handshake import socket_address, socket_directory
 from coroipc.server.listener import close_listener
-from corosyncd.config.helper import Outcome
-from corosyncd.daemon import persistent_counter
-from corosyncd.daemon.engine_host import load_engine
-from corosyncd.daemon.engine_specs import engine_specs
+from corosyncd.config.problems import Outcome
+from corosyncd.daemon import persistent_counter, start_steps
+from corosyncd.daemon.engine_host import NoEngine, load_engine
+from corosyncd.daemon.engine_specs import UPSTREAM_ENGINES, engine_specs
 from corosyncd.daemon.pid_lock import cannot_create, is_held
-from corosyncd.daemon.reload import blocks_unlisted, node_addresses
-from corosyncd.daemon.start_steps import (
-    START_FAILURES,
-    StartError,
-    check_shared_memory,
-    listen,
-    no_socket,
-    pid_file,
-    prepare_folders,
-    start_failed,
-    tracks_expected_votes,
-)
+from corosyncd.daemon.start_error import StartError
 from corosyncd.daemon.transports import open_transport
 from corosyncd.engines.clients import Clients
 from corosyncd.engines.host import EngineHost
@@ -56,8 +45,8 @@ class Preflight:
         assert outcome.local is not None
         self._outcome = outcome
         self._settings = outcome.settings
-        self._node_id: int = outcome.local["node_id"]
-        self._pid_file = pid_file(outcome.settings, lock_file)
+        self._node_id = outcome.local.node_id
+        self._pid_file = start_steps.pid_file(outcome.settings, lock_file)
 
     def refusals(self) -> list[tuple[str, int]]:
         """The line for the operator and the exit status of everything that would end a start, in its order."""
@@ -65,12 +54,12 @@ class Preflight:
         for step in (self._check_folders, self._check_numbers, self._check_sockets, self._check_engines):
             try:
                 step()
-            except START_FAILURES as error:
-                found.append(start_failed(error))
+            except start_steps.START_FAILURES as error:
+                found.append(start_steps.start_failed(error))
         return found
 
     def _check_folders(self) -> None:
-        prepare_folders(self._settings, _could_make)
+        start_steps.prepare_folders(self._settings, _could_make)
         try:
             if self._pid_file.parent.exists():  # else it is made
                 _could_write(self._pid_file)
@@ -79,7 +68,7 @@ class Preflight:
 
     def _check_numbers(self) -> None:
         persistent_counter.ring_sequence(Path.cwd(), self._node_id).read()
-        if tracks_expected_votes(self._outcome):
+        if start_steps.tracks_expected_votes(self._outcome):
             persistent_counter.highest_expected_votes(Path.cwd()).read()
 
     def _check_sockets(self) -> None:
@@ -90,29 +79,33 @@ class Preflight:
             for spec in specs:
                 if spec.serves_clients:
                     self._check_socket(spec.name, stack)
-        check_shared_memory(specs, self._settings)
-        unlisted = blocks_unlisted(self._outcome)
-        open_transport(self._outcome, node_addresses(self._outcome), block_unlisted=unlisted).close()
+        start_steps.check_shared_memory(specs, self._settings)
+        open_transport(self._outcome).close()
 
     def _check_socket(self, name: str, stack: ExitStack) -> None:
         """One in the file system would take the place of another daemon's: there only the folder is looked at."""
         directory, instance = socket_directory(self._settings["socket_dir"] or None), self._settings["instance"]
         if directory is None:
-            stack.callback(close_listener, listen(name, self._settings))
+            stack.callback(close_listener, start_steps.listen(name, self._settings))
             return
         try:
             _could_write(Path(os.fsdecode(socket_address(name, instance or None, directory))))
         except (OSError, ValueError) as error:
-            raise no_socket(name, instance, error) from error
+            raise start_steps.no_socket(name, instance, error) from error
 
     def _check_engines(self) -> None:
         """Let the engines that judge the configuration start with it; what they do and say reaches nobody."""
         keys = list(self._outcome.keys)
-        if tracks_expected_votes(self._outcome):
+        if start_steps.tracks_expected_votes(self._outcome):
             keys.append((EXPECTED_VOTES_BARRIER, uint32(persistent_counter.highest_expected_votes(Path.cwd()).read() or 0)))
         for spec in engine_specs(self._settings):
-            if spec.name in JUDGES:
+            if spec in UPSTREAM_ENGINES and spec.name not in JUDGES:
+                continue
+            try:
                 engine = load_engine(spec.path)
+            except NoEngine as error:
+                raise StartError(str(error), start_steps.EXIT_SERVICES) from error
+            if spec.name in JUDGES:
                 writer = FrameWriter(TO_EXECUTIVE)
                 host = EngineHost(engine, self._node_id, None, writer, Clients(), lambda _level, _line: None)
                 added = [KeyChange(Track.ADD, key, value, NO_VALUE) for key, value in keys]

@@ -11,9 +11,9 @@ from __future__ import annotations
 
 import contextlib
 import os
-from collections.abc import Callable
 
 from corosyncd.daemon import process
+from corosyncd.log.levels import Logger
 
 URGENT_SECONDS = 60.0
 """Real time lasts so long behind the last delay."""
@@ -22,31 +22,36 @@ START_SECONDS = 15.0
 LATE_FRACTION = 0.05
 """Fraction of the token timeout: a timer that fires so late shows that the host is overloaded."""
 
-Logger = Callable[[str, str, str], None]
-
 
 class Priority:
     """The executive's scheduling; ``mode`` is the configuration's ``system.sched_rr``: yes, no or auto."""
 
-    __slots__ = ("_late", "_log", "_mode", "_starting", "_until")
+    def __init__(self, mode: str, nice: str | None, move_to_root_cgroup: str, token_timeout: float, log: Logger) -> None:
+        """``nice`` is ``system.priority``: a nice value, max or min, for what does not run in real time.
 
-    def __init__(self, mode: str, nice: str | None, token_timeout: float, log: Logger) -> None:
-        """``nice`` is ``system.priority``: a nice value, max or min, for what does not run in real time."""
+        ``move_to_root_cgroup`` is the setting of that name: yes, no, or auto, which moves where real time is not permitted.
+        """
         self._mode = mode
+        self._may_move = move_to_root_cgroup == "auto"
         self._late = token_timeout * LATE_FRACTION
         self._log = log
         self._until = 0.0
         self._starting = False
+        if move_to_root_cgroup == "yes":
+            try:
+                process.move_to_root_cgroup()
+            except OSError as error:
+                log("MAIN", "warning", f"This process cannot move to the root control group: {error.strerror}")
         if mode == "auto":
             with contextlib.suppress(OSError):  # a warning is due when it is needed
-                process.set_realtime(0, 0)
+                self._set_realtime()
                 self._starting = True
         if mode == "yes":
             self._raise("real-time priority")
         elif nice is not None:
-            value = {"max": -20, "min": 19}.get(nice) if nice in ("max", "min") else int(nice)
+            value = {"max": -20, "min": 19}[nice] if nice in ("max", "min") else int(nice)
             try:
-                os.setpriority(os.PRIO_PROCESS, 0, -20 if value is None else value)
+                os.setpriority(os.PRIO_PROCESS, 0, value)
             except OSError as error:
                 self._log("MAIN", "warning", f"Could not set nice value {value}: {error.strerror}")
 
@@ -69,9 +74,19 @@ class Priority:
             self._until = 0.0
             os.sched_setscheduler(0, os.SCHED_OTHER, os.sched_param(0))
 
-    def _raise(self, what: str) -> bool:
+    def _set_realtime(self) -> None:
         try:
             process.set_realtime(0, 0)
+        except OSError:
+            if not self._may_move:
+                raise
+            self._may_move = False
+            process.move_to_root_cgroup()
+            process.set_realtime(0, 0)
+
+    def _raise(self, what: str) -> bool:
+        try:
+            self._set_realtime()
         except OSError as error:
             if self._mode == "auto":
                 self._mode = "no"

@@ -3,43 +3,49 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Coroutine, Mapping, Sequence
+from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
 from coroipc.errors import Status
-from corosyncd.config.helper import Outcome
-from corosyncd.daemon.totem_keys import totem_settings
+from corosyncd.config.problems import Outcome
 from corosyncd.daemon.transports import Transport, encryption, reconfigure
 from corosyncd.executive.executive import Executive
+from corosyncd.executive.reload import refusals
 from corosyncd.icmap import runtime_keys
 from corosyncd.icmap.values import Value
-from corosyncd.log import producer
+from corosyncd.log.producer import Channel
 from corosyncd.log.settings import from_keys
-from corosyncd.totem.config import derive
-from corosyncd.totem.node_list import contradictions
+from corosyncd.totem.config import DEFAULTS, derive
 from corosyncd.totem.ring import Ring
 from corosyncd.transport.datagrams import BindError
 
 if TYPE_CHECKING:
     from corosyncd.daemon.key_change import KeyChange
 
-
-def node_addresses(outcome: Outcome) -> dict[int, str]:
-    """Node id to address."""
-    return {node["node_id"]: node["address"] for node in outcome.nodes}
-
-
-def blocks_unlisted(outcome: Outcome) -> bool:
-    """Whether packets from addresses outside the node list are dropped."""
-    unlisted = dict(outcome.keys).get("totem.block_unlisted_ips")
-    return unlisted is None or unlisted.python() != "no"
+_TOTEM_SETTINGS: Final = frozenset((*DEFAULTS, "token_retransmit", "hold", "consensus"))
+_FLAGS: Final = {"yes": 1, "no": 0}
 
 
 def keys_in_force(outcome: Outcome, published: Mapping[str, int]) -> runtime_keys.Keys:
     """The keys that show the ring's parameters in force (``TotemConfig.published``)."""
-    parameters = {**published, "block_unlisted_ips": int(blocks_unlisted(outcome))}
-    return runtime_keys.totem_parameters(parameters, {0: runtime_keys.ping_timers(published["token"])})
+    parameters = {**published, "block_unlisted_ips": outcome.settings["totem"]["block_unlisted_ips"]}
+    return runtime_keys.totem_parameters(parameters)
+
+
+def totem_settings(keys: Iterable[tuple[str, Value]]) -> dict[str, int]:
+    """The arguments of ``totem.config.derive``, from the map. Raises ValueError for a value that is no number, yes or no."""
+    settings = {}
+    for key, value in keys:
+        section, _, name = key.partition(".")
+        if section != "totem" or name not in _TOTEM_SETTINGS:
+            continue
+        content = value.python()
+        number = content if isinstance(content, int) else _FLAGS.get(str(content))
+        if number is None or number < 0:
+            raise ValueError(f"{key} is {content!r}, which is neither a number nor yes or no.")
+        settings[name] = number
+    return settings
 
 
 @dataclass(slots=True)
@@ -57,6 +63,7 @@ class Reload:
     executive: Executive
     key_change: KeyChange | None
     """With knet."""
+    log: Channel
     _reading: asyncio.Lock = field(default_factory=asyncio.Lock)
     _tasks: set[asyncio.Task[None]] = field(default_factory=set)
 
@@ -72,16 +79,16 @@ class Reload:
         A program may set what makes no ring: then the parameters in force stay, and the log says so.
         """
         settings, complaints = from_keys(keys, self.outcome.settings["log_dir"], self.outcome.settings["state_dir"])
-        producer.apply(settings)
+        self.log.apply(settings)
         for complaint in complaints:
-            producer.write("MAIN", "warning", complaint)
+            self.log.write("MAIN", "warning", complaint)
         try:
             parameters = derive(totem_settings(keys), self.outcome.settings["node_count"])
         except ValueError as error:
-            producer.write("CFG", "error", f"Configuration is not valid: {error} The parameters in force stay.")
+            self.log.write("CFG", "error", f"Configuration is not valid: {error} The parameters in force stay.")
             return
         self.ring.set_parameters(parameters)
-        self.executive.throttle_delay = parameters.token_retransmit / 4
+        self.executive.flow_control.throttle_delay = parameters.token_retransmit / 4
         self.executive.keys.publish(keys_in_force(self.outcome, parameters.published))
 
     def _done(self, task: asyncio.Task[None]) -> None:
@@ -98,22 +105,16 @@ class Reload:
             if self.key_change is not None:
                 self.key_change.file_read(None if problems else encryption(outcome))
             for problem in problems:
-                producer.write("CFG", "error", f"Unable to reload config file: {problem}")
+                self.log.write("CFG", "error", f"Unable to reload config file: {problem}")
             answer(Status.INVALID_PARAM if problems else Status.OK)
 
     def _take(self, outcome: Outcome) -> list[str]:
         """Take a configuration over; return what is against it."""
-        problems = [str(problem) for problem in outcome.errors]
-        if not problems and outcome.settings["transport"] != self.outcome.settings["transport"]:
-            now, then = self.outcome.settings["transport"], outcome.settings["transport"]
-            problems = [f"a running node cannot change its transport from {now} to {then}; stop all nodes, then start them"]
-        wanted = node_addresses(outcome)
-        problems = contradictions(self.addresses, wanted, self.ring.members) + problems
-        if problems:
+        if problems := refusals(outcome, self.addresses, self.ring.members, self.outcome.settings["transport"]):
             return problems
         try:
-            reconfigure(self.transport, outcome, block_unlisted=blocks_unlisted(outcome))
-            self._take_nodes(wanted)
+            reconfigure(self.transport, outcome)
+            self._take_nodes(outcome.addresses)
         except BindError as error:
             return [str(error)]
         self.outcome = outcome
@@ -138,8 +139,8 @@ class Reload:
             loop.call_later(self.ring.config.token, take, known)
         kind = "UDPU member" if self.outcome.settings["transport"] == "udpu" else "member"
         for node in wanted.keys() - known.keys():
-            producer.write("TOTEM", "notice", f"adding new {kind} {{{wanted[node]}}}")
+            self.log.write("TOTEM", "notice", f"adding new {kind} {{{wanted[node]}}}")
         for node in known.keys() - wanted.keys():
-            producer.write("TOTEM", "notice", f"removing {kind} {{{known[node]}}}")
+            self.log.write("TOTEM", "notice", f"removing {kind} {{{known[node]}}}")
         known.clear()
         known.update(wanted)

@@ -15,10 +15,10 @@ from typing import Any, Final
 from coroipc.liveness import is_dead
 from coroipc.mapping import shortage
 from coroipc.server import files, listener, shared_file
-from corosyncd.config.helper import Outcome
+from corosyncd.config.problems import Outcome
 from corosyncd.daemon.engine_specs import EngineSpec, uses_votequorum
-from corosyncd.daemon.persistent_counter import StoreError
-from corosyncd.daemon.pid_lock import LockError
+from corosyncd.daemon.pid_lock import EXIT_RUNNING
+from corosyncd.daemon.start_error import StartError
 from corosyncd.icmap.rules import EXPECTED_VOTES_TRACKING_KEYS
 from corosyncd.link import segments
 from corosyncd.link.link import segment_bytes
@@ -27,34 +27,17 @@ from corosyncd.transport.datagrams import BindError
 EXIT_SERVICES: Final = 13
 EXIT_TOTEM: Final = 15
 EXIT_STATE_DIRECTORY: Final = 16
-EXIT_RUNNING: Final = 18
-EXIT_RING_STORE: Final = 21
 SWEEP_SECONDS: Final = 1.0
 """Longest time that a start spends on each kind of leftover; the rest waits for the next start."""
 
 
-class StartError(Exception):
-    """The node cannot start; ``status`` is the exit status."""
-
-    def __init__(self, message: str, status: int) -> None:
-        """``message`` is one line that names what failed and what to do."""
-        super().__init__(message)
-        self.status = status
-
-
-START_FAILURES = (StartError, LockError, StoreError, BindError)
+START_FAILURES = (StartError, BindError)
 """What a start raises; see ``start_failed``."""
 
 
-def start_failed(error: Exception) -> tuple[str, int]:
+def start_failed(error: StartError | BindError) -> tuple[str, int]:
     """The line and the exit status of a start that failed."""
-    if isinstance(error, StartError | LockError):
-        return str(error), error.status
-    if isinstance(error, StoreError):
-        return str(error), EXIT_RING_STORE
-    if isinstance(error, BindError):
-        return str(error), EXIT_TOTEM
-    raise error
+    return str(error), error.status if isinstance(error, StartError) else EXIT_TOTEM
 
 
 def pid_file(settings: Mapping[str, Any], lock_file: Path | None) -> Path:

@@ -25,11 +25,8 @@ _TRANSPORT: Final = ("foreign_source", "send_full", "send_refused", "send_unreac
 _U32: Final = ("continuous_gather", "continuous_sendmsg_failures", "mtt_rx_token", "avg_token_workload", "avg_backlog_calc")
 
 
-def ring_keys(statistics: Statistics, reserved: int) -> dict[str, Value]:
-    """``stats.srp.*``, ``stats.pg.*``, and counters under ``stats.totem.*``, which upstream does not have.
-
-    ``reserved`` is the number of frames set aside for requests under way.
-    """
+def ring_keys(statistics: Statistics) -> dict[str, Value]:
+    """``stats.srp.*``, ``stats.pg.*``, and counters under ``stats.totem.*``, which upstream does not have."""
     keys: dict[str, Value] = {f"stats.srp.{name}": uint64(getattr(statistics, name)) for name in COUNTERS}
     keys |= {f"stats.totem.{name}": uint64(getattr(statistics, name)) for name in OWN_COUNTERS}
     keys["stats.srp.time_since_token_last_received"] = uint64(statistics.time_since_token_last_received)
@@ -37,7 +34,7 @@ def ring_keys(statistics: Statistics, reserved: int) -> dict[str, Value]:
     keys["stats.srp.firewall_enabled_or_nic_failure"] = uint8(statistics.firewall_enabled_or_nic_failure)
     # Upstream never updates the first of these two; tools that compare the maps expect both.
     keys["stats.pg.msg_queue_avail"] = uint32(0)
-    keys["stats.pg.msg_reserved"] = uint32(reserved)
+    keys["stats.pg.msg_reserved"] = uint32(1)
     keys |= {f"stats.srp.dropped.{reason}": uint64(statistics.dropped.get(reason, 0)) for reason in Reason}
     return keys
 

@@ -5,14 +5,13 @@ from __future__ import annotations
 import asyncio
 import os
 import time
-from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import TYPE_CHECKING, TypeAlias
 
-from corosyncd.config.helper import Outcome
+from corosyncd.config.problems import Outcome
 from corosyncd.executive.executive import Executive
 from corosyncd.icmap.values import Value
+from corosyncd.log.levels import Logger
 from corosyncd.totem.ring import Ring
-from corosyncd.transport.datagrams import Counters
 from corosyncd.transport.udp import MulticastConfig, UdpTransport
 from corosyncd.transport.udpu import UdpuTransport
 
@@ -20,7 +19,6 @@ if TYPE_CHECKING:  # Only a node of knet loads it.
     from corosyncd.daemon.key_change import KeyChange
     from corosyncd.knet.config import KnetConfig
     from corosyncd.knet.crypto import Encryption
-    from corosyncd.knet.knet import Notice
     from corosyncd.transport.knet import KnetTransport
 
 
@@ -28,88 +26,40 @@ NAMES = {"knet": "Kronosnet", "udpu": "UDP/IP Unicast", "udp": "UDP/IP Multicast
 """What upstream's log calls them."""
 
 
-class Transport(Protocol):
-    """What the driver of the ring needs; ``UdpuTransport``, ``UdpTransport`` and ``KnetTransport`` say more about each."""
-
-    counters: Counters
-    group: str
-    """The address that what is for all nodes is sent to; empty where each node gets a copy."""
-
-    @property
-    def next_timer(self) -> float:
-        """When ``handle_timer`` wants to be called."""
-
-    @property
-    def node_ids(self) -> frozenset[int]:
-        """The nodes of the node list."""
-
-    @property
-    def port(self) -> int:
-        """The first UDP port."""
-
-    def set_members(self, members: Mapping[int, str]) -> None:
-        """Talk to these nodes."""
-
-    def fileno(self) -> int:
-        """Readable while datagrams wait."""
-
-    def errors_fileno(self) -> int:
-        """Readable while ``refusals`` has something to tell."""
-
-    def refusals(self) -> list[tuple[int, int]]:
-        """Nodes whose port is closed, and whose host says so."""
-
-    def notices(self) -> list[Notice]:
-        """What an operator should know."""
-
-    def handle_timer(self, now: float) -> None:
-        """Do what is due."""
-
-    def receive(self) -> list[tuple[bytes, int, int]]:
-        """Frames, or trains of frames of one size, with the node that each came from."""
-
-    def send(self, frames: list[bytes], target: int = 0, token: bytes | None = None) -> None:
-        """Send frames to every peer, and behind them a token to one."""
-
-    def clear(self) -> None:
-        """Begin to count at zero."""
-
-    def close(self) -> None:
-        """Close every socket."""
+Transport: TypeAlias = "UdpuTransport | KnetTransport"
 
 
-def open_transport(outcome: Outcome, members: Mapping[int, str], *, block_unlisted: bool) -> Transport:
+def open_transport(outcome: Outcome) -> Transport:
     """Open and bind the sockets. Raises BindError."""
-    local: dict[str, Any] = outcome.local or {}
-    if outcome.settings["transport"] == "udp":
-        config = MulticastConfig(**outcome.settings["udp"])
-        return UdpTransport(local["node_id"], members, local["port"], config, time.monotonic, block_unlisted=block_unlisted)
-    if outcome.settings["transport"] == "udpu":
-        return UdpuTransport(local["node_id"], members, local["port"], block_unlisted=block_unlisted)
+    assert outcome.local is not None
+    node_id, members, settings = outcome.local.node_id, outcome.addresses, outcome.settings
+    block_unlisted = bool(settings["totem"]["block_unlisted_ips"])
+    if settings["transport"] == "udp":
+        config = MulticastConfig(**settings["udp"])
+        return UdpTransport(node_id, members, settings["port"], config, time.monotonic, block_unlisted=block_unlisted)
+    if settings["transport"] == "udpu":
+        return UdpuTransport(node_id, members, settings["port"], block_unlisted=block_unlisted)
     from corosyncd.transport.knet import KnetTransport
 
     crypto = encryption(outcome).crypto(os.urandom)
-    return KnetTransport(knet_config(outcome, block_unlisted), crypto, *own_links(outcome), time.monotonic)
+    return KnetTransport(knet_config(outcome), crypto, *own_links(outcome), time.monotonic)
 
 
-def reconfigure(transport: Transport, outcome: Outcome, *, block_unlisted: bool) -> None:
+def reconfigure(transport: Transport, outcome: Outcome) -> None:
     """Take over what a reload changes about links, besides the nodes. Raises BindError."""
     if isinstance(transport, UdpTransport):
         transport.config = transport.config._replace(interface_check=outcome.settings["udp"]["interface_check"])
-    elif outcome.settings["knet"] is not None:
-        knet: KnetTransport = transport  # type: ignore[assignment]
-        addresses, ports = own_links(outcome)
-        knet.configure(knet_config(outcome, block_unlisted), addresses, ports)
+    elif outcome.settings["knet"] is not None and not isinstance(transport, UdpuTransport):
+        transport.configure(knet_config(outcome), *own_links(outcome))
 
 
 def link_statistics(transport: Transport) -> dict[str, Value]:
     """What knet's links have counted; nothing with another transport."""
-    if isinstance(transport, UdpuTransport | UdpTransport):
+    if isinstance(transport, UdpuTransport):
         return {}
     from corosyncd.daemon.knet_keys import knet_keys
 
-    knet: KnetTransport = transport  # type: ignore[assignment]
-    return knet_keys(knet.knet)
+    return knet_keys(transport.knet)
 
 
 def encryption(outcome: Outcome) -> Encryption:
@@ -125,44 +75,49 @@ def key_change(
     loop: asyncio.AbstractEventLoop,
     ring: Ring,
     executive: Executive,
-    log: Callable[[str, str, str], None],
+    log: Logger,
 ) -> KeyChange | None:
     """Make a node of knet take part in changes of the key; None with another transport."""
-    if isinstance(transport, UdpuTransport | UdpTransport):
+    if isinstance(transport, UdpuTransport):
         return None
     from corosyncd.daemon.key_change import KeyChange
 
-    knet: KnetTransport = transport  # type: ignore[assignment]
-    change = KeyChange(loop, ring, knet.knet, encryption(outcome), log)
+    change = KeyChange(loop, ring, transport.knet, encryption(outcome), log)
     executive.router.watchers["cfg"] = change.delivered
     return change
 
 
 def own_links(outcome: Outcome) -> tuple[dict[int, str], dict[int, int]]:
     """This node's address and port on each link."""
-    node = next(node for node in outcome.nodes if node["node_id"] == (outcome.local or {})["node_id"])
-    return dict(node["links"]), {link: port for link, port, *_ in outcome.settings["knet"]["links"]}
+    assert outcome.local is not None
+    return outcome.local.links, {number: link["mcastport"] for number, link in outcome.settings["knet"]["links"].items()}
 
 
-def knet_config(outcome: Outcome, block_unlisted: bool) -> KnetConfig:
+def knet_config(outcome: Outcome) -> KnetConfig:
     """The settings of knet, in the units that it uses."""
     from corosyncd.knet.config import KnetConfig, LinkConfig, LinkMode
 
+    assert outcome.local is not None
     knet = outcome.settings["knet"]
-    own = (outcome.local or {})["node_id"]
     return KnetConfig(
-        node_id=own,
+        node_id=outcome.local.node_id,
         links={
-            link: LinkConfig(interval / 1000, timeout / 1000, pongs, precision, priority)
-            for link, _port, priority, interval, timeout, precision, pongs in knet["links"]
+            number: LinkConfig(
+                ping_interval=link["knet_ping_interval"] / 1000,
+                ping_timeout=link["knet_ping_timeout"] / 1000,
+                pong_count=link["knet_pong_count"],
+                precision=link["knet_ping_precision"],
+                priority=link["knet_link_priority"],
+            )
+            for number, link in knet["links"].items()
         },
-        hosts={node["node_id"]: dict(node["links"]) for node in outcome.nodes if node["node_id"] != own},
+        hosts={node.node_id: node.links for node in outcome.nodes if node != outcome.local},
         mode=LinkMode(knet["mode"]),
         mtu=knet["mtu"],
         pmtud_interval=float(knet["pmtud_interval"]),
-        block_unlisted=block_unlisted,
+        block_unlisted=bool(outcome.settings["totem"]["block_unlisted_ips"]),
         compression=knet["compression"],
         compression_threshold=knet["compression_threshold"],
         compression_level=knet["compression_level"],
-        names={node["node_id"]: node["name"] for node in outcome.nodes},
+        names={node.node_id: node.name for node in outcome.nodes},
     )

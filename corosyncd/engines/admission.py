@@ -37,22 +37,16 @@ class RequestAdmission:
     full).
     """
 
-    __slots__ = ("_credit", "_description", "_high", "_in_sync", "_short", "flow")
-
     def __init__(self, description: Description) -> None:
         """Nothing is admitted, and there is no credit, until the executive grants both."""
         self._description = description
         self._in_sync = True
+        """Whether a synchronisation runs, or none has been completed yet."""
         self._credit = 0
         self._high = 0
         self._short = True
         self.flow = 0
         self._decide()
-
-    @property
-    def in_sync(self) -> bool:
-        """Whether a synchronisation runs, or none has been completed yet."""
-        return self._in_sync
 
     @property
     def credit(self) -> int:

@@ -17,8 +17,6 @@ _DETAIL_LENGTH: Final = 120
 class DecodeErrors:
     """``counts`` is by reason: ``unknown_function``, ``short_N`` and ``malformed_N`` for function N."""
 
-    __slots__ = ("_log", "_prefix", "counts")
-
     def __init__(self, engine: str, log: Callable[[str, str], None]) -> None:
         """``log`` takes an upstream priority word and one line."""
         self.counts: Counter[str] = Counter()

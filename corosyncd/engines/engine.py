@@ -15,6 +15,7 @@ from corosyncd.icmap.changes import KeyChange as KeyChange
 from corosyncd.icmap.changes import KeyOperation as KeyOperation
 from corosyncd.icmap.values import Value
 from corosyncd.link.messages import MulticastClass as MulticastClass
+from corosyncd.link.messages import Unconfirmed as Unconfirmed
 from corosyncd.totem.events import RingId
 
 Buffer = bytes | bytearray | memoryview
@@ -46,9 +47,9 @@ class Description:
     """Engines stop in descending priority, then ascending id."""
     tracked: tuple[str, ...] = ()
     """Prefixes of the map that the host keeps a replica of; ``""`` is everything."""
-    orders: Mapping[int, bool] = field(default_factory=dict)
+    orders: Mapping[int, Unconfirmed] = field(default_factory=dict)
     """Functions of ring messages that can stop a node or take its vote: they are delivered one rotation later, when the ring has
-    confirmed their sender. True: if the ring changes before, the sender sends them again. False: the next round says the same."""
+    confirmed their sender. With what becomes of them if the ring changes before."""
     serves_during_sync: bool = False
     """votequorum keeps reading requests while a synchronisation runs."""
 
@@ -86,7 +87,7 @@ class SharedFile(Protocol):
 
 
 class Host(Protocol):
-    """The calls that an engine may make. None blocks or calls back into the engine."""
+    """The calls that an engine may make; ``engines.calls.Calls`` has them. None blocks or calls back into the engine."""
 
     node_id: int
     in_sync: bool
@@ -215,7 +216,10 @@ class Engine:
         """A ring message of this service, header included, from a node; in total order."""
 
     def request(self, client: Client, request_id: int, body: bytes) -> None:
-        """A library request, header included; ``request_id`` is in range, the length is at least 16, nothing else is checked."""
+        """A library request, header included; ``request_id`` is in range, the length is at least 16, nothing else is checked.
+
+        A ``MessageError`` (``coroipc.layouts.decode`` raises it) is answered with INVALID_PARAM.
+        """
 
     def client_connected(self, client: Client) -> None:
         """A program has connected."""

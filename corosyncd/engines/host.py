@@ -11,16 +11,15 @@ import traceback
 from collections.abc import Callable
 from typing import Final
 
-from coroipc.errors import Status
+from coroipc.errors import MessageError, Status
 from coroipc.layouts import status_response
-from corosyncd.engines import access
 from corosyncd.engines.admission import Admission
 from corosyncd.engines.calls import Calls
 from corosyncd.engines.clients import Clients
 from corosyncd.engines.decode_errors import DecodeErrors
 from corosyncd.engines.engine import Client, ConfigurationError, Engine, KeyChange
-from corosyncd.engines.machine import Machine, NoMachine
-from corosyncd.icmap.values import Value, uint64
+from corosyncd.engines.machine import Machine
+from corosyncd.icmap.values import Value, uint8, uint64
 from corosyncd.link import messages
 from corosyncd.link.frame_writer import FrameWriter
 from corosyncd.link.frames import Frame
@@ -29,6 +28,8 @@ from corosyncd.totem.events import RingId
 
 EVENTS_AT_ONCE: Final = 8192
 """Events of one batch of deliveries that gather before they are written and the executive hears of the progress."""
+_ACCESS_KEYS: Final = "uidgid."
+"""Say which users and groups may connect: corosync.conf(5) "uidgid", cmap_keys(8)."""
 _REQUEST = struct.Struct("=i4xi4x")
 
 
@@ -54,7 +55,7 @@ class EngineHost:
         self.decode_errors = DecodeErrors(engine.description.name, log)
         self.write: Callable[[], None] = lambda: None
         """Writes events and frames before the turn ends; the driver sets it."""
-        self.calls = Calls(self.description, node_id, machine or NoMachine(), writer, clients, log)
+        self.calls = Calls(self.description, node_id, machine or Machine(), writer, clients, log)
         self.log = self.calls.log
         self._log = log
         self._admission = self.calls.admission
@@ -73,21 +74,18 @@ class EngineHost:
     def hello(self) -> None:
         """Introduce the engine; the executive answers with the snapshot of its keys."""
         description = self.description
+        needs_access_keys = description.requests and not _ACCESS_KEYS.startswith(description.tracked)
         self._send(
             messages.Hello(
-                name=description.name,
                 service_id=description.service_id,
                 load_name=description.load_name,
                 title=description.title,
                 functions=description.functions,
                 requests=description.requests,
-                flow_controlled=tuple(sorted(description.flow_controlled)),
-                unanswered=tuple(sorted(description.one_way)),
                 synchronised=description.synchronised,
                 priority=description.priority,
-                tracked=(*description.tracked, *access.tracked(description)),
+                tracked=(*description.tracked, *((_ACCESS_KEYS,) if needs_access_keys else ())),
                 orders=tuple(description.orders.items()),
-                serves_during_sync=description.serves_during_sync,
             )
         )
 
@@ -105,7 +103,8 @@ class EngineHost:
 
     def allowed(self, uid: int, gid: int | None) -> bool:
         """Whether the map lets a client of that user or group in; no group (None) lets nobody in."""
-        return access.allowed(self.calls.replica, uid, gid)
+        names = [f"uid.{uid}", f"config.uid.{uid}", *([f"gid.{gid}", f"config.gid.{gid}"] if gid is not None else [])]
+        return any(self.calls.replica.get(_ACCESS_KEYS + name) == uint8(1) for name in names)
 
     def connected(self, client: Client) -> None:
         """A client has connected."""
@@ -129,6 +128,8 @@ class EngineHost:
         if verdict is Admission.SERVE:
             try:
                 self._engine.request(client, request, message)
+            except MessageError:
+                self._clients.respond(client, status_response(0, Status.INVALID_PARAM))
             except Exception:
                 if self._complaints.admit(f"{client.uid} failed", self.calls.time) is not None:
                     self._log("error", f"request {request} of process {client.pid} failed:\n{traceback.format_exc()}")

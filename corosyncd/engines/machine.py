@@ -21,39 +21,28 @@ class Watchdog(Protocol):
         """Stop the timer and close the device ("magic close"). Raises OSError."""
 
 
-class Machine(Protocol):
-    """The host's operating system, as far as engines need it. Every call may raise OSError."""
+class Machine:
+    """The host's operating system, as far as engines need it. Every call may raise OSError.
+
+    As it stands here there is none behind the engines: nothing can be read and nothing be done.
+    """
 
     def memory_used(self) -> int:
         """Percent of RAM and swap together that programs could not have (caches they could), 0 to 100."""
+        raise OSError("no machine")
 
     def load_15min(self) -> float:
         """The load average over fifteen minutes."""
+        raise OSError("no machine")
 
     def open_watchdog(self, path: str) -> Watchdog:
         """Open a watchdog device, which starts its timer."""
+        raise OSError("no machine")
 
     def restart(self) -> None:
         """Reset the machine at once, without an orderly shutdown."""
+        raise OSError("no machine")
 
     def power_off(self) -> None:
         """Switch the machine off at once, without an orderly shutdown."""
-
-
-class NoMachine:
-    """Nothing can be read and nothing be done: what engines get where no operating system stands behind them."""
-
-    def memory_used(self) -> int:
-        raise OSError("no machine")
-
-    def load_15min(self) -> float:
-        raise OSError("no machine")
-
-    def open_watchdog(self, path: str) -> Watchdog:
-        raise OSError("no machine")
-
-    def restart(self) -> None:
-        raise OSError("no machine")
-
-    def power_off(self) -> None:
         raise OSError("no machine")

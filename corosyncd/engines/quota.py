@@ -8,8 +8,6 @@ from collections import Counter
 class Quota:
     """Counts what each user's programs hold. Root's are counted and never refused."""
 
-    __slots__ = ("_held", "_limit")
-
     def __init__(self, limit: int) -> None:
         """``limit`` is for each user."""
         self._limit = limit

@@ -6,9 +6,9 @@ Sources: cmap_keys(8), docs/protocol/services.md §6.5 and §6.7.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
 from typing import Final
 
+from corosyncd.engines.engine import Host, KeyOperation
 from corosyncd.icmap.values import Value
 
 PREFIX: Final = "resources."
@@ -33,16 +33,22 @@ def leading_number(value: Value | None) -> float | None:
     return float(match[1]) if match else None
 
 
-def poll_period(value: Value | None, default: int, warn: Callable[[str], None]) -> int:
-    """The poll period in milliseconds that a key asks for, or ``default``, with a warning for one that cannot be had.
+def publish(host: Host, *pairs: tuple[str, Value]) -> None:
+    """Set keys on the daemon's own behalf."""
+    host.change_keys([KeyOperation("set", name, value, permission=False) for name, value in pairs])
+
+
+def poll_period(host: Host, prefix: str, default: int) -> int:
+    """The poll period in milliseconds that a resource's key asks for, or ``default``, with a warning for one that cannot be had.
 
     Upstream takes only texts for one resource and only u64 for another; here every number counts.
     """
+    value = host.key(prefix + "poll_period")
     if value is None:
         return default
     number = leading_number(value)
     if number is None or not PERIOD_MINIMUM_MS <= number <= PERIOD_MAXIMUM_MS:
-        shown = value.python()
-        warn(f"poll_period {shown!r} is not used: it must be {PERIOD_MINIMUM_MS} to {PERIOD_MAXIMUM_MS} (milliseconds)")
+        allowed = f"it must be {PERIOD_MINIMUM_MS} to {PERIOD_MAXIMUM_MS} (milliseconds)"
+        host.log("warning", f"resource {prefix.split('.')[2]}: poll_period {value.python()!r} is not used: {allowed}")
         return default
     return int(number)

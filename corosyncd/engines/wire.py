@@ -15,7 +15,7 @@ from coroipc.layouts import M
 MESSAGE = "<i4xi4x"
 """Header of a ring message: id (service << 16 | function), size of the whole message."""
 HEADER = struct.Struct(MESSAGE)
-HEADER_SIZE = HEADER.size
+HEADER_SIZE: int = HEADER.size
 
 CPG_NAME_MAX = 128
 """Bytes of the name of a closed process group."""

@@ -1,6 +1,6 @@
 """The owner of the configuration map: changes go through here, to every engine that tracks them.
 
-A client's change is answered when every tracking engine has confirmed it (docs/design.md "Who owns the map").
+A client's change is answered when every other engine that tracks it has confirmed it (docs/design.md "Who owns the map").
 """
 
 from __future__ import annotations
@@ -34,18 +34,16 @@ class ConfigMapOwner:
 
     def publish(self, pairs: Iterable[tuple[str, Value]]) -> None:
         """Set keys on the daemon's own behalf: read-only rules do not apply, nobody waits."""
-        changes = [self.space.set(name, value, client=False)[1] for name, value in pairs]
-        self._spread([change for change in changes if change is not None], 0)
+        self._spread([self.space.set(name, value, client=False)[1] for name, value in pairs], 0)
 
     def remove(self, names: Iterable[str]) -> None:
         """Delete keys on the daemon's own behalf; absent ones are ignored."""
-        changes = [self.space.delete(name, client=False)[1] for name in names]
-        self._spread([change for change in changes if change is not None], 0)
+        self._spread([self.space.delete(name, client=False)[1] for name in names], 0)
 
     def change(self, requester: EngineState, token: int | None, operations: Iterable[KeyOperation]) -> None:
         """An engine wants keys changed; without a token it does not wait."""
         statuses: list[int] = []
-        changes: list[KeyChange] = []
+        changes: list[KeyChange | None] = []
         for kind, name, value, step, client in operations:
             if kind == "set":
                 status, change = self.space.set(name, value, client=client)
@@ -56,14 +54,13 @@ class ConfigMapOwner:
             else:
                 status, change = Status.INVALID_PARAM, None
             statuses.append(int(status))
-            if change is not None:
-                changes.append(change)
+            changes.append(change)
         if token is None:
             self._spread(changes, 0)
             return
         confirm = self._next_confirm
         self._next_confirm += 1
-        self._pending[confirm] = requester, KeysResult(token, tuple(statuses)), self._spread(changes, confirm)
+        self._pending[confirm] = requester, KeysResult(token, tuple(statuses)), self._spread(changes, confirm, requester)
         self._answer(confirm)
 
     def confirmed(self, engine: EngineState, confirm: int) -> None:
@@ -103,15 +100,18 @@ class ConfigMapOwner:
                     changes, size = [], 0
         engine.send(KeysChanged(0, changes))
 
-    def _spread(self, changes: list[KeyChange], confirm: int) -> set[str]:
+    def _spread(self, outcomes: list[KeyChange | None], confirm: int, requester: EngineState | None = None) -> set[str]:
+        """Tell the engines; return those that have to confirm. The ``requester`` need not: its answer follows on its link."""
+        changes = [change for change in outcomes if change is not None]
         waiting: set[str] = set()
         if not changes:
             return waiting
         for engine in self._engines():
             mine = [change for change in changes if engine.tracks(change.name)]
             if mine:
-                engine.send(KeysChanged(confirm, mine))
-                if confirm:
+                asked = confirm if engine is not requester else 0
+                engine.send(KeysChanged(asked, mine))
+                if asked:
                     waiting.add(engine.name)
         self._changed(changes)
         return waiting

@@ -14,8 +14,6 @@ from corosyncd.totem.events import Configuration, Group, Queue, RingId
 class EngineRound:
     """The ``Port`` of ``sync``, and the admission of clients' requests around a round."""
 
-    __slots__ = ("_opening", "_router", "_state", "has_served", "overdue", "reform", "sync")
-
     def __init__(self, state: ExecutiveState, router: Router, token_timeout: float) -> None:
         """``token_timeout`` in seconds; see ``OverdueRound``."""
         self._state = state
@@ -26,6 +24,8 @@ class EngineRound:
         """Whether a round was ever completed: since then clients connect."""
         self.reform = False
         """An engine died whose data went out in this round: the ring is to be formed once more after the next one."""
+        self._transitional: tuple[int, ...] = ()
+        """The members that have come from the same old ring as this node."""
         self._opening: set[str] = set()
         """Engines that have not yet said that they admit requests again."""
 
@@ -39,16 +39,16 @@ class EngineRound:
         for service in self._router.services:
             self._state.ring.withdraw(SYNC_TAG + service)
         self.sync.abandon()
-        self.sync.transitional = transitional
+        self._transitional = transitional
 
     def start(self, change: Configuration) -> None:
         """A regular configuration begins a round."""
         local = [engine.service_id for engine in self._state.engines.values() if engine.synchronised]
-        self.sync.start(self.sync.transitional, change.members, change.ring_id, local)
+        self.sync.start(change.members, change.ring_id, local)
 
     def tell_configuration(self, engine: EngineState) -> None:
         """The configuration of the present round; an engine that serves clients owes ``AdmissionClosed``."""
-        engine.send(ConfigurationChanged(self.sync.transitional, self.sync.members))
+        engine.send(ConfigurationChanged(self._transitional, self.sync.members))
         if engine.admits_clients:
             engine.expect_reply(self._state.now)
 
@@ -80,7 +80,7 @@ class EngineRound:
     # What ``sync`` asks for.
 
     def send_sync(self, message: bytes) -> None:
-        self._state.ring.submit(Group.SYNC, [message], Queue.SYNC, tag=BARRIER_TAG, now=self._state.now)
+        self._state.ring.submit(Group.SYNC, [message], Queue.SYNC, tag=BARRIER_TAG)
 
     def close_admission(self) -> bool:
         waiting = False
@@ -116,7 +116,7 @@ class EngineRound:
         new ring by one engine while another still tells of the old one.
         """
         self._router.hold()
-        self._state.ring.synchronization_complete(self._state.now)
+        self._state.ring.synchronization_complete()
 
     def complete(self) -> None:
         state = self._state

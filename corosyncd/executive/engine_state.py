@@ -3,25 +3,16 @@
 from __future__ import annotations
 
 from collections import deque
+from dataclasses import dataclass, field
 from enum import Enum, auto
 
+from corosyncd.icmap.values import Value
 from corosyncd.link.messages import Deliver, Hello, RingMessage, ToEngine
 from corosyncd.totem.events import NO_RING, RingId
 from corosyncd.totem.packing import ROUND_TAG
 
-CREDIT_LIMIT = 2 * 1024 * 1024 + 256 * 1024
-"""Bytes of NORMAL messages that one engine may have waiting for the ring: two of the largest messages and room for small ones."""
-CREDIT_QUANTUM = 128 * 1024
-"""Credit is handed out in pieces of at least this size, so that it does not cost a link message a client message."""
-OUTSTANDING_HIGH_MARK = 8 * 1024 * 1024
-"""Delivered bytes that an engine has not worked off: past this the token is slowed down."""
-PROGRESS_LIMIT = 1.0
-"""Seconds that an engine with unconfirmed work may make no progress; then it counts as dead."""
-READY_LIMIT = 5.0
-"""Seconds that a restarted engine may take to be ready while a synchronisation waits for it; CPU starvation does not count."""
 DEATH_LIMIT = 3
-"""Deaths of one engine within ``DEATH_WINDOW`` seconds that end the node, without those that a refused client caused."""
-DEATH_WINDOW = 60.0
+"""Deaths of one engine within ``DEATH_WINDOW`` (supervision) that end the node, without those that a refused client caused."""
 SYNC_TAG = ROUND_TAG
 """Tags of queued messages: a service id for ordinary ones, this plus the service id for those of a round."""
 BARRIER_TAG = SYNC_TAG + 64
@@ -42,80 +33,54 @@ class Phase(Enum):
     """It has closed its clients and handed over its last messages."""
 
 
+@dataclass(slots=True, eq=False)
 class EngineState:
     """One engine. The counters ``rx`` and ``tx`` are by ring message function."""
 
-    __slots__ = (
-        "admission_ring",
-        "cpu_time",
-        "crash_policy",
-        "credit_granted",
-        "credit_taken",
-        "deaths",
-        "deaths_in_all",
-        "functions",
-        "load_name",
-        "name",
-        "orders",
-        "outstanding",
-        "outstanding_bytes",
-        "pending_messages",
-        "phase",
-        "ping_sent_at",
-        "priority",
-        "published",
-        "requests",
-        "ring_id",
-        "rx",
-        "saved_state",
-        "service_id",
-        "sync_data_sent",
-        "synchronised",
-        "title",
-        "tracked",
-        "tx",
-        "waiting_since",
-    )
+    name: str
+    crash_policy: str = "restart"
+    """"restart" starts the engine again, "leave" stops the node."""
+    phase: Phase = Phase.ABSENT
+    service_id: int = -1
+    load_name: str = ""
+    title: str = ""
+    """What the log calls it, which is its name until it has said HELLO."""
+    functions: int = 0
+    requests: int = 0
+    synchronised: bool = False
+    priority: int = 1
+    tracked: tuple[str, ...] = ()
+    orders: dict[int, int] = field(default_factory=dict)
+    pending_messages: list[tuple[RingId, ToEngine]] = field(default_factory=list)
+    """For the link, in order, each with the ring id as this node saw it then; the driver takes them after each step."""
+    ring_id: RingId = NO_RING
+    credit_granted: int = 0
+    credit_taken: int = 0
+    outstanding: deque[tuple[list[RingMessage], int]] = field(default_factory=deque)
+    """Unconfirmed batches, each with its bytes. The restarted engine gets them again."""
+    outstanding_bytes: int = 0
+    admission_ring: RingId = NO_RING
+    """The ring for which it admits no requests."""
+    waiting_since: float | None = None
+    """When its oldest unconfirmed work was sent; None when nothing is unconfirmed."""
+    ping_sent_at: float | None = None
+    """When ALIVE was sent; None when it has answered."""
+    ready_by: float | None = None
+    """The time by which its new process must be ready; None when it is."""
+    cpu_time: float | None = None
+    """CPU seconds used at the last check, if the engine was runnable but had not replied."""
+    deaths: deque[float] = field(default_factory=lambda: deque(maxlen=DEATH_LIMIT))
+    deaths_in_all: int = 0
+    saved_state: bytes | None = None
+    rx: list[int] = field(default_factory=list)
+    tx: list[int] = field(default_factory=list)
+    published: dict[str, Value] = field(default_factory=dict)
+    """The keys of these counters as the map shows them."""
+    sync_data_sent: bool = False
+    """Whether it sent sync data in the open round: if it dies now, another round is needed."""
 
-    def __init__(self, name: str, crash_policy: str = "restart") -> None:
-        """``crash_policy``: "restart" starts the engine again, "leave" stops the node."""
-        self.name = name
-        self.crash_policy = crash_policy
-        self.phase = Phase.ABSENT
-        self.service_id = -1
-        self.load_name = name
-        self.title = name
-        self.functions = 0
-        self.requests = 0
-        self.synchronised = False
-        self.priority = 1
-        self.tracked: tuple[str, ...] = ()
-        self.orders: dict[int, bool] = {}
-        self.pending_messages: list[tuple[RingId, ToEngine]] = []
-        """For the link, in order, each with the ring id as this node saw it then; the driver takes them after each step."""
-        self.ring_id: RingId = NO_RING
-        self.credit_granted = 0
-        self.credit_taken = 0
-        self.outstanding: deque[tuple[list[RingMessage], int]] = deque()
-        """Unconfirmed batches, each with its bytes. The restarted engine gets them again."""
-        self.outstanding_bytes = 0
-        self.admission_ring: RingId = NO_RING
-        """The ring for which it admits no requests."""
-        self.waiting_since: float | None = None
-        """When its oldest unconfirmed work was sent; None when nothing is unconfirmed."""
-        self.ping_sent_at: float | None = None
-        """When ALIVE was sent; None when it has answered."""
-        self.cpu_time: float | None = None
-        """CPU seconds used at the last check, if the engine was runnable but had not replied."""
-        self.deaths: deque[float] = deque(maxlen=DEATH_LIMIT)
-        self.deaths_in_all = 0
-        self.saved_state: bytes | None = None
-        self.rx: list[int] = []
-        self.tx: list[int] = []
-        self.published: list[int] = []
-        """Counters (rx then tx) as the map shows them."""
-        self.sync_data_sent = False
-        """Whether it sent sync data in the open round: if it dies now, another round is needed."""
+    def __post_init__(self) -> None:
+        self.title = self.name
 
     @property
     def running(self) -> bool:
@@ -148,7 +113,6 @@ class EngineState:
         if len(self.rx) != hello.functions:
             self.rx = [0] * hello.functions
             self.tx = [0] * hello.functions
-            self.published = [0] * (2 * hello.functions)
 
     def tracks(self, key: str) -> bool:
         """Whether it tracks that key."""
@@ -182,6 +146,8 @@ class EngineState:
             self.waiting_since = min(now, self.waiting_since + seconds)
         if self.ping_sent_at is not None:
             self.ping_sent_at = min(now, self.ping_sent_at + seconds)
+        if self.ready_by is not None:
+            self.ready_by += seconds
 
     def consumed(self, size: int, now: float) -> None:
         """The engine has worked off that many bytes of deliveries, in order."""

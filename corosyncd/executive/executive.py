@@ -10,25 +10,17 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
-from corosyncd.executive import service_keys
+from corosyncd.executive import published_keys
 from corosyncd.executive.actions import Action, Exit, ReopenLogs, SettingsChanged, StartRing, StoreExpectedVotes
 from corosyncd.executive.config_map_owner import ConfigMapOwner
 from corosyncd.executive.engine_round import EngineRound
-from corosyncd.executive.engine_state import (
-    CREDIT_LIMIT,
-    CREDIT_QUANTUM,
-    OUTSTANDING_HIGH_MARK,
-    SYNC_TAG,
-    EngineState,
-    Phase,
-)
-from corosyncd.executive.members import Members
+from corosyncd.executive.engine_state import SYNC_TAG, EngineState, Phase
+from corosyncd.executive.flow_control import FlowControl
 from corosyncd.executive.orders import Orders
 from corosyncd.executive.quorum_handshake import QuorumHandshake
 from corosyncd.executive.reload import Reloads
-from corosyncd.executive.ring_port import RingPort
 from corosyncd.executive.router import Router
-from corosyncd.executive.state import ExecutiveState
+from corosyncd.executive.state import ExecutiveState, RingPort
 from corosyncd.executive.statistics import Connections, Snapshots, Values
 from corosyncd.executive.supervision import Supervision
 from corosyncd.icmap.changes import KeyChange
@@ -77,8 +69,8 @@ class Executive:
         self.supervision = Supervision(
             state, self.round, self.keys, self.orders, token_timeout, self._waits_for, self._engine_gone
         )
-        self.throttle_delay = throttle_delay
-        self._members = Members(addresses)
+        self.flow_control = FlowControl(state, self.router, throttle_delay)
+        self._members = published_keys.Members(addresses)
         self._snapshots = Snapshots(state.running, lambda: totem_statistics() | self.router.statistics())
         self._connections = Connections(lambda: self.engines.get("cmap"))
         self._quorum_handshake = QuorumHandshake()
@@ -86,8 +78,6 @@ class Executive:
         self._next_counters = 0.0
         self._settings_changed = False
         self._ring_started = False
-        self._credit_out = False
-        """Whether an engine has less credit than its limit, to be checked when the ring has sent."""
 
     @property
     def ring_id(self) -> RingId:
@@ -103,16 +93,14 @@ class Executive:
         self.router.release(now)
         self.orders.ring_changed(change.left)
         if change.kind is ConfigurationKind.TRANSITIONAL:
-            self._members.left(change.left)
             self.round.abandon(change.members)
-            self.keys.publish(self._members.take_keys())
+            self.keys.publish(published_keys.left(change.left))
             return
         state.ring_id = change.ring_id
         for engine in self.engines.values():
             engine.ring_id = change.ring_id
             engine.sync_data_sent = False
-        self._members.joined(change.joined)
-        self.keys.publish(self._members.take_keys())
+        self.keys.publish(self._members.joined(change.joined))
         self.round.start(change)
 
     def deliver(self, delivered: Sequence[tuple[int, Group, bytes]], now: float) -> None:
@@ -130,27 +118,27 @@ class Executive:
                 self.router.dropped["malformed_sync"] += 1
                 self.state.log("SYNC", "warning", f"dropped a malformed message of node {source}: {error}")
         self.router.flush(now)
-        self._throttle()
+        self.flow_control.throttle()
+
+    @property
+    def watches_ring(self) -> bool:
+        """Whether ``ring_advanced`` has something to do even if a token brings nothing."""
+        return self.flow_control.credit_out or bool(self.orders.waiting) or self.supervision.leaving
 
     def ring_advanced(self, now: float) -> None:
-        """The ring has worked: hand out credit for what has left the queue."""
+        """The ring has worked: there may be credit, orders that are confirmed by now, and no more final messages."""
         self.state.now = now
         if self.orders.waiting:
             self.orders.ring_advanced()
-        if self._credit_out:
-            self._credit_out = False
-            for engine in self.engines.values():
-                if engine.credit_taken and engine.running:
-                    self._grant(engine)
-                    self._credit_out |= engine.credit_granted - engine.credit_taken < CREDIT_LIMIT - CREDIT_QUANTUM
-        self.supervision.final_messages_sent()
+        self.flow_control.ring_advanced()
+        self.supervision.ring_advanced()
 
     # The clock, the operator, and the driver.
 
     def start(self, now: float) -> None:
         """Ask for every engine's process."""
         self.state.now = now
-        self._next_counters = now + service_keys.COUNTER_PERIOD
+        self._next_counters = now + published_keys.COUNTER_PERIOD
         self.supervision.start(now)
 
     def next_timer(self) -> float:
@@ -161,8 +149,8 @@ class Executive:
         """The time has come for counters, or for a decision about a silent engine."""
         self.state.now = now
         if now >= self._next_counters:
-            self._next_counters = now + service_keys.COUNTER_PERIOD
-            if pairs := service_keys.changed_counters(self.engines.values()):
+            self._next_counters = now + published_keys.COUNTER_PERIOD
+            if pairs := published_keys.changed_counters(self.engines.values()):
                 self.keys.publish(pairs)
         self.supervision.handle_timer(now)
 
@@ -223,7 +211,8 @@ class Executive:
                 self._multicast(engine, ring_id, kind, bodies)
             case messages.Consumed(size):
                 engine.consumed(size, state.now)
-                self._throttle()
+                if state.ring.token_delay:  # Work that is done can only end a delay.
+                    self.flow_control.throttle()
             case messages.KeysConfirmed(confirm):
                 self.keys.confirmed(engine, confirm)
             case messages.ChangeKeys(token, operations):
@@ -290,10 +279,10 @@ class Executive:
         self.keys.snapshot(engine)
 
     def _ready(self, engine: EngineState) -> None:
-        self.keys.publish(service_keys.of_loaded(engine))
+        self.keys.publish(published_keys.of_loaded(engine))
         engine.phase = Phase.RUNNING
         self.state.log("SERV", "notice", f"Service engine loaded: {engine.title} [{engine.service_id}]")
-        self._grant(engine)
+        self.flow_control.grant(engine)
         self.supervision.ready(engine)
         if not self._ring_started and all(other.running for other in self.engines.values()):
             self._ring_started = True
@@ -309,10 +298,9 @@ class Executive:
         elif kind == MulticastClass.CURRENT and self.sync.queue_open:
             queue = Queue.SYNC
         if queue is Queue.NORMAL:
-            engine.credit_taken += sum(map(len, bodies))
-            self._credit_out = True
+            self.flow_control.spend(engine, sum(map(len, bodies)))
         if accepted := self.router.outgoing(engine, bodies):
-            self.state.ring.submit(Group.ENGINES, accepted, queue, tag=tag, now=self.state.now)
+            self.state.ring.submit(Group.ENGINES, accepted, queue, tag=tag)
 
     def _clear_statistics(self, what: str) -> None:
         self._snapshots.forget()
@@ -334,19 +322,6 @@ class Executive:
         self._snapshots.engine_gone(engine, self.state.now)
         self.reloads.engine_gone(engine)
         self._connections.engine_gone(engine)
-
-    # Credit and throttle: docs/design.md "Limits".
-
-    def _grant(self, engine: EngineState) -> None:
-        unspent = engine.credit_granted - engine.credit_taken
-        free = CREDIT_LIMIT - self.state.ring.queued_bytes(engine.service_id) - unspent
-        if free >= CREDIT_QUANTUM:
-            engine.credit_granted += free
-            engine.send(messages.Credit(free))
-
-    def _throttle(self) -> None:
-        behind = max((engine.outstanding_bytes for engine in self.engines.values()), default=0) + self.router.held_bytes
-        self.state.ring.token_delay = self.throttle_delay if behind > OUTSTANDING_HIGH_MARK else 0.0
 
     def _keys_changed(self, changes: list[KeyChange]) -> None:
         for change in changes:

@@ -9,19 +9,22 @@ all have had the proof; otherwise it sends the order again on the new ring.
 
 from __future__ import annotations
 
+import sys
 from collections import deque
 from collections.abc import Callable, Collection
+from typing import Final
 
 from corosyncd.executive.engine_state import EngineState
 from corosyncd.executive.state import ExecutiveState
-from corosyncd.link.messages import RingMessage
+from corosyncd.link.messages import RingMessage, Unconfirmed
 from corosyncd.totem.events import Group, Queue
+
+_FIRST_FIELD: Final = slice(16, 20)
+"""Of a ring message, behind the header that those of all engines have."""
 
 
 class Orders:
     """The messages that wait for a proof, in their total order. The ring's window limits their number."""
-
-    __slots__ = ("_in_sync", "_node_id", "_state", "waiting")
 
     def __init__(self, node_id: int, state: ExecutiveState, in_sync: Callable[[], bool]) -> None:
         """``in_sync``: whether a round is open."""
@@ -50,16 +53,19 @@ class Orders:
             engine.deliver([message], state.now)
 
     def ring_changed(self, left: Collection[int]) -> None:
-        """Drop what has no proof, but for the final messages of nodes that have left, and send this node's own orders again."""
+        """Drop what has no proof, but for what nodes that have left said or did last, and send this node's own orders again."""
         state, doubtful = self._state, set()
         waiting, self.waiting = self.waiting, deque()
         for _place, engine, message in waiting:
             source, function, body = message
-            if not engine.orders[function]:
+            kind = engine.orders[function]
+            if kind == Unconfirmed.REPEATED_TO_MEMBER and int.from_bytes(body[_FIRST_FIELD], sys.byteorder) in left:
+                engine.deliver([message], state.now)
+            elif kind == Unconfirmed.DROPPED:
                 if source in left:
                     engine.deliver([message], state.now)
             elif source == self._node_id:
-                state.ring.submit(Group.ENGINES, [body], Queue.NORMAL, tag=engine.service_id, now=state.now)
+                state.ring.submit(Group.ENGINES, [body], Queue.NORMAL, tag=engine.service_id)
             else:
                 doubtful.add(source)
         if doubtful:

@@ -1,7 +1,7 @@
 """The hand-over of a quorum decision: every engine learns it before votequorum's own programs do.
 
-votequorum sends ``SetQuorate``; all engines are told; the quorum engine confirms; only then may votequorum tell its programs, so
-that no program sees new members beside the old quorum. See docs/design.md "A round of synchronisation", step 5.
+votequorum sends ``SetQuorate``; all engines are told; the quorum engine confirms; only then may votequorum tell its programs.
+See docs/design.md "A round of synchronisation", step 5.
 """
 
 from __future__ import annotations
@@ -17,8 +17,6 @@ QUORUM_ENGINE = "quorum"
 
 class QuorumHandshake:
     """At most one decision on its way."""
-
-    __slots__ = ("_decision",)
 
     def __init__(self) -> None:
         self._decision: tuple[EngineState, RingId] | None = None

@@ -5,9 +5,10 @@ Source: docs/protocol/configuration.md §15, steps 4, 5 and 8; upstream's partia
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import NamedTuple
 
+from corosyncd.config.problems import Outcome
 from corosyncd.executive.actions import ReloadConfiguration
 from corosyncd.executive.config_map_owner import ConfigMapOwner
 from corosyncd.executive.engine_state import EngineState, Phase
@@ -15,6 +16,7 @@ from corosyncd.executive.state import ExecutiveState
 from corosyncd.icmap import runtime_keys
 from corosyncd.icmap.values import Value, int32
 from corosyncd.link.messages import Reloaded, ReloadRequested
+from corosyncd.totem.node_list import contradictions
 
 PRUNED = ("logging.", "totem.", "nodelist.", "quorum.", "uidgid.config.")
 """Keys below these vanish when the new file lacks them."""
@@ -83,6 +85,19 @@ def plan(current: Mapping[str, Value], wanted: Mapping[str, Value]) -> Plan:
     ]
     changed = [(name, value) for name, value in wanted.items() if name not in FIXED and current.get(name) != value]
     return Plan(removed, changed, refused)
+
+
+def refusals(outcome: Outcome, known: Mapping[int, str], members: Collection[int], transport: str) -> list[str]:
+    """Why a running node cannot take a configuration over: other ids or addresses of ``known`` nodes, errors, another transport.
+
+    The nodes come first, since a changed id may be the reason why the file has no entry for this node any more.
+    """
+    problems = contradictions(known, outcome.addresses, members)
+    problems += map(str, outcome.errors)
+    if not outcome.errors and outcome.settings["transport"] != transport:
+        new = outcome.settings["transport"]
+        problems.append(f"a running node cannot change its transport from {transport} to {new}; stop all nodes, then start them")
+    return problems
 
 
 class Reloads:

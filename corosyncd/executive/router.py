@@ -20,8 +20,6 @@ MINIMUM_MESSAGE = 16
 class Router:
     """The table of services. ``dropped`` counts what no engine could take, by reason."""
 
-    __slots__ = ("_batches", "_held", "_holding", "_withhold", "dropped", "held_bytes", "services", "watchers")
-
     def __init__(self, withhold: Callable[[EngineState, list[RingMessage]], list[RingMessage]]) -> None:
         """No engine yet. ``withhold`` keeps back orders that are not confirmed, and returns the rest (``Orders.withhold``)."""
         self._withhold = withhold

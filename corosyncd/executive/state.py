@@ -2,19 +2,48 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
+from typing import Protocol
 
 from corosyncd.executive.actions import Action, Log
 from corosyncd.executive.engine_state import EngineState
-from corosyncd.executive.ring_port import RingPort
 from corosyncd.log.text import one_line
-from corosyncd.totem.events import NO_RING, RingId
+from corosyncd.totem.events import NO_RING, Group, Queue, RingId
+
+
+class RingPort(Protocol):
+    """What the executive needs of ``corosyncd.totem.ring.Ring``."""
+
+    token_delay: float
+
+    @property
+    def delivered(self) -> int:
+        """The place in the ring's order up to which messages were delivered."""
+
+    def confirmed(self, place: int, *, everywhere: bool) -> bool:
+        """Whether it is proved that members have sent all up to a place, or, with ``everywhere``, that all members have it."""
+
+    def submit(self, group: Group, messages: Sequence[bytes], queue: Queue = ..., tag: int = ...) -> None:
+        """Queue messages for the ring."""
+
+    def withdraw(self, tag: int) -> int:
+        """Drop queued messages of a tag."""
+
+    def queued_bytes(self, tag: int) -> int:
+        """Bytes of a tag that wait in the NORMAL queue."""
+
+    def synchronization_complete(self) -> None:
+        """Back to the NORMAL queue."""
+
+    def force_gather(self, now: float) -> None:
+        """Form the ring anew with unchanged members."""
+
+    def leave(self, now: float) -> None:
+        """Say farewell."""
 
 
 class ExecutiveState:
     """The ring, the engines, the time of the present step, and the actions that it has led to."""
-
-    __slots__ = ("actions", "engines", "now", "ring", "ring_id")
 
     def __init__(self, ring: RingPort, engines: Iterable[EngineState]) -> None:
         """``engines`` are in the order of loading."""

@@ -10,15 +10,7 @@ from collections.abc import Callable
 from corosyncd.executive.actions import Exit, KillEngine, SpawnEngine
 from corosyncd.executive.config_map_owner import ConfigMapOwner
 from corosyncd.executive.engine_round import EngineRound
-from corosyncd.executive.engine_state import (
-    DEATH_LIMIT,
-    DEATH_WINDOW,
-    PROGRESS_LIMIT,
-    READY_LIMIT,
-    SYNC_TAG,
-    EngineState,
-    Phase,
-)
+from corosyncd.executive.engine_state import DEATH_LIMIT, SYNC_TAG, EngineState, Phase
 from corosyncd.executive.orders import Orders
 from corosyncd.executive.state import ExecutiveState
 from corosyncd.icmap.runtime_keys import engine_deaths
@@ -26,6 +18,11 @@ from corosyncd.icmap.values import uint32
 from corosyncd.link.messages import Alive, Deliver, Stop, SyncComplete
 from corosyncd.totem.events import NO_RING
 
+PROGRESS_LIMIT = 1.0
+"""Seconds that an engine with unconfirmed work may make no progress; then it counts as dead."""
+READY_LIMIT = 5.0
+"""Seconds that a restarted engine may take to be ready while a synchronisation waits for it; CPU starvation does not count."""
+DEATH_WINDOW = 60.0
 START_LIMIT = 60.0
 """Seconds that the first start of all engines may take, perhaps from a slow disk. Time without a processor does not count."""
 STOP_LIMIT = 2.0
@@ -38,25 +35,6 @@ EXIT_FATAL = 15
 class Supervision:
     """Starts, checks, restarts and stops engines. All waits are deadlines that ``handle_timer`` checks."""
 
-    __slots__ = (
-        "_away",
-        "_engine_gone",
-        "_keys",
-        "_leave_at",
-        "_next_check",
-        "_orders",
-        "_reason",
-        "_round",
-        "_state",
-        "_status",
-        "_stop_deadline",
-        "_stopping",
-        "_token_timeout",
-        "_waiting",
-        "_waits_for",
-        "cpu_time",
-    )
-
     def __init__(
         self,
         state: ExecutiveState,
@@ -67,7 +45,8 @@ class Supervision:
         waits_for: Callable[[EngineState], bool],
         engine_gone: Callable[[EngineState], None],
     ) -> None:
-        """``token_timeout`` bounds the wait for final messages to be delivered (seconds).
+        """``token_timeout`` (seconds): a node that stops leaves at the latest when the ring has taken none of its final
+        messages for so long.
 
         ``waits_for``: whether a reply of an engine is awaited that may rightly take long; it must at least answer ``Alive``.
         ``engine_gone`` is told of each death.
@@ -81,16 +60,15 @@ class Supervision:
         self._engine_gone = engine_gone
         self.cpu_time: Callable[[str], float | None] = lambda _engine: None
         """CPU seconds of an engine that is ready to run, None for one that is not; set by the driver."""
-        self._waiting: dict[str, float] = {}
-        """Engine name to the time by which it must be ready."""
         self._next_check = 0.0
         self._away = False
         """Whether the last look was late."""
         self._stopping: list[EngineState] | None = None
         self._stop_deadline = 0.0
         self._leave_at: float | None = None
-        self._status = 0
-        self._reason = ""
+        self._unsent = 0
+        """How much of the final messages is left, as ``_final_messages`` counts."""
+        self._exit = Exit(0, "")
 
     # Starting.
 
@@ -98,14 +76,14 @@ class Supervision:
         """Ask for a process, with what the previous process had handed over."""
         first = not engine.deaths_in_all
         engine.phase = Phase.STARTING
-        self._waiting[engine.name] = self._state.now + (START_LIMIT if first else READY_LIMIT)
+        engine.ready_by = self._state.now + (START_LIMIT if first else READY_LIMIT)
         self._state.act(SpawnEngine(engine.name, engine.saved_state, self._round.has_served))
 
     def ready(self, engine: EngineState) -> None:
         """An engine is ready. After a restart it gets the messages that waited for it and, if it takes part in sync, a new
         ring."""
         state = self._state
-        self._waiting.pop(engine.name, None)
+        engine.ready_by = None
         if not engine.deaths_in_all:
             return
         for batch, _size in list(engine.outstanding):
@@ -209,21 +187,17 @@ class Supervision:
         """This process was paused or busy for so many seconds and could not read replies: extend the engines' deadlines."""
         for engine in self._state.engines.values():
             engine.extend_deadlines(late, now)
-        for name in self._waiting:
-            self._waiting[name] += late
         self._stop_deadline += late
         self._round.overdue.extend(late)
 
     def _check_engine(self, engine: EngineState, now: float, judged: float) -> None:
         """``judged``: the seconds since the last check by which deadlines were not extended yet."""
-        deadline = self._waiting.get(engine.name)
-        if deadline is not None:
-            deadline = self._waiting[engine.name] = deadline + self._cpu_starvation(engine, judged)
-        if deadline is not None and now >= deadline:
-            del self._waiting[engine.name]
-            reason = f"engine {engine.name} was not ready in time"
-            self._state.act(KillEngine(engine.name, reason))
-            self.shutdown(reason, EXIT_FATAL)
+        if engine.ready_by is not None:
+            engine.ready_by += self._cpu_starvation(engine, judged)
+            if now >= engine.ready_by:
+                reason = f"engine {engine.name} was not ready in time"
+                self._state.act(KillEngine(engine.name, reason))
+                self.shutdown(reason, EXIT_FATAL)
         elif not engine.running:
             return
         elif engine.waiting_since is None and engine.ping_sent_at is None:
@@ -252,11 +226,8 @@ class Supervision:
             return
         state = self._state
         state.log("SERV", "notice" if status == 0 else "error", f"Unloading all Corosync service engines: {reason}")
-        self._status = status
-        self._reason = reason
-        self._waiting.clear()
-        order = [engine for engine in state.engines.values() if engine.running]
-        self._stopping = sorted(order, key=lambda engine: (-engine.priority, engine.service_id))
+        self._exit = Exit(status, reason)
+        self._stopping = sorted(state.running(), key=lambda engine: (-engine.priority, engine.service_id))
         self._stop_next()
 
     def stopped(self, engine: EngineState) -> None:
@@ -277,19 +248,32 @@ class Supervision:
             self._stop_deadline = state.now + STOP_LIMIT
             engine.send(Stop())
         else:
-            self._leave_at = state.now + (self._token_timeout if self._has_final_messages() else 0.0)
+            self._await_final_messages()
 
-    def final_messages_sent(self) -> None:
+    @property
+    def leaving(self) -> bool:
+        """Whether the node stops, and waits for its final messages to be sent."""
+        return self._leave_at is not None
+
+    def ring_advanced(self) -> None:
         """Called after every step of the ring: leave it as soon as the final messages are sent."""
-        if self._leave_at is not None and not self._has_final_messages():
-            self._leave_at = self._state.now
+        if self._leave_at is not None and self._final_messages() < self._unsent:
+            self._await_final_messages()
 
-    def _has_final_messages(self) -> bool:
-        queued = any(self._state.ring.queued_bytes(engine.service_id) for engine in self._state.engines.values())
-        return queued or bool(self._orders.waiting)  # which may be this node's own: others may have no proof of them yet
+    def _await_final_messages(self) -> None:
+        self._unsent = self._final_messages()
+        self._leave_at = self._state.now + (self._token_timeout if self._unsent else 0.0)
+
+    def _final_messages(self) -> int:
+        """Bytes that wait to be sent, and one more for orders that are not confirmed yet.
+
+        An order may be this node's own: the others may have no proof of it yet.
+        """
+        queued = sum(self._state.ring.queued_bytes(engine.service_id) for engine in self._state.engines.values())
+        return queued + bool(self._orders.waiting)
 
     def _leave(self) -> None:
         state = self._state
         self._leave_at = float("inf")
         state.ring.leave(state.now)
-        state.act(Exit(self._status, self._reason))
+        state.act(self._exit)

@@ -75,38 +75,25 @@ class Port(Protocol):
 class Sync:
     """The state of this node's synchronisation; ``in_process`` is what holds clients back."""
 
-    __slots__ = (
-        "_activating",
-        "_barriers",
-        "_index",
-        "_local",
-        "_port",
-        "_services",
-        "_waiting",
-        "in_process",
-        "members",
-        "phase",
-        "queue_open",
-        "ring_id",
-        "transitional",
-    )
-
     def __init__(self, port: Port) -> None:
         """In process from the start: nobody is served before the first round is complete."""
         self._port = port
-        self.in_process = True
         self.queue_open = True
         """Whether the ring serves the queue of the round: until the last barrier, even if engines here have still to activate."""
         self.phase = Phase.WAITING
         self.ring_id: RingId = NO_RING
         self.members: tuple[int, ...] = ()
-        self.transitional: tuple[int, ...] = ()
         self._local: list[int] = []
         self._services: list[int] = []
         self._index = 0
         self._waiting: set[int] = set()
         self._barriers: set[int] = set()
         self._activating: list[int] = []
+
+    @property
+    def in_process(self) -> bool:
+        """Whether a round is open, or has to begin."""
+        return self.phase is not Phase.COMPLETE
 
     @property
     def service(self) -> int | None:
@@ -123,16 +110,12 @@ class Sync:
             return tuple(node for node in self.members if node not in self._barriers)
         return ()
 
-    def start(self, transitional: Iterable[int], members: tuple[int, ...], ring_id: RingId, local: Iterable[int]) -> None:
-        """A regular configuration was installed; ``local`` are the ids of this node's synchronised services."""
-        if self.in_process and self.phase is not Phase.WAITING:
-            self._port.abort()
-        self.in_process = self.queue_open = True
+    def start(self, members: tuple[int, ...], ring_id: RingId, local: Iterable[int]) -> None:
+        """A regular configuration was installed, behind its transitional one; ``local`` are this node's synchronised services."""
+        self.queue_open = True
         self.ring_id = ring_id
         self.members = members
-        self.transitional = tuple(node for node in transitional if node in members)
-        self._local = sorted(local)
-        self._services = list(self._local)
+        self._services = self._local = sorted(local)
         self._index = 0
         self._waiting = set(members)
         self._barriers = set()
@@ -143,9 +126,8 @@ class Sync:
 
     def abandon(self) -> None:
         """A transitional configuration was installed: the open round can never be completed."""
-        if self.in_process and self.phase is not Phase.WAITING:
+        if self.phase not in (Phase.WAITING, Phase.COMPLETE):
             self._port.abort()
-        self.in_process = True
         self.phase = Phase.WAITING
         self.ring_id = NO_RING
 
@@ -216,7 +198,6 @@ class Sync:
     def _complete_when_activated(self) -> None:
         if self.phase is Phase.ACTIVATING and not self._activating:
             self.phase = Phase.COMPLETE
-            self.in_process = False
             self._port.complete()
 
     def _enter_step(self) -> None:
@@ -231,8 +212,6 @@ class Sync:
 
 class OverdueRound:
     """Detects a round that waits for silent members: a forged frame took a message's place, or an engine hangs there."""
-
-    __slots__ = ("_patience", "_since", "_sync", "_token_timeout", "_told", "_waits")
 
     def __init__(self, sync: Sync, token_timeout: float) -> None:
         self._sync = sync

@@ -1,24 +1,14 @@
-"""Changes of a map: requested ones, those that were made, and the numbers that name their kind to clients.
+"""Changes of a map: requested ones, and those that were made.
 
 Source: cmap_track_add(3), docs/protocol/client-api.md §2.3.
 """
 
 from __future__ import annotations
 
-from enum import IntFlag
 from typing import NamedTuple
 
+from coroipc.map_values import Track as Track
 from corosyncd.icmap.values import Value
-
-
-class Track(IntFlag):
-    """Kinds of change, and PREFIX, which only a tracker's flags hold."""
-
-    DELETE = 1
-    MODIFY = 2
-    ADD = 4
-    PREFIX = 8
-
 
 EVENTS = Track.DELETE | Track.MODIFY | Track.ADD
 FLAGS = EVENTS | Track.PREFIX

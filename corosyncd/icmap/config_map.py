@@ -1,21 +1,23 @@
 """The configuration map: typed keys in byte order, changed under the rules that every client can rely on.
 
-Statuses are numbers of coroipc.errors.Status. Sources: cmap_set(3), cmap_inc(3), docs/protocol/client-api.md §2.2 and §2.3,
-docs/protocol/services.md §6.1.
+Statuses are numbers of coroipc.errors.Status. Sources: cmap_set(3), cmap_inc(3), cmap_keys(8),
+docs/protocol/client-api.md §2.2 and §2.3, docs/protocol/configuration.md §17, docs/protocol/services.md §6.1.
 """
 
 from __future__ import annotations
 
+import re
 from bisect import bisect_left
 from collections.abc import Container, Iterable, Iterator
 
 from coroipc.errors import Status
 from coroipc.map_values import FORMATS, ValueType
 from corosyncd.icmap.changes import KeyChange, Track
-from corosyncd.icmap.names import AFTER_NAMES, is_valid_name
 from corosyncd.icmap.rules import VOTEQUORUM_READ_ONLY_KEYS, writable_by_clients
 from corosyncd.icmap.values import NO_VALUE, Value
 
+MINIMUM_NAME_LENGTH = 3
+MAXIMUM_NAME_LENGTH = 255
 MAXIMUM_VALUE_LENGTH = 16384
 """Bytes of one value as the caller gives it; a string stored without its NUL may so be one longer."""
 MAXIMUM_KEYS = 65536
@@ -25,20 +27,17 @@ KEYS_FOR_DAEMON = 8192
 BYTES_FOR_DAEMON = 1 << 20
 """What clients must leave free, so that a program filling the map cannot keep the daemon from naming its members."""
 
+_NAME = re.compile(f"[A-Za-z0-9._/:-]{{{MINIMUM_NAME_LENGTH},{MAXIMUM_NAME_LENGTH}}}")
+_AFTER_NAMES = "\x7f"
+"""Sorts behind every character that a name may hold, so ``prefix + _AFTER_NAMES`` ends the range of names with that prefix."""
+
 Outcome = tuple[int, KeyChange | None]
 """A status, and the change to announce: None where nothing changed."""
 
-# Width in bits and signedness of the types that can be adjusted.
-_INTEGERS: dict[int, tuple[int, bool]] = {
-    ValueType.INT8: (8, True),
-    ValueType.UINT8: (8, False),
-    ValueType.INT16: (16, True),
-    ValueType.UINT16: (16, False),
-    ValueType.INT32: (32, True),
-    ValueType.UINT32: (32, False),
-    ValueType.INT64: (64, True),
-    ValueType.UINT64: (64, False),
-}
+
+def is_valid_name(name: str) -> bool:
+    """Whether a new key may have this name: 3 to 255 ASCII letters, digits and ``. _ - / :``."""
+    return _NAME.fullmatch(name) is not None
 
 
 def stored(value: Value) -> Value | None:
@@ -63,15 +62,12 @@ def stored(value: Value) -> Value | None:
 
 def added(value: Value, step: int) -> Value | None:
     """An integer value plus ``step``, modulo the width of its type; None for types that cannot count."""
-    integer = _INTEGERS.get(value.type)
-    if integer is None:
+    if not ValueType.INT8 <= value.type <= ValueType.UINT64:
         return None
-    bits, signed = integer
-    form = FORMATS[value.type]
-    number = (form.unpack(value.data)[0] + step) & ((1 << bits) - 1)
-    if signed and number >> (bits - 1):
-        number -= 1 << bits
-    return Value(value.type, form.pack(number))
+    # The bytes of the sum are the same for signed and unsigned numbers.
+    size = len(value.data)
+    total = int.from_bytes(value.data, "little") + step
+    return Value(value.type, (total % (1 << 8 * size)).to_bytes(size, "little"))
 
 
 class ConfigMap:
@@ -104,7 +100,7 @@ class ConfigMap:
         The map may change meanwhile: keys deleted before their turn are left out, new ones may be.
         """
         first = bisect_left(self._names, prefix)
-        last = bisect_left(self._names, prefix + AFTER_NAMES, first)
+        last = bisect_left(self._names, prefix + _AFTER_NAMES, first)
         for name in self._names[first:last]:
             value = self._values.get(name)
             if value is not None:

@@ -1,11 +1,15 @@
 """Which keys clients may not set, adjust or delete; the daemon itself may change every key.
 
-Source: cmap_keys(8), docs/protocol/client-api.md §2.4 and docs/protocol/configuration.md §17.1.
+The statistics map is read-only but for the keys that reset counters, and has trackers only of some kinds.
+Source: cmap_keys(8), docs/protocol/client-api.md §2.4 and §2.5, docs/protocol/configuration.md §17.1.
 """
 
 from __future__ import annotations
 
 from collections.abc import Container
+
+from coroipc.errors import Status
+from corosyncd.icmap.changes import Track
 
 EXPECTED_VOTES_BARRIER = "runtime.votequorum.ev_tracking_barrier"
 """The highest expected votes ever seen. Stored on disk, and therefore not a client's to write, though it is on upstream nodes."""
@@ -94,3 +98,30 @@ def is_setting(name: str, value: bytes = b"") -> bool:
 def writable_by_clients(name: str, service_keys: Container[str] = VOTEQUORUM_READ_ONLY_KEYS) -> bool:
     """Whether a client may change the key; ``service_keys`` are those that the running engines have protected."""
     return not (name.startswith(READ_ONLY_PREFIXES) or name in READ_ONLY_KEYS or name in service_keys)
+
+
+# The statistics map.
+
+CLEAR_PREFIX = "stats.clear."
+CLEARABLE = frozenset({"knet", "ipc", "totem", "schedmiss", "all"})
+
+
+def cleared_by_set(name: str) -> tuple[int, str]:
+    """What setting this key resets: a status and one of CLEARABLE ("" where the status is not OK)."""
+    if not name.startswith(CLEAR_PREFIX):
+        return Status.ACCESS, ""
+    what = name[len(CLEAR_PREFIX) :]
+    return (Status.OK, what) if what in CLEARABLE else (Status.NOT_SUPPORTED, "")
+
+
+def status_of_other_change(name: str) -> int:
+    """The answer to deleting or adjusting a statistics key: never possible."""
+    return Status.NOT_SUPPORTED if name.startswith(CLEAR_PREFIX) else Status.ACCESS
+
+
+def status_of_tracker(flags: int) -> int:
+    """Whether a tracker of these flags can be had: a prefix only with ADD and DELETE together."""
+    both = Track.ADD | Track.DELETE
+    if flags & Track.PREFIX and flags & both != both:
+        return Status.NOT_SUPPORTED
+    return Status.OK

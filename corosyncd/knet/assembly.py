@@ -5,9 +5,10 @@ Source: docs/protocol/knet.md §2.4 to §2.6.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Final
 
-from corosyncd.knet.packets import LARGEST_MESSAGE
+from corosyncd.knet.packets import DATA, LARGEST_MESSAGE, NUMBER_AT
 
 WINDOW: Final = 4096
 """Messages behind the newest that are told apart from duplicates."""
@@ -44,26 +45,28 @@ class Assembly:
         self._seen = bytearray(WINDOW)
         self._partial: dict[int, _Partial] = {}
 
-    def add(self, sequence: int, count: int, number: int, payload: bytes) -> bytes | None:
-        """Take a fragment. Returns the message that it completes, None for a duplicate and where others are missing."""
+    def add(self, sequence: int, count: int, packets: Sequence[bytes]) -> bytes | None:
+        """Take packets of one message. Returns it if they complete it, None for a duplicate and where others are missing."""
         self._data_since_counter = True
         if not self._is_new(sequence):
             return None
         if count == 1:
             self._seen[sequence % WINDOW] = 1
-            return payload
-        if not 1 <= number <= count <= MOST_FRAGMENTS:
+            return packets[0][DATA.size :]
+        if not 1 < count <= MOST_FRAGMENTS:
             return None
         partial = self._partial.get(sequence)
         if partial is None or len(partial.fragments) != count:
             if len(self._partial) >= MOST_PARTIAL:
                 del self._partial[next(iter(self._partial))]
             partial = self._partial[sequence] = _Partial(count)
-        if partial.fragments[number - 1] is not None:
-            return None
-        partial.fragments[number - 1] = payload
-        partial.missing -= 1
-        partial.size += len(payload)
+        fragments = partial.fragments
+        for packet in packets:
+            number = packet[NUMBER_AT]
+            if 1 <= number <= count and fragments[number - 1] is None:
+                fragments[number - 1] = payload = packet[DATA.size :]
+                partial.missing -= 1
+                partial.size += len(payload)
         if partial.size > LARGEST_MESSAGE:
             del self._partial[sequence]
             return None
@@ -71,7 +74,7 @@ class Assembly:
             return None
         del self._partial[sequence]
         self._seen[sequence % WINDOW] = 1
-        return b"".join(partial.fragments)  # type: ignore[arg-type]
+        return b"".join(fragments)  # type: ignore[arg-type]
 
     def ping(self, sequence: int, timed: bool) -> None:
         """A ping tells the host's counter: a periodic one that it has restarted, an extra one that it has moved on."""

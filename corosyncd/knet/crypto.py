@@ -15,14 +15,11 @@ import hmac
 from collections.abc import Callable, Sequence
 from typing import Any, Final, NamedTuple
 
+from corosyncd.knet.key import LARGEST_KEY, SMALLEST_KEY
 from corosyncd.knet.packets import Overhead
 
 CIPHERS: Final = {"none": 0, "aes128": 16, "aes192": 24, "aes256": 32}
 """Bytes of each cipher's key."""
-HASHES: Final = ("none", "md5", "sha1", "sha256", "sha384", "sha512")
-SMALLEST_KEY: Final = 128
-LARGEST_KEY: Final = 4096
-"""Bytes of a key file."""
 BLOCK: Final = 16
 _INNER = bytes(byte ^ 0x36 for byte in range(256))
 _OUTER = bytes(byte ^ 0x5C for byte in range(256))

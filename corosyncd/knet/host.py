@@ -10,8 +10,6 @@ from corosyncd.knet.link import Link
 class Host:
     """A node of the node list, reachable while a link to it is connected."""
 
-    __slots__ = ("assembly", "by_address", "carriers", "links", "node_id")
-
     def __init__(self, node_id: int) -> None:
         """A host without links."""
         self.node_id = node_id

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Sequence
+from itertools import groupby
 from math import inf
 from typing import Final, NamedTuple
 
@@ -21,6 +22,7 @@ from corosyncd.knet.link import Link
 from corosyncd.knet.packets import (
     COMMON,
     DATA,
+    NUMBER_AT,
     PING,
     PMTUD,
     SMALLEST_PATH,
@@ -38,11 +40,16 @@ COUNTER_PING: Final = 8191
 """Every so many messages an extra ping tells the counter to hosts that get none of them."""
 LINKS: Final = 8
 ETHERNET_MTU: Final = 1500
-TARGET: Final = slice(9, 13)
-"""Where a frame of the ring names the node that it is for; 0 stands for all."""
+TARGET: Final = 9
+"""Where a frame of the ring names the node that it is for, in four bytes; 0 stands for all."""
 _SMALLEST_PACKET: Final = 7
 _DATA: Final = int(PacketType.DATA)
 _NO_OVERHEAD: Final = Overhead()
+
+
+def _head(packet: bytes) -> bytes:
+    """What all fragments of a message begin with."""
+    return packet[:NUMBER_AT]
 
 
 class Datagrams(NamedTuple):
@@ -121,10 +128,7 @@ class Knet:
         return number
 
     def use_key(self, number: int, now: float) -> None:
-        """Seal with that key from now on, unless a later one is in use. The largest fragments are measured anew, since their
-
-        overhead may be another.
-        """
+        """Seal with that key from now on, unless a later one is in use. Its overhead may differ: the paths are measured anew."""
         if number <= self.key:
             return
         self.key, self._crypto = number, self._keys[number]
@@ -156,7 +160,7 @@ class Knet:
         messages = [self._fragments(frame, to_all=True) for frame in frames]
         receiver = self.hosts.get(target) if token is not None else None
         if receiver is not None and receiver.carriers and token is not None:
-            addressed = token[: TARGET.start] + target.to_bytes(4, "little") + token[TARGET.stop :]
+            addressed = token[:TARGET] + target.to_bytes(4, "little") + token[TARGET + 4 :]
             messages.append(self._fragments(addressed, to_all=False))
         else:
             receiver = None
@@ -202,28 +206,37 @@ class Knet:
     def receive(self, datagrams: Sequence[bytes], address: str, now: float) -> list[tuple[bytes, int]]:
         """Take datagrams from that source address; returns the frames of the ring that they complete, each with its host."""
         frames: list[tuple[bytes, int]] = []
-        for packet in self._open(datagrams, now):
-            if packet is None or len(packet) < _SMALLEST_PACKET or packet[0] != VERSION:
-                self._unreadable(packet, address)
+        opened = [packet for packet in self._open(datagrams, now) if packet is not None]
+        if len(opened) < len(datagrams):
+            self._unreadable(None, address)
+        # The fragments of a message come behind one another: what they have in common is looked at once.
+        for head, packets in groupby(opened, _head):
+            if len(head) < _SMALLEST_PACKET or head[0] != VERSION:
+                self._unreadable(head, address)
                 continue
-            _version, kind, node_id = COMMON.unpack_from(packet)
+            _version, kind, node_id = COMMON.unpack_from(head)
             host = self.hosts.get(node_id)
             if host is None:
                 self._foreign(node_id, address)
             elif kind == _DATA:
-                frame = self._data(host, packet, address, now)
+                frame = self._data(host, list(packets), address, now)
                 if frame is not None:
                     frames.append((frame, node_id))
             else:
-                self._control(host, kind, packet, address, now)
+                for packet in packets:
+                    self._control(host, kind, packet, address, now)
         return frames
 
     def _open(self, datagrams: Sequence[bytes], now: float) -> Sequence[bytes | None]:
-        if self._crypto is None and len(self._keys) == 1:
-            return datagrams
+        if len(self._keys) == 1:
+            if self._crypto is None:
+                return datagrams
+            self.opened_packets += len(datagrams)
+            return self._crypto.open(datagrams)
         self.opened_packets += len(datagrams)
         packets: list[bytes | None] = [None] * len(datagrams)
-        for number in self._in_turn():
+        # The present key opens most packets; "in clear" comes last, since it takes anything for a packet.
+        for number in sorted(self._keys, key=lambda number: (self._keys[number] is None, number != self.key, -number)):
             missing = [index for index, packet in enumerate(packets) if packet is None]
             if not missing:
                 break
@@ -237,18 +250,13 @@ class Knet:
                 self.use_key(number, now)
         return packets
 
-    def _in_turn(self) -> Sequence[int]:
-        """The numbers of the keys: the present one opens most packets, and in clear anything seems to be one."""
-        if len(self._keys) == 1:
-            return (self.key,)
-        return sorted(self._keys, key=lambda number: (self._keys[number] is None, number != self.key, -number))
-
-    def _data(self, host: Host, packet: bytes, address: str, now: float) -> bytes | None:
+    def _data(self, host: Host, packets: list[bytes], address: str, now: float) -> bytes | None:
+        """Fragments of one message, or a whole one; returns the message that they complete."""
         link = host.by_address.get(address)
-        if link is None or len(packet) <= DATA.size:
+        if link is None or min(map(len, packets)) <= DATA.size:
             self._foreign(host.node_id, address)
             return None
-        link.count("rx_data", 1, len(packet))
+        link.count("rx_data", len(packets), sum(map(len, packets)))
         link.refused_at = inf  # its port is open after all
         if not host.carriers:
             # Only for a host that is out of reach: a link that loses packets would else come up again with the next message, and
@@ -256,13 +264,13 @@ class Knet:
             if not link.fast_up():
                 return None
             self._up(host, link, now)
-        _version, _kind, _host, sequence, compression, _to_all, count, number, channel = DATA.unpack_from(packet)
+        _version, _kind, _host, sequence, compression, _to_all, count, _number, channel = DATA.unpack_from(packets[0])
         if not sequence or channel:
             return None
-        message = host.assembly.add(sequence, count, number, packet[DATA.size :])
+        message = host.assembly.add(sequence, count, packets)
         if message is not None and compression:
             message = decompress(compression, message)
-        if message is None or int.from_bytes(message[TARGET], "little") not in (0, self.config.node_id):
+        if message is None or int.from_bytes(message[TARGET : TARGET + 4], "little") not in (0, self.config.node_id):
             return None
         return message
 

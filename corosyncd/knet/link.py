@@ -25,28 +25,6 @@ COUNTERS: Final = tuple(f"{way}_{kind}_{what}" for way in ("tx", "rx") for kind 
 class Link:
     """The state of one link. Times are seconds."""
 
-    __slots__ = (
-        "_tolerance",
-        "_tolerance_at",
-        "address",
-        "config",
-        "connected",
-        "counters",
-        "down_count",
-        "host",
-        "latency",
-        "latency_max",
-        "latency_min",
-        "number",
-        "path",
-        "ping_at",
-        "pongs",
-        "refused_at",
-        "samples",
-        "seen_at",
-        "up_count",
-    )
-
     def __init__(self, host: int, number: int, address: str, config: LinkConfig, path: PathMtu, now: float) -> None:
         """A link that is not connected yet; its first ping is due at once."""
         self.host = host

@@ -23,6 +23,8 @@ COMMON: Final = Struct(">BBHxx")
 """version, type, source host."""
 DATA: Final = Struct(">BBHxxHBxBBBb")
 """version, type, source host, sequence, compression, to all hosts, number of fragments, fragment, channel."""
+NUMBER_AT: Final = 12
+"""Where a fragment has its number; what stands before it is the same in all fragments of a message."""
 PING: Final = Struct(">BBHxxB16sHB")
 """version, type, source host, link, time, sequence, timed."""
 PMTUD: Final = Struct(">BBHxxB2s")

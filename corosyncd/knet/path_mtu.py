@@ -22,8 +22,6 @@ PRECISE: Final = 16
 class PathMtu:
     """What is known of one path, and the search for more. Sizes are those of whole IP packets, in bytes."""
 
-    __slots__ = ("_arrived", "_fixed", "_found", "_headers", "_interval", "_lost", "_overhead", "_size", "_tries", "due", "mtu")
-
     def __init__(self, ip_header: int, overhead: Overhead, interval: float, fixed: int, now: float) -> None:
         """``ip_header`` is 20 or 40 bytes, ``interval`` the seconds between two searches; an MTU other than 0 is ``fixed``."""
         self._headers = ip_header + UDP_HEADER

@@ -62,7 +62,7 @@ _READERS: Final[dict[Any, Reader]] = {
     Size: _size,
     tuple[int, ...]: _all(int),
     tuple[str, ...]: _all(str),
-    tuple[tuple[int, bool], ...]: lambda pairs: tuple((_number(number), bool(flag)) for number, flag in pairs),
+    tuple[tuple[int, int], ...]: lambda pairs: tuple((_number(first), _number(second)) for first, second in pairs),
     dict[str, Value]: lambda values: {_text(name): _value(*value) for name, value in _mapping(values).items()},
     list[KeyChange]: lambda changes: [
         KeyChange(_number(event), _text(name), _value(kind, data), _value(old_kind, old_data))
@@ -82,13 +82,12 @@ _WRITERS: Final[dict[type, Callable[[Any], Sequence[Any]]]] = {
         [(kind, name, *value, step, permission) for kind, name, value, step, permission in message.operations],
     ],
 }
-"""Messages whose arguments are not simply their fields."""
+"""Messages whose arguments are not simply their fields. ``Hello`` names its own: after an update of the files, a restarted engine
+may say more than the executive, which still runs the old version, knows."""
 
 
 class Codec:
     """The messages of one direction."""
-
-    __slots__ = ("_layouts", "_numbers", "carrier")
 
     def __init__(self, messages: Any, carrier: type) -> None:
         """``messages`` is a union of ``corosyncd.link.messages``, and ``carrier`` the one among them that has bodies."""

@@ -34,20 +34,6 @@ class FrameWriter:
     Bodies are kept by reference until their frame is written: their owner must not change them.
     """
 
-    __slots__ = (
-        "_bodies",
-        "_bytes",
-        "_codec",
-        "_entries",
-        "_kind",
-        "_largest_chunk",
-        "_messages",
-        "_open",
-        "_open_bytes",
-        "_ring_id",
-        "_sealed",
-    )
-
     def __init__(self, codec: Codec, largest_chunk: int = LARGEST_FRAME) -> None:
         """``codec`` is that of the frames made here; those above ``largest_chunk`` bytes are handed out in parts."""
         self._codec = codec
@@ -98,7 +84,9 @@ class FrameWriter:
         self._open_bytes += len(entry)
 
     def multicast(self, kind: int, pieces: Sequence[Buffer], length: int) -> None:
-        """Queue one ring message for the executive: ``pieces`` make up its ``length`` bytes. Raises as ``send`` does."""
+        """Queue one ring message for the executive, which gets it in a ``messages.Multicast``: ``pieces`` make up its ``length``
+        bytes. Raises as ``send`` does.
+        """
         size = length + _MESSAGE_OVERHEAD
         if self._open_bytes + size > FRAME_BYTES or self._messages >= FRAME_MESSAGES:
             self._make_room(size, 1)

@@ -79,7 +79,10 @@ def decode(chunk: bytes, codec: Codec) -> Frame:
                 continue
             words = entry[-1]
             lengths = words[2::3] if codec is TO_ENGINE else words
-            bodies = [chunk[offset : (offset := offset + length)] for length in lengths]
+            bodies = []
+            for length in lengths:
+                bodies.append(chunk[offset : offset + length])
+                offset += length
             if bodies and min(lengths) < 0:
                 raise ValueError("a body of negative length")
             if codec is TO_ENGINE:
@@ -105,8 +108,6 @@ def split(frame: bytes, largest: int) -> list[Buffer]:
 
 class Joiner:
     """Puts the parts of a frame together. ``missing`` is the number of its bytes that are still to come."""
-
-    __slots__ = ("_parts", "missing")
 
     def __init__(self) -> None:
         """Nothing is under way."""

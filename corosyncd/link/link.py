@@ -43,23 +43,11 @@ class LinkEnd:
     ``writer.ring_id`` is the ring id that frames are stamped with.
     """
 
-    __slots__ = (
-        "_description",
-        "_incoming",
-        "_joiner",
-        "_outgoing",
-        "_segment",
-        "codec",
-        "doorbell",
-        "memory_note",
-        "peer_gone",
-        "writer",
-    )
-
     def __init__(self, segment: Segment, ring_bytes: int, doorbell: socket.socket, codec: Codec, *, create: bool) -> None:
         """Use ``create`` or ``attach``. ``codec`` is that of what this end receives."""
         self._segment = segment
-        self._description = {"segment": segment.description, "ring_bytes": ring_bytes}
+        self.description: dict[str, Any] = {"segment": segment.description, "ring_bytes": ring_bytes}
+        """What ``attach`` needs: msgpack types only."""
         self.doorbell = doorbell
         self.codec = codec
         self.peer_gone = False
@@ -111,17 +99,12 @@ class LinkEnd:
             segment.unlink()
         return end
 
-    @property
-    def description(self) -> dict[str, Any]:
-        """What ``attach`` needs: msgpack types only."""
-        return self._description
-
     def fileno(self) -> int:
         """The doorbell's descriptor."""
         return self.doorbell.fileno()
 
     def flush(self) -> bool:
-        """Write what the outbox holds; False when the ring was full and frames are left: call again soon.
+        """Write what ``writer`` holds; False when the ring was full and frames are left: call again soon.
 
         Raises LinkBroken.
         """
@@ -159,6 +142,10 @@ class LinkEnd:
             return frames
         except (RingCorrupt, ValueError) as error:
             raise LinkBroken(str(error)) from error
+
+    def has_news(self) -> bool:
+        """Whether ``receive`` will probably return something."""
+        return self._incoming.has_news()
 
     def sleep_prepare(self) -> bool:
         """True: nothing is there, and whatever comes will ring the doorbell. Doorbell bytes must have been read before.

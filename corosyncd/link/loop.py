@@ -22,8 +22,6 @@ PEER_ENDED: Final = "the other side has ended"
 class LinkLoop:
     """Reads a link end while there is something to read, sleeps otherwise, and retries what a full ring did not take."""
 
-    __slots__ = ("_broken", "_descriptor", "_frames", "_loop", "_retry", "_scheduled", "_turn_end", "end")
-
     def __init__(
         self,
         loop: asyncio.AbstractEventLoop,
@@ -41,6 +39,7 @@ class LinkLoop:
         self._broken = broken
         self._retry: asyncio.TimerHandle | None = None
         self._scheduled: asyncio.Handle | None = None
+        self._polled = False
         self._descriptor = end.fileno()
         loop.add_reader(self._descriptor, self._doorbell)
         self._scheduled = loop.call_soon(self._work)
@@ -55,6 +54,26 @@ class LinkLoop:
         except LinkBroken as error:
             self._loop.call_soon(self._end, str(error))
 
+    def set_polled(self, polled: bool) -> None:
+        """True: the peer need not ring its doorbell, since the owner calls ``poll`` again and again. False: it has to."""
+        self._polled = polled
+        if not polled and self._descriptor >= 0:
+            self._schedule()
+
+    def poll(self) -> list[Frame]:
+        """What has come without a doorbell; what is too much for one go comes by callback."""
+        end = self.end
+        frames: list[Frame] = []
+        if end.has_news():
+            try:
+                frames = end.receive(FRAMES_AT_ONCE)
+            except LinkBroken as error:
+                self._loop.call_soon(self._end, str(error))
+                return frames
+            if end.has_news():
+                self._schedule()
+        return frames
+
     def close(self) -> None:
         """Stop, without a callback; close the link end itself afterwards. A second call does nothing."""
         if self._descriptor >= 0:
@@ -68,6 +87,10 @@ class LinkLoop:
     def _flush_again(self) -> None:
         self._retry = None
         self.flush()
+
+    def _schedule(self) -> None:
+        if self._scheduled is None:
+            self._scheduled = self._loop.call_soon(self._work)
 
     def _doorbell(self) -> None:
         self.end.read_doorbell()
@@ -89,7 +112,7 @@ class LinkLoop:
                     self._turn_end()
                     self._end(PEER_ENDED)
                     return
-                elif end.sleep_prepare():
+                elif self._polled or end.sleep_prepare():
                     break
                 if time.monotonic() >= deadline:
                     self._scheduled = self._loop.call_soon(self._work)

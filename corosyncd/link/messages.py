@@ -33,6 +33,17 @@ class MulticastClass(IntEnum):
     CURRENT = 2
 
 
+class Unconfirmed(IntEnum):
+    """What becomes of an order to other nodes that the ring has not confirmed when it changes."""
+
+    DROPPED = 0
+    """The next synchronisation says the same."""
+    REPEATED = 1
+    """Its sender sends it again."""
+    REPEATED_TO_MEMBER = 2
+    """As REPEATED, unless the node that the first field names has left: it has obeyed, and may be back already."""
+
+
 class _Bare:
     """A message without arguments."""
 
@@ -180,21 +191,17 @@ class Stop(_Bare):
 
 
 class Hello(NamedTuple):
-    """The engine's ``Description``, and all key prefixes that it tracks. The snapshot of these keys is the answer."""
+    """What the executive must know of an engine, and all key prefixes that it tracks. A snapshot of these keys is the answer."""
 
-    name: str
     service_id: int
     load_name: str
     title: str
     functions: int
     requests: int
-    flow_controlled: tuple[int, ...]
-    unanswered: tuple[int, ...]
     synchronised: bool
     priority: int
     tracked: tuple[str, ...]
-    orders: tuple[tuple[int, bool], ...]
-    serves_during_sync: bool
+    orders: tuple[tuple[int, int], ...]
 
 
 class Ready(_Bare):

@@ -58,8 +58,6 @@ class Segment(Protocol):
 class PosixSegment:
     """``shm_open`` and ``sem_open``."""
 
-    __slots__ = ("_base", "_mapping", "_size", "characters", "semaphores")
-
     def __init__(self, base: str, size: int, *, create: bool) -> None:
         """Make it (FileExistsError) or open it (FileNotFoundError). Raises OSError."""
         self._base = base
@@ -117,8 +115,6 @@ class PosixSegment:
 
 class SystemVSegment:
     """``shmget`` and ``semget``. Its key stays until ``unlink``: a semaphore removed from under its users would stop working."""
-
-    __slots__ = ("_memory", "characters", "semaphores")
 
     def __init__(self, memory: Any, semaphores: tuple[SystemVSemaphore, SystemVSemaphore]) -> None:
         """Use ``create`` or ``attach``."""

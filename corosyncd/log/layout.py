@@ -1,10 +1,11 @@
-"""How a record becomes lines: the upstream layouts, byte for byte, and JSON (structlog's renderer).
+"""How a record becomes lines: the upstream layouts, byte for byte, and JSON.
 
 Source: docs/protocol/configuration.md §18.1.
 """
 
 from __future__ import annotations
 
+import json
 import os
 import time
 from collections.abc import Callable
@@ -76,10 +77,6 @@ def upstream_renderer(settings: Settings, host: str) -> Render:
 
 def json_renderer(host: str) -> Render:
     """One JSON object a record, on one line; on syslog behind the usual head."""
-    # Here, since it costs ten megabytes that the upstream layout does not need.
-    import structlog
-
-    write_json = structlog.processors.JSONRenderer()
 
     def render(record: Record, target: Target) -> list[str]:
         event: dict[str, object] = {"dropped": record.dropped} if record.dropped else {}
@@ -93,8 +90,8 @@ def json_renderer(host: str) -> Render:
         }
         if record.where:
             event |= record.where._asdict()
-        line = write_json(None, WORDS[record.priority], event)
-        return [f"{PROGRAM}[{record.pid}]: {line!s}" if target is Target.SYSLOG else str(line)]
+        line = json.dumps(event)
+        return [f"{PROGRAM}[{record.pid}]: {line}" if target is Target.SYSLOG else line]
 
     return render
 

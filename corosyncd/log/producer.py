@@ -11,13 +11,10 @@ import socket
 import sys
 import time
 from collections.abc import Callable
-from typing import Final
 
 from corosyncd.log.levels import BY_WORD, Priority
 from corosyncd.log.records import Message, Record, Reopen, Where, pack
 from corosyncd.log.settings import Settings
-
-DEFAULT_SUBSYSTEM: Final = "MAIN"
 
 
 class Channel:
@@ -33,8 +30,6 @@ class Channel:
         self._waiting: list[Message] = []
         self.dropped = 0
         """Records lost since the last one that told of it."""
-        self.subsystem = DEFAULT_SUBSYSTEM
-        """Under which the channel's own lines appear."""
         self.apply(settings)
 
     def reconnect(self, sock: socket.socket) -> None:
@@ -67,14 +62,15 @@ class Channel:
             self._waiting.pop(0)
         if self.dropped:
             text = f"{self.dropped} log records were dropped: the log process did not keep up"
-            lost = Record(self._pid, self._clock(), self.subsystem, Priority.WARNING, text, dropped=self.dropped)
+            lost = Record(self._pid, self._clock(), "MAIN", Priority.WARNING, text, dropped=self.dropped)
             if not self._send(lost):
                 return False
             self.dropped = 0
         return True
 
-    def write(self, subsystem: str, priority: int, text: str) -> None:
-        """Send one record, if any target takes it."""
+    def write(self, subsystem: str, level: str, text: str) -> None:
+        """Send one record, if any target takes it; ``level`` is an upstream priority word, any other counts as an error."""
+        priority = BY_WORD.get(level, Priority.ERROR)
         if priority > self._thresholds.get(subsystem, self._base):
             return
         where = _caller() if self._where_wanted else None
@@ -88,10 +84,6 @@ class Channel:
             return False
         return True
 
-    def close(self) -> None:
-        """End the log process's input: it writes what it has and ends."""
-        self._socket.close()
-
 
 def _caller() -> Where:
     """Where in the program this module was called, for fileline and function_name."""
@@ -99,45 +91,3 @@ def _caller() -> Where:
     while frame.f_code.co_filename == __file__ and frame.f_back is not None:
         frame = frame.f_back
     return Where(os.path.basename(frame.f_code.co_filename), frame.f_code.co_name, frame.f_lineno)
-
-
-_channel: Channel | None = None
-
-
-def configure(sock: socket.socket, settings: Settings, subsystem: str = DEFAULT_SUBSYSTEM) -> Channel:
-    """Give this process its channel; a second call replaces it (the log process was started anew).
-
-    ``subsystem`` is where the channel's own lines appear.
-    """
-    global _channel
-    _channel = Channel(sock, settings)
-    _channel.subsystem = subsystem
-    return _channel
-
-
-def write(subsystem: str, level: str, text: str) -> None:
-    """Log one text under a subsystem; ``level`` is an upstream priority word, any other counts as an error."""
-    priority = BY_WORD.get(level, Priority.ERROR)
-    if _channel is not None:
-        _channel.write(subsystem, priority, text)
-    elif priority <= Priority.WARNING:
-        # Before logging is set up there is only one place; lesser news can wait.
-        print(f"corosyncd: {text}", file=sys.stderr)
-
-
-def reopen() -> None:
-    """Close the log files and open them again; nothing where logging is not set up."""
-    if _channel is not None:
-        _channel.reopen()
-
-
-def reconnect(sock: socket.socket) -> None:
-    """Go on with another log process; nothing where logging is not set up."""
-    if _channel is not None:
-        _channel.reconnect(sock)
-
-
-def apply(settings: Settings) -> None:
-    """Log by new settings; nothing where logging is not set up."""
-    if _channel is not None:
-        _channel.apply(settings)

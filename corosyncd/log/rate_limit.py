@@ -11,8 +11,6 @@ MAXIMUM_SUBJECTS = 256
 class RateLimit:
     """``burst`` lines of one subject within ``interval`` seconds, then none until the interval is over. Reads no clock."""
 
-    __slots__ = ("_burst", "_interval", "_subjects")
-
     def __init__(self, burst: int = 5, interval: float = 10.0) -> None:
         """The interval of a subject begins with its first line."""
         self._burst = burst

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import asdict
 from typing import Any, NamedTuple
 
 from msgpack import packb, unpackb
@@ -51,7 +52,7 @@ def pack(message: Message) -> bytes:
     if isinstance(message, Record):
         content: list[Any] = [_RECORD, message._replace(text=message.text[:MAXIMUM_TEXT])]
     elif isinstance(message, Settings):
-        content = [_SETTINGS, message.document()]
+        content = [_SETTINGS, asdict(message)]
     else:
         content = [_REOPEN, None]
     packed: bytes = packb(content, unicode_errors="surrogateescape")

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import asdict, dataclass, field, replace
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from corosyncd.icmap.values import Value
@@ -75,47 +75,38 @@ class Settings:
         to_file = own.file_threshold() if self.to_stderr or (own.to_logfile and own.logfile) else -1
         return max(to_file, own.syslog_threshold() if self.to_syslog else -1, self.recorded)
 
-    def document(self) -> dict[str, Any]:
-        """As plain data."""
-        return asdict(self)
-
     @classmethod
     def from_document(cls, document: Mapping[str, Any]) -> Settings:
-        """What ``document`` made. Raises TypeError or KeyError for anything else."""
+        """What ``asdict`` made of them. Raises TypeError or KeyError for anything else."""
         subsystems = {name: SubsystemSettings(**own) for name, own in document["subsystems"].items()}
         return cls(**{**document, "base": SubsystemSettings(**document["base"]), "subsystems": subsystems})
 
 
-_SWITCH = {"yes": True, "on": True, "no": False, "off": False}
-_ON_OFF = {"on": True, "off": False}
-
-
-def _word_of(table: Mapping[str, Any]) -> Callable[[str], Any]:
-    return lambda word: table[word]
-
-
+# How the text of a key is read. KeyError means that it is none of the allowed words.
+_SWITCH = {"yes": True, "on": True, "no": False, "off": False}.__getitem__
+_ON_OFF = {"on": True, "off": False}.__getitem__
 _PRIORITY: Callable[[str], Any] = lambda word: BY_WORD[word.lower()]  # noqa: E731 - one of a row of parsers
-_DEBUG = _word_of({"off": 0, "on": int(Priority.DEBUG), "trace": int(Priority.TRACE)})
+_DEBUG = {"off": 0, "on": int(Priority.DEBUG), "trace": int(Priority.TRACE)}.__getitem__
 
-# Key -> field, and how its text is read; KeyError means that the text is none of the allowed words.
+# Key -> field, and how its text is read.
 _COMMON: dict[str, tuple[str, Callable[[str], Any]]] = {
-    "to_file": ("to_logfile", _word_of(_SWITCH)),
-    "to_logfile": ("to_logfile", _word_of(_SWITCH)),
+    "to_file": ("to_logfile", _SWITCH),
+    "to_logfile": ("to_logfile", _SWITCH),
     "logfile": ("logfile", str),
-    "syslog_facility": ("syslog_facility", _word_of(FACILITIES)),
+    "syslog_facility": ("syslog_facility", FACILITIES.__getitem__),
     "syslog_level": ("syslog_priority", _PRIORITY),
     "syslog_priority": ("syslog_priority", _PRIORITY),
     "logfile_priority": ("logfile_priority", _PRIORITY),
     "debug": ("debug", _DEBUG),
 }
 _GLOBAL: dict[str, tuple[str, Callable[[str], Any]]] = {
-    "format": ("format", _word_of({"corosync": "corosync", "json": "json"})),
-    "timestamp": ("timestamp", _word_of({word: word for word in ("on", "off", "hires")})),
-    "fileline": ("fileline", _word_of(_ON_OFF)),
-    "function_name": ("function_name", _word_of(_ON_OFF)),
-    "to_stderr": ("to_stderr", _word_of(_SWITCH)),
-    "to_syslog": ("to_syslog", _word_of(_SWITCH)),
-    "blackbox": ("blackbox", _word_of(_ON_OFF)),
+    "format": ("format", {"corosync": "corosync", "json": "json"}.__getitem__),
+    "timestamp": ("timestamp", {word: word for word in ("on", "off", "hires")}.__getitem__),
+    "fileline": ("fileline", _ON_OFF),
+    "function_name": ("function_name", _ON_OFF),
+    "to_stderr": ("to_stderr", _SWITCH),
+    "to_syslog": ("to_syslog", _SWITCH),
+    "blackbox": ("blackbox", _ON_OFF),
 }
 
 
@@ -153,13 +144,9 @@ def from_keys(
             target[entry[0]] = entry[1](str(value.python()))
         except KeyError:
             complaints.append(f"{name} is ignored: {str(value.python())[:80]!r} is not one of its values")
-    return _settled(top, base, subsystems, log_directory), complaints
-
-
-def _settled(top: dict[str, Any], base: dict[str, Any], subsystems: dict[str, dict[str, Any]], log_directory: str) -> Settings:
     common = _absolute(SubsystemSettings(**base), log_directory)
     own = {name: _absolute(replace(common, **fields), log_directory) for name, fields in subsystems.items()}
-    return Settings(**top, base=common, subsystems=own)
+    return Settings(**top, base=common, subsystems=own), complaints
 
 
 def _absolute(settings: SubsystemSettings, directory: str) -> SubsystemSettings:

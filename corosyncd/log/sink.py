@@ -9,13 +9,14 @@ import os
 import socket
 import time
 from collections.abc import Callable
+from functools import partial
 
 from corosyncd.log.flight_recorder import FlightRecorder
 from corosyncd.log.layout import Target, renderer
 from corosyncd.log.levels import Priority
 from corosyncd.log.records import MAXIMUM_DATAGRAM, Record, Reopen, parse
 from corosyncd.log.settings import Settings
-from corosyncd.log.targets import Descriptor, LogFile, Syslog
+from corosyncd.log.targets import LogFile, Syslog, write_lines
 from corosyncd.log.text import one_line
 
 STDERR = 2
@@ -25,15 +26,12 @@ OWN_SUBSYSTEM = "MAIN"
 class Sink:
     """Applies settings, filters, and hands lines to the targets. Reads no socket itself."""
 
-    def __init__(self, settings: Settings, stderr: Descriptor, syslog: Syslog, clock: Callable[[], float] = time.time) -> None:
+    def __init__(self, settings: Settings, write_stderr: Callable[[list[str]], object], syslog: Syslog) -> None:
         """Files are opened as the settings name them."""
-        self._stderr = stderr
+        self._write_stderr = write_stderr
         self._syslog = syslog
-        self._clock = clock
         self._files: dict[str, LogFile] = {}
         self._recorder: FlightRecorder | None = None
-        self.refused = 0
-        """Datagrams that were no records."""
         self.apply(settings)
 
     def apply(self, settings: Settings) -> None:
@@ -57,11 +55,10 @@ class Sink:
             self._open(file)
 
     def take(self, datagram: bytes) -> None:
-        """Work off one datagram."""
+        """Work off one datagram; one that holds no record is ignored."""
         try:
             message = parse(datagram)
         except ValueError:
-            self.refused += 1
             return
         if isinstance(message, Record):
             self.write(message)
@@ -78,7 +75,7 @@ class Sink:
             self._recorder.take(record)
         if record.priority <= own.file_threshold():
             if settings.to_stderr:
-                self._stderr.write(self._render(record, Target.STDERR))
+                self._write_stderr(self._render(record, Target.STDERR))
             file = self._files.get(own.logfile) if own.to_logfile else None
             if file is not None:
                 file.write(self._render(record, Target.FILE))
@@ -97,12 +94,12 @@ class Sink:
     def _open(self, file: LogFile) -> None:
         fault = file.reopen()
         if fault:
-            self.write(Record(os.getpid(), self._clock(), OWN_SUBSYSTEM, Priority.ERROR, one_line(fault)))
+            self.write(Record(os.getpid(), time.time(), OWN_SUBSYSTEM, Priority.ERROR, one_line(fault)))
 
 
 def main(descriptor: int) -> None:
     """Serve the socket until its other end is closed and everything is written. The first message brings the settings."""
-    sink = Sink(Settings(), Descriptor(STDERR), Syslog())
+    sink = Sink(Settings(), partial(write_lines, STDERR), Syslog())
     with socket.socket(fileno=descriptor) as sock:
         sock.setblocking(True)
         while True:

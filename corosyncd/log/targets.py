@@ -1,6 +1,6 @@
 """Where lines end: stderr, log files, syslog. Writing may block here and nowhere else.
 
-A target that cannot take a line counts it and says so at its next success; it never raises for a full disk or a dead syslog.
+A target never raises for a full disk or a dead syslog. A file that could not take lines says how many, at its next success.
 """
 
 from __future__ import annotations
@@ -17,27 +17,13 @@ SYSLOG_TIMEOUT: Final = 1.0
 """Seconds that a stalled syslog may hold up the other targets for one line."""
 
 
-class Descriptor:
-    """Lines on an open descriptor (stderr)."""
-
-    def __init__(self, descriptor: int) -> None:
-        """The descriptor stays the caller's."""
-        self._descriptor = descriptor
-        self.lost = 0
-
-    def write(self, lines: list[str]) -> None:
-        """Write lines; what the descriptor refuses is lost."""
-        if not _write_all(self._descriptor, _encoded(lines)):
-            self.lost += len(lines)
-
-
 class LogFile:
     """A file that is appended to, and can be opened anew after a rotation. Others may not write to it, whatever the umask."""
 
     def __init__(self, path: str) -> None:
         """Opened at the first line, or by ``reopen``."""
         self.path = path
-        self.lost = 0
+        self._lost = 0
         self._descriptor = -1
 
     def reopen(self) -> str:
@@ -51,14 +37,11 @@ class LogFile:
 
     def write(self, lines: list[str]) -> None:
         """Append lines; after losses the first line that fits again is preceded by their number."""
-        if self._descriptor < 0 and self.reopen():
-            self.lost += len(lines)
-            return
-        head = [f"{self.lost} lines were lost here: the file could not be written"] if self.lost else []
-        if _write_all(self._descriptor, _encoded(head + lines)):
-            self.lost = 0
+        head = [f"{self._lost} lines were lost here: the file could not be written"] if self._lost else []
+        if (self._descriptor >= 0 or not self.reopen()) and write_lines(self._descriptor, head + lines):
+            self._lost = 0
         else:
-            self.lost += len(lines)
+            self._lost += len(lines)
 
     def close(self) -> None:
         """Close the file if it is open."""
@@ -74,17 +57,17 @@ class Syslog:
         """``path`` of the socket."""
         self._path = path
         self._socket: socket.socket | None = None
-        self.lost = 0
 
     def write(self, lines: list[str], facility: int, priority: int, seconds: float) -> None:
         """One datagram a line; ``facility`` and ``priority`` as numbers."""
         head = f"<{facility << 3 | syslog_level(priority)}>{syslog_timestamp(seconds)} "
         for line in lines:
             datagram = (head + line).encode("utf-8", "surrogateescape")
-            if not (self._send(datagram) or self._send(datagram)):
-                self.lost += 1
+            if not self._send(datagram):
+                self._send(datagram)
 
     def _send(self, datagram: bytes) -> bool:
+        """False where it is worth to try again, with a new connection."""
         try:
             if self._socket is None:
                 self._socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
@@ -92,9 +75,7 @@ class Syslog:
                 self._socket.connect(self._path)
             self._socket.send(datagram)
         except TimeoutError:
-            # It is there and stalls: trying the same line again would stall twice as long.
-            self.lost += 1
-            return True
+            pass  # It is there and stalls: trying the same line again would stall twice as long.
         except OSError:
             self.close()
             return False
@@ -107,13 +88,9 @@ class Syslog:
             self._socket = None
 
 
-def _encoded(lines: list[str]) -> bytes:
-    return "".join(f"{line}\n" for line in lines).encode("utf-8", "surrogateescape")
-
-
-def _write_all(descriptor: int, data: bytes) -> bool:
-    """Write everything, whole lines in one call where the system allows; False where it refuses."""
-    view = memoryview(data)
+def write_lines(descriptor: int, lines: list[str]) -> bool:
+    """Write lines, all in one call where the system allows; False where it refuses."""
+    view = memoryview("".join(f"{line}\n" for line in lines).encode("utf-8", "surrogateescape"))
     try:
         while view:
             view = view[os.write(descriptor, view) :]

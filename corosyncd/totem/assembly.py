@@ -14,7 +14,7 @@ from corosyncd.totem.effects import EffectQueue
 from corosyncd.totem.events import Group
 from corosyncd.totem.packing import GROUP_HEADERS, MAXIMUM_MESSAGE, lengths_layout
 from corosyncd.totem.statistics import Statistics
-from corosyncd.totem.wire import MAXIMUM_NODES, MCAST, ORDINARY_MCAST, MalformedFrame, Reason, decode_packed
+from corosyncd.totem.wire import MAXIMUM_NODES, ORDINARY_MCAST, Reason
 
 ASSEMBLY_LIMIT: Final = MAXIMUM_MESSAGE + (64 << 10)
 """Bytes of one unfinished message; the size of upstream's buffer."""
@@ -26,9 +26,11 @@ _SYNC: Final = GROUP_HEADERS[Group.SYNC]
 _ENGINES_SIZE: Final = len(_ENGINES)
 _SYNC_SIZE: Final = len(_SYNC)
 _LENGTHS_AT: Final = ORDINARY_MCAST.size
+_FRAGMENT_AT: Final = _LENGTHS_AT + 2
+"""Where the only chunk of a frame begins."""
 _KEY: Final = ORDINARY_MCAST.partial("system_from", "packed_fragmented", "packed_continuation", "packed_msg_count")
+_SWAPPED_KEY: Final = ORDINARY_MCAST.partial("system_from", "packed_fragmented", "packed_msg_count", swapped=True)
 _NATIVE_MAGIC: Final = 0x70
-_SYSTEM_FROM_AT: Final = MCAST.offsets["system_from"]
 
 
 class _Record:
@@ -81,6 +83,8 @@ class Assembly:
         if frame[0] != _NATIVE_MAGIC:
             self._accept_swapped(frame)
             return
+        if count == 1 and continuation and fragmented and self._middle(originator, fragmented, continuation, frame):
+            return
         position = _LENGTHS_AT + 2 * count
         if position > size:
             self._statistics.drop(Reason.PACKING)
@@ -93,6 +97,23 @@ class Assembly:
             self._assemble(originator, fragmented, continuation, frame, lengths, position)
         else:
             self._deliver(originator, frame, lengths, position)
+
+    def _middle(self, originator: int, fragmented: int, continuation: int, frame: bytes) -> bool:
+        """Take a frame that is only the middle of a message, as most are where messages are large; False for all others."""
+        record = self._records.get(originator)
+        size = len(frame) - _FRAGMENT_AT
+        if (
+            record is None
+            or record.discarding
+            or record.last != continuation
+            or record.size + size > ASSEMBLY_LIMIT
+            or size != frame[_LENGTHS_AT] | frame[_LENGTHS_AT + 1] << 8
+        ):
+            return False
+        record.last = fragmented
+        record.size += size
+        record.parts.append(frame[_FRAGMENT_AT:])
+        return True
 
     def _deliver(self, originator: int, frame: bytes, lengths: tuple[int, ...], position: int) -> None:
         """Whole messages, from ``position`` on."""
@@ -117,13 +138,14 @@ class Assembly:
 
     def _accept_swapped(self, frame: bytes) -> None:
         """A frame of an originator with the other byte order: this node cannot read its messages."""
-        originator = int.from_bytes(frame[_SYSTEM_FROM_AT : _SYSTEM_FROM_AT + 4], "big")
-        try:
-            packed = decode_packed(frame[MCAST.size :], swapped=True)
-        except MalformedFrame as fault:
-            self._statistics.drop(fault.reason)
+        originator, fragmented, count = _SWAPPED_KEY.unpack_from(frame)
+        end = _LENGTHS_AT + 2 * count
+        if end <= len(frame):
+            end += sum(lengths_layout(count, swapped=True).unpack_from(frame, _LENGTHS_AT))
+        if end != len(frame):
+            self._statistics.drop(Reason.PACKING)
             return
-        for _ in range(len(packed.chunks) - bool(packed.fragmented)):
+        for _ in range(count - bool(fragmented)):
             self._statistics.drop(Reason.FOREIGN_BYTE_ORDER)
         self._records.pop(originator, None)
 

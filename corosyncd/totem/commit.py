@@ -5,30 +5,23 @@ Source: Amir et al. 1995, sections 5 and 6; docs/protocol/totem.md §3.5, §3.6,
 
 from __future__ import annotations
 
+from corosyncd.totem import wire
 from corosyncd.totem.events import Configuration, ConfigurationKind
 from corosyncd.totem.membership import fill_entry
 from corosyncd.totem.recovery import Recovery
 from corosyncd.totem.sequence import MASK, precedes
 from corosyncd.totem.state import RingState, State
-from corosyncd.totem.wire import (
-    CommitEntry,
-    CommitToken,
-    Reason,
-    decode_commit_token,
-    encode_commit_token,
-    encode_orf_token,
-    ring_id,
-)
+from corosyncd.totem.wire import CommitToken, Reason
 
 
 def enter_commit(state: RingState, token: CommitToken, now: float) -> None:
     """§3.5: add this node's old ring to the commit token and send it on."""
     queue, timers = state.queue, state.timers
     received = int(queue.aru == queue.high_seq)
-    token = fill_entry(token, CommitEntry(*queue.ring_id, queue.aru, queue.high_delivered, received))
+    token = fill_entry(token, wire.CommitEntry(*queue.ring_id, queue.aru, queue.high_delivered, received))
     state.new_members = token.addresses
     state.target = token.addresses[token.memb_index % len(token.addresses)]
-    state.ring_id = ring_id(token)
+    state.ring_id = wire.ring_id(token)
     if state.membership.within_reach(token.ring_sequence):
         state.membership.ring_sequence_max = max(state.membership.ring_sequence_max, token.ring_sequence)
         state.effects.store(token.ring_sequence)
@@ -44,13 +37,13 @@ def _send_commit_token(state: RingState, token: CommitToken) -> None:
     token = token._replace(
         encapsulated=0, nodeid=state.node_id, target_nodeid=state.target, token_seq=(token.token_seq + 1) & MASK
     )
-    state.stored_token = encode_commit_token(token)
+    state.stored_token = wire.encode_commit_token(token)
     state.effects.unicast(state.target, state.stored_token)
     state.statistics.memb_commit_token_tx += 1
 
 
 def _commit_token(state: RingState, frame: bytes, swapped: bool) -> CommitToken:
-    token = decode_commit_token(frame, swapped)
+    token = wire.decode_commit_token(frame, swapped)
     state.statistics.memb_commit_token_rx += 1
     return token
 
@@ -74,7 +67,7 @@ def commit_token_commit(state: RingState, frame: bytes, swapped: bool, now: floa
     """The second rotation: all entries are filled."""
     token = _commit_token(state, frame, swapped)
     complete = token.memb_index == len(token.addresses) and token.addresses == state.new_members
-    if complete and state.ring_id == ring_id(token):
+    if complete and state.ring_id == wire.ring_id(token):
         _enter_recovery(state, token, now)
     else:
         state.statistics.drop(Reason.COMMIT_TOKEN)
@@ -88,13 +81,13 @@ def commit_token_recovery(state: RingState, frame: bytes, swapped: bool, now: fl
     """
     token = _commit_token(state, frame, swapped)
     recovery = state.recovery
-    if recovery is None or recovery.started or state.ring_id != ring_id(token) or state.ring_id[0] != state.node_id:
+    if recovery is None or recovery.started or state.ring_id != wire.ring_id(token) or state.ring_id[0] != state.node_id:
         state.statistics.drop(Reason.COMMIT_TOKEN)
         return
     if not precedes(recovery.commit_seq, token.token_seq):
         state.statistics.drop(Reason.TOKEN_DUPLICATE)
         return
-    state.stored_token = encode_orf_token(recovery.first_token(state.target))
+    state.stored_token = wire.encode_orf_token(recovery.first_token(state.target))
     state.effects.unicast(state.target, state.stored_token)
     state.statistics.orf_token_tx += 1
     state.start_token_timers(now)

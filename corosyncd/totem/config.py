@@ -44,17 +44,8 @@ DEFAULTS: Final[Mapping[str, int]] = MappingProxyType(
     }
 )
 """Values in milliseconds, counts, or per cent, by their names in the totem section."""
-ZERO_IS_A_VALUE: Final = frozenset(
-    (
-        "token_warning",
-        "token_coefficient",
-        "send_join",
-        "heartbeat_failures_allowed",
-        "cancel_token_hold_on_retransmit",
-        "fast_failover",
-    )
-)
-"""For all other keys 0 asks for the default."""
+ZERO_IS_A_VALUE: Final = ("token_warning", "token_coefficient", "fast_failover")
+"""For all other keys 0 asks for the default, which may be 0 itself."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,7 +118,6 @@ def _check(values: Mapping[str, int], retransmit_is_set: bool) -> None:
         raise ValueError(
             f"The netmtu parameter ({values['netmtu']} bytes) must be between {MINIMUM_NETMTU} and {MAXIMUM_NETMTU}."
         )
-
     if not 1 <= values["window_size"] <= MAXIMUM_WINDOW:
         # Upstream does not check; with a window larger than the queues nobody may ever send.
         raise ValueError(f"The window_size parameter ({values['window_size']} frames) must be between 1 and {MAXIMUM_WINDOW}.")

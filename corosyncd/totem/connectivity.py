@@ -212,14 +212,6 @@ class PairRecord:
         return now - self.seen_at > window if not self.backoff else now - max(self.until, self.seen_at) > LONGEST_BACKOFF
 
 
-class Exclusion(NamedTuple):
-    """A pair that has just been found broken, or once more; seconds for which its excluded node is ignored."""
-
-    ends: NodePair
-    excluded: int
-    seconds: float
-
-
 class PairStatus(NamedTuple):
     """A broken pair, or a silent node and this one, as an operator wants to see it."""
 
@@ -246,8 +238,8 @@ class BrokenPairs:
         self.silent: dict[int, PairRecord] = {}
         """Nodes that are heard but never answer."""
 
-    def suspected(self, reporter: int, nodes: Iterable[int], window: float, now: float) -> list[Exclusion]:
-        """Record suspicions by timeout; return the pairs now broken. Two within ``window`` seconds are in a row."""
+    def suspected(self, reporter: int, nodes: Iterable[int], window: float, now: float) -> dict[NodePair, PairRecord]:
+        """Record suspicions by timeout; return the pairs now broken, or once more. Two within ``window`` seconds are in a row."""
         _prune(self.pairs, window, now)
         fresh = []
         for node in nodes:
@@ -256,7 +248,7 @@ class BrokenPairs:
                 fresh.append(ends)
         if fresh:
             self._choose(fresh, now)
-        return [Exclusion(ends, self.pairs[ends].excluded, self.pairs[ends].backoff) for ends in fresh]
+        return {ends: self.pairs[ends] for ends in fresh}
 
     def _choose(self, fresh: list[NodePair], now: float) -> None:
         """Choose the excluded nodes again. Pairs seen once count already, since other nodes see them in another order."""
@@ -267,11 +259,7 @@ class BrokenPairs:
             if record.backoff and self._node_id not in ends:
                 record.excluded = max(ends, key=lambda end: (end != record.needed, count[end], end))
 
-    def out_of_reach(self, nodes: Iterable[int], window: float, now: float) -> list[Exclusion]:
-        """Consensus timed out on nodes that only others hear: record pairs of which this node is an end."""
-        return self.suspected(self._node_id, nodes, window, now)
-
-    def unanswered(self, nodes: Iterable[int], window: float, now: float) -> list[Exclusion]:
+    def unanswered(self, nodes: Iterable[int], window: float, now: float) -> list[PairRecord]:
         """Consensus timed out on nodes that this one hears: return those that are ignored from now on."""
         _prune(self.silent, window, now)
         found = []
@@ -279,7 +267,7 @@ class BrokenPairs:
             record = self.silent.setdefault(node, PairRecord(excluded=node))
             if record.see(self._gather, window, now):
                 record.back_off(now)
-                found.append(Exclusion(NodePair.of(self._node_id, node), node, record.backoff))
+                found.append(record)
         return found
 
     def release(self, patience: float, now: float) -> list[int]:
@@ -289,12 +277,8 @@ class BrokenPairs:
             record.end(now)
         return sorted({record.excluded for record in free if record.excluded})
 
-    def ignores(self, node: int, now: float) -> bool:
-        """Whether what this node sends is dropped, unless it is of my own ring."""
-        return any(record.until > now for record in self._records() if record.excluded == node)
-
     def ignored(self, now: float) -> set[int]:
-        """All ignored nodes."""
+        """The nodes whose frames are dropped, unless they are of this node's own ring."""
         return {record.excluded for record in self._records() if record.until > now and record.excluded}
 
     def _records(self) -> list[PairRecord]:

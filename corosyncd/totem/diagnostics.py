@@ -16,7 +16,7 @@ from corosyncd.log.rate_limit import RateLimit
 from corosyncd.totem.effects import EffectQueue
 from corosyncd.totem.ordering import SortQueue
 from corosyncd.totem.sequence import precedes
-from corosyncd.totem.wire import MAXIMUM_NODES, MCAST, SIGNATURES, Reason
+from corosyncd.totem.wire import MAXIMUM_NODES, Reason, originator
 
 INTERVAL: Final = 60.0
 """Seconds between two warnings on one subject."""
@@ -34,8 +34,6 @@ MAXIMUM_LACKING: Final = 1024
 MAXIMUM_TALLIES: Final = 256
 LOOK_INTERVAL: Final = 0.01
 """Seconds between two samples of the frames that came without a request."""
-
-_ORIGINATOR: Final = tuple(MCAST.partial("system_from", swapped=swapped) for swapped in (False, True))
 
 _UNREADABLE_TEXTS: Final = {
     Reason.MAGIC: "no Totem frames. Another program sends to this port, or a node of the cluster uses knet or encryption",
@@ -101,7 +99,7 @@ class Diagnostics:
             self._looked_at = now
             for seq, frame in frames.items():
                 if seq not in lacking:
-                    node = _originator(frame)
+                    node = originator(frame)
                     if node not in self._on_time and len(self._on_time) >= MAXIMUM_NODES:
                         continue
                     self._on_time[node] = max(self._on_time.get(node, 0), len(frame))
@@ -109,7 +107,7 @@ class Diagnostics:
             del lacking[seq]
             late = frames.get(seq)
             if late is not None:
-                self._came_late(_originator(late), len(late), now)
+                self._came_late(originator(late), len(late), now)
         if lacking and now - min(lacking.values()) > patience:
             self.warn(
                 "frames that never come",
@@ -129,18 +127,15 @@ class Diagnostics:
             return
         on_time, smallest = self._on_time.get(node, 0), min(sizes)
         sizes.clear()
-        text = (
-            f"{LATE_FRAMES} frames of node {node} in {spell:.1f} s reached node {self._node_id} (this one) only when asked "
-            "for again. "
-        )
+        late = f"{LATE_FRAMES} frames of node {node} in {spell:.1f} s"
+        text = f"{late} reached node {self._node_id} (this one) only when asked for again. "
         if 0 < on_time < smallest:
             text += f"All of them had {smallest} bytes and more. {_mtu_advice(on_time)}"
         else:
             text += (
                 "Frames are lost between the two: look for errors and drops on the interfaces of both hosts (ip -s link), for "
-                "overflowing receive buffers here (nstat UdpRcvbufErrors, net.core.rmem_max), and for a busy host or switch. If "
-                "the "
-                "network is sound, lower totem.window_size."
+                "overflowing receive buffers here (nstat UdpRcvbufErrors, net.core.rmem_max), and for a busy host or switch. "
+                "If the network is sound, lower totem.window_size."
             )
         self.warn(f"late {node}", text, now)
 
@@ -198,7 +193,7 @@ class Diagnostics:
         """A frame is here whose number no token holder has given out, or two different frames have one number."""
         text = (
             "A frame came that no member can have sent. The ring is formed anew, without requests to stop nodes or change votes "
-            f"that may have come with it. {_forged('frame', _originator(frame))} Only encryption (transport knet, crypto_cipher "
+            f"that may have come with it. {_forged('frame', originator(frame))} Only encryption (transport knet, crypto_cipher "
             "and crypto_hash) keeps forged messages out."
         )
         self.warn("forged frame", text, now, "error")
@@ -227,22 +222,18 @@ class Diagnostics:
     def no_ring(self, gathers: int, silent: Collection[int], heard: Collection[int], now: float) -> None:
         """Warn of gathers that repeatedly form no ring: name the nodes that did not agree, and which of them are heard."""
         deaf, mute = sorted(set(silent) & set(heard)), sorted(set(silent) - set(heard))
-        details = []
+        details = ""
         if mute:
-            details.append(
-                f"Nothing is heard of {_nodes(mute)}: check that it runs, and the firewall and the cable on the way here."
-            )
+            details += f" Nothing is heard of {_nodes(mute)}: check that it runs, and the firewall and the cable on the way here."
         if deaf:
-            details.append(
-                f"{_nodes(deaf).capitalize()} is heard but does not agree: check that datagrams from here reach it, and its log."
-            )
+            names = _nodes(deaf).capitalize()
+            details += f" {names} is heard but does not agree: check that datagrams from here reach it, and its log."
         text = (
-            "Totem is unable to form a cluster because of an operating system or network fault (reason: continuous gather). The "
-            "most "
-            f"common cause of this message is that the local firewall is configured improperly: {gathers} attempts in a row have "
-            f"failed. {' '.join(details)}"
+            "Totem is unable to form a cluster because of an operating system or network fault (reason: continuous gather). "
+            "The most common cause of this message is that the local firewall is configured improperly: "
+            f"{gathers} attempts in a row have failed.{details}"
         )
-        self.warn("no ring", text.rstrip(), now)
+        self.warn("no ring", text, now)
 
     def token_lost(self, members: tuple[int, ...]) -> None:
         """The token of a ring that worked is lost."""
@@ -259,25 +250,17 @@ class Diagnostics:
             if spell is not None:
                 text = (
                     f"The token was lost {TOKEN_LOSSES} times in {spell:.0f} s although no member was gone ({_nodes(members)}): "
-                    f"one of "
-                    f"them is not scheduled in time, or the network loses the token. Look for pauses in their logs; give the "
-                    f"slow one "
-                    f"the processor, or raise totem.token on all."
+                    "one of them is not scheduled in time, or the network loses the token. Look for pauses in their logs; "
+                    "give the slow one the processor, or raise totem.token on all."
                 )
                 self.warn("token", text, now)
-
-
-def _originator(frame: bytes) -> int:
-    node: int = _ORIGINATOR[SIGNATURES[frame[:4]][1]].unpack_from(frame)[0]
-    return node
 
 
 def _mtu_advice(passed: int) -> str:
     largest = f"The largest frame that came by itself had {passed} bytes. " if passed else ""
     return (
-        f"{largest}Short frames pass and long ones do not: the path MTU is smaller than totem.netmtu. Find it with ping -M do -s "
-        f"1472 "
-        f"between the nodes, then repair the interface's or switch's MTU, or lower totem.netmtu on all nodes."
+        f"{largest}Short frames pass and long ones do not: the path MTU is smaller than totem.netmtu. Find it with "
+        "ping -M do -s 1472 between the nodes, then repair the interface's or switch's MTU, or lower totem.netmtu on all nodes."
     )
 
 

@@ -14,13 +14,11 @@ from corosyncd.totem.events import Configuration, Deliver, Group, Multicast, Not
 class EffectQueue:
     """Collects outputs, and the node's own frames on their way back to itself."""
 
-    __slots__ = ("_frames", "_node_id", "_outputs", "loopback", "messages", "muted")
+    __slots__ = ("_node_id", "_outputs", "loopback", "messages", "muted")
 
     def __init__(self, node_id: int) -> None:
         self._node_id = node_id
         self._outputs: list[Output] = []
-        self._frames: list[bytes] | None = None
-        """The frames of the last output, if that is a multicast: more can join it."""
         self.messages: list[tuple[int, Group, bytes]] = []
         """Deliveries of the current configuration, put into ``Deliver`` when the outputs are drained."""
         self.loopback: deque[bytes] = deque()
@@ -29,15 +27,15 @@ class EffectQueue:
         """Whether multicasts reach nobody else: this node keeps apart from the others (see ``node_list``)."""
 
     def multicast(self, frames: list[bytes]) -> None:
-        """Frames for every other configured node."""
+        """Frames for every other configured node: they join those of the last output, if that is a multicast."""
+        outputs = self._outputs
+        last = outputs[-1] if outputs else None
         if self.muted:
-            self._outputs.append(Withheld(frames))
-            return
-        if self._frames is None:
-            self._frames = frames
-            self._outputs.append(Multicast(frames))
+            outputs.append(Withheld(frames))
+        elif isinstance(last, Multicast):
+            last.frames.extend(frames)
         else:
-            self._frames += frames
+            outputs.append(Multicast(frames))
 
     def multicast_and_loop(self, frame: bytes) -> None:
         """Send a frame that this node must receive as well: a join, or a hold cancel."""
@@ -48,25 +46,21 @@ class EffectQueue:
         """A token, for another node or for this one."""
         if node_id == self._node_id:
             self.loopback.append(frame)
-            return
-        self._frames = None
-        self._outputs.append(Unicast(node_id, frame))
+        else:
+            self._outputs.append(Unicast(node_id, frame))
 
     def configuration(self, configuration: Configuration) -> None:
         """Close the deliveries of the configuration so far."""
         self._close_deliveries()
         self._outputs.append(configuration)
-        self._frames = None
 
     def store(self, sequence: int) -> None:
         """The ring sequence number to keep before any later frame."""
         self._outputs.append(StoreRingSequence(sequence))
-        self._frames = None
 
     def notice(self, level: str, text: str) -> None:
         """One sentence for the log."""
         self._outputs.append(Notice(level, text))
-        self._frames = None
 
     @property
     def has_output(self) -> bool:
@@ -81,8 +75,5 @@ class EffectQueue:
     def drain(self) -> list[Output]:
         """Return all outputs; only looped frames stay in the queue."""
         self._close_deliveries()
-        outputs = self._outputs
-        if outputs:
-            self._outputs = []
-            self._frames = None
+        outputs, self._outputs = self._outputs, []
         return outputs

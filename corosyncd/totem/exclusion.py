@@ -5,10 +5,10 @@ Joins, merge detects and frames of an ignored node are dropped; when others ask 
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Final
 
-from corosyncd.totem.connectivity import LONGEST_BACKOFF, Exclusion
+from corosyncd.totem.connectivity import LONGEST_BACKOFF, NodePair, PairRecord
 from corosyncd.totem.state import RingState, State
 from corosyncd.totem.wire import MembJoin, Reason
 
@@ -29,12 +29,12 @@ def _window(state: RingState) -> float:
 def _ignores(state: RingState, node: int, now: float) -> bool:
     """Whether a node is ignored. Asked when something comes from it: it is then that it may come back."""
     pairs = state.broken_pairs
-    if not pairs.ignores(node, now):
+    if node not in pairs.ignored(now):
         return False
     if state.memb_state is State.OPERATIONAL:
         for free in pairs.release(_round(state), now):
             state.effects.notice("notice", f"Node {free} is no longer left out: the node that does not reach it is gone.")
-    return pairs.ignores(node, now)
+    return node in pairs.ignored(now)
 
 
 def observe(state: RingState, join: MembJoin, now: float) -> bool:
@@ -83,22 +83,23 @@ def report_silent(state: RingState, silent: Sequence[int], now: float) -> None:
     """This node has waited in vain for these nodes to agree."""
     pairs, suspicions = state.broken_pairs, state.suspicions
     outsiders = [node for node in silent if node not in state.membership.members]
-    _report(state, pairs.out_of_reach(suspicions.never_heard(outsiders), _window(state), now))
-    for broken in pairs.unanswered(suspicions.unanswered(outsiders), LONGEST_BACKOFF, now):
+    # Of the pairs with those that only others hear, this node is an end.
+    _report(state, pairs.suspected(state.node_id, suspicions.never_heard(outsiders), _window(state), now))
+    for record in pairs.unanswered(suspicions.unanswered(outsiders), LONGEST_BACKOFF, now):
         state.effects.notice(
             "warning",
-            f"Node {broken.excluded} is heard but does not answer: it does not hear this node ({state.node_id}), or leaves it "
-            f"out because a third node does not. It is ignored for {broken.seconds:.0f} s, then tried again. Look at the log of "
-            f"node {broken.excluded}, and check that datagrams from here reach it.",
+            f"Node {record.excluded} is heard but does not answer: it does not hear this node ({state.node_id}), or leaves it "
+            f"out because a third node does not. It is ignored for {record.backoff:.0f} s, then tried again. Look at the log of "
+            f"node {record.excluded}, and check that datagrams from here reach it.",
         )
 
 
-def _report(state: RingState, found: Sequence[Exclusion]) -> None:
-    for (low, high), excluded, seconds in found:
-        if excluded:
+def _report(state: RingState, broken: Mapping[NodePair, PairRecord]) -> None:
+    for (low, high), record in broken.items():
+        if record.excluded:
             text = (
-                f"Nodes {low} and {high} do not reach each other, although this node hears both. Node {excluded} is left out of "
-                f"the ring for {seconds:.0f} s, then tried again."
+                f"Nodes {low} and {high} do not reach each other, although this node hears both. Node {record.excluded} is left "
+                f"out of the ring for {record.backoff:.0f} s, then tried again."
             )
         else:
             text = f"Nodes {low} and {high} do not reach each other, although others hear both: the ring keeps breaking up."

@@ -8,27 +8,14 @@ from __future__ import annotations
 from math import inf
 from typing import Final
 
-from corosyncd.totem import exclusion, odd_node
+from corosyncd.totem import exclusion, odd_node, wire
 from corosyncd.totem.commit import enter_commit
 from corosyncd.totem.events import RingId
 from corosyncd.totem.membership import GatherReason, Verdict
 from corosyncd.totem.sequence import MASK
 from corosyncd.totem.state import RingState, State
 from corosyncd.totem.timers import STOPPED
-from corosyncd.totem.wire import (
-    MAXIMUM_NODES,
-    MEMB_JOIN,
-    MembJoin,
-    MergeDetect,
-    Reason,
-    decode_memb_join,
-    decode_merge_detect,
-    encode_memb_join,
-    encode_merge_detect,
-    memb_join,
-    memb_leave,
-    ring_id,
-)
+from corosyncd.totem.wire import MembJoin, Reason
 
 CONTINUOUS_GATHER_LIMIT: Final = 3
 """Gathers in a row without a ring, above which an operator is told to look at the firewall."""
@@ -41,7 +28,7 @@ JOINS_AT_MOST: Final = 400
 GOLDEN_RATIO: Final = 0x9E3779B1
 """Of 2**32: its multiples, modulo 2**32, are spread evenly."""
 
-_SENDER: Final = slice(MEMB_JOIN.offsets["system_from"], MEMB_JOIN.offsets["system_from"] + 4)
+_SENDER: Final = slice(wire.MEMB_JOIN.offsets["system_from"], wire.MEMB_JOIN.offsets["system_from"] + 4)
 
 
 def enter_gather(state: RingState, reason: GatherReason, now: float) -> None:
@@ -84,11 +71,11 @@ def schedule_join(state: RingState, now: float) -> None:
 def send_join(state: RingState) -> None:
     """Tell my sets."""
     membership = state.membership
-    join = memb_join(
+    join = wire.memb_join(
         sender=state.node_id, ring_seq=state.ring_id.sequence, proc=tuple(membership.proc), failed=tuple(membership.failed)
     )
     # This node receives its own join, too: a lone node forms its ring by it, after the joins of others that came first.
-    state.effects.multicast_and_loop(encode_memb_join(join))
+    state.effects.multicast_and_loop(wire.encode_memb_join(join))
     state.statistics.memb_join_tx += 1
 
 
@@ -97,9 +84,8 @@ def send_leave(state: RingState) -> None:
     node, membership = state.node_id, state.membership
     proc = tuple(other for other in membership.proc if other != node)
     failed = (*(other for other in membership.failed if other != node), node)
-    state.effects.multicast(
-        [encode_memb_join(memb_leave(sender=node, ring_seq=state.ring_id.sequence, proc=proc, failed=failed))]
-    )
+    leave = wire.memb_leave(sender=node, ring_seq=state.ring_id.sequence, proc=proc, failed=failed)
+    state.effects.multicast([wire.encode_memb_join(leave)])
     state.statistics.memb_join_tx += 1
 
 
@@ -118,7 +104,7 @@ def _floods(state: RingState, frame: bytes, now: float) -> bool:
         state.join_counts.clear()
         state.joins_counted_until = now + JOIN_SPAN
     sender = frame[_SENDER]
-    if sender not in state.join_counts and len(state.join_counts) >= MAXIMUM_NODES:
+    if sender not in state.join_counts and len(state.join_counts) >= wire.MAXIMUM_NODES:
         sender = b""  # the flood has invented sender ids: no node to name
     count, last = state.join_counts.get(sender, (0, b""))
     state.join_counts[sender] = (count + 1, frame)
@@ -130,7 +116,7 @@ def _join(state: RingState, frame: bytes, swapped: bool, now: float) -> MembJoin
     if _floods(state, frame, now):
         state.statistics.drop(Reason.JOIN_FLOOD)
         return None
-    told = decode_memb_join(frame, swapped)
+    told = wire.decode_memb_join(frame, swapped)
     state.statistics.memb_join_rx += 1
     if state.drop_joins:
         state.statistics.drop(Reason.STALE_JOIN)
@@ -193,9 +179,8 @@ def _gather_with(state: RingState, join: MembJoin, reason: GatherReason, now: fl
 def follow(state: RingState, verdict: Verdict, now: float) -> None:
     """Create the commit token if the join completed the agreement."""
     if verdict is Verdict.CREATE_RING:
-        enter_commit(state, state.membership.create_commit_token(), now)
-    elif verdict is Verdict.CREATE_ALONE:
-        state.membership.reset_to_self()
+        if state.membership.failed_to_receive:
+            state.membership.reset_to_self()
         enter_commit(state, state.membership.create_commit_token(), now)
 
 
@@ -237,7 +222,7 @@ def expire_consensus(state: RingState, reason: GatherReason, now: float) -> None
         state.timers.token = now + state.config.token
     elif membership.failed_to_receive and not membership.candidates():
         # Nobody is left to ask, and a join whose failed set has everybody would make an upstream node abort.
-        follow(state, Verdict.CREATE_ALONE, now)
+        follow(state, Verdict.CREATE_RING, now)
     else:
         exclusion.report_silent(state, silent, now)
         enter_gather(state, reason, now)
@@ -288,16 +273,16 @@ def lose_token(state: RingState, now: float) -> None:
 def detect_merge(state: RingState) -> None:
     """Announce an idle ring to others, if this node represents it; a busy ring shows by its frames."""
     if state.memb_state is State.OPERATIONAL and state.ring_id[0] == state.node_id:
-        merge = MergeDetect(0, state.node_id, 0, state.node_id, *state.ring_id)
-        state.effects.multicast_and_loop(encode_merge_detect(merge))
+        merge = wire.MergeDetect(0, state.node_id, 0, state.node_id, *state.ring_id)
+        state.effects.multicast_and_loop(wire.encode_merge_detect(merge))
         state.statistics.memb_merge_detect_tx += 1
 
 
 def merge_detect(state: RingState, frame: bytes, swapped: bool, now: float) -> None:
     """Process the announcement of a ring by its representative."""
-    merge = decode_merge_detect(frame, swapped)
+    merge = wire.decode_merge_detect(frame, swapped)
     state.statistics.memb_merge_detect_rx += 1
-    ring = ring_id(merge)
+    ring = wire.ring_id(merge)
     if ring != state.ring_id:
         if not state.node_list.confirms(merge.system_from, state.membership.members):
             state.statistics.drop(Reason.NODE_LIST)

@@ -55,9 +55,7 @@ class Verdict(Enum):
     CHANGED = "changed"
     """This node's sets have grown: every node must send its sets again."""
     CREATE_RING = "create ring"
-    """All agree and this node is the representative: create the commit token."""
-    CREATE_ALONE = "create alone"
-    """All agree, and this node does not receive: form a ring of one."""
+    """All agree and this node is the representative, or does not receive and forms a ring of one: create the commit token."""
 
 
 @dataclass(slots=True, eq=False)
@@ -184,9 +182,8 @@ class Membership:
     def _conclude(self) -> Verdict:
         if not self.agreed():
             return Verdict.NOTHING
-        if self.failed_to_receive:
-            return Verdict.CREATE_ALONE
-        return Verdict.CREATE_RING if self.candidates()[0] == self.node_id else Verdict.NOTHING
+        creates = self.failed_to_receive or self.candidates()[0] == self.node_id
+        return Verdict.CREATE_RING if creates else Verdict.NOTHING
 
     def reset_to_self(self) -> None:
         """Form a ring of one: this node does not receive what others send."""

@@ -14,13 +14,15 @@ from corosyncd.totem.gather import enter_gather, foreign
 from corosyncd.totem.membership import GatherReason
 from corosyncd.totem.ordering import WINDOW, FrameSource, SortQueue
 from corosyncd.totem.sequence import MASK, precedes
-from corosyncd.totem.state import RingState
+from corosyncd.totem.state import RingState, State
 from corosyncd.totem.timers import STOPPED
 from corosyncd.totem.wire import (
     ENCAPSULATED,
     HEADER,
     MAXIMUM_FRAME_SIZE,
     MCAST,
+    SIGNATURES,
+    FrameType,
     MalformedFrame,
     OrfToken,
     Reason,
@@ -54,10 +56,35 @@ class _Nothing:
 
 NOTHING: Final = _Nothing()
 
+_ORDINARY_FRAME: Final = next(signature for signature, known in SIGNATURES.items() if known == (FrameType.MCAST, False))
 _PLACE: Final = tuple(
     MCAST.partial("encapsulated", "system_from", "seq", "ring_representative", "ring_sequence", swapped=swapped)
     for swapped in (False, True)
 )
+
+
+def take_train(state: RingState, train: bytes, segment: int) -> int:
+    """Take the frames at the head of a train that come in order, which are nearly always all; return where the rest begins."""
+    queue = state.queue
+    if (
+        state.memb_state is not State.OPERATIONAL
+        or queue.aru != queue.high_seq
+        or not MCAST.size <= segment <= MAXIMUM_FRAME_SIZE
+    ):
+        return 0
+    frames, senders, ring, unpack = queue.frames, queue.senders, queue.ring_id, _PLACE[False].unpack_from
+    seq, last = (queue.aru + 1) & MASK, (queue.released + WINDOW) & MASK
+    start, limit = 0, len(train) - MCAST.size
+    while start <= limit and seq != last and train.startswith(_ORDINARY_FRAME, start):
+        encapsulated, node, place, representative, sequence = unpack(train, start)
+        if place != seq or encapsulated == ENCAPSULATED or node not in senders or ring != (representative, sequence):
+            break
+        frames[seq] = train[start : start + segment]
+        seq = (seq + 1) & MASK
+        start += segment
+    state.statistics.mcast_rx += -(-start // segment)
+    queue.aru = queue.high_seq = (seq - 1) & MASK
+    return start
 
 
 def mcast_operational(state: RingState, frame: bytes, swapped: bool, now: float) -> None:

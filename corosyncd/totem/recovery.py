@@ -10,8 +10,8 @@ from typing import Final
 
 from corosyncd.totem.events import RingId
 from corosyncd.totem.ordering import SortQueue
-from corosyncd.totem.sequence import MASK, lower, precedes
-from corosyncd.totem.wire import ENCAPSULATED, MAGIC, MCAST, SIGNATURES, VERSION, CommitToken, FrameType, OrfToken
+from corosyncd.totem.sequence import MASK, behind, lower, precedes
+from corosyncd.totem.wire import ENCAPSULATED, MAGIC, MCAST, SIGNATURES, VERSION, CommitToken, FrameType, OrfToken, originator
 
 QUIET_VISITS: Final = 2
 """Visits without old frames on the way, after which the token's seq is where the new ring's own frames begin."""
@@ -21,29 +21,10 @@ FULL_ROTATIONS: Final = 2
 Going earlier would put frames of the new ring into the old queues of slower upstream nodes."""
 
 _PLACE: Final = tuple(MCAST.partial("seq", "ring_representative", "ring_sequence", swapped=order) for order in (False, True))
-_SYSTEM_FROM: Final = tuple(MCAST.partial("system_from", swapped=order) for order in (False, True))
 
 
 class Recovery:
     """One attempt to recover: the queue of the forming ring, and what this node still has to offer of the old one."""
-
-    __slots__ = (
-        "_flag_is_mine",
-        "_full_rotations",
-        "_install_seq",
-        "_node_id",
-        "_old_ring",
-        "_quiet_visits",
-        "_received",
-        "_waiting",
-        "commit_seq",
-        "complete",
-        "deliver_members",
-        "members",
-        "queue",
-        "started",
-        "transitional",
-    )
 
     def __init__(self, node_id: int, token: CommitToken, old: SortQueue, old_members: tuple[int, ...]) -> None:
         self._node_id = node_id
@@ -58,13 +39,15 @@ class Recovery:
         self._old_ring = old.ring_id
         self._waiting: dict[int, bytes] = {}
         """Old frames still to send, by their places in the old ring."""
-        self._received = node_id in entries and bool(entries[node_id].received_flg)
+        self._received = bool(entries[node_id].received_flg)
         if any(not entry.received_flg for entry in shared.values()):
             self.deliver_members = self.transitional
             low = old.high_seq
             for entry in shared.values():
                 low = lower(low, entry.aru)
-            self._waiting = _held_frames(old, low)
+            if precedes(low, old.released):
+                low = old.released  # A false report cannot make this look below what was released.
+            self._waiting = {seq: old.frames[seq] for seq in behind(low, old.high_seq) if seq in old.frames}
         self.started = False
         """Whether the representative has sent the ring's first token."""
         self.commit_seq = token.token_seq
@@ -135,18 +118,11 @@ class Recovery:
 
         the frames up to the first gap, and those behind it whose originators share this node's fate.
         """
-        seq = 0
-        while seq != self.queue.aru:
-            seq = (seq + 1) & MASK
+        for seq in behind(0, self.queue.aru):
             restore_frame(self.queue.frames[seq], old)
-        first = _contiguous(old)
-        rest = []
-        seq = old.high_delivered
-        while seq != old.high_seq:
-            seq = (seq + 1) & MASK
-            frame = old.frames.get(seq)
-            if frame is not None and _originator(frame) in self.deliver_members:
-                rest.append(frame)
+        first = [old.frames[seq] for seq in behind(old.high_delivered, old.aru)]
+        beyond_gap = [old.frames[seq] for seq in behind(old.aru, old.high_seq) if seq in old.frames]
+        rest = [frame for frame in beyond_gap if originator(frame) in self.deliver_members]
         old.high_delivered = old.high_seq
         return first, rest
 
@@ -154,7 +130,7 @@ class Recovery:
 def restore_frame(outer: bytes, old: SortQueue) -> None:
     """Put an encapsulated frame back into its place in the old ring; frames of another old ring are ignored."""
     inner = _inner_frame(outer, old.ring_id)
-    if inner is not None and _originator(inner[1]) in old.senders:
+    if inner is not None and originator(inner[1]) in old.senders:
         old.insert(*inner)
 
 
@@ -167,31 +143,3 @@ def _inner_frame(outer: bytes, old_ring: RingId) -> tuple[int, bytes] | None:
     kind, swapped = known
     seq, representative, sequence = _PLACE[swapped].unpack_from(inner)
     return (seq, inner) if kind is FrameType.MCAST and old_ring == (representative, sequence) else None
-
-
-def _held_frames(old: SortQueue, low: int) -> dict[int, bytes]:
-    """What is here of the old ring above ``low``; a false report cannot make this look below what was released."""
-    frames = {}
-    if precedes(low, old.released):
-        low = old.released
-    while low != old.high_seq:
-        low = (low + 1) & MASK
-        frame = old.frames.get(low)
-        if frame is not None:
-            frames[low] = frame
-    return frames
-
-
-def _contiguous(old: SortQueue) -> list[bytes]:
-    """The undelivered frames up to the first gap, which are counted as delivered."""
-    frames = []
-    while old.high_delivered != old.aru:
-        old.high_delivered = (old.high_delivered + 1) & MASK
-        frames.append(old.frames[old.high_delivered])
-    return frames
-
-
-def _originator(frame: bytes) -> int:
-    known = SIGNATURES[frame[:4]]
-    originator: int = _SYSTEM_FROM[known[1]].unpack_from(frame)[0]
-    return originator

@@ -114,8 +114,10 @@ class Ring:
         if segment_size <= 0 or segment_size >= size:
             take(train, now)
         else:
-            for start in range(0, size, segment_size):
+            start = operational.take_train(self._state, train, segment_size) if take == self._frame and not self._silent else 0
+            while start < size:
                 take(train[start : start + segment_size], now)
+                start += segment_size
         if self._state.effects.has_output:
             self._deliver_later = True
         else:
@@ -168,12 +170,18 @@ class Ring:
         state = self._state
         outputs = state.effects.drain()
         if not outputs and self._deliver_later:
-            self._deliver_later = False
-            self._end()
-            outputs = state.effects.drain()
+            outputs = self.deliveries()
         if state.delivery.stopped:
             state.delivery.outputs_taken()
         return outputs
+
+    def deliveries(self) -> list[Output]:
+        """The deliveries that would come out behind the last ``outputs``, without any frame."""
+        if not self._deliver_later:
+            return []
+        self._deliver_later = False
+        self._end()
+        return self._state.effects.drain()
 
     def resume_after_pause(self, gap: float, now: float, drain: Callable[[], None]) -> None:
         """The driver did not run for ``gap`` seconds. ``drain`` lets it ``receive`` what waits and carry out what that brings.
@@ -181,37 +189,25 @@ class Ring:
         Do not fail peers at once: the token and consensus deadlines are extended by one retransmit interval, and earlier
         port-unreachable errors are discarded. Joins that waited tell of a membership that is gone (§3.4): they are dropped.
         """
-        self._forgive(gap, now)
-        drain()
-        self.handle_timer(now)
-
-    def _forgive(self, gap: float, now: float) -> None:
         self._now = now
         state = self._state
         timers = state.timers
         grace = now + state.config.token_retransmit
-        if timers.token != STOPPED:
-            timers.token = max(timers.token, grace)
-        if timers.heartbeat != STOPPED:
-            timers.heartbeat = max(timers.heartbeat, grace)
-        if timers.consensus != STOPPED:
-            timers.consensus = max(timers.consensus, grace)
+        # Timers that are stopped stay so: STOPPED is later than any time.
+        timers.token = max(timers.token, grace)
+        timers.heartbeat = max(timers.heartbeat, grace)
+        timers.consensus = max(timers.consensus, grace)
         state.port_watch.suspects.clear()
         state.standstill_since = state.blocked_since = now
         state.drop_joins = True
         state.statistics.pauses += 1
         state.diagnostics.warn("pause", _pause_text(gap, state.config.token), now)
+        drain()
+        self.handle_timer(now)
 
     # What the executive does
 
-    def submit(
-        self,
-        group: Group,
-        messages: Sequence[bytes],
-        queue: Queue = Queue.NORMAL,
-        tag: int = 0,
-        now: float | None = None,
-    ) -> None:
+    def submit(self, group: Group, messages: Sequence[bytes], queue: Queue = Queue.NORMAL, tag: int = 0) -> None:
         """Queue messages, bodies without a group header. Raises ValueError for one above 1 MiB, or when the queue is full."""
         state = self._state
         state.packer.submit(group, messages, queue, tag)
@@ -226,7 +222,7 @@ class Ring:
         """Bytes of bodies of that tag that wait in a queue, a partly sent message counted whole."""
         return self._state.packer.queued_bytes(tag, queue)
 
-    def synchronization_complete(self, now: float) -> None:
+    def synchronization_complete(self) -> None:
         """The last barrier was delivered: back to the NORMAL queue and the first assembly set.
 
         Call it while the ``Deliver`` with that barrier is handled: the place in the order must be the same on all nodes.
@@ -286,13 +282,18 @@ class Ring:
 
     @property
     def token_delay(self) -> float:
-        """Seconds that every token waits before it is forwarded, at most a quarter of the token retransmit time."""
+        """Seconds that every token waits before it is forwarded, at most a quarter of the token retransmit time.
+
+        Set to 0, it lets go of a token that waits.
+        """
         return self._state.token_delay
 
     @token_delay.setter
     def token_delay(self, seconds: float) -> None:
         longest = self._state.config.token_retransmit * LONGEST_TOKEN_DELAY
         self._state.token_delay = min(max(0.0, seconds), longest)
+        if not self._state.token_delay and self._state.timers.forward != STOPPED:
+            self._state.timers.forward = 0.0  # due at once
 
     def warn(self, subject: str, text: str, now: float) -> None:
         """A warning of the driver's, limited with the ring's own: one line a subject and minute."""
@@ -309,6 +310,12 @@ class Ring:
     def state(self) -> State:
         """Where the protocol stands."""
         return self._state.memb_state
+
+    @property
+    def rotating(self) -> bool:
+        """Whether the token comes round without a pause; it rests while nobody has anything to send."""
+        state = self._state
+        return state.memb_state is State.OPERATIONAL and not state.ordering.held and state.target != state.node_id
 
     @property
     def ring_id(self) -> RingId:

@@ -5,6 +5,7 @@ Source: docs/protocol/totem.md §3.2. Frames, tokens and arus are all compared t
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Final
 
 MASK: Final = 0xFFFFFFFF
@@ -19,6 +20,13 @@ def precedes(first: int, second: int) -> bool:
     if first > _HALF or second > _HALF:
         return ((first - _SHIFT) & MASK) < ((second - _SHIFT) & MASK)
     return first < second
+
+
+def behind(first: int, last: int) -> Iterator[int]:
+    """The numbers behind ``first``, up to ``last``."""
+    while first != last:
+        first = (first + 1) & MASK
+        yield first
 
 
 def lower(first: int, second: int) -> int:

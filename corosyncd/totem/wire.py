@@ -6,7 +6,6 @@ same values; what we send is little endian, the order of the hosts that the daem
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from enum import IntEnum, StrEnum
 from itertools import pairwise
 from struct import Struct
@@ -164,6 +163,15 @@ SIGNATURES: Final[dict[bytes, tuple[FrameType, bool]]] = {
 """First four bytes of a frame → its type and whether it is byte-swapped: the one look-up that classifies a frame."""
 
 
+_ORIGINATOR: Final = tuple(MCAST.partial("system_from", swapped=swapped) for swapped in (False, True))
+
+
+def originator(frame: bytes) -> int:
+    """The node that has sent an mcast first."""
+    node: int = _ORIGINATOR[SIGNATURES[frame[:4]][1]].unpack_from(frame)[0]
+    return node
+
+
 class RetransmitRequest(NamedTuple):
     """One entry of the token's retransmit list."""
 
@@ -188,22 +196,6 @@ class OrfToken(NamedTuple):
     fcc: int
     retrans_flg: int
     rtr: tuple[RetransmitRequest, ...]
-
-
-class Mcast(NamedTuple):
-    """A frame with a place in the total order (§1.3); the payload is ``Packed`` or, encapsulated, a whole inner frame."""
-
-    encapsulated: int
-    nodeid: int
-    target_nodeid: int
-    system_from: int
-    seq: int
-    this_seqno: int
-    ring_representative: int
-    ring_sequence: int
-    node_id: int
-    guarantee: int
-    payload: bytes
 
 
 class MergeDetect(NamedTuple):
@@ -274,27 +266,6 @@ class TokenHoldCancel(NamedTuple):
     ring_sequence: int
 
 
-Frame = OrfToken | Mcast | MergeDetect | MembJoin | CommitToken | TokenHoldCancel
-
-
-class Packed(NamedTuple):
-    """The payload of an ordinary mcast: chunks of messages (§2.1)."""
-
-    version: int
-    type: int
-    fragmented: int
-    continuation: int
-    chunks: tuple[bytes, ...]
-
-
-def classify(frame: bytes) -> tuple[FrameType, bool]:
-    """Type and byte order of a frame. Raises ``MalformedFrame`` when the common header is not Totem's."""
-    known = SIGNATURES.get(frame[:4])
-    if known is None or len(frame) < HEADER.size:
-        raise MalformedFrame(header_fault(frame))
-    return known
-
-
 def header_fault(frame: bytes) -> Reason:
     """What is wrong with a common header that matched no signature."""
     if len(frame) < HEADER.size:
@@ -307,7 +278,7 @@ def header_fault(frame: bytes) -> Reason:
 
 
 def _fixed(layout: Layout, frame: bytes, swapped: bool) -> tuple[int, ...]:
-    """The fixed fields behind the magic, the version and the type, which ``classify`` has already read."""
+    """The fixed fields behind the magic, the version and the type, by which its handler was found."""
     if len(frame) < layout.size:
         raise MalformedFrame(Reason.SHORT_FRAME)
     return layout.order(swapped).unpack_from(frame)[3:]
@@ -328,13 +299,6 @@ def decode_orf_token(frame: bytes, swapped: bool = False) -> OrfToken:
         raise MalformedFrame(Reason.SHORT_FRAME)
     entries = RETRANSMIT_ENTRY.order(swapped).iter_unpack(frame[ORF_TOKEN.size : end])
     return OrfToken._make((*fixed[:12], tuple(map(RetransmitRequest._make, entries))))
-
-
-def decode_mcast(frame: bytes, swapped: bool = False) -> Mcast:
-    """Raises ``MalformedFrame`` below 45 or above 65536 bytes. The payload stays bytes: see ``decode_packed``."""
-    if len(frame) > MAXIMUM_FRAME_SIZE:
-        raise MalformedFrame(Reason.LONG_FRAME)
-    return Mcast._make((*_fixed(MCAST, frame, swapped), frame[MCAST.size :]))
 
 
 def decode_merge_detect(frame: bytes, swapped: bool = False) -> MergeDetect:
@@ -381,110 +345,46 @@ def decode_token_hold_cancel(frame: bytes, swapped: bool = False) -> TokenHoldCa
     return TokenHoldCancel._make(_fixed(TOKEN_HOLD_CANCEL, frame, swapped))
 
 
-_DECODERS: Final[dict[FrameType, Callable[[bytes, bool], Frame]]] = {
-    FrameType.ORF_TOKEN: decode_orf_token,
-    FrameType.MCAST: decode_mcast,
-    FrameType.MERGE_DETECT: decode_merge_detect,
-    FrameType.MEMB_JOIN: decode_memb_join,
-    FrameType.COMMIT_TOKEN: decode_commit_token,
-    FrameType.TOKEN_HOLD_CANCEL: decode_token_hold_cancel,
-}
-
-
-def decode(frame: bytes) -> Frame:
-    """Any frame, in either byte order. Raises ``MalformedFrame``."""
-    kind, swapped = classify(frame)
-    return _DECODERS[kind](frame, swapped)
-
-
 def _nodes(frame: bytes, offset: int, count: int, swapped: bool) -> tuple[int, ...]:
     return Struct(f"{'>' if swapped else '<'}{count}I").unpack_from(frame, offset)
 
 
-def encode_orf_token(token: OrfToken, swapped: bool = False) -> bytes:
-    """The bytes of a token; ``swapped`` writes the other byte order (for tests)."""
+def encode_orf_token(token: OrfToken) -> bytes:
+    """The bytes of a token."""
     rtr = token.rtr
-    fixed = ORF_TOKEN.order(swapped).pack(MAGIC, VERSION, FrameType.ORF_TOKEN, *token[:12], len(rtr))
+    fixed = ORF_TOKEN.little.pack(MAGIC, VERSION, FrameType.ORF_TOKEN, *token[:12], len(rtr))
     if not rtr:
         return fixed
-    pack = RETRANSMIT_ENTRY.order(swapped).pack
+    pack = RETRANSMIT_ENTRY.little.pack
     return fixed + b"".join([pack(*entry) for entry in rtr])
 
 
-def encode_mcast(mcast: Mcast, swapped: bool = False) -> bytes:
-    """The bytes of an mcast; the payload is taken as it is."""
-    return MCAST.order(swapped).pack(MAGIC, VERSION, FrameType.MCAST, *mcast[:10]) + mcast.payload
-
-
-def encode_merge_detect(merge: MergeDetect, swapped: bool = False) -> bytes:
+def encode_merge_detect(merge: MergeDetect) -> bytes:
     """The bytes of a merge detect."""
-    return MERGE_DETECT.order(swapped).pack(MAGIC, VERSION, FrameType.MERGE_DETECT, *merge)
+    return MERGE_DETECT.little.pack(MAGIC, VERSION, FrameType.MERGE_DETECT, *merge)
 
 
-def encode_memb_join(join: MembJoin, swapped: bool = False) -> bytes:
+def encode_memb_join(join: MembJoin) -> bytes:
     """The bytes of a join or leave."""
     proc, failed = join.proc, join.failed
-    fixed = MEMB_JOIN.order(swapped).pack(MAGIC, VERSION, FrameType.MEMB_JOIN, *join[:4], len(proc), len(failed), join.ring_seq)
-    return fixed + Struct(f"{'>' if swapped else '<'}{len(proc) + len(failed)}I").pack(*proc, *failed)
+    fixed = MEMB_JOIN.little.pack(MAGIC, VERSION, FrameType.MEMB_JOIN, *join[:4], len(proc), len(failed), join.ring_seq)
+    return fixed + Struct(f"<{len(proc) + len(failed)}I").pack(*proc, *failed)
 
 
-def encode_commit_token(token: CommitToken, swapped: bool = False) -> bytes:
+def encode_commit_token(token: CommitToken) -> bytes:
     """The bytes of a commit token."""
     count = len(token.addresses)
-    fixed = COMMIT_TOKEN.order(swapped).pack(MAGIC, VERSION, FrameType.COMMIT_TOKEN, *token[:8], count)
-    addresses = Struct(f"{'>' if swapped else '<'}{count}I").pack(*token.addresses)
-    pack = COMMIT_ENTRY.order(swapped).pack
+    fixed = COMMIT_TOKEN.little.pack(MAGIC, VERSION, FrameType.COMMIT_TOKEN, *token[:8], count)
+    addresses = Struct(f"<{count}I").pack(*token.addresses)
+    pack = COMMIT_ENTRY.little.pack
     return b"".join((fixed, addresses, *(pack(*entry) for entry in token.entries)))
 
 
-def encode_token_hold_cancel(cancel: TokenHoldCancel, swapped: bool = False) -> bytes:
+def encode_token_hold_cancel(cancel: TokenHoldCancel) -> bytes:
     """The bytes of a hold cancel."""
-    return TOKEN_HOLD_CANCEL.order(swapped).pack(MAGIC, VERSION, FrameType.TOKEN_HOLD_CANCEL, *cancel)
+    return TOKEN_HOLD_CANCEL.little.pack(MAGIC, VERSION, FrameType.TOKEN_HOLD_CANCEL, *cancel)
 
 
-def encode(frame: Frame, swapped: bool = False) -> bytes:
-    """The bytes of any frame; decoding and encoding gives the same bytes back, undefined fields included."""
-    match frame:
-        case OrfToken():
-            return encode_orf_token(frame, swapped)
-        case Mcast():
-            return encode_mcast(frame, swapped)
-        case MergeDetect():
-            return encode_merge_detect(frame, swapped)
-        case MembJoin():
-            return encode_memb_join(frame, swapped)
-        case CommitToken():
-            return encode_commit_token(frame, swapped)
-        case TokenHoldCancel():
-            return encode_token_hold_cancel(frame, swapped)
-
-
-def decode_packed(payload: bytes, swapped: bool = False) -> Packed:
-    """The chunks of an ordinary mcast. Raises ``MalformedFrame`` unless the length is the exact sum (§2.1)."""
-    if len(payload) < PACKED.size:
-        raise MalformedFrame(Reason.PACKING)
-    version, kind, fragmented, continuation, count = PACKED.order(swapped).unpack_from(payload)
-    position = PACKED.size + 2 * count
-    if len(payload) < position:
-        raise MalformedFrame(Reason.PACKING)
-    lengths: tuple[int, ...] = Struct(f"{'>' if swapped else '<'}{count}H").unpack_from(payload, PACKED.size)
-    if position + sum(lengths) != len(payload):
-        raise MalformedFrame(Reason.PACKING)
-    chunks = []
-    for length in lengths:
-        chunks.append(payload[position : position + length])
-        position += length
-    return Packed(version, kind, fragmented, continuation, tuple(chunks))
-
-
-def encode_packed(packed: Packed, swapped: bool = False) -> bytes:
-    """The payload of an ordinary mcast."""
-    version, kind, fragmented, continuation, chunks = packed
-    head = PACKED.order(swapped).pack(version, kind, fragmented, continuation, len(chunks))
-    lengths = Struct(f"{'>' if swapped else '<'}{len(chunks)}H").pack(*map(len, chunks))
-    return b"".join((head, lengths, *chunks))
-
-
-def ring_id(frame: OrfToken | Mcast | MergeDetect | CommitToken | TokenHoldCancel | CommitEntry | RetransmitRequest) -> RingId:
-    """The ring that a frame or an entry names."""
+def ring_id(frame: MergeDetect | CommitToken | TokenHoldCancel) -> RingId:
+    """The ring that a frame names."""
     return RingId(frame.ring_representative, frame.ring_sequence)

@@ -11,14 +11,15 @@ import socket
 import struct
 from collections.abc import Sequence
 from contextlib import suppress
+from typing import NamedTuple
 
 SOL_UDP = 17
 UDP_SEGMENT = 103
 UDP_GRO = 104
-SOL_IP = 0
+TRUNCATED = int(socket.MSG_TRUNC)
+"""As a plain number: the enumeration's own operators are Python code, which each datagram would run."""
 IP_RECVERR = 11
 IP_FREEBIND = 15
-SOL_IPV6 = 41
 IPV6_FREEBIND = 78
 IPV6_RECVERR = 25
 SOCKET_PRIORITY = 6
@@ -34,16 +35,17 @@ TRAIN_SEGMENTS = 60
 RECEIVE_BATCH = 64
 """Datagrams or trains read before the ring gets its turn."""
 ERROR_BATCH = 64
-"""Entries of one peer's error queue read at a time."""
+"""Entries of one socket's error queue read at a time."""
 
 SEGMENT_SIZE = struct.Struct("=H")
 GRO_SIZE = struct.Struct("=i")
-EXTENDED_ERROR = struct.Struct("=IBBBBII")
+_EXTENDED_ERROR = struct.Struct("=IBBBBII")
 """struct sock_extended_err: errno, origin, ICMP type and code, padding, info, data; the offender's address follows."""
-PORT_UNREACHABLE = frozenset({(2, 3, 3), (3, 1, 4)})
+_LOCAL_ORIGIN = 1
+_PORT_UNREACHABLE = frozenset({(2, 3, 3), (3, 1, 4)})
 """(origin, type, code): from ICMP, and from ICMPv6."""
-OFFENDER = {socket.AF_INET: slice(4, 8), socket.AF_INET6: slice(8, 24)}
-"""Where the address lies in the socket address of who sent the error."""
+_OFFENDER: dict[int, tuple[int, int]] = {socket.AF_INET: (4, 8), socket.AF_INET6: (8, 24)}
+"""Where the address begins and ends in the socket address of who sent the error."""
 NO_SEGMENTATION = frozenset({errno.EINVAL, errno.EMSGSIZE, errno.EIO, errno.EOPNOTSUPP, errno.ENOPROTOOPT})
 
 
@@ -51,18 +53,24 @@ class BindError(Exception):
     """The node's own address or port cannot be had; the text is one line that names it."""
 
 
+class SendError(NamedTuple):
+    """Why a datagram of this host has not arrived."""
+
+    target: str
+    """The address that it was sent to; empty where the kernel does not know."""
+    offender: bytes
+    """The address of the host that says so, packed."""
+    port_closed: bool
+    number: int
+    """The errno."""
+    local: bool
+    """Whether this host's own kernel says so."""
+    information: int
+    """With EMSGSIZE: the path's MTU."""
+
+
 class Counters:
     """What the transport saw since the start, or since ``clear``; the names are those of the keys ``stats.net.*``."""
-
-    __slots__ = (
-        "foreign_address",
-        "foreign_source",
-        "send_full",
-        "send_refused",
-        "send_unreachable",
-        "truncated",
-        "unreachable_reason",
-    )
 
     def __init__(self) -> None:
         """All zero."""
@@ -110,6 +118,25 @@ def accept_trains(sock: socket.socket) -> None:
         sock.setsockopt(SOL_UDP, UDP_GRO, 1)
 
 
+def send_errors(sock: socket.socket) -> list[SendError]:
+    """Take what waits in a socket's error queue, at most ERROR_BATCH."""
+    errors: list[SendError] = []
+    begin, end = _OFFENDER[sock.family]
+    for _ in range(ERROR_BATCH):
+        try:
+            _content, ancillary, _flags, target = sock.recvmsg(1, 128, socket.MSG_ERRQUEUE)
+        except OSError:
+            break
+        for _level, _kind, data in ancillary:
+            if len(data) >= _EXTENDED_ERROR.size:
+                number, origin, kind, code, _padding, information, _data = _EXTENDED_ERROR.unpack_from(data)
+                offender = data[_EXTENDED_ERROR.size + begin : _EXTENDED_ERROR.size + end]
+                port_closed = (origin, kind, code) in _PORT_UNREACHABLE
+                local = origin == _LOCAL_ORIGIN
+                errors.append(SendError(target[0] if target else "", offender, port_closed, number, local, information))
+    return errors
+
+
 def without_scope(address: str) -> str:
     """A numeric address without the interface that a link-local one names: ``fe80::1`` for ``fe80::1%eth0``."""
     return address.partition("%")[0]
@@ -123,6 +150,6 @@ def socket_address(address: str, port: int) -> tuple[str, int] | tuple[str, int,
 
 def bind(sock: socket.socket, address: str, port: int) -> None:
     """Bind to an address of this host, or to one that it gets later: then the socket works from that moment. Raises OSError."""
-    level, option = (SOL_IPV6, IPV6_FREEBIND) if sock.family == socket.AF_INET6 else (SOL_IP, IP_FREEBIND)
+    level, option = (socket.IPPROTO_IPV6, IPV6_FREEBIND) if sock.family == socket.AF_INET6 else (socket.IPPROTO_IP, IP_FREEBIND)
     sock.setsockopt(level, option, 1)
     sock.bind(socket_address(address, port))

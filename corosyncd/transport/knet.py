@@ -18,28 +18,24 @@ from corosyncd.knet.config import KnetConfig
 from corosyncd.knet.crypto import Crypto
 from corosyncd.knet.knet import Datagrams, Knet, Notice
 from corosyncd.transport.datagrams import (
-    ERROR_BATCH,
-    EXTENDED_ERROR,
     GRO_SIZE,
     IP_RECVERR,
     IPV6_RECVERR,
     LARGEST_DATAGRAM,
     LARGEST_TRAIN,
     NO_SEGMENTATION,
-    OFFENDER,
-    PORT_UNREACHABLE,
     RECEIVE_BATCH,
     SEGMENT_SIZE,
     SOCKET_PRIORITY,
-    SOL_IP,
-    SOL_IPV6,
     SOL_UDP,
+    TRUNCATED,
     UDP_GRO,
     UDP_SEGMENT,
     BindError,
     Counters,
     accept_trains,
     bind,
+    send_errors,
     socket_address,
     trains,
     without_scope,
@@ -47,16 +43,13 @@ from corosyncd.transport.datagrams import (
 
 SOCKET_BUFFER: Final = 8 << 20
 """Bytes asked for in both directions, as upstream does."""
-IP_TOS: Final = 1
 LOW_DELAY: Final = 0x10
 IP_MTU_DISCOVER: Final = 10
 IPV6_MTU_DISCOVER: Final = 23
-IPV6_DONTFRAG: Final = 62
 PROBE: Final = 3
 """Never cut packets, and do not go by the path MTU that the kernel remembers."""
 SO_SNDBUFFORCE: Final = 32
 SO_RCVBUFFORCE: Final = 33
-_LOCAL_ORIGIN: Final = 1
 
 
 class KnetTransport:
@@ -110,12 +103,12 @@ class KnetTransport:
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY, SOCKET_PRIORITY)
         if family == socket.AF_INET6:
             sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
-            options = [(SOL_IPV6, IPV6_MTU_DISCOVER, PROBE), (SOL_IPV6, IPV6_DONTFRAG, 1), (SOL_IPV6, IPV6_RECVERR, 1)]
+            level, options = socket.IPPROTO_IPV6, ((IPV6_MTU_DISCOVER, PROBE), (socket.IPV6_DONTFRAG, 1), (IPV6_RECVERR, 1))
         else:
-            options = [(SOL_IP, IP_MTU_DISCOVER, PROBE), (SOL_IP, IP_RECVERR, 1), (SOL_IP, IP_TOS, LOW_DELAY)]
-        for option in options:
+            level, options = socket.IPPROTO_IP, ((IP_MTU_DISCOVER, PROBE), (IP_RECVERR, 1), (socket.IP_TOS, LOW_DELAY))
+        for option, value in options:
             with suppress(OSError):  # An old kernel lacks some of them, and goes without.
-                sock.setsockopt(*option)
+                sock.setsockopt(level, option, value)
         accept_trains(sock)
         try:
             bind(sock, address, self._ports[link])
@@ -130,7 +123,8 @@ class KnetTransport:
         self._listed = listed
         """Addresses of the other nodes as the kernel names them, and as the configuration does."""
         self._block_unlisted = config.block_unlisted
-        self._node_ids = frozenset({config.node_id, *config.hosts})
+        self.node_ids = frozenset({config.node_id, *config.hosts})
+        """The nodes of the node list, this one among them."""
 
     def configure(self, config: KnetConfig, addresses: Mapping[int, str], ports: Mapping[int, int]) -> None:
         """Another configuration: links of this node are added and removed. Nodes that it lacks stay until ``set_members``.
@@ -169,11 +163,6 @@ class KnetTransport:
         sock = self._sockets.pop(link)
         self._links.pop(sock.fileno(), None)
         sock.close()
-
-    @property
-    def node_ids(self) -> frozenset[int]:
-        """The nodes of the node list, this one among them."""
-        return self._node_ids
 
     @property
     def port(self) -> int:
@@ -219,24 +208,17 @@ class KnetTransport:
         """Tell the links what the kernel refused; returns the MTU that it named last, 0 for none."""
         sock = self._sockets[link]
         largest = 0
-        for _ in range(ERROR_BATCH):
-            try:
-                _content, ancillary, _flags, target = sock.recvmsg(1, 128, socket.MSG_ERRQUEUE)
-            except OSError:
-                break
-            for _level, _kind, data in ancillary:
-                if len(data) < EXTENDED_ERROR.size or not target:
-                    continue
-                number, origin, kind, code, _padding, information, _data = EXTENDED_ERROR.unpack_from(data)
-                address = self._listed.get(target[0], target[0])
-                if (origin, kind, code) in PORT_UNREACHABLE:
-                    offender = data[EXTENDED_ERROR.size :][OFFENDER[sock.family]]
-                    by_host = offender == socket.inet_pton(sock.family, without_scope(target[0]))
-                    self.knet.port_refused(link, address, self._clock(), by_host=by_host)
-                elif number == errno.EMSGSIZE:
-                    largest = information
-                    if origin != _LOCAL_ORIGIN:
-                        self.knet.too_large(link, address, information, self._clock())
+        for error in send_errors(sock):
+            if not error.target:
+                continue
+            address = self._listed.get(error.target, error.target)
+            if error.port_closed:
+                by_host = error.offender == socket.inet_pton(sock.family, without_scope(error.target))
+                self.knet.port_refused(link, address, self._clock(), by_host=by_host)
+            elif error.number == errno.EMSGSIZE:
+                largest = error.information
+                if not error.local:
+                    self.knet.too_large(link, address, largest, self._clock())
         return largest
 
     def receive(self) -> list[tuple[bytes, int, int]]:
@@ -262,7 +244,7 @@ class KnetTransport:
             except OSError:
                 continue  # An error of an earlier send, which the error queue explains.
             address = self._listed.get(source[0])
-            if flags & socket.MSG_TRUNC:
+            if flags & TRUNCATED:
                 self.counters.truncated += 1
             elif address is None and self._block_unlisted:
                 self.counters.foreign_source += 1
@@ -272,7 +254,8 @@ class KnetTransport:
                 for level, kind, data in ancillary:
                     if level == SOL_UDP and kind == UDP_GRO:
                         segment = GRO_SIZE.unpack(data)[0]
-                datagrams = [bytes(self._view[start : min(start + segment, size)]) for start in range(0, size, segment or 1)]
+                train = bytes(self._view[:size])
+                datagrams = [train[start : start + segment] for start in range(0, size, segment or 1)]
                 frames = self.knet.receive(datagrams, address or source[0], now)
                 received += [(frame, 0, host) for frame, host in frames]
         return left

@@ -13,7 +13,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from corosyncd.config.addresses import BROADCAST, interface_of, is_elsewhere
-from corosyncd.transport.datagrams import RECEIVE_BATCH, SOCKET_PRIORITY, BindError, accept_trains, without_scope
+from corosyncd.transport.datagrams import RECEIVE_BATCH, SOCKET_PRIORITY, BindError, accept_trains, trains, without_scope
 from corosyncd.transport.udpu import UdpuTransport
 
 SOCKET_BUFFER: Final = 1 << 20
@@ -35,8 +35,8 @@ class MulticastConfig(NamedTuple):
     """Seconds between two looks at the interface that has the own address (totem.downcheck)."""
 
 
-class UdpTransport:
-    """Sockets of one node. ``members`` maps node ids to addresses, this node's own among them."""
+class UdpTransport(UdpuTransport):
+    """The sockets of udpu, and two for the group."""
 
     def __init__(
         self,
@@ -49,36 +49,25 @@ class UdpTransport:
         block_unlisted: bool = True,
     ) -> None:
         """Opens and binds the sockets; everything is sent from the port below ``port``. Raises BindError."""
-        self.config = config
-        self.port = port
-        self.group = config.address
-        self._own = members[node_id]
-        self._node_id = node_id
-        self._unicast = unicast = UdpuTransport(node_id, members, port, block_unlisted=block_unlisted, source_port=port - 1)
-        self.counters = unicast.counters
-        self.set_members = unicast.set_members
-        self.errors_fileno = unicast.errors_fileno
-        self.refusals = unicast.refusals
-        self.notices = unicast.notices
-        self.clear = unicast.clear
-        self._interface = interface_of(self._own)
-        self.next_timer = clock() + config.interface_check
         self._readable = select.epoll()
-        self._readable.register(unicast, select.EPOLLIN)
         self._group: tuple[socket.socket, socket.socket] | None = None
         """What hears the group, and what is connected to it; None before an interface has had the own address."""
+        super().__init__(node_id, members, port, block_unlisted=block_unlisted, source_port=port - 1)
+        self.config = config
+        self.group = config.address
+        self._interface = interface_of(self._own)
+        self.next_timer = clock() + config.interface_check
+        self._readable.register(self._receiver, select.EPOLLIN)
         try:
             if not is_elsewhere(self._own):
-                self._group = self._open()
+                self._group = self._open_group()
         except BindError:
-            self._readable.close()
-            unicast.close()
+            self.close()
             raise
 
-    def _open(self) -> tuple[socket.socket, socket.socket]:
-        family = socket.AF_INET6 if ":" in self._own else socket.AF_INET
+    def _open_group(self) -> tuple[socket.socket, socket.socket]:
         kind = socket.SOCK_DGRAM | socket.SOCK_CLOEXEC | socket.SOCK_NONBLOCK
-        receiver, sender = socket.socket(family, kind), socket.socket(family, kind)
+        receiver, sender = socket.socket(self._family, kind), socket.socket(self._family, kind)
         try:
             for sock in (receiver, sender):
                 sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -119,11 +108,6 @@ class UdpTransport:
     def _address(self, host: str, port: int) -> tuple[str, int] | tuple[str, int, int, int]:
         return (host, port, 0, self._interface) if ":" in host else (host, port)
 
-    @property
-    def node_ids(self) -> frozenset[int]:
-        """The nodes of the node list, this one among them."""
-        return self._unicast.node_ids
-
     def fileno(self) -> int:
         """A descriptor that is readable while datagrams wait."""
         return self._readable.fileno()
@@ -135,7 +119,7 @@ class UdpTransport:
         if self._interface in (before, 0):
             return
         try:
-            fresh = self._open()
+            fresh = self._open_group()
         except BindError:
             self._interface = 0  # It went again: the next look finds out.
             return
@@ -144,12 +128,12 @@ class UdpTransport:
 
     def receive(self) -> list[tuple[bytes, int, int]]:
         """Read what waits, as UdpuTransport does. A token comes last: what was sent before it waits at another socket."""
-        tokens = self._unicast.receive()
+        tokens = super().receive()
         if self._group is None:
             return tokens
         received: list[tuple[bytes, int, int]] = []
         for _ in range(BATCHES):
-            batch = self._unicast.receive_from(self._group[0])
+            batch = self.receive_from(self._group[0])
             received += [each for each in batch if each[2] != self._node_id]  # A broadcast comes back.
             if len(batch) < RECEIVE_BATCH:
                 break
@@ -158,18 +142,18 @@ class UdpTransport:
     def send(self, frames: Sequence[bytes], target: int = 0, token: bytes | None = None) -> None:
         """Send frames to all nodes, and behind them a token to one."""
         if frames and self._group is not None:
-            self._unicast.send_to(self._group[1], frames)
+            self._send(self._group[1], trains(frames, self._largest_segment))
         elif frames:
             self.counters.send_unreachable += 1
             self.counters.unreachable_reason = f"no interface has the address {self._own}"
         if token is not None:
-            self._unicast.send([], target, token)
+            super().send([], target, token)
 
     def close(self) -> None:
         """Close every socket."""
         self._readable.close()
         self._close_group()
-        self._unicast.close()
+        super().close()
 
     def _close_group(self) -> None:
         for sock in self._group or ():

@@ -16,29 +16,25 @@ from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from corosyncd.transport.datagrams import (
-    ERROR_BATCH,
     ETHERNET_SEGMENT,
     ETHERNET_SEGMENT_IPV6,
-    EXTENDED_ERROR,
     GRO_SIZE,
     IP_RECVERR,
     IPV6_RECVERR,
     LARGEST_DATAGRAM,
     NO_SEGMENTATION,
-    OFFENDER,
-    PORT_UNREACHABLE,
     RECEIVE_BATCH,
     SEGMENT_SIZE,
     SOCKET_PRIORITY,
-    SOL_IP,
-    SOL_IPV6,
     SOL_UDP,
+    TRUNCATED,
     UDP_GRO,
     UDP_SEGMENT,
     BindError,
     Counters,
     accept_trains,
     bind,
+    send_errors,
     socket_address,
     trains,
     without_scope,
@@ -65,7 +61,8 @@ class UdpuTransport:
         self.counters = Counters()
         self._node_id = node_id
         self._own = members[node_id]
-        self._port = port
+        self.port = port
+        """The ring's UDP port, the same at all nodes."""
         self._source_port = source_port
         self._family = socket.AF_INET6 if ":" in self._own else socket.AF_INET
         self._block_unlisted = block_unlisted
@@ -117,7 +114,8 @@ class UdpuTransport:
         """Whom datagrams may come from, and whose host an address is; 0 for one that several nodes share."""
         packed = {peer: socket.inet_pton(self._family, without_scope(address)) for peer, address in members.items()}
         self._owners = {address: peer for peer, address in packed.items()}
-        self._node_ids = frozenset(members)
+        self.node_ids = frozenset(members)
+        """The nodes of the node list, this one among them."""
         nodes = Counter(packed.values())
         self._sources = {
             socket.inet_ntop(self._family, address): peer if nodes[address] == 1 else 0 for address, peer in self._owners.items()
@@ -140,7 +138,9 @@ class UdpuTransport:
         return sock
 
     def _watch_errors(self, peer: int, sock: socket.socket) -> None:
-        level, option = (SOL_IPV6, IPV6_RECVERR) if self._family == socket.AF_INET6 else (SOL_IP, IP_RECVERR)
+        level, option = (
+            (socket.IPPROTO_IPV6, IPV6_RECVERR) if self._family == socket.AF_INET6 else (socket.IPPROTO_IP, IP_RECVERR)
+        )
         sock.setsockopt(level, option, 1)
         self._errors.register(sock, 0)  # only errors, which are always reported
         self._by_descriptor[sock.fileno()] = peer
@@ -148,20 +148,10 @@ class UdpuTransport:
     def _connect(self) -> None:
         for sock, address in list(self._unconnected.items()):
             try:
-                sock.connect(socket_address(address, self._port))
+                sock.connect(socket_address(address, self.port))
             except OSError:
                 continue  # the send that follows fails, and is counted
             del self._unconnected[sock]
-
-    @property
-    def node_ids(self) -> frozenset[int]:
-        """The nodes of the node list, this one among them."""
-        return self._node_ids
-
-    @property
-    def port(self) -> int:
-        """The ring's UDP port, the same at all nodes."""
-        return self._port
 
     def fileno(self) -> int:
         """The receiving socket's descriptor."""
@@ -193,24 +183,11 @@ class UdpuTransport:
         refusals: list[tuple[int, int]] = []
         for descriptor, _events in self._errors.poll(0):
             peer = self._by_descriptor[descriptor]
-            refusals += [(peer, offender) for offender in self._offenders(self._peers[peer])]
+            errors = send_errors(self._peers[peer])
+            # Each offender once, in the order of the queue.
+            offenders = dict.fromkeys(self._owners.get(error.offender, 0) for error in errors if error.port_closed)
+            refusals += [(peer, offender) for offender in offenders]
         return refusals
-
-    def _offenders(self, sock: socket.socket) -> list[int]:
-        offenders: dict[int, None] = {}
-        for _ in range(ERROR_BATCH):
-            try:
-                _content, ancillary, _flags, _address = sock.recvmsg(1, 128, socket.MSG_ERRQUEUE)
-            except OSError:
-                break
-            for _level, _kind, data in ancillary:
-                if len(data) < EXTENDED_ERROR.size:
-                    continue
-                _errno, origin, kind, code, *_ = EXTENDED_ERROR.unpack_from(data)
-                if (origin, kind, code) in PORT_UNREACHABLE:
-                    address = data[EXTENDED_ERROR.size :][OFFENDER[self._family]]
-                    offenders[self._owners.get(address, 0)] = None
-        return list(offenders)
 
     def close(self) -> None:
         """Close every socket."""
@@ -242,7 +219,7 @@ class UdpuTransport:
                     continue
                 raise
             source = sources.get(address[0])
-            if flags & socket.MSG_TRUNC:
+            if flags & TRUNCATED:
                 self.counters.truncated += 1
             elif source is None and block:
                 self.counters.foreign_source += 1
@@ -279,10 +256,6 @@ class UdpuTransport:
         for peer, sock in self._peers.items():
             if token is None or peer != target:
                 self._send(sock, plan)
-
-    def send_to(self, sock: socket.socket, frames: Sequence[bytes]) -> None:
-        """Send frames through another socket, which is connected."""
-        self._send(sock, trains(frames, self._largest_segment))
 
     def _send(self, sock: socket.socket, plan: list[tuple[int, Sequence[bytes]]]) -> None:
         for segment, frames in plan:

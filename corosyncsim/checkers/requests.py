@@ -9,21 +9,23 @@ from collections.abc import Iterator, Mapping
 from itertools import zip_longest
 from typing import Final
 
-import libcmap.messages
-import libquorum.messages
-import libvotequorum.messages
+import libcmap.messages as cmap
+import libcpg.messages as cpg
+import libquorum.messages as quorum
+import libvotequorum.messages as votequorum
 from corosyncsim.checkers.violation import Property, Violation
 from corosyncsim.history import History
 from corosyncsim.services.journal import Answered, Asked, Changed, ClientJournal
-from libcpg.messages import Reason, Request, Response
 
 PROPERTY = Property(19, "local programs")
 RESPONSES: Final[dict[str, Mapping[int, int]]] = {
-    "cmap": libcmap.messages.RESPONSE_IDS,
-    "cpg": {each: Response[each.name] for each in Request if each.name in Response.__members__},
-    "quorum": libquorum.messages.RESPONSE_IDS,
-    "votequorum": libvotequorum.messages.RESPONSE_IDS,
+    "cmap": cmap.RESPONSE_IDS,
+    "cpg": {each: cpg.Response[each.name] for each in cpg.Request if each.name in cpg.Response.__members__},
+    "quorum": {each: quorum.Response[each.name] for each in quorum.Request},
+    "votequorum": dict.fromkeys(votequorum.Request, votequorum.Response.STATUS)
+    | {votequorum.Request.GETINFO: votequorum.Response.GETINFO},
 }
+"""The id of the response to each request."""
 PATIENCE: Final = 10.0
 """Seconds that an answer may take when nothing is wrong any more."""
 GENERIC_ERROR: Final = 0
@@ -43,7 +45,7 @@ def check(history: History) -> Iterator[Violation]:
     for client in journal.clients:
         for entry in client.entries:
             for node_id, pid, reason in entry.left if isinstance(entry, Changed) else ():
-                if reason == Reason.LEAVE and (client.group, node_id, pid) not in leavers:
+                if reason == cpg.Reason.LEAVE and (client.group, node_id, pid) not in leavers:
                     expected = f"{client} should not be told that {node_id}:{pid} has asked to leave"
                     yield PROPERTY.broken(client.node_id, entry.time, expected)
     for node_id, connection in journal.leftover:

@@ -143,10 +143,8 @@ def _hasty(stack: Stack) -> None:
 class _KeepsEverything(Port):
     """Queues sync data as if it belonged to no round."""
 
-    def submit(
-        self, group: Group, messages: Sequence[bytes], queue: Queue = Queue.NORMAL, tag: int = 0, now: float = 0.0
-    ) -> None:
-        super().submit(group, messages, queue, 0 if queue is Queue.SYNC else tag, now)
+    def submit(self, group: Group, messages: Sequence[bytes], queue: Queue = Queue.NORMAL, tag: int = 0) -> None:
+        super().submit(group, messages, queue, 0 if queue is Queue.SYNC else tag)
 
 
 class _NeverForms(Port):

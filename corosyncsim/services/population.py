@@ -14,7 +14,8 @@ from coroipc.errors import Interrupted, NotExist, TryAgain
 from coroipc.library import Sleep, call
 from coroipc.map_values import ValueType
 from corosyncsim.history import Message, Process
-from corosyncsim.node import Power, RingCore, SimulatedNode
+from corosyncsim.node import Power, SimulatedNode
+from corosyncsim.ring_user import RingCore
 from corosyncsim.services.journal import Changed, ClientJournal, Heard, Place
 from corosyncsim.services.member import AGAIN, Member
 from corosyncsim.services.options import BATCHES, Options

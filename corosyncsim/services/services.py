@@ -14,7 +14,8 @@ from corosyncd.engines.engine import Engine
 from corosyncd.icmap import runtime_keys
 from corosyncd.icmap.values import Value, text, uint8, uint32
 from corosyncsim.history import Process
-from corosyncsim.node import Power, RingCore, SimulatedNode
+from corosyncsim.node import Power, SimulatedNode
+from corosyncsim.ring_user import RingCore
 from corosyncsim.services.connections import Peer
 from corosyncsim.services.journal import ClientJournal, Journal, NodeEvent
 from corosyncsim.services.options import Options
@@ -73,8 +74,7 @@ class Services:
         if self.options.wait_for_all:
             keys["quorum.wait_for_all"] = uint8(1)
         published = {"block_unlisted_ips": 1, **self.parameters.published}
-        timers = {0: runtime_keys.ping_timers(published["token"])}
-        return [*keys.items(), *self.settings.items(), *runtime_keys.totem_parameters(published, timers)]
+        return [*keys.items(), *self.settings.items(), *runtime_keys.totem_parameters(published)]
 
     # Programs.
 

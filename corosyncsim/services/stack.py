@@ -40,7 +40,8 @@ from corosyncd.totem.events import NO_RING, Configuration, ConfigurationKind, Gr
 from corosyncd.totem.packing import GROUP_HEADERS
 from corosyncd.totem.ring import Ring
 from corosyncsim.history import Process
-from corosyncsim.node import Power, RingCore, SimulatedNode
+from corosyncsim.node import Power, SimulatedNode
+from corosyncsim.ring_user import RingCore
 from corosyncsim.services.connections import Peer
 from corosyncsim.services.engine_process import EngineProcess
 from corosyncsim.services.journal import Death, Decided, Departed, GivenUp, Keyed, Reloaded, Synchronised
@@ -97,12 +98,10 @@ class Port:
     def confirmed(self, place: int, *, everywhere: bool) -> bool:
         return self._core.confirmed(place, everywhere=everywhere)
 
-    def submit(
-        self, group: Group, messages: Sequence[bytes], queue: Queue = Queue.NORMAL, tag: int = 0, now: float = 0.0
-    ) -> None:
+    def submit(self, group: Group, messages: Sequence[bytes], queue: Queue = Queue.NORMAL, tag: int = 0) -> None:
         stack = self._stack
         stack.services.rounds.sent(stack.node.node_id, stack.executive.ring_id, queue, messages)
-        self._core.submit(group, messages, queue, tag, now)
+        self._core.submit(group, messages, queue, tag)
 
     def withdraw(self, tag: int) -> int:
         return self._core.withdraw(tag)
@@ -110,8 +109,8 @@ class Port:
     def queued_bytes(self, tag: int) -> int:
         return self._core.queued_bytes(tag)
 
-    def synchronization_complete(self, now: float) -> None:
-        self._core.synchronization_complete(now)
+    def synchronization_complete(self) -> None:
+        self._core.synchronization_complete()
 
     def force_gather(self, now: float) -> None:
         self._core.force_gather(now)

@@ -20,7 +20,7 @@ from tests.chaos.trial import TOTEM, Outcome, Plan, Trial
 
 EXIT_VIOLATED, EXIT_MISSING = 1, 2
 NODES_LIMIT = 16
-SHOWN_LIMIT = 20
+SHOWN_LIMIT = 8
 
 
 def main() -> int:
@@ -47,6 +47,7 @@ def main() -> int:
         return 0
     for text in outcome.violations[:SHOWN_LIMIT]:
         print(f"violated: {text}")
+    print(*outcome.excerpts, sep="\n")
     again = (
         f"python -m tests.chaos --seed {plan.seed} --corosyncd {plan.corosyncd} --upstream {plan.upstream} "
         f"--transport {plan.transport} --minutes {plan.minutes:g}"

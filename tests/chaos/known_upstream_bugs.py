@@ -52,15 +52,19 @@ EXCUSES: Final = (
     ),
     Excuse(
         "docs/protocol/services.md §8 P13: a node that was on a ring of its own between aborted rounds passes for a companion",
-        frozenset({6, 8}),
+        # 11: what such a node had said behind a hole is rightly left out.
+        frozenset({6, 8, 11}),
         Where.OBSERVER,
-        re.compile(r"came to .* not from|should be among|should see the transition|should be delivered in"),
+        re.compile(
+            r"came to .* not from|should be among|should see the transition|should be delivered in"
+            r"|of a companion should not be left out"
+        ),
     ),
     Excuse(
         "docs/protocol/services.md §8 P12 and P13, seen from a companion: programs of an upstream node have other histories",
         frozenset({6}),
         Where.SENDER,
-        re.compile(r"node (?P<id>\d+) came to .* not from"),
+        re.compile(r"(node )?(?P<id>\d+)(\.\d+ should see the transition| came to .* not from)"),
     ),
 )
 

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from bisect import bisect
+from itertools import groupby
+from operator import itemgetter
 from pathlib import Path
 
 from corosyncd.totem.events import RingId
 from corosyncsim.checkers.quorum import Belief
-from corosyncsim.group_views import Address, Changed, DeliveredMessage, GroupEvent, RingChange
+from corosyncsim.group_views import Address, Changed, DeliveredMessage, GroupEvent, Program, RingChange
 
 ROUND_REASONS = frozenset({3, 4, 5})
 """Of cpg: node down, node up, process down. A join (1) and a leave (2) never come from a synchronisation."""
@@ -71,3 +74,29 @@ def beliefs(node_id: int, lines: list[list[str]], origin: float, end: float) -> 
             members = frozenset(map(int, words[4:]))
             found.append(Belief(node_id, begins, ends, words[2] == "yes", ring_id(words[3]), members))
     return found
+
+
+def around(program: Program, time: float, lines: int) -> list[str]:
+    """What a program was told before and after ``time``; messages of one sender in a row are one line."""
+    told: list[tuple[float, str]] = []
+    for sender, run in groupby(program.told, lambda event: getattr(event, "sender", None)):
+        events = list(run)
+        if sender is None:
+            told += [(event.time, _describe(event)) for event in events]
+        else:
+            first, last = (event.number for event in (events[0], events[-1]) if isinstance(event, DeliveredMessage))
+            told.append((events[0].time, f"messages {first} to {last} of {_name(sender)}"))
+    place = bisect(told, time, key=itemgetter(0))
+    return [f"{when:.6f} {text}" for when, text in told[max(0, place - lines // 2) : place + lines // 2]]
+
+
+def _describe(event: GroupEvent) -> str:
+    if isinstance(event, RingChange):
+        return f"ring {event.ring_id} with the nodes {', '.join(map(str, sorted(event.nodes)))}"
+    assert isinstance(event, Changed)
+    left, joined = (", ".join(map(_name, sorted(group))) or "nobody" for group in (event.left, event.joined))
+    return f"{left} left, {joined} joined"
+
+
+def _name(address: Address) -> str:
+    return f"{address.node_id}:{address.pid}"

@@ -9,6 +9,7 @@ import time
 from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
+from itertools import islice
 from pathlib import Path
 from random import Random
 from typing import Final
@@ -23,7 +24,7 @@ from tests.chaos import checks, known_upstream_bugs
 from tests.chaos.injector import Injector
 from tests.chaos.leaks import Ledger, left_in_shared_memory
 from tests.chaos.plan import Kind, draw
-from tests.chaos.transcripts import Transcript, beliefs
+from tests.chaos.transcripts import Transcript, around, beliefs
 from tests.chaos.workload import KINDS, Member, Workload
 from tests.interop.transcripts import compile_participant
 
@@ -44,6 +45,7 @@ is not our matter; what never happens shows all the same."""
 CLEAN_UP_SECONDS: Final = 30.0
 """For engines to remove the files of programs that have ended."""
 STEP_SECONDS: Final = 0.02
+EXCERPT_LINES: Final = 12
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,6 +75,8 @@ class Outcome:
     overlap_seconds: float = 0.0
     excused: Counter[str] = field(default_factory=Counter)
     violations: list[str] = field(default_factory=list)
+    excerpts: list[str] = field(default_factory=list)
+    """What the program of the first violation was told around it, and what one of another node was."""
     growth: str = ""
 
 
@@ -241,7 +245,14 @@ class Trial:
         if known_bug is not None:
             self.outcome.excused[known_bug] += 1
             return
-        at = f" [{members[violation.node_id - 1]}]" if 1 <= violation.node_id <= len(members) else ""
+        at = ""
+        if 1 <= violation.node_id <= len(members):
+            observer = members[violation.node_id - 1]
+            at = f" [{observer}]"
+            if not self.outcome.excerpts:
+                others = (member for member in members if member.node is not observer.node and member.ended_at is None)
+                for member in (observer, *islice(others, 1)):
+                    self.outcome.excerpts += [f"{member} was told:", *around(member.program, violation.time, EXCERPT_LINES)]
         self.outcome.violations.append(f"round {number}: {violation}{at}")
 
     def _look_for_leaks(self, lab: Lab) -> None:

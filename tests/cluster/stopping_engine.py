@@ -11,7 +11,7 @@ from corosyncd.engines.engine import Description, Engine
 
 IN_STEP = "stopping.in_step"
 AT_ACTIVATION = "stopping.at_activation"
-"""Keys: the process to stop when this engine's step comes, and when it is to apply it. All gates are closed at both times."""
+"""Keys: the process to stop when this engine's step comes, and when it is to apply it. No engine admits requests then."""
 
 
 class Stopping(Engine):

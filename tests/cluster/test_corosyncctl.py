@@ -3,12 +3,18 @@
 from __future__ import annotations
 
 import json
+import os
+import signal
 import subprocess
 import sys
 from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
 
 import pytest
 
+from corosyncctl.snapshot import take
+from corosyncctl.tool import Failed
 from corosynclab import DEADLINE, Lab, Node
 
 NODES = [("node1", True, 1), ("node2", True, 1), ("node3", True, 1)]
@@ -60,6 +66,9 @@ def test_a_whole_cluster(cluster: Lab) -> None:
     assert ctl(node, "quorum --without 2 3")[0] == 2
     assert ctl(node, "quorum --without node9") == (1, "corosyncctl: no node node9; there are node1, node2, node3\n")
     assert ctl(node, "leave --check") == (0, "This node may leave: the others stay quorate.\n")
+    assert ctl(node, "expel node1") == (1, "corosyncctl: node1 is this node; corosyncctl leave stops it in order\n")
+    assert ctl(node, "wait --members node9") == (1, "corosyncctl: no node node9; there are node1, node2, node3\n")
+    assert ctl(node, "quorum expect 9") == (1, "corosyncctl: 9 does not fit the 3 votes that are there; expect 3 to 5\n")
     assert ctl(node, "groups") == (0, "No program has joined a group.\n")
 
 
@@ -72,7 +81,92 @@ def test_the_map(cluster: Lab) -> None:
     assert ctl(node, "map --json list example.") == (0, '{"example.answer": 43}\n')
     assert ctl(node, "map set example.answer many --type u8") == (1, "corosyncctl: many is not valid u8 type value\n")
     assert ctl(node, "map delete example.answer") == (0, "")
+    assert ctl(node, "map set totem.version 3")[1].startswith("corosyncctl: totem.version is read-only; ")
     assert ctl(node, "map get example.answer") == (1, NO_KEY)
+
+
+def findings(node: Node) -> tuple[int, dict[str, dict[str, str]]]:
+    """Exit status of ``doctor``, and its findings by rule."""
+    status, text = ctl(node, f"doctor --json --config {node.file}")
+    return status, {finding["rule"]: finding for finding in json.loads(text)["findings"]}
+
+
+@pytest.mark.extensive
+def test_the_doctor_compares_the_file_with_the_daemon(cluster: Lab) -> None:
+    node = cluster[1]
+    status, found = findings(node)
+    assert status == 1  # The lab's ring is not encrypted.
+    assert found["cluster"]["measured"] == "quorate: 3 votes of 3, 2 needed"
+    assert found["configuration"]["measured"] == f"{node.file} is good, and in force"
+    assert found["timeouts"]["measured"] == "a lost host stops the cluster for 8.0 s"
+    assert found["encryption"]["severity"] == "warn"
+    cluster.configure(node, totem={"token": 2000})
+    assert findings(node)[1]["configuration"]["measured"] == "the daemon runs with totem.token unset, the file has 2000"
+    cluster.configure(node)
+
+
+FOURTH_NODE = """\
+Takes effect at once
+  totem.token           unset → 1000
+  nodelist              + node4 (id 4, 127.0.0.4)
+Needs a restart of every node
+  totem.netmtu          unset → 1400
+Consequences
+  a lost host is found  8.0 s → 5.1 s
+  votes needed          2 → 3
+Nothing was changed.
+"""
+
+
+@pytest.mark.extensive
+def test_a_dry_run_says_what_the_reload_then_does(cluster: Lab) -> None:
+    node = cluster[1]
+    dry_run = f"reload --dry-run --config {node.file}"
+    assert ctl(node, dry_run) == (0, "A reload would change nothing on this node.\n")
+    nodes = [*cluster.configuration(node)["nodelist"]["node"], {"name": "node4", "nodeid": 4, "ring0_addr": "127.0.0.4"}]
+    for each in cluster:
+        cluster.configure(each, totem={"token": 1000, "netmtu": 1400}, nodelist={"node": nodes})
+    assert ctl(node, dry_run) == (0, FOURTH_NODE)
+    assert "3 votes of 3, 2 needed" in ctl(node, "quorum")[1]
+    assert ctl(node, "reload")[0] == 0
+    assert "3 votes of 4, 3 needed" in ctl(node, "quorum")[1]
+    assert ctl(node, dry_run)[1].startswith("Needs a restart of every node\n  totem.netmtu  unset → 1400\n")
+    for each in cluster:
+        cluster.configure(each)
+    assert "- node4 (id 4, 127.0.0.4)" in ctl(node, dry_run)[1]
+    assert ctl(node, "reload")[0] == 0
+    assert "3 votes of 3, 2 needed" in ctl(node, "quorum")[1]
+
+
+@pytest.mark.parametrize(
+    ("changes", "reason"),
+    [
+        ({"totem": {"token": "many"}}, 'totem.token: found "many"'),
+        ({"totem": {"transport": "udp"}}, "cannot change its transport from udpu to udp"),
+        ({"nodelist": {"node": [{"nodeid": 1, "ring0_addr": "127.0.0.8"}]}}, "addr changed from 127.0.0.1 to 127.0.0.8"),
+    ],
+)
+def test_a_dry_run_names_why_the_reload_is_refused(cluster: Lab, changes: dict[str, Any], reason: str) -> None:
+    node = cluster[1]
+    cluster.configure(node, **changes)
+    status, text = ctl(node, f"reload --dry-run --config {node.file}")
+    assert status == 1
+    assert reason in text
+    assert text.endswith("A reload would be refused: this node would keep its settings.\n")
+    assert ctl(node, "reload")[0] == 1
+    cluster.configure(node)
+
+
+def test_a_daemon_that_does_not_answer_is_not_waited_for(cluster: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("corosyncctl.snapshot.ANSWER_SECONDS", 0.5)
+    monkeypatch.setenv("COROSYNC_INSTANCE", str(cluster[1].instance))
+    take()
+    cluster[1].signal(signal.SIGSTOP)
+    try:
+        with pytest.raises(Failed, match="the daemon has not answered"):
+            take()
+    finally:
+        cluster[1].signal(signal.SIGCONT)
 
 
 def test_without_one_node_and_then_without_two(cluster: Lab) -> None:
@@ -83,11 +177,19 @@ def test_without_one_node_and_then_without_two(cluster: Lab) -> None:
     status, text = ctl(node, "status")
     assert status == 1
     assert "○ node3             -  127.0.0.3  down" in text
+    assert text.endswith("\n\ncorosyncctl explain says why.\n")
+    assert ctl(node, "wait --members all --timeout 0") == (1, "corosyncctl: after 0 s node3 is missing\n")
     assert ctl(node, "leave") == (
         1,
         "Refused: without this node 1 vote is left, 2 are needed; the others would stop their services.\n"
-        "Bring node3 back first, or leave anyway with --force.\n",
+        "Bring node3 back first, or do it anyway with --force.\n",
     )
+    assert ctl(node, "expel node2") == (
+        1,
+        "Refused: without node2 1 vote is left, 2 are needed; the others would stop their services.\n"
+        "Bring node3 back first, or do it anyway with --force.\n",
+    )
+    assert ctl(node, "quorum --without node3") == (1, "corosyncctl: node3 is no member; members are node1, node2\n")
     assert ctl(node, "expel node3") == (1, "corosyncctl: node3 is no member; members are node1, node2\n")
     assert ctl(cluster[2], "leave --force") == (0, "This node's daemon stops.\n")
     cluster[2].wait_end()
@@ -116,8 +218,73 @@ def test_the_flight_record(cluster: Lab) -> None:
     ]
 
 
+def record_of(node: Node) -> str:
+    return f"--record node{node.number}={node.state}/fdata-events-0.jsonl"
+
+
+def test_why_the_others_left(cluster: Lab) -> None:
+    node = cluster[1]
+    status, text = ctl(node, "explain")
+    assert status == 0
+    assert "node2 left at " in text
+    assert (
+        ": it was stopped in order.\nThis is likely, not certain: there is no record of node2 and node3 here; add --ssh" in text
+    )
+    assert ": node1 ended its daemon (an administrator ran corosyncctl expel).\n" in text
+    status, text = ctl(node, f"explain node3 {record_of(cluster[3])}")
+    assert "This is certain.\n" in text
+    status, text = ctl(cluster[3], f"explain node3 --config {cluster[3].file}")
+    assert "node1 ended its daemon" in text
+    assert ctl(node, "explain node9") == (1, "corosyncctl: no node node9; there are node1, node2, node3\n")
+    assert ctl(node, "explain node3 --record node3") == (1, "corosyncctl: --record needs NODE=FILE, not node3\n")
+
+
+SSH = """\
+#!/bin/sh
+while [ "$1" != -- ]; do shift; done
+export COROSYNC_INSTANCE={lab}-${{2#node}}
+exec {python} -m $3
+"""
+"""A node's name leads to its daemon in the lab."""
+
+
+def test_the_records_of_others_come_through_ssh(cluster: Lab, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    program = tmp_path / "ssh"
+    program.write_text(SSH.format(lab=cluster.name, python=sys.executable))
+    program.chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
+    cluster.start(3)
+    cluster[3].kill()
+    cluster[1].wait_members({1})
+    status, text = ctl(cluster[1], "explain node3")
+    assert status == 0
+    assert "This is likely, not certain" in text
+    cluster.start(3)
+    status, text = ctl(cluster[1], "explain node3 --ssh --json")
+    assert status == 0
+    complaint, text = text.splitlines()
+    assert complaint.startswith("corosyncctl: no record of node2: ")
+    answer = json.loads(text)
+    assert answer["records"] == [1, 3]
+    assert [(each["name"], each["cause"], each["confidence"]) for each in answer["explanations"]] == [
+        ("node3", "daemon failed", "certain")
+    ]
+    cluster[3].stop()
+
+
+def test_a_caller_that_has_closed_its_output_gets_the_status(cluster: Lab) -> None:
+    command = f"exec {sys.executable} -m corosyncctl --instance {cluster[1].instance} >&-"
+    done = subprocess.run(
+        ["sh", "-c", command], env=cluster[1].environment(), stderr=subprocess.PIPE, timeout=DEADLINE, check=False
+    )
+    assert (done.returncode, done.stderr) == (2, b"")  # No quorum.
+
+
 def test_where_no_daemon_runs(cluster: Lab) -> None:
     status, text = ctl(cluster[3], "status")
     assert status == 3
     assert f"no daemon of the instance {cluster[3].instance} answers on this host; start it" in text
+    status, found = findings(cluster[3])
+    assert status == 3
+    assert (found["cluster"]["severity"], found["configuration"]["severity"]) == ("fail", "pass")
     assert ctl(cluster[3], "wait --timeout 0") == (1, "corosyncctl: after 0 s no daemon answers on this host\n")

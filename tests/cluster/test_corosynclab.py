@@ -13,6 +13,7 @@ import pytest
 
 import libcpg
 from corosynclab import DEADLINE, Lab, LabError
+from tests.series import series
 
 PAGE = (Path(__file__).resolve().parents[2] / "docs/testing_clusters.md").read_text()
 PROMPT = "lab> "
@@ -25,6 +26,7 @@ def keeper(name: str, folder: Path) -> subprocess.Popen[str]:
     return subprocess.Popen(command, stdin=pipe, stdout=pipe, stderr=pipe, text=True, env=os.environ | {"TMPDIR": str(folder)})
 
 
+@pytest.mark.extensive
 def test_a_session_goes_as_the_page_shows_and_leaves_nothing(tmp_path: Path) -> None:
     (session,) = re.findall(r"```console\n\$ python -m corosynclab\n(.*?)```", PAGE, re.DOTALL)
     lines = session.splitlines()
@@ -38,7 +40,7 @@ def test_a_session_goes_as_the_page_shows_and_leaves_nothing(tmp_path: Path) -> 
     assert list(tmp_path.iterdir()) == []
 
 
-@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
+@pytest.mark.parametrize("number", series([signal.SIGINT, signal.SIGTERM]))
 def test_wrong_commands_are_answered_and_a_signal_ends_everything(tmp_path: Path, number: int) -> None:
     with keeper(f"test{os.getpid()}", tmp_path) as process:
         assert process.stdin is not None
@@ -56,6 +58,7 @@ def test_wrong_commands_are_answered_and_a_signal_ends_everything(tmp_path: Path
     assert list(tmp_path.iterdir()) == []
 
 
+@pytest.mark.extensive
 def test_the_survivors_are_told_of_a_dead_node(local_cluster):
     lab = local_cluster(3, totem={"token": 1000})
     with lab[1].connect(libcpg.Cpg) as first, lab[2].connect(libcpg.Cpg) as second:
@@ -68,6 +71,7 @@ def test_the_survivors_are_told_of_a_dead_node(local_cluster):
         assert [(address.nodeid, address.reason) for address in next(events).left] == [(2, libcpg.Reason.NODE_DOWN)]
 
 
+@pytest.mark.extensive
 def test_a_node_that_starts_while_it_is_cut_off_stays_alone_until_the_network_is_healed() -> None:
     with Lab(3, totem={"token": 1000, "token_coefficient": 0}) as lab:
         lab.cut(3)

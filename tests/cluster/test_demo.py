@@ -73,6 +73,7 @@ def check(status: int, output: str, temporary: Path) -> None:
     assert list(temporary.iterdir()) == []
 
 
+@pytest.mark.extensive
 def test_every_claim_of_the_demo_holds_and_nothing_is_left(tmp_path: Path) -> None:
     check(*run_demo(tmp_path, Path(sys.executable), {}), tmp_path)
 
@@ -109,6 +110,7 @@ def interpreter_for_nobody() -> tuple[Path, dict[str, str]]:
     pytest.skip(f"an ordinary user can run the daemon of {CHECKOUT} neither with {sys.executable} nor with {system}")
 
 
+@pytest.mark.extensive
 @pytest.mark.skipif(os.geteuid() != 0, reason="the tests run as an ordinary user already")
 def test_every_claim_of_the_demo_holds_for_a_user_without_rights() -> None:
     python, environment = interpreter_for_nobody()
@@ -117,6 +119,7 @@ def test_every_claim_of_the_demo_holds_for_a_user_without_rights() -> None:
         check(*run_demo(Path(name), python, environment, NOBODY), Path(name))
 
 
+@pytest.mark.extensive
 def test_an_interrupted_demo_cleans_up(tmp_path: Path) -> None:
     with subprocess.Popen(
         [sys.executable, "-u", "-m", "demo"],

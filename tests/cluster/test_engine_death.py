@@ -146,6 +146,14 @@ def test_an_engine_that_takes_no_part_in_synchronisation_comes_back_without_a_me
             assert list(tracker.events(0.0)) == []
 
 
+def test_engines_that_share_a_process_die_and_come_back_together(cluster: Lab) -> None:
+    struck = cluster[1]
+    os.kill(struck.pid_of("pload, mon, wd"), signal.SIGKILL)
+    for engine in ("pload", "mon", "wd"):
+        struck.wait_logged(f"Engine {engine} is back after death 1 of this node's life")
+
+
+@pytest.mark.extensive
 def test_programs_on_other_nodes_lose_nothing_when_an_engine_dies_under_load(cluster: Lab) -> None:
     struck = cluster[3]
     with ExitStack() as stack:

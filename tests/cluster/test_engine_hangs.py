@@ -93,6 +93,7 @@ def test_a_loss_of_quorum_is_told_though_the_quorum_engine_hangs_over_the_decisi
             node.wait_members(ALL, quorate=True)
 
 
+@pytest.mark.extensive
 def test_an_engine_that_gets_no_processor_is_waited_for() -> None:
     with Lab(1) as cluster:
         cluster.start()

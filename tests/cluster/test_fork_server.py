@@ -151,7 +151,7 @@ def test_an_engine_inherits_nothing_of_its_siblings(fork_server: ForkServer) -> 
 
 
 def test_real_time_priority_is_set_or_its_refusal_said_once(fork_server: ForkServer) -> None:
-    executives = [Executive(fork_server, below_maximum=1) for _ in range(2)]
+    executives = [Executive(fork_server, realtime=True) for _ in range(2)]
     said = reports(fork_server, 2)
     while sum(isinstance(report, Spawned) for report in said) < 2:
         said += reports(fork_server, 1)

@@ -5,6 +5,8 @@ from __future__ import annotations
 import os
 import signal
 
+import pytest
+
 from corosynclab import Lab, wait_until
 
 
@@ -25,6 +27,7 @@ def test_the_log_and_the_stores_are_replaced_and_the_node_goes_on() -> None:
 REASON = "the fork server was killed by SIGKILL, and the engines with it"
 
 
+@pytest.mark.extensive
 def test_a_node_whose_fork_server_was_killed_ends_and_says_so() -> None:
     with Lab(1) as cluster:
         cluster.start()

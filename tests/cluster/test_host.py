@@ -43,6 +43,7 @@ def assert_removed(segments: dict[int, tuple[int, int]]) -> None:
     assert keys("sem").isdisjoint(key for pair in segments.values() for key in pair)
 
 
+@pytest.mark.extensive
 def test_links_in_system_v_memory_carry_a_ring_and_leave_no_segment_behind() -> None:
     with Lab(2, system={"link_semaphores": "sysv"}) as cluster:
         cluster.start()
@@ -80,6 +81,7 @@ def processor_seconds(node: Node) -> float:
     return ticks / os.sysconf("SC_CLK_TCK")
 
 
+@pytest.mark.extensive
 def test_an_idle_node_hardly_uses_the_processor(capsys: pytest.CaptureFixture[str]) -> None:
     with Lab(3) as cluster:
         cluster.start()

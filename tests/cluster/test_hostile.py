@@ -96,6 +96,7 @@ def _complete(cpg: Cpg, count: int) -> bool:
     return any(len(change.members) == count for change in changes)
 
 
+@pytest.mark.extensive
 def test_random_truncated_oversized_and_foreign_datagrams_leave_the_configuration_alone_and_are_counted(
     cluster: Lab, attacker: Callable[[bytes], None]
 ) -> None:
@@ -116,7 +117,7 @@ def test_random_truncated_oversized_and_foreign_datagrams_leave_the_configuratio
             for size in range(0, end, 7):
                 attacker(frame[:size])
         for _ in range(200):
-            attacker(wire.encode(foreign_token._replace(seq=rng.getrandbits(32), token_seq=rng.getrandbits(32))))
+            attacker(wire.encode_orf_token(foreign_token._replace(seq=rng.getrandbits(32), token_seq=rng.getrandbits(32))))
         for kind in range(6):
             attacker(wire.MAGIC.to_bytes(2, "little") + bytes((wire.VERSION, kind)) + bytes(LARGEST_DATAGRAM - 4))
         unknown = wire.MAGIC.to_bytes(2, "little") + bytes((wire.VERSION, UNKNOWN_TYPE)) + bytes(20)

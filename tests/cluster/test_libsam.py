@@ -39,6 +39,7 @@ def supervised(cluster: Lab, policy: Policy = QUORUM_RESTART, interval_ms: int =
     return Supervised(cluster[1].popen(sys.executable, "-m", "tests.cluster.supervised_program", *arguments))
 
 
+@pytest.mark.extensive
 def test_a_hung_program_is_warned_killed_and_restarted(cluster: Lab, cmap: Cmap) -> None:
     check_that_a_hung_program_is_restarted(supervised(cluster), cmap)
 
@@ -47,6 +48,7 @@ def test_a_program_marked_failed_is_not_restarted(cluster: Lab, cmap: Cmap) -> N
     check_that_a_program_marked_failed_stays_in_the_map(supervised(cluster), cmap)
 
 
+@pytest.mark.extensive
 def test_a_program_that_loses_quorum_is_killed_and_the_restarted_engine_waits_for_quorum(cluster: Lab, cmap: Cmap) -> None:
     program = supervised(cluster)
     program.expect("started")
@@ -88,6 +90,7 @@ def test_a_start_answers_once_with_both_integrations(cluster: Lab, cmap: Cmap) -
     assert program.end() == 0
 
 
+@pytest.mark.extensive
 def test_a_program_outlives_its_daemon_only_without_the_policy_quorum(cluster: Lab) -> None:
     # Nobody hangs here: a heartbeat that comes late on a busy machine must not look so.
     with_quorum = supervised(cluster, interval_ms=5 * INTERVAL_MS)

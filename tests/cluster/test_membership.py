@@ -48,6 +48,7 @@ def test_the_others_go_on_without_a_killed_node_and_take_it_back(cluster: Lab) -
     assert again[0].ring_sequence > without[0].ring_sequence
 
 
+@pytest.mark.extensive
 def test_a_ring_of_restarted_nodes_is_newer_than_all_before(cluster: Lab) -> None:
     formed = cluster[1].wait_members({1, 2, 3}).ring_sequence
     for node in cluster:
@@ -77,6 +78,7 @@ def test_a_node_that_is_stopped_says_farewell_and_nobody_waits_for_the_token_tim
         assert not (cluster[3].run_dir / "corosync.pid").exists()
 
 
+@pytest.mark.extensive
 def test_one_of_two_nodes_keeps_quorum_and_alone_gets_none_before_it_has_seen_the_other() -> None:
     with Lab(2, totem=TOKEN, quorum={"two_node": 1}) as cluster:
         cluster[1].start()
@@ -91,6 +93,7 @@ def test_one_of_two_nodes_keeps_quorum_and_alone_gets_none_before_it_has_seen_th
         cluster[1].wait_members({1}, quorate=True)
 
 
+@pytest.mark.extensive
 def test_a_majority_that_waits_for_all_gets_quorum_with_the_last_node_and_keeps_it() -> None:
     with Lab(3, totem=TOKEN, quorum={"wait_for_all": 1}) as cluster:
         for number in (1, 2):
@@ -128,6 +131,7 @@ def test_what_a_program_sets_of_the_ring_and_the_log_is_in_force_at_once() -> No
             node.wait_members({1})
 
 
+@pytest.mark.extensive
 def test_a_reload_takes_nodes_in_and_out_and_neither_moves_nor_renames_one() -> None:
     with Lab(3, totem=TOKEN) as cluster:
         entries = cluster.configuration(cluster[1])["nodelist"]["node"]

@@ -58,6 +58,7 @@ def test_messages_of_every_size_arrive_whole_at_all(cluster: Lab) -> None:
         assert all(cpg.dropped_messages == 0 for cpg in members)
 
 
+@pytest.mark.extensive
 def test_three_nodes_that_send_at_once_agree_on_one_order_and_lose_nothing(
     cluster: Lab, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -7,6 +7,8 @@ import os
 import signal
 from pathlib import Path
 
+import pytest
+
 from corosynclab import Lab, wait_until
 
 REQUESTS = (signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2)
@@ -40,8 +42,12 @@ def test_hup_to_all_processes_of_a_node_makes_every_node_reload_and_nothing_dies
         one.wait_logged("SIGUSR2 has no effect")
         assert family.items() <= one.processes().items()
         assert not one.logged("has died")
+        # Upstream's name: ``killall -HUP corosync`` and ``pcs cluster kill`` find this one, and it takes the others along.
+        executive = one.pid_of("executive")
+        assert [pid for pid in family if Path(f"/proc/{pid}/comm").read_text() == "corosync\n"] == [executive]
 
 
+@pytest.mark.extensive
 def test_signals_that_come_during_the_start_wait_until_the_node_runs() -> None:
     with Lab(1) as cluster:
         node = cluster[1]
@@ -53,6 +59,7 @@ def test_signals_that_come_during_the_start_wait_until_the_node_runs() -> None:
         node.wait_logged("Configuration was reloaded: nothing has changed")
 
 
+@pytest.mark.extensive
 def test_signals_that_come_during_the_stop_change_nothing() -> None:
     with Lab(1) as cluster:
         cluster.start()

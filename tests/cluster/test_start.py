@@ -13,6 +13,7 @@ from typing import Any
 import pytest
 
 from corosynclab import DEADLINE, Lab, Node, wait_until
+from tests.series import series
 
 USAGE, CONFIGURATION, NO_SERVICES, TOTEM, STATE_DIRECTORY = 1, 8, 13, 15, 16
 NO_LOCK, RUNNING, SERVICE, RING_STORE = 17, 18, 20, 21
@@ -119,6 +120,7 @@ def test_in_the_background_the_caller_and_the_log_say_why(cluster: Lab, node: No
     assert reason in logfile.read_text()
 
 
+@pytest.mark.extensive
 def test_in_the_background_a_second_daemon_is_refused_to_its_caller(cluster: Lab) -> None:
     first, second = cluster
     done = command(first)
@@ -142,6 +144,7 @@ def test_help_and_a_wrong_option_end_with_upstream_s_status(node: Node, option: 
     assert done.stderr.startswith("usage: corosyncd ")
 
 
+@pytest.mark.extensive
 def test_an_address_that_the_host_does_not_have_yet_is_named_and_does_not_stop_it(node: Node) -> None:
     node.file.write_text(node.file.read_text().replace(node.address, "192.0.2.1"))
     tested = command(node, "-t")
@@ -179,6 +182,7 @@ def test_a_missing_state_directory_is_named(node: Node) -> None:
     assert f"the state directory {node.state} cannot be used: it does not exist" in lines[0]
 
 
+@pytest.mark.extensive
 def test_a_ring_id_file_that_cannot_be_read_is_named(node: Node) -> None:
     file = node.state / "ringid_1"
     file.mkdir()
@@ -235,7 +239,7 @@ OBSTACLES: dict[str, Obstacle] = {
 }
 
 
-@pytest.mark.parametrize("obstacle", OBSTACLES.values(), ids=OBSTACLES)
+@pytest.mark.parametrize("obstacle", series(OBSTACLES.values()), ids=OBSTACLES)
 def test_whatever_a_start_refuses_a_check_refuses_in_the_same_words_and_leaves_nothing(
     cluster: Lab, node: Node, obstacle: Obstacle
 ) -> None:
@@ -253,6 +257,18 @@ def test_whatever_a_start_refuses_a_check_refuses_in_the_same_words_and_leaves_n
     assert node.logged(reason.removeprefix("corosyncd: "))
 
 
+@pytest.mark.extensive
+def test_an_engine_that_cannot_be_loaded_is_named_by_a_check_and_by_the_log_of_a_start(cluster: Lab, node: Node) -> None:
+    cluster.configure(node, engines=[{"name": "toy", "id": 9, "import": "no_such_module:Toy"}])
+    checked = command(node, "-t")
+    assert checked.returncode == NO_SERVICES
+    (reason,) = checked.stderr.splitlines()
+    assert "the engine no_such_module:Toy cannot be loaded (No module named 'no_such_module')" in reason
+    assert refusal(node)[0] == TOTEM
+    node.wait_logged(reason.removeprefix("corosyncd: "))
+
+
+@pytest.mark.extensive
 def test_a_port_that_another_program_has_is_refused_by_a_check_but_not_one_that_the_running_daemon_has(
     cluster: Lab, node: Node
 ) -> None:

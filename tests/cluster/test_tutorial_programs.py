@@ -36,6 +36,7 @@ def test_the_simple_dictionary(cluster: Lab) -> None:
     assert [next_line(first), next_line(first)] == ["{}", "{'colour': 'red'}"]
 
 
+@pytest.mark.extensive
 def test_the_replicated_dictionary(cluster: Lab) -> None:
     first, second = [cluster[1].popen(sys.executable, "-m", "docs.tutorial.service", "3") for _ in range(2)]
     assert next_line(first) == "writable {}"

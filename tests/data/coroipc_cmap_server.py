@@ -83,10 +83,10 @@ class OneKey:
             struct.pack("=Q", handle) + KEY.pack(6, b"test.a") + struct.pack("=i4xB7xB7xQQ", MODIFIED, BINARY, 0, EVENT_SIZE, 0)
         )
         events = [response(NOTIFY, body=head + struct.pack("=I", index).ljust(EVENT_SIZE, b"x")) for index in range(EVENTS)]
-        connection.notify_many(events[:7])
+        connection.notify(events[:7])
         for event in events[7:20]:
-            connection.notify(event)
-        connection.notify_many(events[20:])
+            connection.notify([event])
+        connection.notify(events[20:])
 
 
 async def main() -> None:

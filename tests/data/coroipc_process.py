@@ -19,7 +19,8 @@ from pathlib import Path
 from typing import Any
 
 from coroipc import handshake
-from coroipc.caller import AsyncCaller, BlockingCaller
+from coroipc.async_caller import AsyncCaller
+from coroipc.caller import BlockingCaller
 
 SERVICE = "tst"
 PATIENCE = 30.0
@@ -127,12 +128,13 @@ def running_server(**options: Any) -> Iterator[ServerProcess]:
 class RawClient:
     """A connection whose rings and socket the test writes as it likes."""
 
-    def __init__(self, address: bytes | str, max_message_size: int = handshake.DEFAULT_MAX_MESSAGE_SIZE) -> None:
+    def __init__(self, address: bytes | str, max_message_size: int = handshake.LARGE_MESSAGES) -> None:
         self.socket, self.accepted = handshake.connect(address, max_message_size, PATIENCE)
         self.socket.settimeout(PATIENCE)
-        self.request_header, self.request_data = _map_ring(self.accepted.request_prefix)
-        self.response_header, self.response_data = _map_ring(self.accepted.response_prefix)
-        self.event_header, self.event_data = _map_ring(self.accepted.event_prefix)
+        request, response, event = self.accepted.prefixes
+        self.request_header, self.request_data = _map_ring(request)
+        self.response_header, self.response_data = _map_ring(response)
+        self.event_header, self.event_data = _map_ring(event)
 
     def commit(self, payload: bytes, *, size: int | None = None, magic: int = 0xA1A1A1A1, tokens: int = 1) -> None:
         """Write a chunk into an unwrapped part of the request ring, with lies where given; no wake-up."""

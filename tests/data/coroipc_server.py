@@ -19,6 +19,7 @@ from typing import Any
 import uvloop
 
 from coroipc.messages import REQUEST_HEADER, response
+from coroipc.server import pending_handshakes
 from coroipc.server.connection import Connection
 from coroipc.server.listener import listen
 from coroipc.server.server import Server
@@ -48,7 +49,7 @@ class Recorder:
         self.bodies[connection.identifier] = []
         self.tell("connected", identifier=connection.identifier, pid=connection.pid)
         if self.greet:
-            connection.notify_many([response(9, body=b"%d" % index) for index in range(self.greet)])
+            connection.notify([response(9, body=b"%d" % index) for index in range(self.greet)])
 
     def not_connected(self, client: tuple[int, int, int], reason: str) -> None: ...
 
@@ -87,7 +88,7 @@ class Recorder:
         elif identifier == EVENTS:
             number, size = struct.unpack("<II", body)
             connection.respond(response(EVENTS))
-            connection.notify_many([response(9, body=struct.pack("<I", index) * (size // 4)) for index in range(number)])
+            connection.notify([response(9, body=struct.pack("<I", index) * (size // 4)) for index in range(number)])
         elif identifier == RAISE:
             raise RuntimeError("asked for")
         elif identifier == FLOW:
@@ -102,6 +103,8 @@ async def main(service: str, socket_directory: str, rings: str, options: dict[st
     loop = asyncio.get_running_loop()
     handler = Recorder(options)
     limits = options.get("limits", {})
+    for name, value in options.get("handshakes", {}).items():
+        setattr(pending_handshakes, name, value)
     server = Server(service, listen(service, directory=socket_directory), loop, handler, directory=rings, **limits)
     server.start()
     handler.tell("listening", pid=os.getpid())
@@ -118,7 +121,7 @@ async def main(service: str, socket_directory: str, rings: str, options: dict[st
                 connection.set_flow_control(command["flow"])
         if "events" in command:
             identifier, number, size = command["events"]
-            server.connections[identifier].notify_many([response(9, body=bytes(size))] * number)
+            server.connections[identifier].notify([response(9, body=bytes(size))] * number)
         if "statistics" in command:
             handler.tell("statistics", all=[connection.statistics() for connection in server.connections.values()])
     server.close()

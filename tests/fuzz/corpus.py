@@ -9,7 +9,8 @@ from corosyncd.totem.assembly import Assembly
 from corosyncd.totem.effects import EffectQueue
 from corosyncd.totem.events import Group
 from corosyncd.totem.statistics import Statistics
-from corosyncd.totem.wire import ORDINARY, MalformedFrame, Mcast, decode
+from corosyncd.totem.wire import ORDINARY, MalformedFrame
+from tests.totem_frames import Mcast, decode
 from tests.unit.pcap import udp_payloads
 
 CAPTURES = Path(__file__).resolve().parent.parent / "data" / "captures"

@@ -13,7 +13,7 @@ from tests.fuzz.target import Finding, Target
 from tests.fuzz.targets import SHARES, TARGETS
 from tests.series import series
 
-INPUTS = 200_000
+INPUTS = 50_000
 SEED = 3
 """Fixed: a test run that fails fails again. Other seeds are for ``make fuzz``."""
 

@@ -24,7 +24,7 @@ PROGRAMS = ("pacemakerd", "crm_mon", "crm_node", "crm_resource", "cibadmin")
 AGENT = Path("/usr/lib/ocf/resource.d/pacemaker/Dummy")
 AGENT_STATE = "/run/Dummy-*.state"
 """What the agent believes to run, as files: a node that loses power has none of them when it comes back."""
-_SEED = """
+SEED = """
 <cib crm_feature_set="3.0.14" validate-with="pacemaker-3.0" admin_epoch="0" epoch="1" num_updates="0">
   <configuration>
     <crm_config>
@@ -70,7 +70,7 @@ class Pacemaker:
             folder.mkdir(mode=0o750)
             shutil.chown(folder, "hacluster", "haclient")
         seed = self._state / "cib" / "cib.xml"
-        seed.write_text(_SEED)
+        seed.write_text(SEED)
         seed.chmod(0o600)
         shutil.chown(seed, "hacluster", "haclient")
 

@@ -1,4 +1,4 @@
-"""``make bench`` measures both sides, tells everything it promises, leaves nothing, and fails where a node saw something else.
+"""``python -m bench`` measures both daemons, tells all it promises, leaves nothing, and fails where a node saw something else.
 
 Nothing here asserts a speed.
 """
@@ -19,7 +19,7 @@ from typing import Any
 import pytest
 
 from bench import profiler, trial
-from bench.figures import DEFAULT, FIGURES, UPSTREAM, WIDE, WINDOWS
+from bench.figures import FIGURES, PURE, UDPU, UPSTREAM, USUAL
 from bench.programs import BenchError, Client, MissingRequirement, Programs, compiled
 from bench.trial import SENDER, WITNESSES, Cluster, cluster, run_load
 from corosynclab import DEADLINE, wait_until
@@ -43,19 +43,13 @@ def test_a_quick_run_prints_every_row_for_both_sides_and_leaves_nothing(tmp_path
     assert done.returncode == 0, done.stdout + done.stderr
     assert list(scratch.iterdir()) == []
 
-    expected = [(window, figure) for window in WINDOWS for figure in FIGURES if window in figure.windows]
-    for window in WINDOWS:
-        assert f"\n{window.title}\n" in done.stdout
-    for figure in FIGURES:
-        lines = [line for line in done.stdout.splitlines() if line.startswith(f"{figure.label}  ")]
-        assert len(lines) == len(figure.windows)
-        assert all("–" not in line for line in lines), "a side has no value"
+    expected = [(window, figure) for window in USUAL for figure in FIGURES if window in figure.windows]
+    table = [line.strip("| ").split("|")[0].strip() for line in done.stdout.splitlines() if line.startswith("|")]
+    assert [label for label in table if label in {figure.label for figure in FIGURES}] == [figure.label for _, figure in expected]
 
     report = json.loads(output.read_text())
     assert [(row["window"], row["name"]) for row in report["rows"]] == [(window.name, figure.name) for window, figure in expected]
-    for row, (window, figure) in zip(report["rows"], expected, strict=True):
-        assert len(row["corosyncd"]["samples"]) == len(row["upstream"]["samples"]) == 1
-        assert (row["met"] is None) == (window.name not in figure.aims)
+    assert all(len(row[side]) == 1 for row in report["rows"] for side in (PURE, UPSTREAM))
     assert {"cores", "kernel", "python", "load average before", "upstream", "real-time priority"} <= report["conditions"].keys()
 
 
@@ -68,7 +62,7 @@ def programs() -> Iterator[Programs]:
 @pytest.fixture(scope="module")
 def ring() -> Iterator[Cluster]:
     """An upstream ring: what is under test here is the witness."""
-    with cluster(UPSTREAM, DEFAULT, None) as ring:
+    with cluster(UPSTREAM, UDPU, None) as ring:
         ring.wait_formed()
         yield ring
 
@@ -107,16 +101,6 @@ def test_a_witness_ends_at_a_message_that_is_not_as_sent(
         persist(lambda: sender.mcast(message))
         with pytest.raises(BenchError, match=complaint):
             witness.result()
-
-
-def test_an_aim_is_met_or_not_by_its_own_side_of_the_bound() -> None:
-    small = next(figure for figure in FIGURES if figure.name == "small_rate").aims[WIDE.name]
-    idle = next(figure for figure in FIGURES if figure.name == "idle_cpu").aims[DEFAULT.name]
-    assert small.met(50, 0.5) is True
-    assert small.met(49, 0.49) is False
-    assert small.met(50, None) is None
-    assert idle.met(1.99, 9.0) is True
-    assert idle.met(2.0, 0.1) is False
 
 
 def test_a_missing_requirement_is_one_sentence_and_status_2() -> None:

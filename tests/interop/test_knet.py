@@ -93,12 +93,31 @@ def test_a_link_is_cut_and_restored_under_load_without_a_new_membership(program:
 def test_the_key_is_changed_under_load_without_a_lost_message(upstream: tuple[int, ...], program: Path) -> None:
     with Lab(3, namespaces=True, upstream=upstream) as lab:
         start(lab, ENCRYPTED)
-        for content, totem in ((b"another key" * 20, ENCRYPTED), (b"a third" * 30, ENCRYPTED | {"crypto_hash": "sha512"})):
+        change_the_key(lab, program, ENCRYPTED)
 
-            def change(content: bytes = content, totem: dict[str, object] = totem) -> None:
-                lab.write_key(content)
-                for node in lab:
-                    lab.configure(node, totem=totem)
-                lab[1].run("corosync-cfgtool", "-R")
 
-            exchange(lab, program, change)
+@pytest.mark.parametrize("upstream", [(1, 2), (1,)], ids=["two upstream", "one upstream"])
+def test_the_token_waits_for_a_node_that_reads_its_file_a_second_late(
+    upstream: tuple[int, ...], program: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Upstream nodes go on to the new key with their next two messages, whoever has not read it yet."""
+    late = "import sys, time\nif 'corosyncd.config' in sys.orig_argv:\n    time.sleep(1)\n"
+    (tmp_path / "sitecustomize.py").write_text(late, encoding="utf-8")
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path))
+    with Lab(3, namespaces=True, upstream=upstream) as lab:
+        totem = ENCRYPTED | {"token": 4000}  # The token waits for half of it.
+        start(lab, totem)
+        change_the_key(lab, program, totem)
+
+
+def change_the_key(lab: Lab, program: Path, totem: dict[str, object]) -> None:
+    """Another key, then a third one with another hash, each by a reload while all programs send."""
+    for content, settings in ((b"another key" * 20, totem), (b"a third" * 30, totem | {"crypto_hash": "sha512"})):
+
+        def change(content: bytes = content, settings: dict[str, object] = settings) -> None:
+            lab.write_key(content)
+            for node in lab:
+                lab.configure(node, totem=settings)
+            lab[1].run("corosync-cfgtool", "-R")
+
+        exchange(lab, program, change)

@@ -18,6 +18,7 @@ from pathlib import Path
 import pytest
 
 from corosynclab import DEADLINE, Lab, Node, wait_until
+from libvotequorum import ExpectedVotesNotification, Track, Votequorum
 from tests.interop.clients import NODES
 from tests.interop.transcripts import Member
 
@@ -84,8 +85,29 @@ def outcome(done: subprocess.CompletedProcess[str], lab: Lab) -> str:
 
 
 def run(node: Node, *commands: tuple[str, ...]) -> str:
-    """The outcomes of commands in a row."""
-    return "".join(outcome(node.run(*command, check=False), node.lab) for command in commands)
+    """The outcomes of commands, each begun when the one before is in force."""
+    text = ""
+    for command in commands:
+        change = SETS_VOTES.search(" ".join(command))
+        with node.connect(Votequorum) if change else contextlib.nullcontext() as votequorum:
+            if votequorum is not None:
+                votequorum.trackstart(flags=Track.CHANGES_ONLY)
+            done = node.run(*command, check=False)
+            if votequorum is not None and change is not None and done.returncode == 0:
+                wait_votes(votequorum, *(int(value or 0) for value in change.groups()))
+        text += outcome(done, node.lab)
+    return text
+
+
+SETS_VOTES = re.compile(rf"{QUORUM} (?:-n (\d+) -v (\d+)|-e \d+)$")
+
+
+def wait_votes(votequorum: Votequorum, number: int, votes: int) -> None:
+    """Until the ring has delivered what corosync-quorumtool has sent: it does not wait for that itself."""
+    if number:
+        wait_until(lambda: votequorum.getinfo(number).votes == votes, f"{votes} votes of node {number}")
+    else:  # The number may be the same as before.
+        assert any(isinstance(event, ExpectedVotesNotification) for event in votequorum.events(DEADLINE))
 
 
 def words(command: str) -> tuple[str, ...]:
@@ -214,6 +236,16 @@ def test_corosyncctl_shows_the_same_on_either_daemon(pair: Pair) -> None:
     upstream, corosyncd = pair.both(lambda node: run(node, *commands))
     assert re.sub(r"ring 1\.\S+|Frames .*", "", corosyncd) == re.sub(r"ring 1\.\S+|Frames .*", "", upstream)
     assert "3 of 3 nodes · quorate: 3 votes of 3, 2 needed" in upstream
+
+
+def test_the_doctor_finds_the_same_on_either_daemon(pair: Pair) -> None:
+    def findings(node: Node) -> str:
+        text = run(node, own(("corosyncctl", "doctor", "-c", str(node.file))))
+        return re.sub(r"/\S+ is good|(?:round trip|priority|memory|losses) .*|\d+ MiB", "", text)
+
+    upstream, corosyncd = pair.both(findings)
+    assert "configuration  , and in force" in upstream
+    assert corosyncd == upstream
 
 
 def test_without_a_daemon_the_commands_of_both_projects_say_the_same() -> None:

@@ -132,7 +132,7 @@ class Ring:
             case ["votes", votes, "of", number]:
                 at.votequorum.setvotes(int(votes), int(number))
             case ["cancel"]:
-                at.cmap.set(CANCEL_KEY, 1)
+                at.cmap.set(CANCEL_KEY, True)  # As u8: for another type upstream goes by what its stack happens to hold.
             case ["device", "register", name]:
                 at.devices.append(QuorumDevice(self.lab[self._number(at)].connect(Votequorum), name))
             case ["device", "rename", name]:

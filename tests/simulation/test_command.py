@@ -18,6 +18,7 @@ from corosyncsim.faults import Plan, draw
 from corosyncsim.history import History
 from corosyncsim.run import Report, execute
 from corosyncsim.summary import Spent, summary
+from tests.series import series
 
 SHORT = ["run", "--seeds", "1-4", "--nodes", "3", "--minutes", "0.05"]
 SPOILT = [*SHORT, "--no-shrink", "--defect", "deliver a message twice"]
@@ -39,7 +40,7 @@ def test_the_package_brings_the_command() -> None:
     assert script.load() is main
 
 
-@pytest.mark.parametrize("level", ["ring", "cluster"])
+@pytest.mark.parametrize("level", series(["ring", "cluster"]))
 def test_the_summary_says_what_was_run(level: str, capsys: pytest.CaptureFixture[str]) -> None:
     assert main([*SHORT, "--level", level]) == 0
     lines = capsys.readouterr().out.splitlines()
@@ -66,7 +67,7 @@ def test_the_figure_of_one_core_is_told_apart_from_what_all_did_together() -> No
     assert lines[2].endswith("2 processes")
 
 
-@pytest.mark.parametrize("arguments", [SHORT, SPOILT], ids=["clean", "spoilt"])
+@pytest.mark.parametrize("arguments", series([SPOILT, SHORT], 0), ids=["spoilt", "clean"])
 def test_several_processes_find_what_one_finds_in_the_same_order(arguments: list[str]) -> None:
     status, lines = what_was_found(arguments)
     assert status == (1 if "--defect" in arguments else 0)
@@ -91,7 +92,7 @@ def test_a_run_that_cannot_be_judged_costs_no_other_seed(
     assert printed.endswith("no violation\nNOT JUDGED: seed 2\n")
 
 
-@pytest.mark.parametrize("jobs", ["1", "2"])
+@pytest.mark.parametrize("jobs", series(["2", "1"]))
 def test_an_interruption_ends_all_and_leaves_what_was_done(jobs: str) -> None:
     arguments = ["run", "--seeds", "1-100000", "--nodes", "3", "--minutes", "0.05", "--jobs", jobs, "--no-shrink"]
     arguments += ["--defect", "deliver a message twice"]
@@ -116,6 +117,7 @@ def test_an_interruption_ends_all_and_leaves_what_was_done(jobs: str) -> None:
         os.killpg(running.pid, 0)
 
 
+@pytest.mark.extensive
 def test_a_bar_on_the_terminal_takes_nothing_from_a_file(tmp_path: Path) -> None:
     found = tmp_path / "found.txt"
     own, other = pty.openpty()

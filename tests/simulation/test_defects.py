@@ -19,6 +19,7 @@ from corosyncsim.defects import DEFECTS, Defect
 from corosyncsim.faults import Fault, Load, Plan
 from corosyncsim.network import Conditions
 from corosyncsim.run import Report, execute
+from tests.series import series
 from tests.simulation.failover_scenarios import suspecting
 
 NODES = (1, 2, 3)
@@ -80,7 +81,9 @@ def test_a_scenario_of_a_property_of_its_own_is_clean_without_its_defect(plan: C
     assert report.violations == ()
 
 
-@pytest.mark.parametrize("defect", DEFECTS.values(), ids=lambda defect: f"{defect.number}-{defect.name.replace(' ', '-')}")
+@pytest.mark.parametrize(
+    "defect", series(DEFECTS.values(), 4), ids=lambda defect: f"{defect.number}-{defect.name.replace(' ', '-')}"
+)
 def test_the_recorded_seed_of_a_defect_shows_it_to_its_checker(defect: Defect) -> None:
     if os.environ.get("REWRITE"):
         RECORDED[defect.name] = first_seed(defect)

@@ -55,13 +55,14 @@ def failover(cluster: Cluster, target: int) -> float:
     return took
 
 
-@pytest.mark.parametrize("load", [IDLE, BUSY], ids=["idle", "busy"])
+@pytest.mark.parametrize("load", series([IDLE, BUSY]), ids=["idle", "busy"])
 @pytest.mark.parametrize("target", series(NODES))
 def test_a_killed_process_costs_its_survivors_less_than_half_a_second(target: int, load: Load) -> None:
     times = sorted(failover(formed(plan(seed=seed, load=load)), target) for seed in range(1, REPEATS + 1))
     assert times[int(0.95 * REPEATS) - 1] < P95_SECONDS, times
 
 
+@pytest.mark.extensive
 def test_a_ring_too_large_for_everybody_to_probe_everybody_finds_a_death_through_the_one_before_it() -> None:
     cluster = formed(plan(nodes=tuple(range(1, 19)), load=IDLE))
     assert failover(cluster, 7) < P95_SECONDS
@@ -140,6 +141,7 @@ def test_a_run_reports_early_suspicions_and_overlaps() -> None:
 # Own slowness
 
 
+@pytest.mark.extensive
 @pytest.mark.parametrize("node_id", series(NODES))
 @pytest.mark.parametrize("load", [IDLE, BUSY], ids=["idle", "busy"])
 def test_a_pause_shorter_than_the_token_timeout_changes_no_configuration(node_id: int, load: Load) -> None:

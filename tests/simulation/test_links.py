@@ -18,7 +18,7 @@ from tests.series import series
 NODES = (1, 2, 3)
 STRUCK = 2
 SEEDS = 30
-BLOCK = 10
+BLOCK = 5
 SECONDS = 4.0
 LOST = 8.0
 """Seconds: more than the token timeout and the search for a new ring."""

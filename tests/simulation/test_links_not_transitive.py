@@ -38,8 +38,8 @@ def plan(graph: str, cut_at: float, seed: int = 1) -> Plan:
     return Plan(seed, nodes, TIMEOUTS, Conditions(delay=0.001), load, barrier=True, faults=cuts, duration=cut_at + CUT)
 
 
-@pytest.mark.parametrize("cut_at", [0.0, 2.0], ids=["from the start", "on a ring that stands"])
-@pytest.mark.parametrize("graph", series(GRAPHS, 3))
+@pytest.mark.parametrize("cut_at", series([0.0, 2.0]), ids=["from the start", "on a ring that stands"])
+@pytest.mark.parametrize("graph", series(GRAPHS))
 def test_one_ring_stands_and_the_pair_is_named(graph: str, cut_at: float) -> None:
     lines: list[str] = []
     report, _ = execute(plan(graph, cut_at), lines.append, frames=False)
@@ -51,13 +51,14 @@ def test_one_ring_stands_and_the_pair_is_named(graph: str, cut_at: float) -> Non
     assert report.one_configuration_after is not None
 
 
-@pytest.mark.parametrize("number", series(SOME), ids=lambda number: f"{number} {PROMISED[number - 1][1]}")
+@pytest.mark.parametrize("number", series(SOME, 0), ids=lambda number: f"{number} {PROMISED[number - 1][1]}")
 def test_some_of_the_promised_graphs_settle(number: int) -> None:
     """All of them: ``python -m tests.simulation.broken_links``."""
     report, _ = execute(promised(number))
     assert report.violations == ()
 
 
+@pytest.mark.extensive
 def test_two_nodes_far_apart_on_the_ring_stay_in_it_by_the_help_of_the_others() -> None:
     """The token never passes between them, and what one lacks of the other a third sends again: nobody is left out."""
     cut = (Fault(2.0, faults.NOT_TRANSITIVE, CUT, (2, 4)),)

@@ -12,7 +12,7 @@ from tests.series import series
 NODES = (3, 7)
 SECONDS = 4.0
 SEEDS = 20
-BLOCK = 10
+BLOCK = 2
 REGRESSIONS = (82, 136, 279)
 """Two nodes with the same mistake in a ring with those that they contradict; a refusal that made the others suspect each
 other; a node that kept apart from a ring that it agreed with."""

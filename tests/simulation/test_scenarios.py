@@ -10,11 +10,12 @@ import pytest
 from corosyncsim.__main__ import main
 from corosyncsim.scenario import KIND_OF_VERB, BadScenario, command, duration, seconds
 from corosyncsim.scenario_runner import perform
+from tests.series import series
 
 SCENARIOS = sorted((Path(__file__).parent / "scenarios").glob("*.txt"))
 
 
-@pytest.mark.parametrize("path", SCENARIOS, ids=lambda path: path.stem)
+@pytest.mark.parametrize("path", series(SCENARIOS, 12), ids=lambda path: path.stem)
 def test_a_scenario_shows_what_it_says(path: Path) -> None:
     text = path.read_text("utf-8")
     played, runner = perform(text)

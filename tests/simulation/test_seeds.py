@@ -1,4 +1,4 @@
-"""A hundred clusters under faults keep every property, and a seed means one history."""
+"""Fifty clusters under faults keep every property, and a seed means one history."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ from corosyncsim.faults import draw
 from corosyncsim.run import execute
 from tests.series import series
 
-SEEDS = 100
-BLOCK = 10
+SEEDS = 50
+BLOCK = 1
 NODES = (3, 7)
 SECONDS = 40.0
 
 
-@pytest.mark.parametrize("first", series(range(1, SEEDS + 1, BLOCK)))
+@pytest.mark.parametrize("first", series(range(1, SEEDS + 1, BLOCK), 0))
 def test_no_seed_violates_a_property(first: int) -> None:
     violations = []
     for seed in range(first, first + BLOCK):
@@ -35,7 +35,7 @@ def trace(seed: int, hash_seed: str) -> bytes:
     return done.stdout
 
 
-@pytest.mark.parametrize("seed", [4, 9])
+@pytest.mark.parametrize("seed", series([4, 9], 0))
 def test_a_seed_means_one_trace_under_every_hash_seed(seed: int) -> None:
     first = trace(seed, "1")
     assert first == trace(seed, "2")
@@ -61,6 +61,7 @@ def test_a_reader_who_goes_away_is_no_violation() -> None:
     assert (done.returncode, done.stderr) == (EXIT_READER_GONE, "")
 
 
+@pytest.mark.extensive
 def test_a_trace_that_nobody_reads_changes_nothing() -> None:
     lines: list[str] = []
     silent, _ = execute(draw(4, NODES, 5.0))

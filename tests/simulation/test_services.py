@@ -24,7 +24,7 @@ from tests.series import series
 NODES = (3, 5)
 SEEDS = 24
 """Seeds 4, 15 and 19 found nodes that parted unseen, 11 requests that were never admitted again, 22 what newcomers threw away."""
-BLOCK = 6
+BLOCK = 1
 REGRESSIONS = (1006,)
 """Sync data of an aborted round on the next ring."""
 SECONDS = 15.0
@@ -127,7 +127,7 @@ def test_a_bare_ring_serves_no_programs() -> None:
         cluster.program(next(iter(cluster.nodes)))
 
 
-@pytest.mark.parametrize("seed", REGRESSIONS)
+@pytest.mark.parametrize("seed", series(REGRESSIONS, 0))
 def test_a_seed_that_has_found_a_fault_stays_clean(seed: int) -> None:
     report, _ = execute(with_services(draw(seed, NODES, SECONDS)))
     assert report.violations == ()
@@ -143,6 +143,7 @@ def test_no_seed_violates_a_property(first: int) -> None:
     assert violations == []
 
 
+@pytest.mark.extensive
 def test_a_seed_means_one_trace_under_every_hash_seed() -> None:
     def trace(hash_seed: str) -> bytes:
         command = [sys.executable, "-m", "corosyncsim", "replay", "3", "--level", "cluster", "--minutes", "0.1", "--frames"]

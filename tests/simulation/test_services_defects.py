@@ -17,7 +17,7 @@ from tests.series import series
 
 SEEDS = {
     "hand messages over before the round is complete": 1,
-    "keep the sync data of an aborted round": 15,
+    "keep the sync data of an aborted round": 6,
     "forget a leave": 1,
     "swap two messages of a group": 1,
     "claim quorum always": 1,
@@ -54,7 +54,7 @@ def scenario_of(name: str) -> Callable[[int], Plan]:
     return SCENARIOS.get(name, scenario)
 
 
-@pytest.mark.parametrize("name", SEEDS)
+@pytest.mark.parametrize("name", series(SEEDS, 2))
 def test_a_defect_is_caught_by_its_checker(name: str) -> None:
     defect, plan = DEFECTS[name], scenario_of(name)(SEEDS[name])
     report, _ = execute(plan, prepare=defect.spoil(plan.node_ids[1]))
@@ -63,7 +63,7 @@ def test_a_defect_is_caught_by_its_checker(name: str) -> None:
     assert 0 not in numbers
 
 
-@pytest.mark.parametrize("case", series({(scenario_of(name), seed): None for name, seed in SEEDS.items()}))
+@pytest.mark.parametrize("case", series({(scenario_of(name), seed): None for name, seed in SEEDS.items()}, 0))
 def test_the_same_scenario_without_a_defect_has_no_violation(case: tuple[Callable[[int], Plan], int]) -> None:
     make, seed = case
     report, _ = execute(make(seed))
@@ -75,6 +75,7 @@ def test_every_property_above_the_ring_has_a_defect() -> None:
     assert {defect.number for defect in DEFECTS.values()} == {number for number in PROPERTIES if number in ABOVE_THE_RING}
 
 
+@pytest.mark.extensive
 def test_the_command_spoils_a_node_above_the_ring(capsys: pytest.CaptureFixture[str]) -> None:
     arguments = ["run", "--seeds", "1", "--nodes", "3", "--minutes", "0.1", "--defect", "claim quorum always"]
     assert main(arguments) == 1

@@ -91,7 +91,7 @@ def test_the_own_delivery_proves_nothing(simulated_cluster: MakeCluster) -> None
     assert first.data == third.data == {}
 
 
-@pytest.mark.parametrize("seed", series(range(1, 6)))
+@pytest.mark.parametrize("seed", series(range(1, 6), 0))
 def test_no_confirmed_change_is_ever_lost(seed: int, simulated_cluster: MakeCluster) -> None:
     cluster = simulated_cluster(5, seed=seed, token=0.3, delay=0.002, loss=0.01)
     random = Random(seed)

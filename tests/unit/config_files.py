@@ -6,8 +6,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from corosyncd.config.load import HostFacts, Loaded, load
-from corosyncd.config.resolver import Address
+from corosyncd.config.load import HostFacts, load
+from corosyncd.config.problems import Outcome
 
 
 @dataclass
@@ -31,9 +31,9 @@ class FakeResolver:
         self.asked.append(address)
         return self.reverses.get(address)
 
-    def lookup(self, name: str) -> Address | None:
+    def lookup(self, name: str) -> str | None:
         found = self.addresses(name)
-        return Address(6 if ":" in found[0] else 4, found[0]) if found else None
+        return found[0] if found else None
 
 
 QUORUM = "quorum: {provider: corosync_votequorum}\n"
@@ -60,7 +60,7 @@ def load_text(
     resolver: FakeResolver | None = None,
     elsewhere: tuple[str, ...] = (),
     name: str = "corosync.yaml",
-) -> Loaded:
+) -> Outcome:
     """Load a file with this text on a host that has the users haclient (90, group 91) and nobody else."""
     path = directory / name
     path.write_text(text, errors="surrogateescape")
@@ -75,19 +75,19 @@ def load_text(
         addresses=lambda: list(addresses),
         is_elsewhere=lambda address: address in elsewhere,
         resolver=make_resolver,
-        user_id={"haclient": 90}.get,
-        group_id={"haclient": 91}.get,
+        user_id={"haclient": 90}.__getitem__,
+        group_id={"haclient": 91}.__getitem__,
         state_directory=lambda: str(directory),
     )
     return load(str(path), strict=strict, hint=hint, host=host)
 
 
-def errors(loaded: Loaded) -> list[str]:
+def errors(loaded: Outcome) -> list[str]:
     """Errors as ``line:column: key: message`` without the file."""
     return [":".join(str(problem).split(":")[1:]) if problem.line else str(problem) for problem in loaded.errors]
 
 
-def warnings(loaded: Loaded) -> list[str]:
+def warnings(loaded: Outcome) -> list[str]:
     """Warnings in the same form."""
     return [":".join(str(problem).split(":")[1:]) if problem.line else str(problem) for problem in loaded.warnings]
 

@@ -62,9 +62,7 @@ class ScriptedRing:
         """Whether tokens have counted all that was delivered."""
         self.received_everywhere = True
 
-    def submit(
-        self, group: Group, messages: Sequence[bytes], queue: Queue = Queue.NORMAL, tag: int = 0, now: float = 0.0
-    ) -> None:
+    def submit(self, group: Group, messages: Sequence[bytes], queue: Queue = Queue.NORMAL, tag: int = 0) -> None:
         for message in messages:
             if (queue is Queue.SYNC and not self.hold_sync) or not (self.in_sync or self.hold_normal):
                 self.order.append((self.node_id, group, message))
@@ -82,7 +80,7 @@ class ScriptedRing:
     def confirmed(self, place: int, *, everywhere: bool) -> bool:
         return self.proved and (self.received_everywhere or not everywhere)
 
-    def synchronization_complete(self, now: float) -> None:
+    def synchronization_complete(self) -> None:
         self.in_sync = False
         waiting, self.waiting = self.waiting, []
         for _tag, group, message in waiting:
@@ -106,22 +104,18 @@ class ScriptedEngine:
         synchronised: bool = True,
         priority: int = 1,
         tracked: Sequence[str] = (),
-        orders: Sequence[tuple[int, bool]] = (),
+        orders: Sequence[tuple[int, int]] = (),
     ) -> None:
         self.hello = Hello(
-            name=name,
             service_id=service_id,
             load_name=f"corosync_{name}",
             title=f"the {name} engine",
             functions=4,
             requests=4,
-            flow_controlled=(),
-            unanswered=(),
             synchronised=synchronised,
             priority=priority,
             tracked=tuple(tracked),
             orders=tuple(orders),
-            serves_during_sync=False,
         )
         self.name = name
         self.service_id = service_id

@@ -10,10 +10,11 @@ import struct
 from collections import deque
 from collections.abc import Hashable, Iterator, Mapping, Sequence
 
-from coroipc.errors import InvalidParameter, NotExist
+from coroipc.errors import InvalidParameter, MessageError, NotExist, Status
+from coroipc.layouts import status_response
 from corosyncd.engines import wire
 from corosyncd.engines.engine import Buffer, Client, Engine, KeyChange, KeyOperation, MulticastClass
-from corosyncd.engines.machine import Machine, NoMachine
+from corosyncd.engines.machine import Machine
 from corosyncd.icmap.config_map import ConfigMap
 from corosyncd.icmap.values import Value
 from corosyncd.totem.events import RingId
@@ -47,12 +48,13 @@ class FakeHost:
     def __init__(self, node_id: int = 1, keys: Mapping[str, Value] | None = None) -> None:
         self.node_id = node_id
         self.in_sync = True
-        self.machine: Machine = NoMachine()
+        self.machine = Machine()
         self.service_id = 0
         self.clock = 0.0
         self.free_room = 1 << 22
         self.multicasts: list[tuple[MulticastClass, bytes]] = []
         self.responses: list[tuple[Client, bytes]] = []
+        self.gone: list[Client] = []
         self.events: list[tuple[Client, bytes]] = []
         self.disconnected: list[tuple[Client, str]] = []
         self.flow_control: dict[int, int] = {}
@@ -91,7 +93,8 @@ class FakeHost:
         return self.free_room
 
     def respond(self, client: Client, response: bytes) -> None:
-        self.responses.append((client, response))
+        if client not in self.gone:
+            self.responses.append((client, response))
 
     def notify(self, client: Client, event: bytes) -> None:
         self.events.append((client, event))
@@ -202,6 +205,16 @@ class FakeHost:
         engine.timer(token)
 
 
+def answers(engine: Engine, host: FakeHost, client: Client, body: bytes) -> list[bytes]:
+    """One library request; the answers that it got at once."""
+    (request_id,) = struct.unpack_from("<i", body)
+    try:
+        engine.request(client, request_id, body)
+    except MessageError:
+        host.respond(client, status_response(0, Status.INVALID_PARAM))
+    return host.take_responses(client)
+
+
 class Node:
     """One node of a ``Cluster``: an engine and its host; clients get identifiers from 1 up."""
 
@@ -226,12 +239,11 @@ class Node:
 
     def request(self, client: Client, body: bytes) -> list[bytes]:
         """One library request; the answers that it got at once."""
-        (request_id,) = struct.unpack_from("<i", body)
-        self.engine.request(client, request_id, body)
-        return self.host.take_responses(client)
+        return answers(self.engine, self.host, client, body)
 
     def disconnect(self, client: Client) -> None:
         """The program's connection ends."""
+        self.host.gone.append(client)
         self.engine.client_gone(client)
 
 

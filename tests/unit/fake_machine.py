@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from corosyncd.engines.machine import Machine
+
 
 class FakeWatchdog:
     """Records signs of life; ``insists_on`` is a timeout that the device keeps whatever is wished."""
@@ -23,7 +25,7 @@ class FakeWatchdog:
         self.disarmed = True
 
 
-class FakeMachine:
+class FakeMachine(Machine):
     """A machine with one watchdog at ``/dev/watchdog``."""
 
     def __init__(self) -> None:

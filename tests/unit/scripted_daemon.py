@@ -7,8 +7,9 @@ from collections.abc import Callable
 
 import pytest
 
+import coroipc.async_library
 import coroipc.library
-from coroipc.errors import LibraryError
+from coroipc.errors import BadHandle, LibraryError
 from coroipc.layouts import status_response
 
 OK = status_response(0)
@@ -37,10 +38,19 @@ class Daemon:
 class ScriptedCaller:
     """Stands in for BlockingCaller."""
 
+    connected = True
+
     def __init__(self, daemon: Daemon) -> None:
-        self.daemon = daemon
+        self._daemon = daemon
+
+    @property
+    def daemon(self) -> Daemon:
+        if not self.connected:
+            raise BadHandle
+        return self._daemon
 
     def fileno(self) -> int:
+        assert self.daemon
         return 42
 
     def call_raw(self, request: bytes, timeout: float | None = None, *, flow_limit: int = 1) -> bytes:
@@ -57,14 +67,17 @@ class ScriptedCaller:
         return None
 
     def close(self) -> None:
-        self.daemon.closed += 1
+        self._daemon.closed += self.connected
+        self.connected = False
 
 
 class AsyncScriptedCaller(ScriptedCaller):
     """Stands in for AsyncCaller."""
 
+    connected = False
+
     async def connect(self) -> None:
-        pass
+        self.connected = True
 
     async def call_raw(self, request: bytes, timeout: float | None = None, *, flow_limit: int = 1) -> bytes:  # type: ignore[override]
         return self.daemon.take(request, flow_limit)
@@ -84,7 +97,7 @@ def install(monkeypatch: pytest.MonkeyPatch) -> Daemon:
         script.pauses.append(seconds)
 
     monkeypatch.setattr(coroipc.library, "BlockingCaller", lambda *args, **kwargs: ScriptedCaller(script))
-    monkeypatch.setattr(coroipc.library, "AsyncCaller", lambda *args, **kwargs: AsyncScriptedCaller(script))
+    monkeypatch.setattr(coroipc.async_library, "AsyncCaller", lambda *args, **kwargs: AsyncScriptedCaller(script))
     monkeypatch.setattr("time.sleep", script.pauses.append)
     monkeypatch.setattr("asyncio.sleep", pause)
     return script

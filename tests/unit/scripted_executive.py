@@ -14,7 +14,7 @@ from coroipc import messages
 from coroipc.caller import BlockingCaller
 from coroipc.server.listener import listen
 from corosyncd.daemon.engine_options import EngineOptions
-from corosyncd.daemon.fork_server import ForkServer, Report
+from corosyncd.daemon.fork_server import ForkServer, NewEngine, Report
 from corosyncd.daemon.log_relay import log_channel, read_lines
 from corosyncd.engines.engine import Client, Description, Engine, MulticastClass
 from corosyncd.link.link import LinkEnd
@@ -112,7 +112,7 @@ class Executive:
         engine: str = TOY,
         kind: str = "posix",
         saved_state: bytes | None = None,
-        below_maximum: int | None = None,
+        realtime: bool = False,
     ) -> None:
         self.fork_server = fork_server
         self.instance = f"test-{os.getpid()}-{os.urandom(3).hex()}"
@@ -121,7 +121,7 @@ class Executive:
         self.log, log = log_channel()
         self.heard: list[tuple[RingId, Any]] = []
         options = EngineOptions(engine, 1, description, saved_state, daemon_uid=os.getuid())
-        fork_server.spawn("toy", options, doorbell, log, self.listener, below_maximum)
+        fork_server.spawn([NewEngine("toy", options, (doorbell, log, self.listener))], realtime)
         doorbell.close()
         log.close()
 

@@ -40,6 +40,7 @@ def tracked() -> dict[Path, str]:
     return {path: path.read_text("utf-8") for path in paths if path.is_file() and path != Path(__file__)}
 
 
+@cache
 def flowing(text: str) -> str:
     """The text as one line, without links and the signs of comments, so that a citation may be broken anywhere."""
     text = re.sub(r"\s*\n[ \t]*(?:# )?", " ", text)

@@ -2,12 +2,19 @@
 
 from __future__ import annotations
 
+import subprocess
+import sys
+
 import pytest
 
 from coroipc.errors import Status, TryAgain
 from corosyncctl import cfgtool, cmapctl, cpgtool, quorumtool
 from corosyncctl.cmapctl import parse_value
 from corosyncctl.tool import LARGEST_U32, Failed, error_name, escaped, whole_number
+
+SLOW = {"asyncio", "concurrent.futures", "email", "logging", "rich", "ssl", "subprocess", "yaml"}
+"""Modules that take longer to load than a command may take."""
+COMMANDS = ["blackbox", "cfgtool", "cmapctl", "cpgtool", "keygen", "quorumtool", "__main__", "status"]
 
 
 @pytest.mark.parametrize(
@@ -97,3 +104,26 @@ def test_a_wrong_option_is_reported_as_getopt_does(
 ) -> None:
     assert tool.main(arguments) == 1  # type: ignore[attr-defined]
     assert capsys.readouterr().err.endswith(f": {message}\n")
+
+
+@pytest.mark.parametrize("module", [*(f"corosyncctl.{name}" for name in COMMANDS), "corosyncd.daemon.main"])
+def test_a_command_loads_nothing_that_takes_long(module: str) -> None:
+    program = f"import sys; before = set(sys.modules); import {module}; print(*set(sys.modules) - before)"
+    loaded = subprocess.run([sys.executable, "-c", program], text=True, stdout=subprocess.PIPE, check=True, timeout=60).stdout
+    assert module in loaded.split()
+    assert SLOW.intersection(loaded.split()) == set()
+
+
+def test_the_class_for_asyncio_is_loaded_when_it_is_used() -> None:
+    program = """
+import sys, libcfg
+assert "asyncio" not in sys.modules
+from libcfg import AsyncCfg
+assert "asyncio" in sys.modules and AsyncCfg is libcfg.AsyncCfg
+try:
+    libcfg.Another
+except AttributeError as error:
+    print(error)
+"""
+    said = subprocess.run([sys.executable, "-c", program], text=True, stdout=subprocess.PIPE, check=True, timeout=60).stdout
+    assert said == "module 'libcfg' has no attribute 'Another'\n"

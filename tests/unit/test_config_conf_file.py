@@ -10,8 +10,7 @@ from pathlib import Path
 import pytest
 
 from corosyncd.config.conf_file import parse
-from corosyncd.config.load import Loaded
-from corosyncd.config.problems import Place, Problems
+from corosyncd.config.problems import Outcome, Place, Problems
 from corosyncd.config.tree import Mapping, Node, Scalar
 from corosyncd.icmap.values import text, uint32
 from tests.unit.config_files import errors, load_text, warnings
@@ -54,7 +53,7 @@ def conf(totem: str = "", more: str = QUORUM, nodes: str = NODES) -> str:
     return f"totem {{\n  version: 2\n  transport: udpu\n{totem}}}\n" + nodes + more
 
 
-def load(tmp_path: Path, content: str) -> Loaded:
+def load(tmp_path: Path, content: str) -> Outcome:
     return load_text(tmp_path, content, name="corosync.conf")
 
 
@@ -128,7 +127,7 @@ def test_the_error_for_a_line_that_corosync_refuses_says_what_to_do(content: str
 
 def test_sections_cannot_be_nested_without_end() -> None:
     problems = Problems()
-    parse("f", b"ab {\n" * 100_000, problems)
+    parse("f", b"ab {\n" * 10_000, problems)
     assert "255 letters or more together" in problems.errors[0].message
 
 

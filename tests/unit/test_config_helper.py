@@ -13,6 +13,7 @@ from typing import Any
 import pytest
 
 from corosyncd.config import helper
+from corosyncd.config.problems import RingNode
 from corosyncd.icmap.values import uint32
 
 FILE = """\
@@ -38,12 +39,8 @@ def file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 def test_several_nodes_on_loopback_are_distinguished_by_the_local_node_option(file: Path) -> None:
     outcome = helper.run(str(file))
     assert (outcome.errors, outcome.exit_status) == ([], 0)
-    assert outcome.local == {"node_id": 2, "position": 1, "address": "127.0.0.2", "family": 4, "port": 5405}
-    assert [(node["node_id"], node["address"]) for node in outcome.nodes] == [
-        (1, "127.0.0.1"),
-        (2, "127.0.0.2"),
-        (3, "127.0.0.3"),
-    ]
+    assert outcome.local == RingNode(1, 2, "beta", {0: "127.0.0.2"})
+    assert outcome.addresses == {1: "127.0.0.1", 2: "127.0.0.2", 3: "127.0.0.3"}
     assert dict(outcome.keys)["totem.version"] == uint32(2)
     assert outcome.settings["instance"] == "blue"
     assert [problem.key for problem in outcome.warnings] == ["service"]
@@ -54,7 +51,7 @@ def test_strictness_and_the_local_node_come_from_the_command_line_too(file: Path
     assert [problem.key for problem in outcome.errors] == ["service"]
     assert outcome.exit_status == 8
     assert outcome.local is not None
-    assert outcome.local["position"] == 2
+    assert outcome.local.position == 2
 
 
 def test_the_helper_is_found_from_any_directory(file: Path, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
@@ -68,7 +65,7 @@ def test_the_first_error_in_the_file_gives_the_exit_status(file: Path) -> None:
 
 
 def test_an_answer_that_cannot_be_read_is_an_error_with_the_helpers_final_messages() -> None:
-    outcome = helper.decode("f", b"", b"Traceback\nImportError: yaml\n")
+    outcome = helper.decode("f", b"Traceback\nImportError: yaml\n")
     assert str(outcome.errors[0]) == "f: the process that checks the configuration gave no answer: ImportError: yaml"
     assert outcome.exit_status == 8
     assert helper.decode("f", b"\x01").errors
@@ -97,7 +94,7 @@ def test_names_that_are_not_utf8_survive(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("module", ["corosyncd.config.helper", "corosyncd.log.producer"])
 def test_long_lived_processes_import_nothing_heavy(module: str) -> None:
-    heavy = ("yaml", "structlog", "rich")
+    heavy = ("yaml", "rich")
     code = f"import sys, {module}; sys.exit(any(name in sys.modules for name in {heavy!r}))"
     assert subprocess.run([sys.executable, "-c", code], env=helper.environment(), check=False).returncode == 0
 
@@ -135,7 +132,7 @@ def test_beside_a_running_loop_a_helper_that_does_not_end_is_ended(file: Path, m
 
     monkeypatch.setattr(asyncio, "create_subprocess_exec", remembered)
     monkeypatch.setattr(helper, "TIMEOUT_SECONDS", 0.1)
-    monkeypatch.setattr(helper, "command", lambda *_arguments, **_options: ["sleep", "1000"])
+    monkeypatch.setattr(helper, "command", lambda *_arguments: ["sleep", "1000"])
     outcome = asyncio.run(helper.run_beside(str(file)))
     assert "was not checked within" in str(outcome.errors[0])
     assert children[0].returncode == -signal.SIGKILL
@@ -151,11 +148,15 @@ def test_a_signal_to_all_of_the_daemons_processes_does_not_spoil_a_reload(
 ) -> None:
     struck, command = tmp_path / "struck", helper.command
 
-    def strike_once(path: str, **options: Any) -> list[str]:
+    def strike_once(*arguments: Any) -> list[str]:
         if struck.exists():
-            return command(path, **options)
+            return command(*arguments)
         struck.touch()
-        return [sys.executable, "-c", "import os, signal; os.kill(os.getpid(), signal.SIGHUP)"]
+        return [
+            sys.executable,
+            "-c",
+            "import os, signal; signal.signal(signal.SIGHUP, signal.SIG_DFL); os.kill(os.getpid(), signal.SIGHUP)",
+        ]
 
     monkeypatch.setattr(helper, "command", strike_once)
     assert asyncio.run(helper.run_beside(str(file), local_node="1")).errors == []

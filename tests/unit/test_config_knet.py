@@ -26,13 +26,24 @@ def key(tmp_path: Path) -> Path:
     return path
 
 
+def link_settings(port: int, priority: int, interval: int, timeout: int, pongs: int) -> dict[str, int]:
+    return {
+        "mcastport": port,
+        "knet_link_priority": priority,
+        "knet_ping_interval": interval,
+        "knet_ping_timeout": timeout,
+        "knet_ping_precision": 2048,
+        "knet_pong_count": pongs,
+    }
+
+
 def test_knet_is_the_default_and_its_timers_follow_the_token(tmp_path: Path, key: Path) -> None:
     loaded = load_text(tmp_path, file(f"crypto_cipher: aes256, crypto_hash: sha256, keyfile: {key}"))
     assert loaded.errors == loaded.warnings == []
     assert loaded.knet_key == KEY
     assert loaded.settings["totem"]["netmtu"] == 65536
     assert loaded.settings["knet"] == {
-        "links": [[0, 5405, 1, 750, 1500, 2048, 2]],
+        "links": {0: link_settings(5405, 1, 750, 1500, 2)},
         "mode": "passive",
         "mtu": 0,
         "pmtud_interval": 30,
@@ -56,8 +67,8 @@ def test_two_links_have_their_own_ports_and_settings(tmp_path: Path) -> None:
     interface = "crypto_cipher: none, interface: [{linknumber: 1, knet_link_priority: 5, knet_pong_count: 3, mcastport: 6000}]"
     loaded = load_text(tmp_path, file(interface, *nodes))
     assert loaded.errors == []
-    assert loaded.settings["knet"]["links"] == [[0, 5405, 1, 750, 1500, 2048, 2], [1, 6000, 5, 500, 1000, 2048, 3]]
-    assert [node["links"] for node in loaded.nodes] == [[(0, f"10.84.0.{n}"), (1, f"10.85.0.{n}")] for n in (1, 2)]
+    assert loaded.settings["knet"]["links"] == {0: link_settings(5405, 1, 750, 1500, 2), 1: link_settings(6000, 5, 500, 1000, 3)}
+    assert [node.links for node in loaded.nodes] == [{0: f"10.84.0.{n}", 1: f"10.85.0.{n}"} for n in (1, 2)]
 
 
 def test_a_ring_without_encryption_is_a_warning(tmp_path: Path) -> None:

@@ -9,13 +9,9 @@ import pytest
 
 from corosyncd.config import resolver
 from corosyncd.config.addresses import interface_addresses
-from corosyncd.config.local_node import Candidate, find, find_hinted
+from corosyncd.config.local_node import find
 from corosyncd.config.resolver import SystemResolver
 from tests.unit.config_files import FakeResolver
-
-
-def named(*pairs: tuple[str, str]) -> list[Candidate]:
-    return [Candidate(name, address) for name, address in pairs]
 
 
 @pytest.mark.parametrize(
@@ -35,16 +31,16 @@ def named(*pairs: tuple[str, str]) -> list[Candidate]:
 def test_the_host_name_is_looked_for_whole_then_shortened(
     host: str, candidates: list[tuple[str, str]], position: int | None
 ) -> None:
-    assert find(named(*candidates), host, [], FakeResolver()) == position
+    assert find(candidates, host, [], FakeResolver()) == position
 
 
 def test_entries_are_compared_in_the_order_of_the_map() -> None:
-    entries = named(*[("same" if position in (2, 10) else f"n{position}", "") for position in range(12)])
+    entries = [("same" if position in (2, 10) else f"n{position}", "") for position in range(12)]
     assert find(entries, "same", [], FakeResolver()) == 10
 
 
 def test_a_local_address_is_known_by_its_reverse_name_then_its_short_form_then_itself() -> None:
-    entries = named(("a", "10.0.0.1"), ("b.example", "10.0.0.2"), ("c", "10.0.0.3"))
+    entries = [("a", "10.0.0.1"), ("b.example", "10.0.0.2"), ("c", "10.0.0.3")]
     resolver = FakeResolver(reverses={"192.0.2.1": "b.example", "192.0.2.2": "c.example"})
     assert find(entries, "x", ["192.0.2.1"], resolver) == 1
     assert find(entries, "x", ["192.0.2.2"], resolver) == 2
@@ -53,34 +49,25 @@ def test_a_local_address_is_known_by_its_reverse_name_then_its_short_form_then_i
 
 
 def test_the_first_local_address_that_fits_wins_over_later_ones() -> None:
-    entries = named(("a", "10.0.0.1"), ("b", "10.0.0.2"))
+    entries = [("a", "10.0.0.1"), ("b", "10.0.0.2")]
     assert find(entries, "x", ["10.0.0.2", "10.0.0.1"], FakeResolver()) == 1
 
 
 def test_names_are_resolved_last() -> None:
-    entries = named(("a", "ring-a"), ("b", "ring-b"))
+    entries = [("a", "ring-a"), ("b", "ring-b")]
     resolver = FakeResolver(names={"ring-a": ["10.0.0.1"], "ring-b": ["192.0.2.1", "10.0.0.2"]})
     assert find(entries, "x", ["10.0.0.2"], resolver) == 1
     assert find(entries, "x", ["10.0.0.9"], resolver) is None
 
 
 def test_addresses_are_compared_by_what_they_mean() -> None:
-    assert find(named(("", "fd00:0::1")), "x", ["fd00::1"], FakeResolver()) == 0
+    assert find([("", "fd00:0::1")], "x", ["fd00::1"], FakeResolver()) == 0
 
 
 def test_reverse_names_are_not_asked_for_where_the_nodelist_has_no_names() -> None:
     resolver = FakeResolver()
-    assert find(named(("", "10.0.0.1"), ("", "10.0.0.2")), "x", ["127.0.0.1", "10.0.0.2"], resolver) == 1
+    assert find([("", "10.0.0.1"), ("", "10.0.0.2")], "x", ["127.0.0.1", "10.0.0.2"], resolver) == 1
     assert resolver.asked == []
-
-
-def test_a_hint_is_a_name_before_an_address_before_a_node_id() -> None:
-    entries = [
-        Candidate("a", "127.0.0.1", 3, ("127.0.0.1",)),
-        Candidate("3", "127.0.0.2", 2, ("127.0.0.2",)),
-        Candidate("c", "127.0.0.3", 1, ("127.0.0.3",)),
-    ]
-    assert [find_hinted(entries, hint) for hint in ("3", "127.0.0.1", "1", "127.0.0.9", "0")] == [1, 0, 2, None, None]
 
 
 def test_the_interfaces_of_this_host_include_loopback() -> None:
@@ -88,11 +75,11 @@ def test_the_interfaces_of_this_host_include_loopback() -> None:
 
 
 def test_literals_resolve_by_the_allowed_families() -> None:
-    assert SystemResolver("ipv6-4").lookup("127.0.0.2") == (4, "127.0.0.2")
+    assert SystemResolver("ipv6-4").lookup("127.0.0.2") == "127.0.0.2"
     assert SystemResolver("ipv6").lookup("127.0.0.2") is None
-    assert SystemResolver("ipv4").lookup("127.0.0.2") == (4, "127.0.0.2")
+    assert SystemResolver("ipv4").lookup("127.0.0.2") == "127.0.0.2"
     assert SystemResolver("ipv4").lookup("x" * 300) is None
-    assert SystemResolver("ipv6").lookup("fe80::1%lo") == (6, "fe80::1%lo")
+    assert SystemResolver("ipv6").lookup("fe80::1%lo") == "fe80::1%lo"
 
 
 def test_the_preferred_family_is_asked_first(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -102,8 +89,8 @@ def test_the_preferred_family_is_asked_first(monkeypatch: pytest.MonkeyPatch) ->
         return [(family, type, 0, "", (answers[socket.AddressFamily(family)], 0))]
 
     monkeypatch.setattr(socket, "getaddrinfo", resolve)
-    assert SystemResolver("ipv6-4").lookup("both") == (6, "2001:db8::1")
-    assert SystemResolver("ipv4-6").lookup("both") == (4, "192.0.2.1")
+    assert SystemResolver("ipv6-4").lookup("both") == "2001:db8::1"
+    assert SystemResolver("ipv4-6").lookup("both") == "192.0.2.1"
     assert SystemResolver("ipv4-6").addresses("both") == ["192.0.2.1", "2001:db8::1"]
 
 
@@ -113,18 +100,18 @@ def test_names_are_asked_for_side_by_side_and_a_dead_name_server_is_given_up(mon
     def resolve(name: str, port: None, family: int, type: int) -> list[tuple[int, int, int, str, tuple[str, int]]]:
         if name == "silent":
             gone_on.wait()
+            return []
         asked.wait(timeout=60)  # No answer until all three have been asked for.
         return [(family, type, 0, "", (f"192.0.2.{name}", 0))]
 
     monkeypatch.setattr(socket, "getaddrinfo", resolve)
     known = SystemResolver("ipv4")
     known.prepare(["1", "2", "3", "silent"])
-    assert [known.lookup(name) for name in "123"] == [(4, "192.0.2.1"), (4, "192.0.2.2"), (4, "192.0.2.3")]
+    assert [known.lookup(name) for name in "123"] == ["192.0.2.1", "192.0.2.2", "192.0.2.3"]
     monkeypatch.setattr(resolver, "PATIENCE_SECONDS", 0.0)
     impatient = SystemResolver("ipv4")
     with pytest.raises(TimeoutError):
         impatient.lookup("silent")
     monkeypatch.setattr(resolver, "LATER_PATIENCE_SECONDS", 0.0)
     assert impatient.addresses("silent") == []
-    asked.abort()
     gone_on.set()

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from corosyncd.config.problems import RingNode
 from corosyncd.icmap.values import text, uint32
 from tests.unit.config_files import MINIMAL, QUORUM, FakeResolver, errors, load_text, warnings, with_section, with_totem
 
@@ -141,14 +142,14 @@ def nodes(*entries: str) -> str:
 def test_node_ids_are_made_from_ipv4_addresses(tmp_path: Path) -> None:
     loaded = load_text(tmp_path, nodes("ring0_addr: 10.84.0.1", "ring0_addr: 200.84.0.2"), hint="10.84.0.1")
     assert loaded.errors == []
-    assert [node["node_id"] for node in loaded.nodes] == [173277185, 200 << 24 | 84 << 16 | 2]
+    assert [node.node_id for node in loaded.nodes] == [173277185, 200 << 24 | 84 << 16 | 2]
     assert dict(loaded.keys)["nodelist.node.0.nodeid"] == uint32(173277185)
-    assert loaded.local == {"node_id": 173277185, "position": 0, "address": "10.84.0.1", "family": 4, "port": 5405}
+    assert loaded.local == RingNode(0, 173277185, "", {0: "10.84.0.1"})
 
 
 def test_the_high_bit_of_a_made_id_is_cleared_on_demand(tmp_path: Path) -> None:
     file = nodes("ring0_addr: 200.84.0.2").replace("udpu}", "udpu, clear_node_high_bit: yes}")
-    assert load_text(tmp_path, file, hint="200.84.0.2").nodes[0]["node_id"] == 72 << 24 | 84 << 16 | 2
+    assert load_text(tmp_path, file, hint="200.84.0.2").nodes[0].node_id == 72 << 24 | 84 << 16 | 2
 
 
 def test_ipv6_needs_node_ids(tmp_path: Path) -> None:
@@ -156,7 +157,7 @@ def test_ipv6_needs_node_ids(tmp_path: Path) -> None:
     assert (problem.key, problem.line) == ("nodelist.node.0.nodeid", 4)
     loaded = load_text(tmp_path, nodes("ring0_addr: 'fd00::1', name: node1, nodeid: 7"))
     assert loaded.errors == []
-    assert loaded.local == {"node_id": 7, "position": 0, "address": "fd00::1", "family": 6, "port": 5405}
+    assert loaded.local == RingNode(0, 7, "node1", {0: "fd00::1"})
 
 
 @pytest.mark.parametrize(
@@ -226,7 +227,7 @@ def test_a_link_local_address_keeps_its_interface(tmp_path: Path) -> None:
     file = nodes("ring0_addr: fe80::1%lo, nodeid: 1", "ring0_addr: fe80::2%lo, nodeid: 2")
     loaded = load_text(tmp_path, file, addresses=("127.0.0.1", "fe80::2%lo"))
     assert errors(loaded) == []
-    assert loaded.local == {"node_id": 2, "position": 1, "address": "fe80::2%lo", "family": 6, "port": 5405}
+    assert loaded.local == RingNode(1, 2, "", {0: "fe80::2%lo"})
 
 
 def test_more_than_384_nodes_are_refused(tmp_path: Path) -> None:
@@ -241,23 +242,21 @@ def test_what_upstream_accepts_and_cannot_work_is_warned_of(tmp_path: Path) -> N
     loaded = load_text(tmp_path, file)
     assert errors(loaded) == []
     assert [problem.key for problem in loaded.warnings] == ["nodelist.node.1"]
-    assert [node["node_id"] for node in loaded.nodes] == [1, 3]
+    assert [node.node_id for node in loaded.nodes] == [1, 3]
 
 
 def test_only_a_link_other_than_0_is_used_as_it_stands(tmp_path: Path) -> None:
     loaded = load_text(tmp_path, nodes("ring1_addr: 10.0.0.1, nodeid: 1, name: node1"))
     assert errors(loaded) == []
     assert dict(loaded.keys)["totem.interface.1.bindnetaddr"] == text("10.0.0.1")
-    assert loaded.local is not None
-    assert loaded.local["port"] == 5406
+    assert loaded.settings["port"] == 5406
     assert loaded.settings["node_count"] == 0
 
 
 @pytest.mark.parametrize(("written", "port"), [("5500", 5500), ("0", 5405)])
 def test_the_port_is_the_links(written: str, port: int, tmp_path: Path) -> None:
     loaded = load_text(tmp_path, with_totem(f"interface: [{{mcastport: {written}}}]"))
-    assert loaded.local is not None
-    assert loaded.local["port"] == port
+    assert loaded.settings["port"] == port
 
 
 def test_names_resolve_under_ip_version(tmp_path: Path) -> None:
@@ -265,8 +264,7 @@ def test_names_resolve_under_ip_version(tmp_path: Path) -> None:
     file = nodes("ring0_addr: a.example, nodeid: 1, name: node1").replace("udpu}", "udpu, ip_version: ipv4}")
     loaded = load_text(tmp_path, file, resolver=resolver)
     assert resolver.ip_version == "ipv4"
-    node = {"node_id": 1, "name": "node1", "address": "10.0.0.7", "family": 4, "position": 0, "links": [(0, "10.0.0.7")]}
-    assert loaded.nodes == [node]
+    assert loaded.nodes == [RingNode(0, 1, "node1", {0: "10.0.0.7"})]
     load_text(tmp_path, MINIMAL, resolver=resolver)
     assert resolver.ip_version == "ipv6-4"
 
@@ -314,11 +312,18 @@ def test_a_name_that_resolves_to_a_loopback_address_among_others_is_told(tmp_pat
 def test_the_local_node_may_be_named(hint: str, tmp_path: Path) -> None:
     loaded = load_text(tmp_path, with_section(f"system: {{local_node: {hint}}}\n"))
     assert loaded.local is not None
-    assert loaded.local["position"] == 1
+    assert loaded.local.position == 1
     assert dict(loaded.keys)["nodelist.local_node_pos"] == uint32(1)
     overridden = load_text(tmp_path, with_section(f"system: {{local_node: {hint}}}\n"), hint="1")
     assert overridden.local is not None
-    assert overridden.local["position"] == 0
+    assert overridden.local.position == 0
+
+
+def test_a_hint_is_a_name_before_an_address_before_a_node_id(tmp_path: Path) -> None:
+    entries = ("127.0.0.1, name: a, nodeid: 3", "127.0.0.2, name: '3', nodeid: 2", "127.0.0.3, name: c, nodeid: 1")
+    file = nodes(*(f"ring0_addr: {entry}" for entry in entries))
+    found = {hint: load_text(tmp_path, file, hint=hint).local for hint in ("3", "127.0.0.1", "1", "127.0.0.9", "0")}
+    assert [node and node.position for node in found.values()] == [1, 0, 2, None, None]
 
 
 def test_the_local_node_needs_an_address(tmp_path: Path) -> None:
@@ -343,8 +348,8 @@ def test_settings_hold_the_defaults(tmp_path: Path) -> None:
         "priority": None,
         "move_to_root_cgroup": "auto",
         "quorum_provider": "corosync_votequorum",
-        "cluster_name": "",
         "transport": "udpu",
+        "port": 5405,
         "ip_version": "ipv6-4",
         "totem": {"block_unlisted_ips": 1, "cancel_token_hold_on_retransmit": 0, "fast_failover": 1},
         "node_count": 2,

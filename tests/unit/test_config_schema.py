@@ -496,20 +496,9 @@ def test_a_bad_file_of_that_directory_is_an_error_in_that_file(content: str, tmp
 
 
 def test_every_table_row_has_a_kind() -> None:
-    sections: list[type[schema.Section]] = [
-        schema.Totem,
-        schema.Interface,
-        schema.Member,
-        schema.Node,
-        schema.Quorum,
-        schema.Device,
-        schema.Logging,
-    ]
-    sections += [schema.LoggerSubsystem, schema.LoggingDaemon, schema.System, schema.Resources, schema.MemoryUsed, schema.Load]
-    sections += [schema.Nozzle, schema.LoadableEngine]
-    for section in sections:
+    for path, section in schema.SECTIONS.items():
         for name, kind in section.kinds().items():
-            assert kind.allowed, f"{section.__name__}.{name}"
+            assert kind.allowed, f"{path}.{name}"
     version = schema.Totem.kinds()["version"]
     assert isinstance(version, Whole)
     assert version.stored == ValueType.UINT32

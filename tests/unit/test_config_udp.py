@@ -48,8 +48,7 @@ def test_what_the_file_says_counts(tmp_path: Path) -> None:
     loaded = load_text(tmp_path, file)
     assert loaded.errors == []
     assert loaded.settings["udp"] == {"address": "239.1.2.3", "ttl": 4, "interface_check": 0.5}
-    assert loaded.local is not None
-    assert loaded.local["port"] == 6000
+    assert loaded.settings["port"] == 6000
 
 
 def test_a_broadcast_needs_no_name(tmp_path: Path) -> None:

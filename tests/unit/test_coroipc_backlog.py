@@ -18,7 +18,7 @@ from coroipc.semaphores import ProcessSharedSemaphore
 from coroipc.server import backlog as backlog_module
 from coroipc.server.backlog import LONGEST_RETRY, SHORTEST_RETRY, Backlog
 from coroipc.server.client_ring import ClientProcess, ClientRing, MemoryNote
-from coroipc.server.connection import BATCH, Connection
+from coroipc.server.connection import BATCH, SURPLUS_WAKEUPS, Connection
 from coroipc.server.event_queue import ACTIVE_SECONDS, LONGEST_PAUSE, PORTION
 
 LIMIT = 1 << 20
@@ -121,6 +121,7 @@ class _Client:
         rings = [_Ring(process) for _ in range(3)]
         self._requests, self._events = rings[0].client, rings[2].client
         self.socket, far_end = socket.socketpair()
+        self.socket.settimeout(10.0)  # A wake-up byte that does not come is an error, and no wait for ever.
         far_end.setblocking(False)
         self.connection = Connection(server, far_end, _Files(rings), 1, process, RING)  # type: ignore[arg-type]
         self.connection.start()
@@ -195,7 +196,7 @@ def test_a_ring_is_refilled_as_soon_as_its_client_has_read_and_not_when_a_timer_
     server: _Server, connect: Connect
 ) -> None:
     client = connect()
-    client.connection.notify_many([EVENT] * 3 * IN_RING)
+    client.connection.notify([EVENT] * 3 * IN_RING)
     for _ in range(3):
         server.loop.settle()
         assert client.read() == IN_RING
@@ -206,7 +207,7 @@ def test_a_client_that_takes_its_wake_ups_before_the_events_waits_for_the_shorte
     server: _Server, connect: Connect
 ) -> None:
     client = connect()
-    client.connection.notify_many([EVENT] * 2 * IN_RING)
+    client.connection.notify([EVENT] * 2 * IN_RING)
     server.loop.advance(10 * LONGEST_RETRY)
     assert client.socket.recv(IN_RING) == bytes(IN_RING)
     server.loop.settle()
@@ -217,7 +218,7 @@ def test_a_client_that_takes_its_wake_ups_before_the_events_waits_for_the_shorte
 
 def test_a_client_that_reads_long_after_it_took_its_wake_ups_gets_the_rest(server: _Server, connect: Connect) -> None:
     client = connect()
-    client.connection.notify_many([EVENT] * 2 * IN_RING)
+    client.connection.notify([EVENT] * 2 * IN_RING)
     assert client.socket.recv(IN_RING) == bytes(IN_RING)
     server.loop.advance(10 * LONGEST_RETRY)
     assert len(client._events.read_many(100, 1 << 30)) == IN_RING
@@ -227,7 +228,7 @@ def test_a_client_that_reads_long_after_it_took_its_wake_ups_gets_the_rest(serve
 
 def test_a_client_that_does_not_read_is_looked_at_once_in_the_longest_pause(server: _Server, connect: Connect) -> None:
     client = connect()
-    client.connection.notify_many([EVENT] * 2 * IN_RING)
+    client.connection.notify([EVENT] * 2 * IN_RING)
     server.loop.advance(1.0)
     client.connection.clear_statistics()
     server.loop.advance(100 * LONGEST_RETRY)
@@ -237,15 +238,51 @@ def test_a_client_that_does_not_read_is_looked_at_once_in_the_longest_pause(serv
 def test_after_a_client_with_waiting_events_is_dropped_anothers_still_arrive(server: _Server, connect: Connect) -> None:
     first, second, third = connect(), connect(), connect()
     for client in (first, second, third):
-        client.connection.notify_many([EVENT] * 2 * IN_RING)
+        client.connection.notify([EVENT] * 2 * IN_RING)
     first.connection.close("dropped")
     third.socket.close()
     server.loop.settle()
     assert second.read() == IN_RING
     server.loop.settle()
     assert second.read() == IN_RING
-    second.connection.notify(EVENT)
+    second.connection.notify([EVENT])
     assert second.read() == 1
+
+
+def test_what_waited_for_a_client_is_not_in_the_way_of_the_next_with_its_descriptor(server: _Server, connect: Connect) -> None:
+    def connect_and_send() -> _Client:
+        client = connect()
+        client.connection._socket.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 1)
+        client.connection.notify([bytes(24)] * 10_000)  # More than the ring holds, and than the socket takes wake-ups.
+        server.loop.settle()
+        return client
+
+    first = connect_and_send()
+    descriptor = first.connection._socket.fileno()
+    first.connection.close("dropped")
+    first.socket.close()
+    server.loop.settle()
+    second = connect_and_send()
+    assert second.connection._socket.fileno() == descriptor
+    received = 0
+    while second.read(1):
+        received += 1
+        server.loop.settle()
+    assert received == 10_000
+
+
+def test_a_clients_wake_ups_are_still_compared_with_its_requests_after_the_statistics_were_cleared(
+    server: _Server, connect: Connect
+) -> None:
+    client = connect()
+    for _ in range(1 + SURPLUS_WAKEUPS // 64):
+        client.send(*[b""] * 64)
+        server.loop.settle()
+    client.connection.clear_statistics()
+    client.send(b"one more")
+    server.loop.settle()
+    assert server.handed[-1] == [len(b"one more")]
+    assert server.said == []
 
 
 def test_a_batch_that_was_cut_short_by_its_budget_gets_another_turn(server: _Server, connect: Connect) -> None:
@@ -287,7 +324,7 @@ def test_a_child_that_writes_into_the_ring_of_its_dead_parent_does_not_keep_the_
 
 def test_events_of_a_client_that_has_gone_do_not_wait_for_its_last_requests(server: _Server, connect: Connect) -> None:
     gone = connect()
-    gone.connection.notify_many([EVENT] * (IN_RING + 20))
+    gone.connection.notify([EVENT] * (IN_RING + 20))
     server.credit = 0
     gone.send(b"last")
     gone.socket.close()
@@ -311,7 +348,7 @@ def test_a_full_batch_gets_another_turn_and_others_have_theirs_in_between(server
 
 def test_while_events_wait_requests_are_taken_a_little_at_a_time(server: _Server, connect: Connect) -> None:
     client = connect()
-    client.connection.notify_many([EVENT] * (IN_RING + 1))
+    client.connection.notify([EVENT] * (IN_RING + 1))
     client.send(bytes(50000), bytes(50000), bytes(100000), *[b"small"] * 3)
     server.loop.settle()
     assert server.handed == [[50000], [50000], [100000], [5] * 3]
@@ -319,7 +356,7 @@ def test_while_events_wait_requests_are_taken_a_little_at_a_time(server: _Server
 
 def test_a_sender_that_reads_less_than_it_gets_is_slowed_down_until_it_reads(server: _Server, connect: Connect) -> None:
     client = connect()
-    client.connection.notify_many([EVENT] * (IN_RING + 20))
+    client.connection.notify([EVENT] * (IN_RING + 20))
     server.loop.settle()
     client.read(1)
     server.loop.advance(LONGEST_RETRY)
@@ -337,16 +374,16 @@ def test_events_of_a_users_other_programs_count_only_when_they_leave_less_than_t
     server: _Server, connect: Connect
 ) -> None:
     hoarder, second, sender = connect(), connect(), connect()
-    sender.connection.notify_many([EVENT] * (IN_RING + 1))
-    hoarder.connection.notify_many([EVENT] * (IN_RING + 31))
+    sender.connection.notify([EVENT] * (IN_RING + 1))
+    hoarder.connection.notify([EVENT] * (IN_RING + 31))
     assert server.backlog.fill(sender.connection._event_queue) == 1 / 32
-    second.connection.notify_many([EVENT] * (IN_RING + 31))
+    second.connection.notify([EVENT] * (IN_RING + 31))
     assert server.backlog.fill(sender.connection._event_queue) == 1 / 2
 
 
 def test_a_sender_that_never_reads_is_not_slowed_down(server: _Server, connect: Connect) -> None:
     client = connect()
-    client.connection.notify_many([EVENT] * (IN_RING + 20))
+    client.connection.notify([EVENT] * (IN_RING + 20))
     client.send(*[bytes(50000)] * 4)
     server.loop.settle()
     assert len(server.handed) == 4
@@ -354,20 +391,20 @@ def test_a_sender_that_never_reads_is_not_slowed_down(server: _Server, connect: 
 
 def test_a_client_past_its_limit_that_does_not_send_is_disconnected(server: _Server, connect: Connect) -> None:
     client = connect()
-    client.connection.notify_many([EVENT] * (IN_RING + 1))
+    client.connection.notify([EVENT] * (IN_RING + 1))
     client.send(b"long ago")
     server.loop.advance(ACTIVE_SECONDS + 1.0)
-    client.connection.notify_many([EVENT] * 32)
+    client.connection.notify([EVENT] * 32)
     assert server.said == [f"{33 * len(EVENT)} bytes of events wait for it; the limit is {LIMIT}"]
 
 
 def test_a_client_past_its_limit_that_sends_may_go_on_until_it_reads(server: _Server, connect: Connect) -> None:
     client = connect()
-    client.connection.notify_many([EVENT] * (IN_RING + 1))
+    client.connection.notify([EVENT] * (IN_RING + 1))
     client.send(b"one")
     server.loop.settle()
-    client.connection.notify_many([EVENT] * 32)
-    client.connection.notify_many([EVENT] * 100)
+    client.connection.notify([EVENT] * 32)
+    client.connection.notify([EVENT] * 100)
     assert server.said == [f"missed: {33 * len(EVENT)} bytes of events wait for it; the limit is {LIMIT}"]
     assert client.connection._event_queue.queued_bytes == 0
     client.send(*[b"two"] * BATCH)
@@ -388,11 +425,11 @@ def test_past_a_users_limit_the_client_for_which_most_waits_gives_way(
     monkeypatch.setattr(backlog_module, "TRIM_BYTES", LIMIT)
     clients = [connect(1000) for _ in range(3)]
     other = connect(1001)
-    other.connection.notify_many([EVENT] * (IN_RING + 10))
+    other.connection.notify([EVENT] * (IN_RING + 10))
     for client, count in zip(clients, (30, 20, 14), strict=True):
-        client.connection.notify_many([EVENT] * (IN_RING + count))
+        client.connection.notify([EVENT] * (IN_RING + count))
     assert not server.said
-    clients[2].connection.notify(EVENT)
+    clients[2].connection.notify([EVENT])
     assert server.said == [f"{65 * len(EVENT)} bytes of events wait for programs of user 1000; the limit is {2 * LIMIT}"]
     assert [client.connection.closed for client in clients] == [True, False, False]
     assert not trimmed

@@ -174,12 +174,8 @@ def test_asyncio_calls_and_events(server: ServerProcess) -> None:
             assert await caller.next_event(0.0) is None
             assert await caller.next_event(0.001) is None
             await caller.call(_events(200, 20000))
-            received = 0
-            async for event in caller:
-                assert event == _event(received, 20000)
-                received += 1
-                if received == 200:
-                    break
+            for number in range(200):
+                assert await caller.next_event(PATIENCE) == _event(number, 20000)
 
     asyncio.run(scenario())
 

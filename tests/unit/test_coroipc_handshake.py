@@ -41,7 +41,7 @@ def test_the_connection_response_is_upstreams() -> None:
     assert answer[4136:].startswith(prefixes[1])
     assert answer[8232:].startswith(prefixes[2])
     accepted = handshake.parse_response(answer, 13683)
-    assert accepted == handshake.Accepted(1048576, *(part.decode() for part in prefixes), 13683, 0x55DBAC945630)
+    assert accepted == handshake.Accepted(1048576, tuple(part.decode() for part in prefixes), 13683, 0x55DBAC945630)
 
 
 def test_a_refusal_has_the_full_size_and_nothing_but_its_error() -> None:

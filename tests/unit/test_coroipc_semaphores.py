@@ -84,6 +84,7 @@ def test_a_signal_handler_runs_while_a_wait_goes_on() -> None:
         signal.signal(signal.SIGUSR1, previous)
 
 
+@pytest.mark.pure
 def test_a_signal_handler_that_raises_after_a_successful_wait_returns_the_token(monkeypatch: pytest.MonkeyPatch) -> None:
     semaphore = ProcessSharedSemaphore((ctypes.c_char * 64)(), 0, initialise=True)
     timed_wait = coroipc.semaphores._sem_timedwait

@@ -25,6 +25,7 @@ from coroipc.server.client_ring import ClientProcess, MemoryNote
 from coroipc.server.connection import Connection
 from coroipc.server.files import ConnectionFiles, sweep
 from coroipc.server.listener import close_listener, listen
+from coroipc.server.pending_handshakes import PendingHandshakes
 from coroipc.server.server import Server
 from tests.data.coroipc_process import PATIENCE, ROOT, SERVICE, ServerProcess, raw_connection, running_server
 from tests.data.coroipc_server import COUNT, ECHO, EVENTS, FLOW, RAISE
@@ -39,7 +40,7 @@ def test_a_client_is_authorised_by_its_real_ids_and_finds_its_files() -> None:
         client = server.raw_client()
         assert server.expect("authorize") == {"what": "authorize", "pid": os.getpid(), "uid": os.getuid(), "gid": os.getgid()}
         assert client.accepted.server_pid == server.pid
-        directory = Path(client.accepted.request_prefix).parent
+        directory = Path(client.accepted.prefixes[0]).parent
         assert directory.name.startswith(f"qb-{server.pid}-{os.getpid()}-")
         assert stat.S_IMODE(directory.stat().st_mode) == 0o770
         names = {f"qb-{kind}-{SERVICE}-{part}" for kind in ("request", "response", "event") for part in ("header", "data")}
@@ -94,7 +95,7 @@ def test_a_client_that_does_not_read_is_reported_and_then_disconnected_alone() -
         assert other.call(request(ECHO, b"x"), PATIENCE) == response(ECHO, body=b"x")
 
 
-def test_requests_wait_in_the_ring_while_the_gate_is_closed() -> None:
+def test_requests_wait_in_the_ring_while_flow_control_stops_them() -> None:
     with running_server(budget=0) as server, server.caller() as caller:
         for _ in range(300):
             caller.send(request(COUNT))
@@ -219,13 +220,49 @@ def test_the_counters_have_the_names_of_the_stats_map() -> None:
 
 
 def test_half_open_connections_are_limited_in_number_and_time() -> None:
-    with running_server(limits={"half_open_limit": 3, "handshake_timeout": 0.05}) as server:
+    with running_server(handshakes={"HALF_OPEN_LIMIT": 3, "HANDSHAKE_TIMEOUT": 0.05}) as server:
         silent = [raw_connection(server.directory) for _ in range(5)]
         with server.caller() as caller:
             assert caller.call(request(ECHO), PATIENCE) == response(ECHO)
         for connection in silent:
             assert connection.recv(1) == b""
             connection.close()
+
+
+def test_a_client_that_gives_up_during_its_handshake_is_forgotten_at_once() -> None:
+    """It would take a half-open place until its time is over, and its socket would wake the server again and again."""
+
+    async def connect_and_leave(first_bytes: bytes) -> int:
+        pending = PendingHandshakes(asyncio.get_running_loop(), lambda connection, client, size: None)
+        client, accepted = socket.socketpair()
+        with client, accepted:
+            accepted.setblocking(False)
+            pending.add(accepted)
+            assert len(pending) == 1
+            client.send(first_bytes)
+            client.close()
+            for _ in range(3):
+                await asyncio.sleep(0)
+            left = len(pending)
+            pending.close()
+        return left
+
+    assert asyncio.run(connect_and_leave(b"")) == 0
+    assert asyncio.run(connect_and_leave(b"half a request")) == 0
+
+
+def test_connections_that_ended_leave_no_descriptor_in_the_server() -> None:
+    with running_server() as server:
+
+        def connect_and_end() -> int:
+            client = server.raw_client()
+            client.close()
+            server.expect_gone(client)
+            assert server.statistics() == []  # Answered in a later turn: all that follows the end is done.
+            return len(os.listdir(f"/proc/{server.pid}/fd"))
+
+        first = connect_and_end()
+        assert [connect_and_end() for _ in range(3)] == [first] * 3
 
 
 class _Quiet:
@@ -338,6 +375,7 @@ class _Witness:
         return use if callable(value) else value
 
 
+@pytest.mark.pure
 @pytest.mark.parametrize("answer_arrives", [True, False])
 def test_a_client_is_recorded_as_the_memory_owner_also_while_its_lost_response_is_written(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, answer_arrives: bool
@@ -355,7 +393,7 @@ def test_a_client_is_recorded_as_the_memory_owner_also_while_its_lost_response_i
         peer.close()
     server._complete(own, client, 100)
     for connection in server.connections.values():
-        connection.notify(response(9))
+        connection.notify([response(9)])
         connection.respond(response(1))
         connection.set_flow_control(1)
         connection.statistics()

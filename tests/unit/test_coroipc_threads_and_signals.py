@@ -130,6 +130,7 @@ def _raise() -> None:
     raise Raised
 
 
+@pytest.mark.pure
 def test_what_a_handler_raises_in_a_sleep_leaves_the_connection_whole(
     server: ServerProcess, monkeypatch: pytest.MonkeyPatch
 ) -> None:

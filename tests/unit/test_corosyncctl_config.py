@@ -253,7 +253,7 @@ def test_a_new_cluster_is_complete_and_good(tmp_path: Path, capsys: pytest.Captu
     loaded = load_text(tmp_path, file.read_text())
     assert errors(loaded) + warnings(loaded) == []
     assert loaded.settings["knet"]["cipher"] == "aes256"
-    assert [node["links"] for node in loaded.nodes] == [[(0, f"127.0.0.{n}"), (1, f"::{n}")] for n in (1, 2, 3)]
+    assert [node.links for node in loaded.nodes] == [{0: f"127.0.0.{n}", 1: f"::{n}"} for n in (1, 2, 3)]
     assert "two_node" not in file.read_text()
     assert "keep it secret" in capsys.readouterr().out
 

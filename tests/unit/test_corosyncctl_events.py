@@ -10,6 +10,8 @@ import pytest
 
 from corosyncctl.__main__ import main
 from corosyncctl.events import event, parse, since
+from corosyncctl.flight_record import DEFAULT_FOLDER, state_directory
+from corosyncd.config.source import FILE_VARIABLE
 
 TEXTS = {
     "Corosync Cluster Engine 3.1.7 starting up": ("start", "Corosync Cluster Engine 3.1.7 starting up"),
@@ -66,6 +68,19 @@ def test_a_file_that_cannot_be_read_is_named(tmp_path: Path, capsys: pytest.Capt
     assert capsys.readouterr().err == f"corosyncctl: {tmp_path / 'none'}: No such file or directory\n"
 
 
+def test_people_are_shown_what_matters_and_everything_on_request(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    log = tmp_path / "log"
+    ends = "Node 1 ends the daemon of node 3: sick"
+    levels = {"Service engine loaded: x": "notice", "packets from node 2 cannot be read": "warning", ends: "notice"}
+    log.write_text("".join(f"Nov 22 10:56:59 {level} [TOTEM ] {text}\n" for text, level in levels.items()))
+    shown = [f"11-22 10:56:59.0  {kind:12} {text}\n" for kind, text in zip(["totem", "totem", "left"], levels, strict=True)]
+    shown[2] = shown[2].replace("Node ", "")
+    assert main(["events", str(log)]) == 0
+    assert capsys.readouterr().out == "".join(shown[1:])
+    assert main(["events", "--all", str(log)]) == 0
+    assert capsys.readouterr().out == "".join(shown)
+
+
 def test_a_moment_is_given_as_people_write_it() -> None:
     now = datetime.now().astimezone()
     assert abs(since("2h") - (now - timedelta(hours=2))) < timedelta(minutes=1)
@@ -73,3 +88,16 @@ def test_a_moment_is_given_as_people_write_it() -> None:
     assert since("2026-12-17 10:00").year == 2026
     with pytest.raises(ArgumentTypeError, match="is no time; write 10:00"):
         since("yesterday")
+
+
+@pytest.mark.parametrize(
+    ("content", "folder"), [("system: {state_dir: /srv/state}", "/srv/state"), ("totem: {}", DEFAULT_FOLDER)]
+)
+def test_the_record_of_a_daemon_that_does_not_run_is_where_its_configuration_says(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, content: str, folder: str
+) -> None:
+    file = tmp_path / "corosync.yaml"
+    file.write_text(content)
+    monkeypatch.setenv(FILE_VARIABLE, str(file))
+    monkeypatch.setenv("COROSYNC_INSTANCE", "none-that-runs")
+    assert state_directory() == folder

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import sys
 from pathlib import Path
 
@@ -50,10 +51,24 @@ def test_a_link_to_an_older_environment_is_replaced(tmp_path: Path) -> None:
     assert link.readlink() == Path("/opt/new/bin/corosyncctl")
 
 
+def test_the_script_for_openrc_can_be_executed(tmp_path: Path) -> None:
+    assert main(["install", "--root", str(tmp_path), "--openrc", "--yes"]) == 0
+    assert os.access(tmp_path / "etc/init.d/corosync", os.X_OK)
+
+
 def test_a_file_that_no_package_owns(tmp_path: Path) -> None:
     (tmp_path / "mine").touch()
     assert package_of(tmp_path / "mine") is None
     assert package_of(tmp_path / "none") is None
+
+
+def test_a_page_that_a_package_has_compressed_belongs_to_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    program = tmp_path / "dpkg-query"
+    program.write_text('#!/bin/sh\necho "corosync: $2"\n')
+    program.chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
+    (tmp_path / "corosync.8.gz").touch()
+    assert package_of(tmp_path / "corosync.8") == "corosync"
 
 
 def test_text_that_roff_would_take_for_a_request_or_an_escape_is_shown_as_it_is() -> None:

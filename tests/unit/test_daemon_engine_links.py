@@ -25,6 +25,7 @@ from corosyncd.link.frames import decode
 from corosyncd.link.link import segment_bytes
 from corosyncd.link.messages import Refuse
 
+pytestmark = pytest.mark.pure
 STRANGER = os.getuid() + 4711
 GROUP = 4712
 
@@ -105,9 +106,8 @@ def programs() -> Iterator[IpcClients]:
     listener = socket.socket(socket.AF_UNIX)
     options = EngineOptions("", 1, {}, serves_later=True, refused_users=(STRANGER,), refused_groups=(GROUP, 0))
     host = SimpleNamespace(allowed=lambda uid, gid: uid == 1000 or gid in (GROUP, GROUP + 1), complain=lambda *_: None)
-    turns = cast(Any, SimpleNamespace(begin_turn=lambda: host))
     loop = asyncio.new_event_loop()
-    programs = IpcClients(loop, listener, Description("toy", 9, "toy", "toy"), options, MemoryNote(), turns)
+    programs = IpcClients(loop, listener, Description("toy", 9, "toy", "toy"), options, MemoryNote(), lambda: cast(Any, host))
     programs._accepting = True
     yield programs
     loop.close()

@@ -10,9 +10,15 @@ import time
 from types import SimpleNamespace
 from typing import Any
 
-from corosyncd.daemon.node import EXIT_FAILED, Node
+import pytest
+
+from corosyncd.daemon.node import EXIT_FAILED, FEW_FRAMES, Node
 from corosyncd.totem.config import derive
+from corosyncd.totem.events import Deliver, Multicast, Unicast
 from corosyncd.totem.ring import Ring
+from corosyncd.transport.datagrams import Counters
+
+pytestmark = pytest.mark.pure
 
 
 class FailingExecutive:
@@ -83,3 +89,42 @@ def test_a_step_that_fails_ends_the_node_with_the_reason_in_the_log() -> None:
     assert complaint == ("MAIN", "error", "a task was destroyed")
     assert (subsystem, level) == ("MAIN", "crit")
     assert "the executive has lost a step" in text
+
+
+@pytest.mark.parametrize(
+    ("frames", "in_sync", "order"),
+    [
+        (FEW_FRAMES, False, ["message", "frames"]),
+        (FEW_FRAMES + 1, False, ["frames", "message"]),
+        (FEW_FRAMES, True, ["frames", "message"]),
+    ],
+)
+def test_own_programs_come_before_a_few_frames_but_never_during_a_synchronisation(
+    frames: int, in_sync: bool, order: list[str]
+) -> None:
+    """The message of a visit waits in the ring until it is asked for deliveries, or for more outputs."""
+    seen: list[str] = []
+    visit: list[Any] = [Multicast([b"frame"] * frames), Unicast(2, b"token")]
+    waiting: list[Any] = [Deliver([])]
+
+    def outputs() -> list[Any]:
+        taken = visit[:] or waiting[:]
+        (visit or waiting).clear()
+        return taken
+
+    def deliveries() -> list[Any]:
+        taken = waiting[:]
+        waiting.clear()
+        return taken
+
+    nothing: Any = SimpleNamespace(
+        counters=Counters(), port=5405, group="", flush=lambda: None, send=lambda *_: seen.append("frames")
+    )
+    executive: Any = SimpleNamespace(
+        sync=SimpleNamespace(in_process=in_sync), engines={}, actions=list, deliver=lambda *_: seen.append("message")
+    )
+    ring: Any = SimpleNamespace(node_id=1, outputs=outputs, deliveries=deliveries, config=derive({}, 2))
+    parts: Any = SimpleNamespace(ring=ring, executive=executive, transport=nothing, links=nothing)
+    loop: Any = SimpleNamespace(time=time.monotonic)
+    assert Node(loop, parts)._process_ring_outputs(0.0)
+    assert seen == order

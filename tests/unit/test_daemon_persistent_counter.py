@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from corosyncd.daemon.fork_server import ForkServer
-from corosyncd.daemon.persistent_counter import PersistentCounter, StoreError, highest_expected_votes, ring_sequence
+from corosyncd.daemon.persistent_counter import CounterFile, PersistentCounter, StoreError, highest_expected_votes, ring_sequence
 from corosyncd.totem.wire import MAXIMUM_RING_SEQUENCE
 from corosynclab import wait_until
 from tests.unit.scripted_executive import running_fork_server
@@ -102,7 +102,10 @@ def test_a_writer_that_was_killed_is_replaced_and_what_it_may_have_lost_is_writt
     assert lines == ["The helper process 'expected votes' was killed and has been started again"]
 
 
-def test_a_file_that_cannot_be_written_is_named_with_the_reason(tmp_path: Path, fork_server: ForkServer) -> None:
+def test_a_file_that_cannot_be_written_is_named_with_the_reason(
+    tmp_path: Path, fork_server: ForkServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(CounterFile, "read", lambda _self: 0)  # What is read from that device has no end.
     stored = dataclasses.replace(ring_sequence(tmp_path, 1), path=Path("/dev/full"))
     store = PersistentCounter(stored, fork_server)
     loop = asyncio.new_event_loop()

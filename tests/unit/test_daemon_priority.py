@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from pathlib import Path
 
 import pytest
 
@@ -28,8 +29,8 @@ class Scheduler:
     def _lower(self, pid: int, policy: int, parameters: os.sched_param) -> None:
         self.real_time = policy != os.SCHED_OTHER
 
-    def priority(self) -> Priority:
-        return Priority("auto", None, 1.0, lambda subsystem, level, text: self.log.append(text))
+    def priority(self, move_to_root_cgroup: str = "no") -> Priority:
+        return Priority("auto", None, move_to_root_cgroup, 1.0, lambda subsystem, level, text: self.log.append(text))
 
 
 def test_the_executive_runs_in_real_time_until_some_seconds_after_the_node_is_ready(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -86,3 +87,18 @@ def test_a_process_that_may_not_run_in_real_time_says_so_once_and_only_when_it_i
     priority.timer_came(0.06, 102.0)
     assert len(scheduler.log) == 1
     assert "a busy host can delay the token" in scheduler.log[0]
+
+
+@pytest.mark.parametrize(("files", "written"), [(("cpu/cpu.rt_runtime_us", "cpu/tasks"), "cpu/tasks"), ((), "cgroup.procs")])
+def test_where_a_control_group_may_not_run_in_real_time_the_executive_leaves_it(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path, files: tuple[str, ...], written: str
+) -> None:
+    for file in files:
+        (tmp_path / file).parent.mkdir(exist_ok=True)
+        (tmp_path / file).touch()
+    monkeypatch.setattr(process, "CGROUPS", tmp_path)
+    scheduler = Scheduler(monkeypatch, permitted=False)
+    scheduler.priority()
+    assert not (tmp_path / "cgroup.procs").exists()
+    scheduler.priority("auto")
+    assert (tmp_path / written).read_text() == str(os.getpid())

@@ -8,15 +8,14 @@ from types import SimpleNamespace
 import pytest
 
 from coroipc.errors import Status
-from corosyncd.config.helper import Outcome
+from corosyncd.config.problems import Outcome, RingNode
 from corosyncd.daemon.reload import Reload
 from corosyncd.icmap.values import Value, text
-from corosyncd.log import producer
 
 
 def test_of_two_reloads_the_later_one_stands() -> None:
     """The file was changed between the two, and the first reader is the slower one."""
-    node = {"node_id": 1, "address": "127.0.0.1"}
+    node = RingNode(0, 1, "", {0: "127.0.0.1"})
 
     def outcome(version: str) -> Outcome:
         return Outcome(
@@ -42,7 +41,7 @@ def test_of_two_reloads_the_later_one_stands() -> None:
     executive = SimpleNamespace(apply_configuration=take)
     transport = SimpleNamespace(set_members=lambda members: None)
     ring = SimpleNamespace(set_nodes=lambda nodes, now: None, members=(1,))
-    reload = Reload(outcome("start"), read, {1: "127.0.0.1"}, ring, transport, executive, None)  # type: ignore[arg-type]
+    reload = Reload(outcome("start"), read, {1: "127.0.0.1"}, ring, transport, executive, None, None)  # type: ignore[arg-type]
 
     def answer(status: int) -> None:
         answers.append(status)
@@ -69,14 +68,12 @@ def test_of_two_reloads_the_later_one_stands() -> None:
         ("knet", "127.0.0.9", "new config has different address for link 0"),
     ],
 )
-def test_a_refused_file_changes_nothing_not_even_the_key(
-    transport: str, address: str, complaint: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_refused_file_changes_nothing_not_even_the_key(transport: str, address: str, complaint: str) -> None:
     written: list[str] = []
-    monkeypatch.setattr(producer, "write", lambda _subsystem, _level, text: written.append(text))
+    log = SimpleNamespace(write=lambda _subsystem, _level, text: written.append(text))
 
     def outcome(transport: str, address: str, key: bytes) -> Outcome:
-        node = {"node_id": 1, "address": address}
+        node = RingNode(0, 1, "", {0: address})
         knet = {"cipher": "aes256", "hash": "sha256"} if transport == "knet" else None
         return Outcome(local=node, nodes=[node], settings={"transport": transport, "knet": knet}, knet_key=key)
 
@@ -86,7 +83,7 @@ def test_a_refused_file_changes_nothing_not_even_the_key(
     for_key: list[object] = []
     key_change = SimpleNamespace(reading_begins=lambda: None, file_read=for_key.append)
     ring = SimpleNamespace(members=(1,))
-    reload = Reload(outcome("knet", "127.0.0.1", b""), read, {1: "127.0.0.1"}, ring, None, None, key_change)  # type: ignore[arg-type]
+    reload = Reload(outcome("knet", "127.0.0.1", b""), read, {1: "127.0.0.1"}, ring, None, None, key_change, log)  # type: ignore[arg-type]
 
     async def answer() -> int:
         status = asyncio.get_running_loop().create_future()

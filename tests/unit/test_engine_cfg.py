@@ -10,8 +10,8 @@ from coroipc.errors import Status
 from coroipc.layouts import decode, encode
 from coroipc.messages import status_of
 from corosyncd.engines import wire as ring
-from corosyncd.engines.cfg import CfgEngine, wire
-from corosyncd.engines.cfg.engine import REQUESTS_OPEN
+from corosyncd.engines.cfg import wire
+from corosyncd.engines.cfg.engine import REQUESTS_OPEN, CfgEngine
 from corosyncd.engines.cfg.wire import CryptoPhase, Function, KillNode, Reload
 from corosyncd.engines.engine import Client, KeyChange
 from corosyncd.icmap.values import Value, text, uint8, uint32
@@ -302,11 +302,12 @@ def three() -> Cluster:
     return Cluster(CfgEngine, [1, 2, 3], {node_id: keys(node_id) for node_id in (1, 2, 3)})
 
 
-def test_the_killed_node_ends_at_once_with_upstreams_log_line_and_the_others_ignore_the_request(three: Cluster) -> None:
+def test_the_killed_node_ends_at_once_with_upstreams_log_line_and_the_others_log_who_did_it(three: Cluster) -> None:
     assert Program(three[1]).status(encode(KillNodeRequest(2, "Killed by corosync-cfgtool"))) == Status.OK
     three.run()
     assert three[2].host.fatals == [(255, "Killed by node 1 : Killed by corosync-cfgtool")]
     assert three[1].host.fatals == three[3].host.fatals == []
+    assert ("notice", "Node 1 ends the daemon of node 2: Killed by corosync-cfgtool") in three[3].host.lines
 
 
 @pytest.mark.parametrize("node_id", [3, 9, 0])

@@ -10,16 +10,15 @@ from coroipc.errors import Status
 from coroipc.layouts import decode, encode
 from coroipc.map_values import ValueType
 from coroipc.messages import status_of
-from corosyncd.engines.cmap import CmapEngine
-from corosyncd.engines.cmap.connection import (
+from corosyncd.engines.cmap.engine import (
     ITERATIONS_OF_ONE_CLIENT,
     ITERATIONS_OF_ONE_USER,
     REQUESTS_WAITING,
     SNAPSHOTS_OF_ONE_USER,
-    TRACKERS_OF_ONE_CLIENT,
-    TRACKERS_OF_ONE_USER,
+    CmapEngine,
 )
 from corosyncd.engines.cmap.notifier import CONTINUE, TURN_BYTES
+from corosyncd.engines.cmap.tracking import TRACKERS_OF_ONE_CLIENT, TRACKERS_OF_ONE_USER
 from corosyncd.engines.engine import Client, KeyOperation
 from corosyncd.icmap.values import Value, text, uint32, uint64
 from libcmap.messages import (

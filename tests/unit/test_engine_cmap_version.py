@@ -8,7 +8,8 @@ import pytest
 
 from coroipc.map_values import ValueType
 from corosyncd.engines import wire as ring
-from corosyncd.engines.cmap import CmapEngine, wire
+from corosyncd.engines.cmap import wire
+from corosyncd.engines.cmap.engine import CmapEngine
 from corosyncd.engines.engine import KeyChange, MulticastClass
 from corosyncd.icmap.values import NO_VALUE, Value, uint32, uint64
 from tests.unit import ring_vectors as captured

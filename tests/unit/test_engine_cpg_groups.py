@@ -10,8 +10,9 @@ import pytest
 from coroipc.errors import Status
 from coroipc.layouts import decode, encode
 from coroipc.messages import status_of
-from corosyncd.engines.cpg import CpgEngine, wire
-from corosyncd.engines.cpg.connection import JOIN, LEAVE, OWN_JOIN_DELIVERED, OWN_LEAVE_DELIVERED, SEND, State
+from corosyncd.engines.cpg import wire
+from corosyncd.engines.cpg.connection import JOIN, LEAVE, State
+from corosyncd.engines.cpg.engine import CpgEngine
 from corosyncd.engines.engine import Client, MulticastClass
 from libcpg.messages import (
     ATOMIC_MESSAGE_LIMIT,
@@ -136,7 +137,7 @@ def test_messages_are_sent_in_a_group_only(alone: Cluster, state: State, sent: b
 
 
 def test_every_state_has_a_row_in_every_table() -> None:
-    for table in (JOIN, LEAVE, SEND, OWN_JOIN_DELIVERED, OWN_LEAVE_DELIVERED):
+    for table in (JOIN, LEAVE):
         assert set(table) == set(State)
 
 

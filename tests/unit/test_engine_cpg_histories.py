@@ -9,7 +9,7 @@ import pytest
 from coroipc.errors import Status
 from coroipc.layouts import decode, encode
 from coroipc.messages import status_of
-from corosyncd.engines.cpg import CpgEngine
+from corosyncd.engines.cpg.engine import CpgEngine
 from corosyncd.engines.engine import Client
 from libcpg.messages import (
     ConfigurationChange,

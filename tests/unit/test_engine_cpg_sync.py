@@ -7,7 +7,8 @@ import pytest
 from coroipc.errors import Status
 from coroipc.layouts import decode, encode
 from coroipc.messages import status_of
-from corosyncd.engines.cpg import CpgEngine, wire
+from corosyncd.engines.cpg import wire
+from corosyncd.engines.cpg.engine import CpgEngine
 from corosyncd.engines.cpg.wire import Function
 from corosyncd.engines.engine import Client, MulticastClass
 from corosyncd.totem.events import RingId

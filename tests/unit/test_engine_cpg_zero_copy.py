@@ -10,7 +10,7 @@ from coroipc.errors import Status
 from coroipc.layouts import encode
 from coroipc.messages import status_of
 from coroipc.server.shared_file import ZERO_COPY_PREFIX
-from corosyncd.engines.cpg import CpgEngine
+from corosyncd.engines.cpg.engine import CpgEngine
 from corosyncd.engines.cpg.zero_copy import BUFFERS_OF_ONE_CLIENT
 from libcpg.messages import ATOMIC_MESSAGE_LIMIT, Deliver, JoinRequest, McastRequest, decode_event
 from libcpg.zero_copy import (

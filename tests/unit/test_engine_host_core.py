@@ -251,7 +251,7 @@ def test_hello_names_everything_and_asks_for_the_access_keys_too() -> None:
     (frame,) = bench.said()
     (hello,) = frame.messages
     assert isinstance(hello, Hello)
-    assert (hello.service_id, hello.functions, hello.flow_controlled) == (9, 3, (1, 2))
+    assert (hello.service_id, hello.functions) == (9, 3)
     assert hello.tracked == ("toy.", "uidgid.")
 
 

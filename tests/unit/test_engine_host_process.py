@@ -90,7 +90,7 @@ def status_of(client: BlockingCaller, request: int) -> tuple[int, int]:
 
 def test_it_introduces_itself_takes_its_keys_and_is_ready(executive: Executive) -> None:
     hello = executive.expect(Hello)
-    assert (hello.name, hello.service_id, hello.requests) == ("toy", 9, 6)
+    assert (hello.service_id, hello.requests) == (9, 6)
     executive.send(KeysChanged(0, [KeyChange(4, "toy.a", uint8(1), NO_VALUE)]))
     executive.expect(Ready)
     assert executive.lines() == [("info", "started with 1 keys")]
@@ -404,7 +404,7 @@ def test_an_engine_that_cannot_be_loaded_says_why_and_ends(fork_server: ForkServ
     executive = Executive(fork_server, engine="no.such.module:Engine")
     try:
         lines = executive.wait_for_end()
-        assert "ModuleNotFoundError" in lines[0][1]
+        assert "cannot be loaded (No module named 'no')" in lines[0][1]
         exited = reports(fork_server, 2)[1]
         assert isinstance(exited, Exited)
         assert exited.status == EXIT_ENGINE_FAILED

@@ -15,6 +15,7 @@ from corosyncd.icmap.values import text
 from corosyncd.totem.events import RingId
 from libquorum import messages
 from libquorum.messages import Model, Provider, Request, Track
+from tests.unit import fake_host
 from tests.unit.fake_host import FakeHost
 from tests.unit.quorum_cluster import QuorumCluster, configuration, quorum_engine
 
@@ -35,8 +36,7 @@ def connect(engine: QuorumEngine, model: int | None = None, track: int = 0) -> C
 
 def answers(engine: QuorumEngine, host: FakeHost, client: Client, body: bytes) -> bytes:
     host.take_responses(client)
-    engine.request(client, int.from_bytes(body[:4], "little"), body)
-    (response,) = host.take_responses(client)
+    (response,) = fake_host.answers(engine, host, client, body)
     return response
 
 

@@ -19,13 +19,13 @@ from tests.unit.quorum_cluster import configuration as keys_of
 
 def start(keys: Mapping[str, Value], barrier: int = 0) -> tuple[Settings, str]:
     """A first reading on node 1, and its notices."""
-    reading = configuration.read_at_start(FakeHost(1, keys), 1, barrier)
+    reading = configuration.read(FakeHost(1, keys), 1, barrier)
     return reading.settings, " ".join(line for _, line in reading.notices)
 
 
 def again(keys: Mapping[str, Value], before: Settings, registered: bool = False) -> tuple[Settings, str]:
     """A reading at run time."""
-    reading = configuration.read_again(FakeHost(1, keys), 1, 0, before, device_registered=registered)
+    reading = configuration.read(FakeHost(1, keys), 1, 0, before, device_registered=registered)
     return reading.settings, " ".join(line for _, line in reading.notices)
 
 

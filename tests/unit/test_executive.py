@@ -118,7 +118,7 @@ def test_an_engine_sends_its_sync_data_before_it_gets_that_of_faster_nodes_even_
     assert slow.executive.sync.phase is Phase.COMPLETE
 
 
-def test_no_service_list_leaves_before_every_gate_is_closed() -> None:
+def test_no_service_list_leaves_before_every_engine_has_closed_admission() -> None:
     cluster = ScriptedCluster()
     node = cluster.nodes[0]
     node.engines["cpg"].silent = {ConfigurationChanged}
@@ -324,6 +324,16 @@ def test_every_engine_gets_the_loss_of_quorum_before_its_return() -> None:
         assert [message[0] for message in engine.received(QuorumChanged)] == [False, True], engine.name
 
 
+def test_the_engine_that_asked_for_a_change_need_not_confirm_it() -> None:
+    cluster = ScriptedCluster()
+    node = cluster.nodes[0]
+    cmap = node.engines["cmap"]
+    cmap.silent = {KeysChanged}
+    node.send(cmap, ChangeKeys(7, [KeyOperation("set", "own.key", uint32(3))]))
+    cluster.settle()
+    assert [type(message) for message in cmap.heard[-2:]] == [KeysChanged, KeysResult]
+
+
 def test_a_client_change_is_answered_after_every_tracking_engine_has_confirmed() -> None:
     cluster = ScriptedCluster()
     node = cluster.nodes[0]
@@ -409,7 +419,7 @@ def test_an_orderly_stop_goes_by_priority_and_waits_for_final_messages() -> None
     assert stopped == ["votequorum", "cmap", "cfg", "cpg", "quorum"]
     node.executive.handle_timer(node.now)
     assert not node.ring.left
-    node.ring.synchronization_complete(0.0)
+    node.ring.synchronization_complete()
     node.executive.ring_advanced(node.now)
     node.executive.handle_timer(node.now)
     cluster.settle()
@@ -439,7 +449,7 @@ def test_credit_is_bounded_and_comes_back_when_the_ring_has_sent() -> None:
     node.executive.ring_advanced(node.now)
     cluster.settle()
     assert credit() == first
-    node.ring.synchronization_complete(0.0)
+    node.ring.synchronization_complete()
     node.executive.ring_advanced(node.now)
     cluster.settle()
     assert credit() == first + len(body)
@@ -456,7 +466,7 @@ def test_credit_comes_back_to_an_engine_although_a_later_one_has_all_of_its_own(
     node.executive.ring_advanced(node.now)
     cluster.settle()
     first.heard.clear()
-    node.ring.synchronization_complete(0.0)
+    node.ring.synchronization_complete()
     node.executive.ring_advanced(node.now)
     cluster.settle()
     assert first.received(Credit) == [Credit(len(body))]

@@ -5,7 +5,8 @@ from __future__ import annotations
 import pytest
 
 from corosyncd.executive.actions import KillEngine, SpawnEngine
-from corosyncd.executive.engine_state import BARRIER_TAG, PROGRESS_LIMIT, SYNC_TAG
+from corosyncd.executive.engine_state import BARRIER_TAG, SYNC_TAG
+from corosyncd.executive.supervision import PROGRESS_LIMIT
 from corosyncd.executive.sync import Phase
 from corosyncd.icmap.values import uint32
 from corosyncd.link.messages import (

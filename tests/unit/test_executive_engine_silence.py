@@ -189,7 +189,7 @@ def test_an_engine_that_admits_no_requests_for_an_older_ring_still_owes_its_answ
     assert killed(node) == ["cpg"]
 
 
-def test_an_engine_that_hangs_while_it_opens_its_gate_is_killed() -> None:
+def test_an_engine_that_hangs_while_it_opens_admission_is_killed() -> None:
     cluster, node = idle_node()
     node.actions.clear()
     node.engines["cfg"].silent = {SyncComplete}
@@ -211,7 +211,7 @@ def test_an_engine_that_does_not_send_its_counters_is_killed_and_the_client_is_a
     assert [message[0] for message in cmap.received(Statistics)] == [3]
 
 
-def test_an_engine_that_hangs_between_its_deliveries_and_its_gate_is_killed() -> None:
+def test_an_engine_that_hangs_between_its_deliveries_and_the_opening_of_admission_is_killed() -> None:
     cluster, node = idle_node()
     cpg = node.engines["cpg"]
     message = cpg.message(1, b"delivered last")

@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 from corosyncd.executive.actions import Exit, Log
+from corosyncd.link.messages import Unconfirmed
 from corosyncd.totem.events import Configuration, ConfigurationKind, Group, RingId
 from tests.unit.executive_cluster import ScriptedCluster, ScriptedEngine, ScriptedNode
 
-KILL, OTHER, REPORT = 1, 2, 3
-ORDERS = {KILL: True, REPORT: False}
+KILL, OTHER, REPORT, STOP = 1, 2, 3, 4
+ORDERS = {KILL: Unconfirmed.REPEATED_TO_MEMBER, STOP: Unconfirmed.REPEATED, REPORT: Unconfirmed.DROPPED}
+
+KILLS = ((KILL, 2), (KILL, 1))
 
 
 def two_nodes() -> tuple[ScriptedCluster, ScriptedNode, ScriptedEngine]:
@@ -72,6 +75,19 @@ def test_orders_without_a_proof_end_with_the_ring_and_their_sender_repeats_them(
     node.executive.ring_advanced(node.now)
     cluster.settle()
     assert functions(cfg) == [KILL], "the report is part of the next round"
+
+
+def test_a_kill_is_not_repeated_once_its_victim_has_left() -> None:
+    """Else it could end that node's next daemon, which the new ring may have let in."""
+    cluster, node, cfg = two_nodes()
+    cluster.order += [(1, Group.ENGINES, cfg.message(function, target.to_bytes(4, "little"))) for function, target in KILLS]
+    cluster.settle()
+    change_ring(cluster, left=(2,))
+    assert functions(cfg) == [KILL]
+    node.ring.proved = True
+    node.executive.ring_advanced(node.now)
+    cluster.settle()
+    assert functions(cfg) == [KILL, KILL]
 
 
 def test_the_last_report_of_a_node_that_leaves_is_delivered_before_the_new_configuration() -> None:

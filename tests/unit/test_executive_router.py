@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import struct
 
-from corosyncd.executive.engine_state import OUTSTANDING_HIGH_MARK, EngineState
+from corosyncd.executive.engine_state import EngineState
+from corosyncd.executive.flow_control import OUTSTANDING_HIGH_MARK
 from corosyncd.executive.router import Router
 from corosyncd.link.messages import Deliver, SyncProcess
 from corosyncd.totem.events import Group

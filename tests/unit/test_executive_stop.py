@@ -74,6 +74,22 @@ def test_final_messages_that_the_ring_does_not_take_delay_the_leave_for_a_token_
     assert node.ring.left
 
 
+def test_a_node_stays_as_long_as_the_ring_takes_its_final_messages() -> None:
+    cluster, node = idle_node()
+    node.ring.hold_normal = True
+    cpg = node.engines["cpg"]
+    node.send(cpg, Multicast(0, [cpg.message(1, b"goodbye") for _ in range(5)]))
+    node.executive.shutdown("a signal", node.now)
+    cluster.settle()
+    while node.ring.waiting:
+        live(cluster, node, TOKEN_TIMEOUT - 0.1)
+        assert not node.ring.left
+        node.ring.waiting.pop(0)
+        node.executive.ring_advanced(node.now)
+    live(cluster, node, 0.0)
+    assert node.ring.left
+
+
 def test_a_node_without_final_messages_leaves_at_once_and_one_that_does_not_stop_stays() -> None:
     cluster, node = idle_node()
     node.executive.ring_advanced(node.now)

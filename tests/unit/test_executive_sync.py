@@ -49,7 +49,8 @@ class Port:
 
 def begun(ring_id: RingId, members: tuple[int, ...], sync: Sync, *services: tuple[int, ...]) -> None:
     """A ring of these members, who have the services given for each."""
-    sync.start((), members, ring_id, services[0])
+    sync.abandon()
+    sync.start(members, ring_id, services[0])
     for member, own in zip(members, services, strict=True):
         sync.deliver(member, encode_service_build(ring_id, own))
 
@@ -115,7 +116,7 @@ def test_a_barrier_twice_from_one_member_counts_once() -> None:
 def test_a_member_whose_services_are_unknown_is_waited_for() -> None:
     port = Port((0,))
     sync = Sync(port)
-    sync.start((), (1, 2), OLD, (0,))
+    sync.start((1, 2), OLD, (0,))
     sync.deliver(1, encode_service_build(OLD, (0,)))
     sync.deliver(3, encode_service_build(OLD, (4,)))
     assert (sync.phase, port.stepped) == (Phase.BUILDING, [])
@@ -150,7 +151,7 @@ def test_a_round_is_complete_when_the_engines_that_it_waits_for_have_activated()
 def test_a_pause_of_this_process_does_not_count_as_silence_of_the_members() -> None:
     sync = Sync(Port((0,)))
     overdue = OverdueRound(sync, 1.0)
-    sync.start((), (1, 2), NEW, (0,))
+    sync.start((1, 2), NEW, (0,))
     overdue.check(0.0)
     overdue.extend(60.0)
     assert overdue.check(60.5) == ("", False)
@@ -160,7 +161,7 @@ def test_a_pause_of_this_process_does_not_count_as_silence_of_the_members() -> N
 def test_the_patience_with_a_round_doubles_until_one_is_complete() -> None:
     sync = Sync(Port((0,)))
     overdue = OverdueRound(sync, 1.0)
-    sync.start((), (1, 2), NEW, (0,))
+    sync.start((1, 2), NEW, (0,))
     overdue.check(0.0)
     assert overdue.check(REFORM_FACTOR)[1]
     assert not overdue.check(2.5 * REFORM_FACTOR)[1]

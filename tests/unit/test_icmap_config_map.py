@@ -10,8 +10,7 @@ from coroipc.errors import Status
 from coroipc.map_values import FORMATS, ValueType
 from corosyncd.icmap import config_map
 from corosyncd.icmap.changes import KeyChange, Track
-from corosyncd.icmap.config_map import MAXIMUM_VALUE_LENGTH, ConfigMap
-from corosyncd.icmap.names import is_valid_name
+from corosyncd.icmap.config_map import MAXIMUM_VALUE_LENGTH, ConfigMap, is_valid_name
 from corosyncd.icmap.rules import READ_ONLY_KEYS, VOTEQUORUM_READ_ONLY_KEYS, writable_by_clients
 from corosyncd.icmap.values import NO_VALUE, Value, number, text, uint8, uint32
 

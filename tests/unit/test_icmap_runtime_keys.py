@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from coroipc.errors import Status
-from corosyncd.icmap import runtime_keys, statistics
+from corosyncd.icmap import rules, runtime_keys
 from corosyncd.icmap.changes import Track
-from corosyncd.icmap.values import Value, int32, text, uint8, uint16, uint32, uint64
+from corosyncd.icmap.values import Value, int32, text, uint8, uint32
 
 # A healthy three-node upstream cluster, udpu.
 UPSTREAM = {
@@ -34,7 +34,7 @@ UPSTREAM = {
 
 
 def test_values_in_force_are_published_as_an_upstream_daemon_does() -> None:
-    keys = dict(runtime_keys.totem_parameters(UPSTREAM, {0: runtime_keys.ping_timers(3650)}))
+    keys = dict(runtime_keys.totem_parameters(UPSTREAM))
     expected: dict[str, Value] = {f"runtime.config.totem.{name}": uint32(value) for name, value in UPSTREAM.items()}
     expected |= {
         "runtime.config.totem.interface.0.knet_ping_interval": uint32(912),
@@ -46,36 +46,6 @@ def test_values_in_force_are_published_as_an_upstream_daemon_does() -> None:
         "runtime.config.totem.knet_pmtud_interval": uint32(30),
     }
     assert keys == expected
-
-
-@pytest.mark.parametrize(("token", "interval", "timeout"), [(3000, 750, 1500), (3650, 912, 1825), (2650, 662, 1325)])
-def test_ping_timers_follow_the_token(token: int, interval: int, timeout: int) -> None:
-    assert runtime_keys.ping_timers(token) == (interval, timeout)
-
-
-def test_configured_ping_timers_win() -> None:
-    assert runtime_keys.ping_timers(3000, pong_count=3, interval=100) == (100, 1000)
-
-
-def test_a_service_brings_its_names_and_a_pair_of_counters_for_each_function() -> None:
-    assert runtime_keys.service(5, "corosync_votequorum", "votequorum", 2) == [
-        ("internal_configuration.service.5.name", text("corosync_votequorum")),
-        ("internal_configuration.service.5.ver", uint32(0)),
-        ("runtime.services.votequorum.service_id", uint16(5)),
-        ("runtime.services.votequorum.0.tx", uint64(0)),
-        ("runtime.services.votequorum.0.rx", uint64(0)),
-        ("runtime.services.votequorum.1.tx", uint64(0)),
-        ("runtime.services.votequorum.1.rx", uint64(0)),
-    ]
-
-
-def test_member_keys_list_every_link_with_a_trailing_blank() -> None:
-    assert runtime_keys.member(2, {1: "10.84.1.2", 0: "10.84.0.2"}, True, 3) == [
-        ("runtime.members.2.ip", text("r(0) ip(10.84.0.2) r(1) ip(10.84.1.2) ")),
-        ("runtime.members.2.join_count", uint32(3)),
-        ("runtime.members.2.status", text("joined")),
-    ]
-    assert runtime_keys.member(2, {0: "::1"}, False, 3)[2] == ("runtime.members.2.status", text("left"))
 
 
 def test_triggers_rest_at_no() -> None:
@@ -106,9 +76,9 @@ def test_the_flags_of_a_reload_are_u8() -> None:
     ],
 )
 def test_setting_a_statistics_key_only_resets(name: str, answer: tuple[int, str]) -> None:
-    assert statistics.cleared_by_set(name) == answer
+    assert rules.cleared_by_set(name) == answer
     other = Status.NOT_SUPPORTED if name.startswith("stats.clear.") else Status.ACCESS
-    assert statistics.status_of_other_change(name) == other
+    assert rules.status_of_other_change(name) == other
 
 
 @pytest.mark.parametrize(
@@ -122,4 +92,4 @@ def test_setting_a_statistics_key_only_resets(name: str, answer: tuple[int, str]
     ],
 )
 def test_prefixes_of_the_statistics_map_are_tracked_for_coming_and_going_only(flags: int, status: int) -> None:
-    assert statistics.status_of_tracker(flags) == status
+    assert rules.status_of_tracker(flags) == status

@@ -126,6 +126,7 @@ def test_a_node_that_restarts_is_heard_from_its_first_message_on() -> None:
     assert network.frames[2] == [frame(b"again")]
 
 
+@pytest.mark.extensive
 def test_a_host_that_gets_no_messages_follows_the_counter_over_its_wrap() -> None:
     network = Network(nodes=3)
     network.run(2.0)

@@ -91,7 +91,7 @@ def test_every_captured_packet_is_read_and_written_again(name: str) -> None:
             if number in (0, count):
                 message = b"".join(part[DATA.size :] for part in parts)
                 payload = len(parts[0]) - DATA.size
-                assert fragments(message, sequence, host, payload=payload, to_all=to_all, compression=compression) == parts
+                assert fragments(message, sequence, host, payload=payload, to_all=bool(to_all), compression=compression) == parts
     assert seen == set(PacketType)
 
 

@@ -19,9 +19,10 @@ import libquorum
 import libquorum.messages as quorum
 import libvotequorum
 import libvotequorum.messages
+from coroipc.async_library import AsyncLibrary
 from coroipc.errors import BadHandle, InvalidParameter, LibraryError, MessageError, NotExist, Status, TryAgain
 from coroipc.layouts import DECLARATIONS, encode, status_response
-from coroipc.library import AsyncLibrary, BlockingLibrary, Dispatch
+from coroipc.library import BlockingLibrary, Dispatch
 from tests.unit.scripted_daemon import OK, Daemon, install
 
 

@@ -7,7 +7,7 @@ import os
 import pytest
 
 from coroipc.errors import BadHandle, InvalidParameter, LibraryError, NotSupported, Status, TooBig, TryAgain
-from coroipc.layouts import decode, encode, status_response
+from coroipc.layouts import decode, encode, layout, status_response
 from libcpg import ATOMIC_MESSAGE_LIMIT, Cpg, Guarantee
 from libcpg.messages import McastRequest, Request
 from libcpg.zero_copy import ADDRESS, ADDRESS_OFFSET, DATA_OFFSET, MESSAGE_OFFSET, AllocateRequest, ExecuteRequest, FreeRequest
@@ -34,6 +34,10 @@ def take(request: bytes) -> bytes:
             file.write(ADDRESS.pack(WHERE))
         return status_response(0, 0)  # An upstream daemon's status is undefined.
     return OK
+
+
+def test_the_data_lie_behind_the_fixed_part_of_the_request() -> None:
+    assert MESSAGE_OFFSET + layout(McastRequest).size == DATA_OFFSET
 
 
 def test_a_buffer_is_made_sent_from_and_given_back(daemon: Daemon) -> None:

@@ -7,7 +7,6 @@ import os
 import socket
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -102,4 +101,4 @@ def test_a_server_of_another_user_cannot_hand_over_files_that_are_not_its_own() 
     with running_server() as server:
         client = server.raw_client()
         with pytest.raises(SecurityError, match="no regular file of user"):
-            Channel(SERVICE, client.socket, replace(client.accepted, server_uid=os.getuid() + 1))
+            Channel(SERVICE, client.socket, client.accepted._replace(server_uid=os.getuid() + 1))

@@ -13,7 +13,7 @@ from coroipc.errors import BadHandle, InvalidParameter, LibraryError, TooBig
 from libsam import DATA_LIMIT, INTERVAL_LIMIT_MS, Policy, Sam, State, supervised
 from libsam.pipes import Command, Message
 from libsam.policy import Settings
-from libsam.states import TRANSITIONS, Call
+from libsam.states import TRANSITIONS
 
 
 class Told:
@@ -74,46 +74,46 @@ def sam_in(state: State, policy: Policy = Policy.QUIT | Policy.CMAP) -> Sam:
     return sam
 
 
-CALLS: dict[Call, Callable[[Sam], Any]] = {
-    Call.INITIALIZE: lambda sam: sam.initialize(1000, Policy.QUIT),
-    Call.REGISTER: lambda sam: sam.register(),
-    Call.START: lambda sam: sam.start(),
-    Call.STOP: lambda sam: sam.stop(),
-    Call.HC_SEND: lambda sam: sam.hc_send(),
-    Call.HC_CALLBACK_REGISTER: lambda sam: sam.hc_callback_register(lambda: True),
-    Call.WARN_SIGNAL_SET: lambda sam: sam.warn_signal_set(signal.SIGUSR1),
-    Call.DATA_STORE: lambda sam: sam.data_store(b"data"),
-    Call.DATA_RESTORE: lambda sam: sam.data_restore(),
-    Call.DATA_GETSIZE: lambda sam: sam.data_getsize(),
-    Call.MARK_FAILED: lambda sam: sam.mark_failed(),
-    Call.FINALIZE: lambda sam: sam.finalize(),
+CALLS: dict[str, Callable[[Sam], Any]] = {
+    "sam_initialize": lambda sam: sam.initialize(1000, Policy.QUIT),
+    "sam_register": lambda sam: sam.register(),
+    "sam_start": lambda sam: sam.start(),
+    "sam_stop": lambda sam: sam.stop(),
+    "sam_hc_send": lambda sam: sam.hc_send(),
+    "sam_hc_callback_register": lambda sam: sam.hc_callback_register(lambda: True),
+    "sam_warn_signal_set": lambda sam: sam.warn_signal_set(signal.SIGUSR1),
+    "sam_data_store": lambda sam: sam.data_store(b"data"),
+    "sam_data_restore": lambda sam: sam.data_restore(),
+    "sam_data_getsize": lambda sam: sam.data_getsize(),
+    "sam_mark_failed": lambda sam: sam.mark_failed(),
+    "sam_finalize": lambda sam: sam.finalize(),
 }
 POSSIBLE = {
-    State.NEW: {Call.INITIALIZE},
+    State.NEW: {"sam_initialize"},
     State.INITIALIZED: {
-        Call.REGISTER,
-        Call.WARN_SIGNAL_SET,
-        Call.DATA_STORE,
-        Call.DATA_RESTORE,
-        Call.DATA_GETSIZE,
-        Call.FINALIZE,
+        "sam_register",
+        "sam_warn_signal_set",
+        "sam_data_store",
+        "sam_data_restore",
+        "sam_data_getsize",
+        "sam_finalize",
     },
-    State.REGISTERED: set(Call) - {Call.INITIALIZE, Call.REGISTER, Call.STOP, Call.HC_SEND},
-    State.STARTED: set(Call) - {Call.INITIALIZE, Call.REGISTER, Call.START, Call.HC_CALLBACK_REGISTER},
+    State.REGISTERED: set(TRANSITIONS) - {"sam_initialize", "sam_register", "sam_stop", "sam_hc_send"},
+    State.STARTED: set(TRANSITIONS) - {"sam_initialize", "sam_register", "sam_start", "sam_hc_callback_register"},
     State.FINALIZED: set(),
 }
 """Written down a second time, from the man pages: by state, where the library's table goes by call."""
 
 
 @pytest.mark.parametrize("state", State, ids=lambda state: state.name.lower())
-@pytest.mark.parametrize("call", Call, ids=lambda call: call.value)
-def test_a_call_is_possible_in_its_states_and_a_bad_handle_in_the_others(told: Told, call: Call, state: State) -> None:
+@pytest.mark.parametrize("call", TRANSITIONS)
+def test_a_call_is_possible_in_its_states_and_a_bad_handle_in_the_others(told: Told, call: str, state: State) -> None:
     sam = sam_in(state)
     if call in POSSIBLE[state]:
         CALLS[call](sam)
         assert sam.state == TRANSITIONS[call][state]
     else:
-        with pytest.raises(BadHandle, match=call.value):
+        with pytest.raises(BadHandle, match=call):
             CALLS[call](sam)
         assert sam.state == state
     if sam.state != State.FINALIZED and sam.state != State.NEW:
@@ -175,8 +175,8 @@ def test_finalize_stops_the_checks(told: Told) -> None:
     assert [message.command for message in told.messages] == [Command.START, Command.STOP]
 
 
-@pytest.mark.parametrize(("state", "call"), [(State.REGISTERED, Call.START), (State.STARTED, Call.STOP)])
-def test_a_call_that_fails_leaves_the_state_as_it_was(told: Told, state: State, call: Call) -> None:
+@pytest.mark.parametrize(("state", "call"), [(State.REGISTERED, "sam_start"), (State.STARTED, "sam_stop")])
+def test_a_call_that_fails_leaves_the_state_as_it_was(told: Told, state: State, call: str) -> None:
     sam = sam_in(state)
     told.error = LibraryError()
     with pytest.raises(LibraryError):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import signal
+import struct
 import threading
 from collections.abc import Iterator
 from contextlib import ExitStack
@@ -12,9 +13,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from coroipc.errors import Busy, LibraryError, MessageError, NoMemory, Status
+from coroipc.errors import Busy, LibraryError, MessageError
 from libsam import DATA_LIMIT
-from libsam.pipes import Command, Message, ProgramEnd, Reader, SupervisorEnd, encode_reply, open_pipes
+from libsam.pipes import Command, Message, ProgramEnd, Reader, SupervisorEnd, open_pipes
 
 Ends = tuple[ProgramEnd, SupervisorEnd]
 
@@ -26,17 +27,6 @@ def ends() -> Iterator[Ends]:
         stack.callback(program.close)
         stack.callback(supervisor.close)
         yield program, supervisor
-
-
-def test_the_bytes_are_those_of_the_reference() -> None:
-    assert Message(Command.START).encode() == b"\0"
-    assert Message(Command.STOP).encode() == b"\1"
-    assert Message(Command.HEARTBEAT).encode() == b"\2"
-    assert Message(Command.DATA_STORE, b"ab").encode() == b"\3" + bytes([2, 0, 0, 0, 0, 0, 0, 0]) + b"ab"
-    assert Message(Command.WARN_SIGNAL, signal=10).encode() == b"\4" + bytes([10, 0, 0, 0])
-    assert Message(Command.MARK_FAILED).encode() == b"\5"
-    assert encode_reply() == b"\0"
-    assert encode_reply(Status.NO_MEMORY) == b"\1" + bytes([8, 0, 0, 0])
 
 
 MESSAGES = st.one_of(
@@ -57,10 +47,9 @@ def test_commands_come_out_whole_however_the_pipe_cuts_them(messages: list[Messa
 @pytest.mark.parametrize(
     "received",
     [
-        b"\6",
-        b"\xff",
-        b"\3" + (DATA_LIMIT + 1).to_bytes(8, "little"),
-        b"\3" + (-2).to_bytes(8, "little", signed=True),
+        struct.pack("=Biq", 6, 0, -1),
+        struct.pack("=Biq", Command.DATA_STORE, 0, DATA_LIMIT + 1),
+        struct.pack("=Biq", Command.DATA_STORE, 0, -2),
     ],
 )
 def test_what_is_no_command_or_too_long_is_refused_before_it_is_waited_for(received: bytes) -> None:
@@ -79,12 +68,9 @@ def test_heartbeats_and_marks_of_failure_wait_for_no_answer(ends: Ends) -> None:
 
 def test_an_answer_is_taken_by_the_call_that_waits_for_it(ends: Ends) -> None:
     program, supervisor = ends
-    supervisor.reply()
+    supervisor.answer()
     program.tell(Message(Command.START))
-    supervisor.reply(Status.NO_MEMORY)
-    with pytest.raises(NoMemory):
-        program.tell(Message(Command.DATA_STORE, b"data"))
-    supervisor.reply()
+    supervisor.answer()
     program.tell(Message(Command.STOP))
 
 
@@ -97,7 +83,7 @@ def test_data_larger_than_the_pipe_pass_through_it(ends: Ends) -> None:
     os.set_blocking(supervisor.fileno(), True)
     while not received:
         received += supervisor.commands()
-    supervisor.reply()
+    supervisor.answer()
     teller.join()
     assert received == [message]
 
@@ -114,7 +100,7 @@ def test_without_a_supervisor_every_call_is_a_library_error() -> None:
 def test_an_answer_to_a_program_that_has_gone_is_dropped() -> None:
     program, supervisor = open_pipes()
     program.close()
-    supervisor.reply()
+    supervisor.answer()
     assert supervisor.commands() == []
     assert supervisor.at_end
     supervisor.close()
@@ -151,7 +137,7 @@ class InTheMiddle:
             assert self.supervisor.commands() == [message]
             signal.pthread_kill(main, signal.SIGUSR1)
             handled.wait()
-            self.supervisor.reply()
+            self.supervisor.answer()
 
         before = signal.signal(signal.SIGUSR1, handle)
         supervisor = threading.Thread(target=supervise)

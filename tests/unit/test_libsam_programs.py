@@ -12,6 +12,8 @@ import subprocess
 import sys
 import textwrap
 
+import pytest
+
 DEADLINE = 60.0
 
 PRELUDE = """
@@ -71,22 +73,23 @@ def test_a_heartbeat_from_a_handler_that_interrupts_stop_does_no_harm() -> None:
         sam.initialize(10000, Policy.QUIT)
         sam.register()
         signal.signal(signal.SIGUSR1, lambda *_: sam.hc_send())
-        reply = sam._program._reply
+        reply = sam._program._await_answer
 
         def interrupted():
             signal.raise_signal(signal.SIGUSR1)
             return reply()
 
         sam.start()
-        sam._program._reply = interrupted
+        sam._program._await_answer = interrupted
         sam.stop()
-        sam._program._reply = reply
+        sam._program._await_answer = reply
         sam.data_store(b"the supervisor has heard all of it")
         say("well")
     """)
     assert (lines, status) == (["well"], 0)
 
 
+@pytest.mark.extensive
 def test_the_warning_signal_can_be_chosen_before_and_after_registration() -> None:
     lines, _ = run("""
         sam = Sam()
@@ -202,7 +205,7 @@ def test_a_program_that_sends_invalid_commands_is_killed() -> None:
         say("instance", instance)
         sam.start()
         if instance == 1:
-            os.write(sam._program._commands, b"\\xff")
+            os.write(sam._program._commands, bytes([255] * 99))
             hang()
         sam.finalize()
     """)

@@ -13,9 +13,7 @@ from corosyncd.link import messages
 from corosyncd.link.codec import TO_ENGINE, TO_EXECUTIVE, Codec, pack
 
 COUNTERS = {"stats.ipcs.service2.9.0x1.sent": uint64(7), "stats.ipcs.service2.9.0x1.procname": text("short")}
-HELLO = messages.Hello(
-    "cpg", 2, "corosync_cpg", "groups", 6, 12, (2,), (3,), True, 1, ("resources.", "uidgid."), ((1, True), (2, False)), False
-)
+HELLO = messages.Hello(2, "corosync_cpg", "groups", 6, 12, True, 1, ("resources.", "uidgid."), ((1, True), (2, False)))
 BOTH_WAYS = [
     messages.Alive(),
     messages.RequestStatistics(7),
@@ -118,7 +116,7 @@ for _ in range(400):
         *([8, 1, [SET, [*SET[:place], None, *SET[place + 1 :]]]] for place in range(5)),
         [1, {"service_id": 2, "functions": 1}],
         [1, 7],
-        *([1, HELLO_FIELDS | {name: NESTED}] for name in HELLO_FIELDS if name not in ("synchronised", "serves_during_sync")),
+        *([1, HELLO_FIELDS | {name: NESTED}] for name in HELLO_FIELDS if name != "synchronised"),
         [12, 1 << 40],
         [12, [1, 2]],
         [10, True, ["one"]],

@@ -108,11 +108,11 @@ def test_a_ring_message_larger_than_a_frame_is_refused() -> None:
         FrameWriter(TO_ENGINE).send(Deliver([(1, 0, bytes(LARGEST_FRAME))]))
 
 
-def test_the_backlog_has_a_limit(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(frame_writer, "BACKLOG_LIMIT", 1_000_000)
-    writer = FrameWriter(TO_ENGINE)
-    for _ in range(4):
-        writer.send(Deliver([(1, 0, bytes(200_000))]))
+def test_the_backlog_has_a_limit() -> None:
+    writer, body = FrameWriter(TO_ENGINE), bytes(1_000_000)
+    fitting = frame_writer.BACKLOG_LIMIT // len(body)
+    for _ in range(fitting):
+        writer.send(Deliver([(1, 0, body)]))
     with pytest.raises(BacklogFull):
-        writer.send(Deliver([(1, 0, bytes(200_000))]))
-    assert len(frames(writer, TO_ENGINE)) == 4
+        writer.send(Deliver([(1, 0, body)]))
+    assert len(frames(writer, TO_ENGINE)) == fitting

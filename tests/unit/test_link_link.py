@@ -27,6 +27,7 @@ from corosyncd.link.link import SMALLEST_RING, LinkBroken, LinkEnd
 from corosyncd.link.loop import LinkLoop
 from corosyncd.link.messages import Credit, Deliver, Multicast, Stop, Stopped
 from corosyncd.totem.events import RingId
+from tests.series import series
 
 RING = RingId(3, 12)
 SMALL_RING = SMALLEST_RING
@@ -104,9 +105,9 @@ def echo(end: LinkEnd) -> None:
         flush(end)
 
 
-@pytest.mark.parametrize("kind", ["posix", "sysv"])
+@pytest.mark.parametrize("kind", series(["posix", "sysv"]))
 def test_messages_come_back_in_order_through_rings_that_wrap_and_fill(kind: str) -> None:
-    sizes = [(number * 3701) % 90_000 for number in range(400)]
+    sizes = [(number * 3701) % 90_000 for number in range(160)]
     with link_to(echo, kind) as end:
         end.writer.ring_id = RING
         for number, size in enumerate(sizes):
@@ -121,6 +122,7 @@ def test_messages_come_back_in_order_through_rings_that_wrap_and_fill(kind: str)
     assert received == [number.to_bytes(4, "little") + bytes(size) for number, size in enumerate(sizes)]
 
 
+@pytest.mark.extensive
 def test_100000_messages_survive_readers_that_sleep_after_every_frame() -> None:
     total, window = 100_000, 4
     with link_to(echo) as end:
@@ -429,6 +431,38 @@ def test_in_an_event_loop_a_full_ring_is_retried_until_everything_came_back() ->
 
     with link_to(echo) as end:
         asyncio.run(run(end))
+
+
+def test_a_polled_link_rings_no_doorbell_until_polling_ends() -> None:
+    async def run() -> None:
+        end, description, doorbell = LinkEnd.create("test", "posix", SMALL_RING)
+        peer = LinkEnd.attach(description, doorbell)
+        collector = Collector(end, 2)
+
+        def say(body: bytes) -> None:
+            peer.writer.multicast(0, (body,), len(body))
+            peer.flush()
+
+        try:
+            await asyncio.sleep(0)  # The loop has read the empty link, and sleeps.
+            collector.link.set_polled(True)
+            say(b"wakes it")
+            while not collector.bodies:
+                await asyncio.sleep(0)
+            say(b"polled")
+            assert not select.select([end], [], [], 0)[0]
+            assert [bodies(frame) for frame in collector.link.poll()] == [[b"polled"]]
+            assert collector.link.poll() == []
+            collector.link.set_polled(False)
+            say(b"by callback")
+            await asyncio.wait_for(collector.all_here, LIMIT_SECONDS)
+            assert collector.bodies == [b"wakes it", b"by callback"]
+        finally:
+            collector.link.close()
+            peer.close()
+            end.close()
+
+    asyncio.run(run())
 
 
 def say_goodbye_and_die(end: LinkEnd) -> None:

@@ -16,7 +16,7 @@ from corosyncd.log.levels import Priority
 from corosyncd.log.records import Record, pack
 from corosyncd.log.settings import Settings
 from corosyncd.log.sink import Sink
-from corosyncd.log.targets import Descriptor, Syslog
+from corosyncd.log.targets import Syslog
 
 
 def record(text: str, priority: int = Priority.NOTICE) -> Record:
@@ -40,7 +40,7 @@ def test_a_record_says_when_where_and_what(tmp_path: Path) -> None:
 def test_notable_records_are_kept_whatever_the_log_settings_say(tmp_path: Path) -> None:
     quiet = Settings(to_stderr=False, to_syslog=False, state_directory=str(tmp_path))
     assert quiet.threshold("TOTEM") == Priority.NOTICE
-    sink = Sink(quiet, Descriptor(-1), Syslog(str(tmp_path / "none")))
+    sink = Sink(quiet, lambda _lines: None, Syslog(str(tmp_path / "none")))
     for priority in (Priority.INFO, Priority.NOTICE, Priority.CRIT):
         sink.take(pack(record(priority.name, priority)))
     sink.close()
@@ -50,7 +50,7 @@ def test_notable_records_are_kept_whatever_the_log_settings_say(tmp_path: Path) 
 def test_without_blackbox_nothing_is_recorded(tmp_path: Path) -> None:
     settings = Settings(to_stderr=False, to_syslog=False, blackbox=False, state_directory=str(tmp_path))
     assert settings.threshold("TOTEM") == -1
-    sink = Sink(settings, Descriptor(-1), Syslog(str(tmp_path / "none")))
+    sink = Sink(settings, lambda _lines: None, Syslog(str(tmp_path / "none")))
     sink.take(pack(record("x")))
     sink.close()
     assert list(tmp_path.iterdir()) == []

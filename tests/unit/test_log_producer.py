@@ -7,7 +7,6 @@ from collections.abc import Iterator
 
 import pytest
 
-from corosyncd.log import producer
 from corosyncd.log.levels import Priority
 from corosyncd.log.producer import Channel
 from corosyncd.log.rate_limit import MAXIMUM_SUBJECTS, RateLimit
@@ -26,11 +25,6 @@ def pair() -> Iterator[Pair]:
     other.close()
 
 
-@pytest.fixture
-def unconfigured(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(producer, "_channel", None)
-
-
 def received(sock: socket.socket) -> list[Message]:
     found = []
     while True:
@@ -44,12 +38,11 @@ def records(sock: socket.socket) -> list[tuple[str, int, str]]:
     return [(item.subsystem, item.priority, item.text) for item in received(sock) if isinstance(item, Record)]
 
 
-@pytest.mark.usefixtures("unconfigured")
 def test_every_upstream_priority_has_its_word(pair: Pair) -> None:
     trace = Settings(base=SubsystemSettings(debug=Priority.TRACE))
-    producer.configure(pair[0], trace)
+    channel = Channel(pair[0], trace)
     for word in ("emerg", "alert", "crit", "error", "warning", "notice", "info", "debug", "trace"):
-        producer.write("TOTEM", word, word)
+        channel.write("TOTEM", word, word)
     items = received(pair[1])
     assert items[0] == trace
     assert [(item.priority, item.text) for item in items[1:] if isinstance(item, Record)] == [
@@ -57,32 +50,31 @@ def test_every_upstream_priority_has_its_word(pair: Pair) -> None:
     ]
 
 
-@pytest.mark.usefixtures("unconfigured")
 def test_what_no_target_takes_is_not_sent(pair: Pair) -> None:
     settings = Settings(
         base=SubsystemSettings(syslog_priority=Priority.WARNING, logfile_priority=Priority.ERROR),
         subsystems={"TOTEM": SubsystemSettings(debug=Priority.DEBUG)},
     )
-    producer.configure(pair[0], settings)
+    channel = Channel(pair[0], settings)
     for subsystem in ("TOTEM", "CPG"):
-        producer.write(subsystem, "warning", "w")
-        producer.write(subsystem, "debug", "d")
-        producer.write(subsystem, "trace", "t")
+        channel.write(subsystem, "warning", "w")
+        channel.write(subsystem, "debug", "d")
+        channel.write(subsystem, "trace", "t")
     assert records(pair[1]) == [("TOTEM", 4, "w"), ("TOTEM", 7, "d"), ("CPG", 4, "w")]
 
 
 def test_without_a_target_nothing_is_sent_at_all(pair: Pair) -> None:
     channel = Channel(pair[0], Settings(to_stderr=False, to_syslog=False))
-    channel.write("MAIN", Priority.EMERG, "x")
+    channel.write("MAIN", "emerg", "x")
     assert records(pair[1]) == []
 
 
 def test_new_settings_hold_at_once(pair: Pair) -> None:
     channel = Channel(pair[0], Settings())
-    channel.write("QB", Priority.DEBUG, "before")
+    channel.write("QB", "debug", "before")
     debug = Settings(subsystems={"QB": SubsystemSettings(debug=Priority.DEBUG)})
     channel.apply(debug)
-    channel.write("QB", Priority.DEBUG, "after")
+    channel.write("QB", "debug", "after")
     items = received(pair[1])
     assert items[:2] == [Settings(), debug]
     assert [item.text for item in items[2:] if isinstance(item, Record)] == ["after"]
@@ -92,13 +84,13 @@ def test_a_full_socket_never_blocks_and_the_lost_records_are_counted_and_told(pa
     channel = Channel(pair[0], Settings())
     sent = 0
     while not channel.dropped:
-        channel.write("MAIN", Priority.INFO, "x" * 1000)
+        channel.write("MAIN", "info", "x" * 1000)
         sent += 1
     for _ in range(4):
-        channel.write("MAIN", Priority.INFO, "lost")
+        channel.write("MAIN", "info", "lost")
     assert channel.dropped == 5
     assert len(records(pair[1])) == sent - 1
-    channel.write("MAIN", Priority.INFO, "again")
+    channel.write("MAIN", "info", "again")
     assert records(pair[1]) == [
         ("MAIN", 4, "5 log records were dropped: the log process did not keep up"),
         ("MAIN", 6, "again"),
@@ -109,7 +101,7 @@ def test_a_full_socket_never_blocks_and_the_lost_records_are_counted_and_told(pa
 def test_settings_and_reopening_wait_for_room_instead_of_being_lost(pair: Pair) -> None:
     channel = Channel(pair[0], Settings())
     while not channel.dropped:
-        channel.write("MAIN", Priority.INFO, "x" * 1000)
+        channel.write("MAIN", "info", "x" * 1000)
     channel.reopen()
     channel.reopen()
     channel.apply(Settings(timestamp="on"))
@@ -125,36 +117,25 @@ def test_settings_and_reopening_wait_for_room_instead_of_being_lost(pair: Pair) 
 def test_a_log_process_that_is_gone_costs_records_only(pair: Pair) -> None:
     channel = Channel(pair[0], Settings())
     pair[1].close()
-    channel.write("MAIN", Priority.ERROR, "x")
+    channel.write("MAIN", "error", "x")
     channel.reopen()
     assert channel.dropped == 1
 
 
-@pytest.mark.usefixtures("unconfigured")
 def test_the_callers_place_travels_only_where_it_is_wanted(pair: Pair) -> None:
-    producer.configure(pair[0], Settings(fileline=True))
-    producer.write("MAIN", "info", "here")
-    producer.apply(Settings())
-    producer.write("MAIN", "info", "here")
+    channel = Channel(pair[0], Settings(fileline=True))
+    channel.write("MAIN", "info", "here")
+    channel.apply(Settings())
+    channel.write("MAIN", "info", "here")
     items = [item for item in received(pair[1]) if isinstance(item, Record)]
     assert items[0].where is not None
     assert items[0].where[:2] == ("test_log_producer.py", "test_the_callers_place_travels_only_where_it_is_wanted")
     assert items[1].where is None
 
 
-@pytest.mark.usefixtures("unconfigured")
-def test_before_logging_is_set_up_warnings_go_to_stderr(capsys: pytest.CaptureFixture[str]) -> None:
-    producer.write("MAIN", "warning", "cannot lock memory")
-    producer.write("MAIN", "info", "nobody waits for this")
-    producer.reopen()
-    producer.apply(Settings())
-    assert capsys.readouterr().err == "corosyncd: cannot lock memory\n"
-
-
-@pytest.mark.usefixtures("unconfigured")
 def test_a_word_that_is_no_priority_counts_as_an_error(pair: Pair) -> None:
-    producer.configure(pair[0], Settings())
-    producer.write("MAIN", "loud", "x")
+    channel = Channel(pair[0], Settings())
+    channel.write("MAIN", "loud", "x")
     assert records(pair[1]) == [("MAIN", 3, "x")]
 
 

@@ -5,6 +5,8 @@ from __future__ import annotations
 import os
 import socket
 from collections.abc import Iterator
+from dataclasses import asdict
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -16,7 +18,7 @@ from corosyncd.log.producer import Channel
 from corosyncd.log.records import Record, Reopen, pack
 from corosyncd.log.settings import Settings, SubsystemSettings, from_keys
 from corosyncd.log.sink import Sink
-from corosyncd.log.targets import Descriptor, LogFile, Syslog
+from corosyncd.log.targets import LogFile, Syslog, write_lines
 from tests.unit.scripted_executive import running_fork_server
 
 
@@ -31,7 +33,7 @@ class Setup:
         self.syslog = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
         self.syslog.bind(str(directory / "syslog"))
         self.syslog.setblocking(False)
-        self.sink = Sink(Settings(), Descriptor(self._stderr_end), Syslog(str(directory / "syslog")), clock=lambda: 0.0)
+        self.sink = Sink(Settings(), partial(write_lines, self._stderr_end), Syslog(str(directory / "syslog")))
 
     def log(self, settings: Settings, *items: tuple[str, int, str]) -> None:
         self.sink.take(pack(settings))
@@ -179,9 +181,10 @@ def test_json_is_written_where_the_settings_ask_for_it(setup: Setup) -> None:
     assert '"message": "hello"' in Path(setup.path).read_text()
 
 
-def test_datagrams_that_are_no_records_are_counted(setup: Setup) -> None:
+def test_datagrams_that_are_no_records_are_ignored(setup: Setup) -> None:
     setup.sink.take(b"garbage")
-    assert setup.sink.refused == 1
+    setup.log(Settings(), ("MAIN", 6, "still here"))
+    assert setup.stderr_text().count("\n") == 1
 
 
 def test_the_process_writes_everything_before_it_ends(tmp_path: Path) -> None:
@@ -189,7 +192,7 @@ def test_the_process_writes_everything_before_it_ends(tmp_path: Path) -> None:
         process = HelperProcess(fork_server, "log", "corosyncd.log.sink:main")
         channel = Channel(process.socket, to_file(str(tmp_path / "log")))
         for number in range(100):
-            channel.write("MAIN", Priority.INFO, f"line {number}")
+            channel.write("MAIN", "info", f"line {number}")
         process.close()
     assert body(str(tmp_path / "log")) == [f"line {number}" for number in range(100)]
 
@@ -220,7 +223,7 @@ def test_settings_come_from_the_keys_of_the_map() -> None:
     totem = SubsystemSettings(True, "/var/log/test/x.log", 16, Priority.WARNING, Priority.ERROR, Priority.TRACE)
     assert settings == Settings("json", "on", True, False, False, True, base=base, subsystems={"TOTEM": totem})
     assert complaints == []
-    assert Settings.from_document(settings.document()) == settings
+    assert Settings.from_document(asdict(settings)) == settings
 
 
 def test_defaults_are_upstreams() -> None:

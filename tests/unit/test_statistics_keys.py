@@ -12,7 +12,7 @@ from corosyncd.transport.datagrams import Counters
 def test_every_reason_for_a_drop_has_a_key_from_the_start() -> None:
     statistics = Statistics()
     statistics.drop(Reason.STALE_RING)
-    keys = ring_keys(statistics, 1)
+    keys = ring_keys(statistics)
     dropped = {name: Value(*value).python() for name, value in keys.items() if name.startswith("stats.srp.dropped.")}
     assert dropped == {f"stats.srp.dropped.{reason}": int(reason is Reason.STALE_RING) for reason in Reason}
 

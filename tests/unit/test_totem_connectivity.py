@@ -194,31 +194,31 @@ def test_one_suspicion_ignores_nobody() -> None:
 
 def test_two_suspicions_in_one_gather_are_one() -> None:
     pairs = BrokenPairs(2)
-    assert pairs.suspected(1, [3], ROW, 1.0) == pairs.suspected(3, [1], ROW, 1.5) == []
+    assert pairs.suspected(1, [3], ROW, 1.0) == pairs.suspected(3, [1], ROW, 1.5) == {}
 
 
 def test_suspicions_far_apart_are_not_in_a_row() -> None:
     pairs = broken((1, (3,)), rounds=1)
-    assert pairs.suspected(1, [3], ROW, 2.0 + ROW) == []
+    assert not pairs.suspected(1, [3], ROW, 2.0 + ROW)
     pairs.installed((1, 2), 2.0 + ROW)
-    assert [found.excluded for found in pairs.suspected(1, [3], ROW, 3.0 + ROW)] == [3]
+    assert [found.excluded for found in pairs.suspected(1, [3], ROW, 3.0 + ROW).values()] == [3]
 
 
 def test_a_configuration_of_both_ends_forgets_the_pair() -> None:
     pairs = broken((1, (3,)), rounds=1)
     pairs.installed((1, 2, 3), 1.5)
-    assert pairs.suspected(1, [3], ROW, 2.0) == []
+    assert not pairs.suspected(1, [3], ROW, 2.0)
 
 
 def test_one_failed_trial_doubles_the_backoff_up_to_its_limit() -> None:
     pairs, now, lengths = broken((1, (3,)), rounds=1), 2.0, []
     for _ in range(7):
-        (found,) = pairs.suspected(1, [3], ROW, now)
-        lengths.append(found.seconds)
-        assert pairs.ignores(3, now + found.seconds - 0.001)
-        assert not pairs.ignores(3, now + found.seconds)
+        (found,) = pairs.suspected(1, [3], ROW, now).values()
+        lengths.append(found.backoff)
+        assert 3 in pairs.ignored(now + found.backoff - 0.001)
+        assert 3 not in pairs.ignored(now + found.backoff)
         pairs.installed((1, 2), now)
-        now += found.seconds + 1.0
+        now += found.backoff + 1.0
     assert lengths == [FIRST_BACKOFF, 60.0, 120.0, 240.0, 480.0, LONGEST_BACKOFF, LONGEST_BACKOFF]
 
 
@@ -228,7 +228,7 @@ def test_an_excluded_node_that_another_node_asks_for_in_a_later_gather_is_tried_
     assert pairs.named({1, 3}, 2.1) == []
     pairs.installed((1, 2), 2.2)
     assert pairs.named({1, 3}, 2.3) == [3]
-    assert not pairs.ignores(3, 2.3)
+    assert 3 not in pairs.ignored(2.3)
 
 
 def excluded_nodes_after(pairs: BrokenPairs, now: float, *asked: bool) -> list[int]:
@@ -238,7 +238,7 @@ def excluded_nodes_after(pairs: BrokenPairs, now: float, *asked: bool) -> list[i
         pairs.installed((2, 4), now)
         now += 0.1 if soon else LONGEST_BACKOFF
         pairs.named(pairs.ignored(now), now)
-        (found,) = pairs.suspected(1, [3], ROW, now)
+        (found,) = pairs.suspected(1, [3], ROW, now).values()
         excluded_nodes.append(found.excluded)
     return excluded_nodes
 
@@ -278,25 +278,25 @@ def test_an_exclusion_ends_when_the_other_end_of_the_pair_stays_away() -> None:
     pairs.installed((2,), 20.0)
     assert pairs.release(5.0, 24.0) == []
     assert pairs.release(5.0, 25.0) == [3]
-    assert not pairs.ignores(3, 25.0)
+    assert 3 not in pairs.ignored(25.0)
 
 
 def test_a_node_that_is_heard_but_never_answers_is_ignored_until_it_does() -> None:
     pairs = BrokenPairs(3)
     assert pairs.unanswered([2], LONGEST_BACKOFF, 1.0) == []
     pairs.installed((3,), 1.0)
-    assert [(found.excluded, found.seconds) for found in pairs.unanswered([2], LONGEST_BACKOFF, 2.0)] == [(2, FIRST_BACKOFF)]
-    assert pairs.ignores(2, 3.0)
+    assert [(found.excluded, found.backoff) for found in pairs.unanswered([2], LONGEST_BACKOFF, 2.0)] == [(2, FIRST_BACKOFF)]
+    assert 2 in pairs.ignored(3.0)
     pairs.answered(2, 4.0)
-    assert not pairs.ignores(2, 4.0)
+    assert 2 not in pairs.ignored(4.0)
 
 
 def test_an_end_of_a_pair_names_it_but_leaves_the_decision_to_others() -> None:
     pairs = BrokenPairs(1)
-    assert pairs.out_of_reach([3], ROW, 1.0) == []
+    assert not pairs.suspected(1, [3], ROW, 1.0)
     pairs.installed((1, 2), 1.0)
-    (found,) = pairs.out_of_reach([3], ROW, 2.0)
-    assert (found.ends, found.excluded) == (NodePair(1, 3), 0)
+    ((ends, found),) = pairs.suspected(1, [3], ROW, 2.0).items()
+    assert (ends, found.excluded) == (NodePair(1, 3), 0)
     assert pairs.ignored(2.0) == set()
     pairs.installed((1,), 3.0)
     assert pairs.release(5.0, 20.0) == []  # It ignored nobody who could come back.

@@ -12,7 +12,8 @@ from corosyncd.totem.events import ConfigurationKind
 from corosyncd.totem.fast_failover import ALL_PROBE_ALL, PROBE_INTERVAL
 from corosyncd.totem.port_watch import FRESH, SPACING, WINDOW, PortWatch
 from corosyncd.totem.ring import State
-from corosyncd.totem.wire import MembJoin, MergeDetect, OrfToken, decode, encode_memb_join, encode_merge_detect, memb_join
+from corosyncd.totem.wire import MembJoin, MergeDetect, OrfToken, encode_memb_join, encode_merge_detect, memb_join
+from tests.totem_frames import decode
 from tests.unit.totem_cluster import Cluster, Node, formed
 
 TOKEN = derive({}, 3).token

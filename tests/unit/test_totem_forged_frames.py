@@ -6,7 +6,8 @@ import pytest
 
 from corosyncd.totem.events import RingId
 from corosyncd.totem.ring import State
-from corosyncd.totem.wire import ORDINARY, Mcast, Packed, encode_packed
+from corosyncd.totem.wire import ORDINARY
+from tests.totem_frames import Mcast, Packed, encode_packed
 from tests.unit.totem_cluster import Cluster, formed, inject, last_token
 
 TOKEN = 0.5

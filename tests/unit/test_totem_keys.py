@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from corosyncd.daemon.totem_keys import totem_settings
+from corosyncd.daemon.reload import totem_settings
 from corosyncd.icmap.values import Value, text, uint8, uint32, uint64
 
 

@@ -14,17 +14,15 @@ from corosyncd.totem.wire import (
     MAXIMUM_RING_SEQUENCE,
     CommitEntry,
     CommitToken,
-    Mcast,
     MembJoin,
     MergeDetect,
     OrfToken,
     Reason,
-    decode,
-    encode,
     encode_memb_join,
     memb_join,
     memb_leave,
 )
+from tests.totem_frames import Mcast, decode, encode
 from tests.unit.totem_cluster import Cluster, Node, formed
 
 

@@ -5,17 +5,8 @@ from __future__ import annotations
 import pytest
 
 from corosyncd.totem.ring import State
-from corosyncd.totem.wire import (
-    ORDINARY,
-    FrameType,
-    Mcast,
-    MergeDetect,
-    Reason,
-    encode_mcast,
-    encode_memb_join,
-    encode_merge_detect,
-    memb_join,
-)
+from corosyncd.totem.wire import ORDINARY, FrameType, MergeDetect, Reason, encode_memb_join, encode_merge_detect, memb_join
+from tests.totem_frames import Mcast, encode
 from tests.unit.totem_cluster import Cluster, Node
 
 TRUE = {1: 1, 2: 2, 3: 3, 4: 4}
@@ -184,7 +175,7 @@ def test_names_from_nowhere_and_false_names_of_members_change_nothing() -> None:
         (2, encode_merge_detect(MergeDetect(0, 3, 0, 3, 3, later))),
         (2, encode_memb_join(memb_join(sender=77, ring_seq=later, proc=(1, 2, 3, 77)))),
         (2, encode_memb_join(memb_join(sender=2, ring_seq=later, proc=(1, 2, 3, 77)))),
-        (2, encode_mcast(Mcast(ORDINARY, 77, 0, 77, 1, 1, 77, later, 0, 0, b""))),
+        (2, encode(Mcast(ORDINARY, 77, 0, 77, 1, 1, 77, later, 0, 0, b""))),
     ]
     for source, frame in forged:
         ring.receive(frame, 0, cluster.now, source)

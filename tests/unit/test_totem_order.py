@@ -13,7 +13,8 @@ from corosyncd.totem.config import derive
 from corosyncd.totem.events import Deliver, Group, Multicast, Notice, Queue, Unicast
 from corosyncd.totem.ring import Ring, State
 from corosyncd.totem.timers import STOPPED
-from corosyncd.totem.wire import Mcast, MergeDetect, OrfToken, Packed, Reason, TokenHoldCancel, decode, encode
+from corosyncd.totem.wire import MergeDetect, OrfToken, Reason, TokenHoldCancel
+from tests.totem_frames import Mcast, Packed, decode, decode_packed, encode, encode_packed
 from tests.unit.totem_cluster import Cluster, Node, formed
 from tests.unit.totem_vectors import BYTES, DECODED
 
@@ -162,6 +163,36 @@ def test_sequence_numbers_wrap_in_the_middle_of_a_stream() -> None:
     assert cluster[1].ring.ring_id.sequence == 5
 
 
+@settings(deadline=None)
+@given(
+    order=st.lists(st.integers(0, 8), min_size=1, max_size=12),
+    damaged=st.tuples(st.integers(0, 11), st.integers(0, 60), st.integers(0, 255)),
+)
+@example(order=list(range(9)), damaged=(11, 0, 0))
+def test_a_train_does_what_its_frames_do_one_by_one(order: list[int], damaged: tuple[int, int, int]) -> None:
+    def after(whole: bool) -> tuple[object, ...]:
+        cluster = formed(2)
+        frames: list[bytes] = []
+        cluster.multicast = lambda sender, sent: frames.extend(sent)  # type: ignore[method-assign,assignment]
+        cluster[1].send(bytes(13_700))
+        cluster.run_until(lambda: len(frames) == 10)
+        train = [frames[number] for number in order]
+        index, place, byte = damaged
+        if index < len(train):
+            train[index] = train[index][:place] + bytes((byte,)) + train[index][place + 1 :]
+        ring = cluster[2].ring
+        if whole:
+            ring.receive(b"".join(train), len(frames[0]), cluster.now)
+        else:
+            for frame in train:
+                ring.receive(frame, 0, cluster.now)
+        queue = ring._state.queue
+        counted = ring.statistics.mcast_rx, ring.statistics.dropped
+        return ring.state, queue.frames, queue.aru, queue.high_seq, counted, [type(output) for output in ring.outputs()]
+
+    assert after(whole=True) == after(whole=False)
+
+
 def test_a_train_of_segments_is_so_many_datagrams() -> None:
     cluster = formed(2)
     trains: list[list[bytes]] = []
@@ -303,7 +334,7 @@ def test_work_that_waited_for_the_end_of_synchronization_cancels_the_hold() -> N
     cluster.run(1)
     assert cluster[1].messages == []
     assert core.ordering.held
-    cluster[2].ring.synchronization_complete(cluster.now)
+    cluster[2].ring.synchronization_complete()
     cluster[2].act()
     cluster.run(0.01)
     assert cluster[1].messages == [(2, b"queued during synchronization")]
@@ -324,6 +355,20 @@ def test_a_throttle_delays_each_token_but_never_beyond_a_quarter_of_the_retransm
     cluster.run(4)
     assert cluster.formed((1, 2))
     assert cluster[1].ring.ring_id.sequence == 5
+
+
+def test_a_token_that_the_throttle_delays_goes_on_when_the_throttle_ends() -> None:
+    cluster = formed(2)
+    ring = cluster[2].ring
+    ring.token_delay = 100.0
+    cluster[1].send(b"slowly")
+    while ring._state.timers.forward == STOPPED:
+        cluster.run(0.001)
+    since = cluster.now
+    assert ring._state.timers.forward > since + cluster.parameters.token_retransmit / 5
+    ring.token_delay = 0.0
+    cluster.run(0.001)
+    assert sent_frames(cluster[2], OrfToken, since)
 
 
 def test_other_parameters_hold_from_the_next_use_on() -> None:
@@ -401,7 +446,7 @@ def test_delivery_stops_behind_a_barrier_until_the_outputs_are_handled() -> None
     ring, queue = cluster[1].ring, cluster[1].ring._state.queue
 
     def frame(seq: int, *chunks: bytes, fragmented: int = 0, continuation: int = 0) -> bytes:
-        payload = wire.encode_packed(Packed(0, 0, fragmented, continuation, chunks))
+        payload = encode_packed(Packed(0, 0, fragmented, continuation, chunks))
         return encode(Mcast(2, 2, 0, 2, seq, 0, *queue.ring_id, 0, 0, payload))
 
     last = queue.aru
@@ -411,7 +456,7 @@ def test_delivery_stops_behind_a_barrier_until_the_outputs_are_handled() -> None
         ring.receive(item, 0, cluster.now)
     (delivery,) = [output for output in ring.outputs() if isinstance(output, Deliver)]
     assert delivery.messages == [(2, Group.SYNC, b"last barrier")]
-    ring.synchronization_complete(cluster.now)
+    ring.synchronization_complete()
     deadline = ring.next_timer()
     assert deadline is not None
     assert deadline <= cluster.now
@@ -519,7 +564,7 @@ def test_a_peer_of_the_other_byte_order_takes_part_but_its_messages_are_not_read
         if sender == 2:
             decoded = decode(frame)
             if isinstance(decoded, Mcast) and decoded.encapsulated == wire.ORDINARY and frame[:2] == b"\x70\xc0":
-                packed = wire.encode_packed(wire.decode_packed(decoded.payload), swapped=True)
+                packed = encode_packed(decode_packed(decoded.payload), swapped=True)
                 decoded = decoded._replace(payload=packed)
             frame = encode(decoded, swapped=True)
         transmit(sender, receiver, frame)
@@ -529,7 +574,7 @@ def test_a_peer_of_the_other_byte_order_takes_part_but_its_messages_are_not_read
     cluster.run(1)
     assert all(node.ring.members == (1, 2) for node in cluster.nodes.values())
     assert cluster[1].ring.statistics.dropped[Reason.FOREIGN_BYTE_ORDER] >= 1
-    cluster[1].ring.synchronization_complete(cluster.now)
+    cluster[1].ring.synchronization_complete()
     cluster[1].send(b"native")
     cluster.run(1)
     assert (1, b"native") in cluster[1].messages

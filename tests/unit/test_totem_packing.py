@@ -14,7 +14,8 @@ from corosyncd.totem.effects import EffectQueue
 from corosyncd.totem.events import Group, Queue, RingId
 from corosyncd.totem.packing import MAXIMUM_MESSAGE, ROUND_TAG, Packer, QueueFull
 from corosyncd.totem.statistics import Statistics
-from corosyncd.totem.wire import Mcast, Packed, Reason
+from corosyncd.totem.wire import Reason
+from tests.totem_frames import Mcast, Packed, decode, decode_packed, encode, encode_packed
 from tests.unit.pcap import udp_payloads
 
 RING = RingId(1, 5)
@@ -45,12 +46,12 @@ def packer(net_mtu: int = NET_MTU) -> Packer:
 
 
 def packed_of(frame: bytes) -> Packed:
-    return wire.decode_packed(frame[wire.MCAST.size :])
+    return decode_packed(frame[wire.MCAST.size :])
 
 
 def frame_of(fragmented: int, continuation: int, *chunks: bytes, node: int = 7) -> bytes:
-    payload = wire.encode_packed(Packed(0, 0, fragmented, continuation, chunks))
-    return wire.encode_mcast(Mcast(2, node, 0, node, 1, 0, *RING, 0, 0, payload))
+    payload = encode_packed(Packed(0, 0, fragmented, continuation, chunks))
+    return encode(Mcast(2, node, 0, node, 1, 0, *RING, 0, 0, payload))
 
 
 def bodies(messages: list[tuple[int, Group, bytes]]) -> list[bytes]:
@@ -66,7 +67,7 @@ def test_small_messages_share_a_frame() -> None:
     sender.submit(Group.SYNC, [b"three"], Queue.NORMAL, 2)
     (frame,) = sender.take(17, 8, 3, RING)
     assert packed_of(frame) == Packed(0, 0, 0, 0, (ENGINES + b"one", ENGINES + b"two", b"\x01\x00\x04\x00syncthree"))
-    mcast = wire.decode(frame)
+    mcast = decode(frame)
     assert isinstance(mcast, Mcast)
     assert (mcast.nodeid, mcast.system_from, mcast.seq, mcast.this_seqno, mcast.encapsulated) == (7, 7, 8, 3, 2)
     assert Receiver().accept(frame) == [(7, Group.ENGINES, b"one"), (7, Group.ENGINES, b"two"), (7, Group.SYNC, b"three")]
@@ -113,7 +114,7 @@ def test_no_more_frames_are_made_than_allowed_and_their_places_follow_one_anothe
     sender.submit(Group.ENGINES, [bytes(1390)] * 40, Queue.NORMAL, 0)
     assert sender.backlog() == 40
     frames = sender.take(17, 0xFFFFFFFE, 0xFFFFFFFF, RING)
-    decoded = [wire.decode_mcast(frame) for frame in frames]
+    decoded = [decode(frame) for frame in frames]
     assert len(frames) == 17
     assert [item.seq for item in decoded[:3]] == [0xFFFFFFFE, 0xFFFFFFFF, 0]
     assert [item.this_seqno for item in decoded[:3]] == [0xFFFFFFFF, 0, 1]
@@ -356,21 +357,21 @@ def test_an_unfinished_message_cannot_outgrow_the_buffer_of_an_upstream_node() -
 @pytest.mark.parametrize("payload", [b"", bytes(7), bytes(6) + b"\x01\x00", bytes(6) + b"\x01\x00\x05\x00abcd", bytes(9)])
 def test_a_badly_packed_frame_is_dropped_whole_and_counted(payload: bytes) -> None:
     receiver = Receiver()
-    assert receiver.accept(wire.encode_mcast(Mcast(2, 7, 0, 7, 1, 0, *RING, 0, 0, payload))) == []
+    assert receiver.accept(encode(Mcast(2, 7, 0, 7, 1, 0, *RING, 0, 0, payload))) == []
     assert receiver.statistics.dropped == {Reason.PACKING: 1}
 
 
 def test_messages_in_the_other_byte_order_are_counted_and_not_delivered() -> None:
     receiver = Receiver()
-    payload = wire.encode_packed(Packed(0, 0, 0, 0, (b"\x00\x01\x00\x01abig", b"\x00\x01\x00\x01aendian")), swapped=True)
-    assert receiver.accept(wire.encode_mcast(Mcast(2, 7, 0, 7, 1, 0, *RING, 0, 0, payload), swapped=True)) == []
-    assert receiver.accept(wire.encode_mcast(Mcast(2, 7, 0, 7, 1, 0, *RING, 0, 0, b"?"), swapped=True)) == []
+    payload = encode_packed(Packed(0, 0, 0, 0, (b"\x00\x01\x00\x01abig", b"\x00\x01\x00\x01aendian")), swapped=True)
+    assert receiver.accept(encode(Mcast(2, 7, 0, 7, 1, 0, *RING, 0, 0, payload), swapped=True)) == []
+    assert receiver.accept(encode(Mcast(2, 7, 0, 7, 1, 0, *RING, 0, 0, b"?"), swapped=True)) == []
     assert receiver.statistics.dropped == {Reason.FOREIGN_BYTE_ORDER: 2, Reason.PACKING: 1}
 
 
 def test_the_messages_of_a_captured_ring_are_reassembled() -> None:
     capture = Path(__file__).parent.parent / "data" / "captures" / "udpu-3-cpg.pcap"
-    mcasts = {frame.seq: data for _, _, data in udp_payloads(capture) if isinstance(frame := wire.decode(data), Mcast)}
+    mcasts = {frame.seq: data for _, _, data in udp_payloads(capture) if isinstance(frame := decode(data), Mcast)}
     receiver = Receiver()
     messages = receiver.accept(*(mcasts[seq] for seq in sorted(mcasts)))
     assert receiver.statistics.dropped == {}

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 from random import Random
 
+import pytest
+
 from corosyncd.totem import wire
 from corosyncd.totem.events import Configuration, ConfigurationKind, RingId
 from corosyncd.totem.membership import fill_entry
 from corosyncd.totem.ordering import SortQueue
 from corosyncd.totem.recovery import Recovery, restore_frame
-from corosyncd.totem.wire import CommitEntry, CommitToken, Mcast, OrfToken, decode, encode
+from corosyncd.totem.wire import CommitEntry, CommitToken, OrfToken
+from tests.totem_frames import Mcast, decode, encode
 from tests.unit.totem_cluster import Cluster, Filter, Node, formed
 
 OLD = RingId(1, 5)
@@ -167,6 +170,7 @@ def test_hundreds_of_frames_are_recovered_under_loss() -> None:
     assert cluster[2].messages == cluster[1].messages == cluster[3].messages
 
 
+@pytest.mark.extensive
 def test_a_member_that_lacks_as_much_as_one_can_recovers_under_loss() -> None:
     cluster = formed(4)
     cluster.passes = big_frames_lost_at(2)
@@ -248,7 +252,7 @@ def test_every_transitional_member_offers_what_it_has_above_the_lowest_aru() -> 
         old.insert(seq, b"%d" % seq)
     recovery = Recovery(1, commit_token(entry(3, 0), entry(1, 0)), old, (1, 2))
     frames = recovery.take(10, 1, 0, RingId(1, 9))
-    assert [wire.decode_mcast(frame).payload for frame in frames] == [b"2", b"3", b"5"]
+    assert [decode(frame).payload for frame in frames] == [b"2", b"3", b"5"]
     assert recovery.deliver_members == (1, 2)
 
 

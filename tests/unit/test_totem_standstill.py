@@ -7,19 +7,8 @@ from dataclasses import replace
 import pytest
 
 from corosyncd.totem.ring import State
-from corosyncd.totem.wire import (
-    ENCAPSULATED,
-    ORDINARY,
-    FrameType,
-    Mcast,
-    Packed,
-    Reason,
-    RetransmitRequest,
-    classify,
-    decode_orf_token,
-    encode,
-    encode_packed,
-)
+from corosyncd.totem.wire import ENCAPSULATED, ORDINARY, FrameType, Reason, RetransmitRequest, decode_orf_token
+from tests.totem_frames import Mcast, Packed, classify, encode, encode_packed
 from tests.unit.totem_cluster import Cluster, formed, inject, last_token
 
 TOKEN = 0.5
@@ -65,6 +54,7 @@ def test_a_retransmit_list_full_of_invalid_entries_does_not_prevent_retransmissi
     cluster.run_until(lambda: delivered_everywhere(cluster, b"lost once"), TOKEN / 2)
 
 
+@pytest.mark.extensive
 def test_a_member_that_receives_nothing_and_blocks_the_others_leaves_after_a_token_timeout() -> None:
     cluster = formed(3, SETTINGS)
     cluster.passes = lambda sender, receiver, frame: receiver != 3 or b"large" not in frame
@@ -100,6 +90,7 @@ def test_a_member_that_blocks_nobody_may_lack_frames_for_fail_recv_const_visits(
     assert cluster[1].ring.ring_id == ring
 
 
+@pytest.mark.extensive
 def test_a_member_that_keeps_all_others_from_sending_is_left_out() -> None:
     cluster = formed(3, SETTINGS | {"fail_recv_const": 1_000_000})
     patient = replace(cluster.parameters, token=1000.0)

@@ -11,7 +11,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from corosyncd.totem import wire
-from corosyncd.totem.wire import MalformedFrame, Mcast, Packed, Reason, decode, encode
+from corosyncd.totem.wire import MalformedFrame, Reason
+from tests.totem_frames import Mcast, Packed, decode, decode_packed, encode, encode_packed
 from tests.unit.pcap import udp_payloads
 from tests.unit.totem_vectors import BYTES, DECODED
 
@@ -50,9 +51,9 @@ def test_the_payload_of_every_captured_mcast_is_packed_exactly(path: Path) -> No
                 inner = decode(mcast.payload)
                 assert isinstance(inner, Mcast)
                 mcast = inner
-            packed = wire.decode_packed(mcast.payload)
-            assert wire.encode_packed(packed) == mcast.payload
-            assert wire.decode_packed(wire.encode_packed(packed, swapped=True), swapped=True) == packed
+            packed = decode_packed(mcast.payload)
+            assert encode_packed(packed) == mcast.payload
+            assert decode_packed(encode_packed(packed, swapped=True), swapped=True) == packed
 
 
 @pytest.mark.parametrize("name", DECODED)
@@ -62,7 +63,7 @@ def test_the_vectors_of_the_reference_decode_to_the_values_given_there(name: str
 
 
 def test_three_messages_packed_in_one_frame() -> None:
-    packed = wire.decode_packed(BYTES["V12"][45:])
+    packed = decode_packed(BYTES["V12"][45:])
     assert [len(chunk) for chunk in packed.chunks] == [37, 37, 40]
     assert packed.chunks[2].startswith(b"\x01\x00\x04\x00sync")
 
@@ -119,10 +120,10 @@ def test_the_largest_ring_and_the_highest_sequence_are_accepted() -> None:
     nodes = tuple(range(1, wire.MAXIMUM_NODES + 1))
     highest = wire.MAXIMUM_RING_SEQUENCE
     join = wire.memb_join(sender=1, ring_seq=highest, proc=nodes, failed=nodes)
-    assert decode(wire.encode(join)) == join
+    assert decode(encode(join)) == join
     entry = wire.CommitEntry(1, highest, 0, 0, 0)
     token = wire.CommitToken(0, 1, 0, 1, 1, highest, 0, 0, nodes, (entry,) * len(nodes))
-    assert decode(wire.encode(token)) == token
+    assert decode(encode(token)) == token
 
 
 @pytest.mark.parametrize(
@@ -170,7 +171,7 @@ def test_bytes_behind_a_frame_of_fixed_size_are_ignored_as_upstream_does(name: s
 @pytest.mark.parametrize("payload", [bytes(7), bytes(6) + b"\x01\x00", bytes(6) + b"\x01\x00\x02\x00x", bytes(9)])
 def test_a_payload_whose_length_is_not_the_exact_sum_is_refused(payload: bytes) -> None:
     with pytest.raises(MalformedFrame):
-        wire.decode_packed(payload)
+        decode_packed(payload)
 
 
 @settings(max_examples=200, deadline=None)
@@ -185,4 +186,4 @@ def test_no_bytes_raise_anything_but_malformed_frame(noise: bytes, name: str, sw
 @given(st.lists(st.binary(max_size=300), max_size=20), st.integers(0, 255), st.integers(0, 255), st.booleans())
 def test_packed_payloads_survive_both_byte_orders(chunks: list[bytes], fragmented: int, continuation: int, swapped: bool) -> None:
     packed = Packed(0, 0, fragmented, continuation, tuple(chunks))
-    assert wire.decode_packed(wire.encode_packed(packed, swapped), swapped) == packed
+    assert decode_packed(encode_packed(packed, swapped), swapped) == packed

@@ -86,7 +86,7 @@ def test_datagrams_from_unlisted_addresses_are_dropped_and_counted(pair: Pair) -
     _one, two = pair
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as stranger:
         stranger.bind(("127.0.0.9", 0))
-        stranger.sendto(b"hello", ("127.0.0.2", two._port))
+        stranger.sendto(b"hello", ("127.0.0.2", two.port))
     assert select.select([two], [], [], 5)[0]
     assert two.receive() == []
     assert two.counters.foreign_source == 1
@@ -186,7 +186,7 @@ def test_a_refusal_that_was_read_costs_the_next_send_nothing(pair: Pair) -> None
     two.close()
     one.send([b"lost"])
     assert refusals(one) == [(2, 2)]
-    reborn = UdpuTransport(2, {1: "127.0.0.1", 2: "127.0.0.2"}, one._port)
+    reborn = UdpuTransport(2, {1: "127.0.0.1", 2: "127.0.0.2"}, one.port)
     try:
         one.send([b"found"])
         assert everything(reborn, 1) == [b"found"]
@@ -206,16 +206,17 @@ def test_a_refusal_that_was_read_costs_the_next_send_nothing(pair: Pair) -> None
     ],
 )
 def test_only_a_closed_port_counts_and_the_offender_is_named_by_its_address(
-    entry: tuple[int, int, int, int, str], offenders: list[int], pair: Pair
+    entry: tuple[int, int, int, int, str], offenders: list[int], pair: Pair, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     number, origin, kind, code, host = entry
     extended = struct.pack("=IBBBBII", number, origin, kind, code, 0, 0, 0)
     data = extended + struct.pack("=HH4s8x", socket.AF_INET, 0, socket.inet_aton(host))
 
     class Queue:
-        """A socket with one entry in its error queue."""
+        """A socket with one entry in its error queue, and one that is cut off."""
 
-        entries: ClassVar[list[bytes]] = [data, extended[:-1]]
+        family = socket.AF_INET
+        entries: ClassVar[list[bytes]] = []
 
         def recvmsg(self, *_: int) -> tuple[bytes, list[tuple[int, int, bytes]], int, None]:
             if not self.entries:
@@ -223,7 +224,12 @@ def test_only_a_closed_port_counts_and_the_offender_is_named_by_its_address(
             return b"", [(0, 11, self.entries.pop(0))], 0, None
 
     Queue.entries = [data, extended[:-1]]
-    assert pair[0]._offenders(Queue()) == offenders  # type: ignore[arg-type]
+    one, two = pair
+    two.close()
+    one.send([b"lost"])
+    assert select.select([one.errors_fileno()], [], [], 5)[0]
+    monkeypatch.setitem(one._peers, 2, Queue())
+    assert one.refusals() == [(2, offender) for offender in offenders]
 
 
 def test_a_node_that_comes_is_sent_to_and_heard_and_one_that_goes_is_neither() -> None:

@@ -23,7 +23,8 @@ from corosyncd.totem.events import (
     Unicast,
 )
 from corosyncd.totem.ring import Ring, State
-from corosyncd.totem.wire import FrameType, Mcast, OrfToken, classify, decode_orf_token, encode
+from corosyncd.totem.wire import FrameType, OrfToken, decode_orf_token
+from tests.totem_frames import Mcast, classify, encode
 
 Filter = Callable[[int, int, bytes], bool]
 """(sender, receiver, frame) → whether the frame arrives."""
@@ -76,7 +77,7 @@ class Node:
 
     def send(self, *bodies: bytes, tag: int = 0) -> None:
         """Submit ordinary messages."""
-        self.ring.submit(Group.ENGINES, bodies, Queue.NORMAL, tag, self.cluster.now)
+        self.ring.submit(Group.ENGINES, bodies, Queue.NORMAL, tag)
 
     def act(self) -> None:
         """Carry out the outputs."""
@@ -110,7 +111,7 @@ class Node:
         self.barriers = set()
         self.ring_id = configuration.ring_id
         body = repr(tuple(configuration.ring_id)).encode()
-        self.ring.submit(Group.SYNC, [body], Queue.SYNC, 0, self.cluster.now)
+        self.ring.submit(Group.SYNC, [body], Queue.SYNC)
 
     def _barrier(self, originator: int, body: bytes) -> None:
         if self.ring_id is None or body != repr(tuple(self.ring_id)).encode():
@@ -118,7 +119,7 @@ class Node:
         self.barriers.add(originator)
         if self.barriers == set(self.ring.members):
             self.synchronized = True
-            self.ring.synchronization_complete(self.cluster.now)
+            self.ring.synchronization_complete()
 
 
 class Cluster:

@@ -5,8 +5,6 @@ from __future__ import annotations
 from corosyncd.totem.wire import (
     CommitEntry,
     CommitToken,
-    Frame,
-    Mcast,
     MembJoin,
     MergeDetect,
     OrfToken,
@@ -15,6 +13,7 @@ from corosyncd.totem.wire import (
     memb_join,
     memb_leave,
 )
+from tests.totem_frames import Frame, Mcast
 
 HEX = {
     # join

@@ -6,16 +6,16 @@ Sources: corosync/cfg.h; docs/protocol/client-api.md §6, docs/protocol/services
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Mapping
-from itertools import count
-from typing import ClassVar
+from dataclasses import dataclass
+from typing import Any, ClassVar
 
-from coroipc.errors import MessageError, Status
+from coroipc.errors import Status
 from coroipc.layouts import decode, encode, status_response
 from corosyncd.engines import wire
 from corosyncd.engines.cfg import nodes
 from corosyncd.engines.cfg.shutdown import DEFAULT_TIMEOUT_MS, Vote
 from corosyncd.engines.cfg.wire import SERVICE_ID, CryptoPhase, Function, KillNode, Reload
-from corosyncd.engines.engine import Client, Description, Engine, Host, KeyChange
+from corosyncd.engines.engine import Client, Description, Engine, Host, KeyChange, Unconfirmed
 from corosyncd.icmap.runtime_keys import engine_deaths
 from corosyncd.icmap.values import Value, integer_of
 from libcfg import messages
@@ -33,17 +33,14 @@ _VOTE_TIMER = "shutdown vote"
 CPG_DEATHS = engine_deaths("cpg")
 
 
+@dataclass(slots=True, eq=False)
 class Connection:
     """A client of the cfg engine."""
 
-    __slots__ = ("client", "gone", "open_requests", "tracks")
-
-    def __init__(self, client: Client) -> None:
-        """A connection that does not track shutdown."""
-        self.client = client
-        self.tracks = False
-        self.gone = False
-        self.open_requests = 0
+    client: Client
+    tracks: bool = False
+    """Whether it is asked before this node stops."""
+    open_requests: int = 0
 
 
 class CfgEngine(Engine):
@@ -59,49 +56,44 @@ class CfgEngine(Engine):
         flow_controlled=frozenset(
             set(Request) - {Request.GET_NODE_ADDRS, Request.LOCAL_GET, Request.REOPEN_LOG_FILES, Request.NODE_STATUS_GET}
         ),
-        orders={Function.KILL_NODE: True, Function.SHUTDOWN: True},
+        orders={Function.KILL_NODE: Unconfirmed.REPEATED_TO_MEMBER, Function.SHUTDOWN: Unconfirmed.REPEATED},
         tracked=("cfg.", "nodelist.", "runtime.members.", "totem.", CPG_DEATHS),
     )
 
     def __init__(self, host: Host, saved_state: bytes | None = None) -> None:
         """There is no state to restore: a vote ends with its clients' connections."""
         super().__init__(host, saved_state)
-        self._connections: dict[int, Connection] = {}
+        self._connections: dict[Client, Connection] = {}
         self._vote: Vote | None = None
-        self._tokens = count(1)
         self._reload_sent_for: list[Connection] = []
         """Requesters of a reload whose message was not delivered yet; they share it."""
-        self._reloading: dict[Hashable, list[Connection]] = {}
-        self._asking: dict[Hashable, tuple[Connection, Callable[[Mapping[str, Value]], bytes]]] = {}
-        self._requests: dict[int, Callable[[Connection, bytes], bytes | None]] = {
-            Request.RING_STATUS_GET: self._ring_status_get,
-            Request.RING_REENABLE: self._ring_reenable,
-            Request.KILL_NODE: self._kill_node,
-            Request.TRY_SHUTDOWN: self._try_shutdown,
-            Request.REPLYTO_SHUTDOWN: self._replyto_shutdown,
-            Request.GET_NODE_ADDRS: self._get_node_addrs,
-            Request.LOCAL_GET: self._local_get,
-            Request.RELOAD_CONFIG: self._reload_config,
-            Request.REOPEN_LOG_FILES: self._reopen_log_files,
-            Request.NODE_STATUS_GET: self._node_status_get,
-            Request.TRACKSTART: self._trackstart,
-            Request.TRACKSTOP: self._trackstop,
+        self._requests: dict[int, tuple[type[Any], Callable[[Connection, Any], bytes | None]]] = {
+            Request.RING_STATUS_GET: (messages.RingStatusRequest, self._ring_status_get),
+            Request.RING_REENABLE: (messages.RingReenableRequest, self._ring_reenable),
+            Request.KILL_NODE: (messages.KillNodeRequest, self._kill_node),
+            Request.TRY_SHUTDOWN: (messages.TryShutdownRequest, self._try_shutdown),
+            Request.REPLYTO_SHUTDOWN: (messages.ReplytoShutdownRequest, self._replyto_shutdown),
+            Request.GET_NODE_ADDRS: (messages.GetNodeAddrsRequest, self._get_node_addrs),
+            Request.LOCAL_GET: (messages.LocalGetRequest, self._local_get),
+            Request.RELOAD_CONFIG: (messages.ReloadConfigRequest, self._reload_config),
+            Request.REOPEN_LOG_FILES: (messages.ReopenLogFilesRequest, self._reopen_log_files),
+            Request.NODE_STATUS_GET: (messages.NodeStatusRequest, self._node_status_get),
+            Request.TRACKSTART: (messages.TrackstartRequest, self._trackstart),
+            Request.TRACKSTOP: (messages.TrackstopRequest, self._trackstop),
         }
 
     # Clients.
 
     def client_connected(self, client: Client) -> None:
         """A connection that does not track shutdown."""
-        client.state = self._connections[client.identifier] = Connection(client)
+        client.state = self._connections[client] = Connection(client)
 
     def client_gone(self, client: Client) -> None:
         """Cancel the vote that it requested; a vote that it had to answer goes on without it."""
-        connection: Connection = client.state
-        connection.gone = True
-        del self._connections[client.identifier]
-        if self._vote is not None and self._vote.requester == client.identifier:
+        del self._connections[client]
+        if self._vote is not None and self._vote.requester is client:
             self._end_vote()
-        self._stop_tracking(connection)
+        self._stop_tracking(client.state)
 
     def keys_changed(self, changes: list[KeyChange]) -> None:
         """The death of the cpg engine ends the connections that track shutdown.
@@ -120,18 +112,16 @@ class CfgEngine(Engine):
         if connection.open_requests >= REQUESTS_OPEN:
             self.host.disconnect(client, f"more than {REQUESTS_OPEN} cfg requests without waiting for an answer")
             return
-        connection.open_requests += 1
-        try:
-            response = self._requests[request_id](connection, body)
-        except MessageError:
-            response = status_response(0, Status.INVALID_PARAM)
-        if response is not None:
-            self._answer(connection, response)
+        kind, handle = self._requests[request_id]
+        response = handle(connection, decode(kind, body))
+        if response is None:
+            connection.open_requests += 1
+        else:
+            self.host.respond(client, response)
 
     def _answer(self, connection: Connection, response: bytes) -> None:
         connection.open_requests -= 1
-        if not connection.gone:
-            self.host.respond(connection.client, response)
+        self.host.respond(connection.client, response)
 
     # Nodes and links.
 
@@ -139,32 +129,30 @@ class CfgEngine(Engine):
         """knet's links have states, which are statistics; on the other transports there is nothing to ask for."""
         if not nodes.uses_knet(self.host):
             return answer({})
-        token = next(self._tokens)
-        self._asking[token] = (connection, answer)
-        self.host.request_statistics(token)
+        self.host.request_statistics((connection, answer))
         return None
 
     def statistics(self, token: Hashable, values: Mapping[str, Value]) -> None:
         """The link states that a client's answer waits for."""
-        connection, answer = self._asking.pop(token)
+        assert isinstance(token, tuple)
+        connection, answer = token
         self._answer(connection, answer(values))
 
-    def _ring_status_get(self, connection: Connection, body: bytes) -> bytes | None:
+    def _ring_status_get(self, connection: Connection, request: messages.RingStatusRequest) -> bytes | None:
         def answer(statistics: Mapping[str, Value]) -> bytes:
-            interfaces = []
+            knet, interfaces = nodes.uses_knet(self.host), []
             for link, address in nodes.link_addresses(self.host, self.host.node_id).items():
-                knet = nodes.uses_knet(self.host)
                 state = nodes.knet_link_flags(self.host, link, statistics) if knet else "OK"
                 interfaces.append(Interface(f"{link} {address}", state))
             return encode(messages.RingStatusResponse(tuple(interfaces)))
 
         return self._with_link_states(connection, answer)
 
-    def _ring_reenable(self, connection: Connection, body: bytes) -> bytes:
+    def _ring_reenable(self, connection: Connection, request: messages.RingReenableRequest) -> bytes:
         return status_response(Response.RING_REENABLE, Status.NOT_SUPPORTED)
 
-    def _get_node_addrs(self, connection: Connection, body: bytes) -> bytes:
-        node_id = decode(messages.GetNodeAddrsRequest, body).nodeid or self.host.node_id
+    def _get_node_addrs(self, connection: Connection, request: messages.GetNodeAddrsRequest) -> bytes:
+        node_id = request.nodeid or self.host.node_id
         addresses = list(nodes.link_addresses(self.host, node_id).values())
         if not addresses:
             return encode(messages.GetNodeAddrsResponse(), Status.NOT_EXIST)
@@ -172,11 +160,10 @@ class CfgEngine(Engine):
         same_family = tuple(address for address in addresses if (":" in address) == (":" in addresses[0]))
         return encode(messages.GetNodeAddrsResponse.from_text(same_family))
 
-    def _local_get(self, connection: Connection, body: bytes) -> bytes:
+    def _local_get(self, connection: Connection, request: messages.LocalGetRequest) -> bytes:
         return encode(messages.LocalGetResponse(self.host.node_id))
 
-    def _node_status_get(self, connection: Connection, body: bytes) -> bytes | None:
-        request = decode(messages.NodeStatusRequest, body)
+    def _node_status_get(self, connection: Connection, request: messages.NodeStatusRequest) -> bytes | None:
         if nodes.uses_knet(self.host) and request.nodeid not in nodes.positions(self.host):
             return encode(messages.NodeStatusError(), Status.FAILED_OPERATION)
         if request.version != NODE_STATUS_VERSION:
@@ -189,8 +176,7 @@ class CfgEngine(Engine):
 
         return self._with_link_states(connection, answer)
 
-    def _kill_node(self, connection: Connection, body: bytes) -> bytes:
-        request = decode(messages.KillNodeRequest, body)
+    def _kill_node(self, connection: Connection, request: messages.KillNodeRequest) -> bytes:
         if not nodes.joined(self.host, request.nodeid):
             return status_response(Response.KILL_NODE, Status.NOT_EXIST)
         self.host.multicast_raw(encode(KillNode(request.nodeid, request.reason)))
@@ -198,7 +184,7 @@ class CfgEngine(Engine):
 
     # Reload and logs.
 
-    def _reload_config(self, connection: Connection, body: bytes) -> None:
+    def _reload_config(self, connection: Connection, request: messages.ReloadConfigRequest) -> None:
         """Every node reloads when the message comes round; this one's result is the answer."""
         if not self._reload_sent_for:
             self._multicast_reload(connection.client.identifier)
@@ -213,28 +199,27 @@ class CfgEngine(Engine):
 
     def _reload_delivered(self, source: int) -> None:
         self.host.log("notice", f"Config reload requested by node {source}")
-        token = next(self._tokens)
-        self._reloading[token] = []
+        requesters: tuple[Connection, ...] = ()
         if source == self.host.node_id:
-            self._reloading[token], self._reload_sent_for = self._reload_sent_for, []
-        self.host.reload_configuration(token)
+            requesters, self._reload_sent_for = tuple(self._reload_sent_for), []
+        self.host.reload_configuration(requesters)
 
     def reloaded(self, token: Hashable, status: int) -> None:
         """This node has read its configuration again."""
-        for connection in self._reloading.pop(token):
+        assert isinstance(token, tuple)
+        for connection in token:
             self._answer(connection, status_response(Response.RELOAD_CONFIG, status))
 
-    def _reopen_log_files(self, connection: Connection, body: bytes) -> bytes:
+    def _reopen_log_files(self, connection: Connection, request: messages.ReopenLogFilesRequest) -> bytes:
         self.host.reopen_logs()
         return status_response(Response.REOPEN_LOG_FILES)
 
     # Shutdown.
 
-    def _try_shutdown(self, connection: Connection, body: bytes) -> bytes | None:
-        flags = decode(messages.TryShutdownRequest, body).flags
-        if flags not in set(ShutdownFlag):
+    def _try_shutdown(self, connection: Connection, request: messages.TryShutdownRequest) -> bytes | None:
+        if request.flags not in set(ShutdownFlag):
             return status_response(Response.TRY_SHUTDOWN, Status.INVALID_PARAM)
-        if flags == ShutdownFlag.IMMEDIATE:
+        if request.flags == ShutdownFlag.IMMEDIATE:
             self._announce_shutdown()
             return status_response(Response.TRY_SHUTDOWN)
         if self._vote is not None:
@@ -243,40 +228,40 @@ class CfgEngine(Engine):
         if not voters:
             self._announce_shutdown()
             return status_response(Response.TRY_SHUTDOWN)
-        self._vote = Vote(connection.client.identifier, flags)
+        self._vote = Vote(connection.client, request.flags)
         timeout_ms = integer_of(self.host.key("cfg.shutdown_timeout"), DEFAULT_TIMEOUT_MS)
         self.host.after(timeout_ms / 1000, _VOTE_TIMER)
         for voter in voters:
-            self._ask(self._vote, voter)
+            self._ask(self._vote, voter.client)
         return None
 
-    def _ask(self, vote: Vote, voter: Connection) -> None:
-        vote.ask(voter.client.identifier)
-        self.host.notify(voter.client, encode(messages.ShutdownRequested(vote.flags)))
+    def _ask(self, vote: Vote, voter: Client) -> None:
+        vote.ask(voter)
+        self.host.notify(voter, encode(messages.ShutdownRequested(vote.flags)))
 
-    def _replyto_shutdown(self, connection: Connection, body: bytes) -> bytes:
-        agrees = decode(messages.ReplytoShutdownRequest, body).agree
-        if self._vote is None or not self._vote.answer(connection.client.identifier, agrees):
+    def _replyto_shutdown(self, connection: Connection, request: messages.ReplytoShutdownRequest) -> bytes:
+        if self._vote is None or not self._vote.answer(connection.client, request.agree):
             return status_response(Response.REPLYTO_SHUTDOWN, Status.ACCESS)
         self._count_votes()
         return status_response(Response.REPLYTO_SHUTDOWN)
 
-    def _trackstart(self, connection: Connection, body: bytes) -> bytes:
+    def _trackstart(self, connection: Connection, request: messages.TrackstartRequest) -> bytes:
         """A program that begins to track during a vote is asked too."""
         if not connection.tracks:
             connection.tracks = True
-            if self._vote is not None and self._vote.requester != connection.client.identifier:
-                self._ask(self._vote, connection)
+            if self._vote is not None and self._vote.requester is not connection.client:
+                self._ask(self._vote, connection.client)
         return status_response(Response.TRACKSTART)
 
-    def _trackstop(self, connection: Connection, body: bytes) -> bytes:
+    def _trackstop(self, connection: Connection, request: messages.TrackstopRequest) -> bytes:
         self._stop_tracking(connection)
         return status_response(Response.TRACKSTOP)
 
     def _stop_tracking(self, connection: Connection) -> None:
+        """A program that stops tracking, or disconnects, counts as agreeing."""
         connection.tracks = False
         if self._vote is not None:
-            self._vote.withdraw(connection.client.identifier)
+            self._vote.answer(connection.client, True)
             self._count_votes()
 
     def timer(self, token: Hashable) -> None:
@@ -290,14 +275,13 @@ class CfgEngine(Engine):
 
     def _count_votes(self) -> None:
         vote = self._vote
-        outcome = vote.outcome() if vote is not None else None
-        if vote is None or outcome is None:
+        if vote is None or (agreed := vote.outcome()) is None:
             return
         self._end_vote()
-        if outcome:
+        if agreed:
             self._announce_shutdown()
-        status = Status.OK if outcome else Status.BUSY
-        self._answer(self._connections[vote.requester], status_response(Response.TRY_SHUTDOWN, status))
+        status = Status.OK if agreed else Status.BUSY
+        self._answer(vote.requester.state, status_response(Response.TRY_SHUTDOWN, status))
 
     def _end_vote(self) -> None:
         self._vote = None
@@ -315,6 +299,8 @@ class CfgEngine(Engine):
             kill = wire.decode(KillNode, message)
             if kill.node_id == self.host.node_id:
                 self.host.fatal(KILLED_STATUS, f"Killed by node {source} : {kill.reason}")
+            else:
+                self.host.log("notice", f"Node {source} ends the daemon of node {kill.node_id}: {kill.reason}")
         elif function == Function.SHUTDOWN:
             self.host.log("notice", f"Node {source} was shut down by sysadmin")
             if source == self.host.node_id:

@@ -74,8 +74,7 @@ def knet_node_status(host: Host, node_id: int, statistics: Mapping[str, Value]) 
     links = {}
     for number, address in link_addresses(host, node_id).items():
         if number < LINK_SLOTS:
-            prefix = f"stats.knet.node{node_id}.link{number}."
-            enabled, connected, mtu = (integer_of(statistics.get(prefix + name), 0) for name in ("enabled", "connected", "mtu"))
+            enabled, connected, mtu = _knet_link(statistics, node_id, number)
             links[number] = LinkStatus(bool(enabled), bool(connected), False, mtu, own.get(number, ""), address)
     return NodeStatus(node_id, joined(host, node_id), links=_slots(links))
 
@@ -84,10 +83,14 @@ def knet_link_flags(host: Host, link: int, statistics: Mapping[str, Value]) -> s
     """One character a node in id order: ``n`` this node, else 1 (enabled) + 2 (connected)."""
     flags = ""
     for node_id in sorted(positions(host)):
-        prefix = f"stats.knet.node{node_id}.link{link}."
-        enabled, connected = (integer_of(statistics.get(prefix + name), 0) for name in ("enabled", "connected"))
+        enabled, connected, _ = _knet_link(statistics, node_id, link)
         flags += "n" if node_id == host.node_id else str(bool(enabled) + 2 * bool(connected))
     return flags
+
+
+def _knet_link(statistics: Mapping[str, Value], node_id: int, link: int) -> tuple[int, ...]:
+    prefix = f"stats.knet.node{node_id}.link{link}."
+    return tuple(integer_of(statistics.get(prefix + name), 0) for name in ("enabled", "connected", "mtu"))
 
 
 def _slots(links: Mapping[int, LinkStatus]) -> tuple[LinkStatus, ...]:

@@ -6,6 +6,7 @@ of a program that was not asked does not count, nor does a second one.
 
 from __future__ import annotations
 
+from corosyncd.engines.engine import Client
 from libcfg.messages import ShutdownFlag
 
 DEFAULT_TIMEOUT_MS = 5000
@@ -14,27 +15,23 @@ DEFAULT_TIMEOUT_MS = 5000
 class Vote:
     """One shutdown request under way."""
 
-    def __init__(self, requester: int, flags: int) -> None:
-        """``requester`` and voters are client identifiers."""
+    def __init__(self, requester: Client, flags: int) -> None:
+        """Nobody was asked yet."""
         self.requester = requester
         self.flags = flags
-        self._answers: dict[int, bool | None] = {}
+        self._answers: dict[Client, bool | None] = {}
 
-    def ask(self, voter: int) -> None:
+    def ask(self, voter: Client) -> None:
         """This program's answer is expected."""
         self._answers.setdefault(voter, None)
 
-    def answer(self, voter: int, agrees: bool) -> bool:
+    def answer(self, voter: Client, agrees: bool) -> bool:
         """Note an answer; False where this program was not asked."""
         if voter not in self._answers:
             return False
         if self._answers[voter] is None:
             self._answers[voter] = agrees
         return True
-
-    def withdraw(self, voter: int) -> None:
-        """A program that stops tracking, or disconnects, counts as agreeing."""
-        self.answer(voter, True)
 
     def expire(self) -> None:
         """No answer in time is a refusal."""

@@ -2,35 +2,72 @@
 
 from __future__ import annotations
 
+from bisect import bisect_left, bisect_right
 from collections import deque
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
 
-from corosyncd.engines.cmap.iteration import KeyIteration
 from corosyncd.engines.engine import Client
+from corosyncd.icmap.values import Value
 from libcmap.messages import Map
 
-ITERATIONS_OF_ONE_CLIENT = 256
-ITERATIONS_OF_ONE_USER = 1024
-SNAPSHOTS_OF_ONE_USER = 16
-"""Iterations over the statistics: each may hold a copy of all values."""
-TRACKERS_OF_ONE_CLIENT = 1024
-TRACKERS_OF_ONE_USER = 2048
-REQUESTS_WAITING = 32
-"""Requests sent ahead of an answer that is still open; libcmap never does that, and a client past this limit is disconnected."""
+
+class KeyIteration:
+    """Sees keys that are added ahead of it, and survives the deletion of the key that it stands on."""
+
+    __slots__ = ("_get", "_last", "_names", "_prefix")
+
+    def __init__(self, names: Sequence[str], get: Callable[[str], Value | None], prefix: str) -> None:
+        """``names`` are the map's, in byte order; they change below the iteration."""
+        self._names = names
+        self._get = get
+        self._prefix = prefix
+        self._last: str | None = None
+
+    def next(self) -> tuple[str, Value] | None:
+        """The next key and its value; None at the end, again and again."""
+        names = self._names
+        position = bisect_left(names, self._prefix) if self._last is None else bisect_right(names, self._last)
+        while position < len(names) and names[position].startswith(self._prefix):
+            name = names[position]
+            value = self._get(name)
+            if value is not None:
+                self._last = name
+                return name, value
+            position += 1
+        return None
 
 
+class Snapshot:
+    """The statistics as they were when somebody asked; iterations that begin together share one.
+
+    Their values are computed: asking again at each step would cost a round trip through the executive for each key.
+    """
+
+    __slots__ = ("_names", "values")
+
+    def __init__(self, values: Mapping[str, Value]) -> None:
+        """``values`` as the executive has sent them."""
+        self.values = values
+        self._names: list[str] | None = None
+
+    def iterate(self, prefix: str) -> KeyIteration:
+        """An iteration over the keys with this prefix."""
+        if self._names is None:
+            self._names = sorted(self.values)
+        return KeyIteration(self._names, self.values.get, prefix)
+
+
+@dataclass(slots=True, eq=False)
 class Connection:
     """A client of the cmap engine."""
 
-    __slots__ = ("client", "gone", "iterations", "map", "outstanding", "trackers", "waiting")
-
-    def __init__(self, client: Client) -> None:
-        """A connection that looks at the icmap and has nothing open."""
-        self.client = client
-        self.map = Map.ICMAP
-        self.iterations: dict[int, KeyIteration] = {}
-        self.trackers: dict[int, int] = {}
-        """Our handle -> the client's."""
-        self.outstanding = False
-        """Its request waits for the executive."""
-        self.waiting: deque[tuple[int, bytes]] = deque()
-        self.gone = False
+    client: Client
+    map: Map = Map.ICMAP
+    iterations: dict[int, KeyIteration] = field(default_factory=dict)
+    trackers: dict[int, int] = field(default_factory=dict)
+    """Our handle -> the client's."""
+    outstanding: bool = False
+    """Its request waits for the executive."""
+    waiting: deque[tuple[int, bytes]] = field(default_factory=deque)
+    gone: bool = False

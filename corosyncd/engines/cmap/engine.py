@@ -11,34 +11,34 @@ from __future__ import annotations
 from bisect import bisect_left, insort
 from collections.abc import Callable, Hashable, Mapping
 from itertools import count
-from typing import ClassVar
+from typing import Any, ClassVar
 
 from coroipc.errors import MessageError, Status
 from coroipc.layouts import decode, encode, status_response
 from coroipc.map_values import ValueType
 from corosyncd.engines.cmap import wire
-from corosyncd.engines.cmap.connection import (
-    ITERATIONS_OF_ONE_CLIENT,
-    ITERATIONS_OF_ONE_USER,
-    REQUESTS_WAITING,
-    SNAPSHOTS_OF_ONE_USER,
-    Connection,
-)
-from corosyncd.engines.cmap.iteration import KeyIteration, Snapshot
+from corosyncd.engines.cmap.connection import Connection, KeyIteration, Snapshot
 from corosyncd.engines.cmap.notifier import CONTINUE, Notifier
 from corosyncd.engines.cmap.tracking import Tracking, statistics_changes
 from corosyncd.engines.cmap.version import VersionCheck
 from corosyncd.engines.cmap.wire import CONFIG_VERSION, Function, MulticastReason
 from corosyncd.engines.engine import Client, Description, Engine, Host, KeyChange, KeyOperation, MulticastClass
 from corosyncd.engines.quota import Quota
-from corosyncd.icmap import statistics as rules
+from corosyncd.icmap import rules
 from corosyncd.icmap.changes import FLAGS, Track
-from corosyncd.icmap.rules import PROTECTION_KEY, is_setting
 from corosyncd.icmap.values import NO_VALUE, Value, uint64
 from corosyncd.totem.events import RingId
 from libcmap import messages
 from libcmap.messages import RESPONSE_IDS, Map, Request, Response
 
+ITERATIONS_OF_ONE_CLIENT = 256
+ITERATIONS_OF_ONE_USER = 1024
+SNAPSHOTS_OF_ONE_USER = 16
+"""Iterations over the statistics: each may hold a copy of all values."""
+REQUESTS_WAITING = 32
+"""Requests sent ahead of an answer that is still open; libcmap never does that, and a client past this limit is disconnected."""
+REFRESH_SECONDS = 1.5
+"""How often trackers of single statistics compare values."""
 GET_ROOM_MAX = 1048576 - 40
 """The largest buffer whose answer, filled up to it, still fits a client's ring."""
 
@@ -70,35 +70,32 @@ class CmapEngine(Engine):
         """``saved_state``: whether the one check of the configuration version was made."""
         super().__init__(host, saved_state)
         self._names: list[str] = []
+        """The map's, sorted, for iterations to walk."""
         self._version_check = VersionCheck(done=saved_state is not None)
         self._notifier = Notifier(host)
-        self._tracking = Tracking(host, self._notifier)
-        self._statistics_tracking = Tracking(host, self._notifier)
+        self._tracking = {Map.ICMAP: Tracking(host, self._notifier), Map.STATS: Tracking(host, self._notifier)}
         self._iterations = {Map.ICMAP: Quota(ITERATIONS_OF_ONE_USER), Map.STATS: Quota(SNAPSHOTS_OF_ONE_USER)}
         # What the trackers of statistics were told last; None until the first snapshot.
         self._statistics: Mapping[str, Value] | None = None
         self._handles = count(1)
-        self._tokens = count(1)
-        # Open changes of the map, by token.
-        self._changing: dict[Hashable, tuple[Connection, int]] = {}
         # Requests that wait for statistics: for the snapshot under way, and for the next one.
         self._asked: list[tuple[Connection, WithStatistics]] = []
         self._asking: list[tuple[Connection, WithStatistics]] = []
-        self._requests: dict[int, Callable[[Connection, bytes], bytes | None]] = {
-            Request.SET: self._set,
-            Request.DELETE: self._delete,
-            Request.GET: self._get,
-            Request.ADJUST: self._adjust,
-            Request.ITERATION_INITIALIZE: self._iteration_initialize,
-            Request.ITERATION_NEXT: self._iteration_next,
-            Request.ITERATION_FINALIZE: self._iteration_finalize,
-            Request.TRACK_ADD: self._track_add,
-            Request.TRACK_DELETE: self._track_delete,
-            Request.SET_CURRENT_MAP: self._set_current_map,
+        self._requests: dict[int, tuple[type[Any], Callable[[Connection, Any], bytes | None]]] = {
+            Request.SET: (messages.SetRequest, self._set),
+            Request.DELETE: (messages.DeleteRequest, self._delete),
+            Request.GET: (messages.GetRequest, self._get),
+            Request.ADJUST: (messages.AdjustRequest, self._adjust),
+            Request.ITERATION_INITIALIZE: (messages.IterationRequest, self._iteration_initialize),
+            Request.ITERATION_NEXT: (messages.IterationNextRequest, self._iteration_next),
+            Request.ITERATION_FINALIZE: (messages.IterationFinalizeRequest, self._iteration_finalize),
+            Request.TRACK_ADD: (messages.TrackAddRequest, self._track_add),
+            Request.TRACK_DELETE: (messages.TrackDeleteRequest, self._track_delete),
+            Request.SET_CURRENT_MAP: (messages.SetCurrentMapRequest, self._set_current_map),
         }
 
     def start(self) -> None:
-        """Iterations walk the names of the replica."""
+        """The replica is there."""
         self._names = [name for name, _ in self.host.keys("")]
 
     # Clients.
@@ -113,7 +110,7 @@ class CmapEngine(Engine):
         connection.gone = True
         connection.waiting.clear()
         for handle in list(connection.trackers):
-            self._tracking_of(connection).remove(connection, handle)
+            self._tracking[connection.map].remove(connection, handle)
         self._iterations[connection.map].give_back(connection.client.uid, len(connection.iterations))
         connection.iterations.clear()
 
@@ -129,7 +126,8 @@ class CmapEngine(Engine):
 
     def _serve(self, connection: Connection, request_id: int, body: bytes) -> None:
         try:
-            response = self._requests[request_id](connection, body)
+            kind, handle = self._requests[request_id]
+            response = handle(connection, decode(kind, body))
         except MessageError:
             response = status_response(0, Status.INVALID_PARAM)
         if response is None:
@@ -140,26 +138,23 @@ class CmapEngine(Engine):
     def _answer(self, connection: Connection, response: bytes) -> None:
         """Answer the request that was open, then serve those that waited behind it."""
         connection.outstanding = False
-        if connection.gone:
-            return
         self.host.respond(connection.client, response)
         while connection.waiting and not connection.outstanding:
             self._serve(connection, *connection.waiting.popleft())
 
     def _change(self, connection: Connection, request: Request, operation: KeyOperation) -> bytes | None:
         """Ask the executive, unless the key is a setting and the client no administrator's."""
-        if not connection.client.administrator and is_setting(operation.name, operation.value.data):
-            protection = self.host.key(PROTECTION_KEY)
+        if not connection.client.administrator and rules.is_setting(operation.name, operation.value.data):
+            protection = self.host.key(rules.PROTECTION_KEY)
             if protection is None or protection.python() != "no":
                 return status_response(RESPONSE_IDS[request], Status.ACCESS)
-        token = next(self._tokens)
-        self._changing[token] = (connection, RESPONSE_IDS[request])
-        self.host.change_keys([operation], token)
+        self.host.change_keys([operation], (connection, RESPONSE_IDS[request]))
         return None
 
     def keys_changed_result(self, token: Hashable, statuses: list[int]) -> None:
         """Answer a client's change: the executive has decided, and every engine that tracks the key has confirmed."""
-        connection, response_id = self._changing.pop(token)
+        assert isinstance(token, tuple)
+        connection, response_id = token
         response = status_response(response_id, statuses[0])
         self._notifier.afterwards(connection.client.uid, lambda: self._answer(connection, response))
 
@@ -175,8 +170,7 @@ class CmapEngine(Engine):
 
     # Keys.
 
-    def _set(self, connection: Connection, body: bytes) -> bytes | None:
-        request = decode(messages.SetRequest, body)
+    def _set(self, connection: Connection, request: messages.SetRequest) -> bytes | None:
         if connection.map is Map.STATS:
             status, what = rules.cleared_by_set(request.key)
             if status == Status.OK:
@@ -184,20 +178,17 @@ class CmapEngine(Engine):
             return status_response(Response.SET, status)
         return self._change(connection, Request.SET, KeyOperation("set", request.key, Value(request.kind, request.value)))
 
-    def _delete(self, connection: Connection, body: bytes) -> bytes | None:
-        key = decode(messages.DeleteRequest, body).key
+    def _delete(self, connection: Connection, request: messages.DeleteRequest) -> bytes | None:
         if connection.map is Map.STATS:
-            return status_response(Response.DELETE, rules.status_of_other_change(key))
-        return self._change(connection, Request.DELETE, KeyOperation("delete", key, NO_VALUE))
+            return status_response(Response.DELETE, rules.status_of_other_change(request.key))
+        return self._change(connection, Request.DELETE, KeyOperation("delete", request.key, NO_VALUE))
 
-    def _adjust(self, connection: Connection, body: bytes) -> bytes | None:
-        request = decode(messages.AdjustRequest, body)
+    def _adjust(self, connection: Connection, request: messages.AdjustRequest) -> bytes | None:
         if connection.map is Map.STATS:
             return status_response(Response.ADJUST, rules.status_of_other_change(request.key))
         return self._change(connection, Request.ADJUST, KeyOperation("adjust", request.key, NO_VALUE, request.step))
 
-    def _get(self, connection: Connection, body: bytes) -> bytes | None:
-        request = decode(messages.GetRequest, body)
+    def _get(self, connection: Connection, request: messages.GetRequest) -> bytes | None:
         if connection.map is Map.STATS:
             self._ask_statistics(connection, lambda snapshot: _get_response(snapshot.values.get(request.key), request.room))
             return None
@@ -205,8 +196,7 @@ class CmapEngine(Engine):
 
     # Iterations.
 
-    def _iteration_initialize(self, connection: Connection, body: bytes) -> bytes | None:
-        prefix = decode(messages.IterationRequest, body).prefix
+    def _iteration_initialize(self, connection: Connection, request: messages.IterationRequest) -> bytes | None:
         if len(connection.iterations) >= ITERATIONS_OF_ONE_CLIENT:
             return encode(messages.IterationResponse(), Status.NO_RESOURCES)
 
@@ -218,12 +208,12 @@ class CmapEngine(Engine):
             return encode(messages.IterationResponse(handle))
 
         if connection.map is Map.STATS:
-            self._ask_statistics(connection, lambda snapshot: opened(snapshot.iterate(prefix)))
+            self._ask_statistics(connection, lambda snapshot: opened(snapshot.iterate(request.prefix)))
             return None
-        return opened(KeyIteration(self._names, self.host.key, prefix))
+        return opened(KeyIteration(self._names, self.host.key, request.prefix))
 
-    def _iteration_next(self, connection: Connection, body: bytes) -> bytes:
-        iteration = connection.iterations.get(decode(messages.IterationNextRequest, body).handle)
+    def _iteration_next(self, connection: Connection, request: messages.IterationNextRequest) -> bytes:
+        iteration = connection.iterations.get(request.handle)
         if iteration is None:
             return encode(messages.IterationNextResponse(), Status.BAD_HANDLE)
         found = iteration.next()
@@ -232,19 +222,15 @@ class CmapEngine(Engine):
         name, value = found
         return encode(messages.IterationNextResponse(name, len(value.data), value.type))
 
-    def _iteration_finalize(self, connection: Connection, body: bytes) -> bytes:
-        known = connection.iterations.pop(decode(messages.IterationFinalizeRequest, body).handle, None) is not None
+    def _iteration_finalize(self, connection: Connection, request: messages.IterationFinalizeRequest) -> bytes:
+        known = connection.iterations.pop(request.handle, None) is not None
         if known:
             self._iterations[connection.map].give_back(connection.client.uid)
         return status_response(Response.ITERATION_FINALIZE, Status.OK if known else Status.BAD_HANDLE)
 
     # Trackers.
 
-    def _tracking_of(self, connection: Connection) -> Tracking:
-        return self._statistics_tracking if connection.map is Map.STATS else self._tracking
-
-    def _track_add(self, connection: Connection, body: bytes) -> bytes:
-        request = decode(messages.TrackAddRequest, body)
+    def _track_add(self, connection: Connection, request: messages.TrackAddRequest) -> bytes:
         flags = request.kind
         if connection.map is Map.STATS:
             status = rules.status_of_tracker(flags)
@@ -253,46 +239,38 @@ class CmapEngine(Engine):
             # Unknown flags are ignored here, and values compared for single keys alone: a prefix tells of keys that come and go.
             flags &= int(FLAGS & ~Track.MODIFY if flags & Track.PREFIX else FLAGS)
         handle = next(self._handles)
-        status = self._tracking_of(connection).add(connection, handle, request.key, flags, request.instance)
+        status = self._tracking[connection.map].add(connection, handle, request.key, flags, request.instance)
         if status != Status.OK:
             return encode(messages.TrackAddResponse(), status)
-        if connection.map is Map.STATS and len(self._statistics_tracking) == 1:
+        if connection.map is Map.STATS and len(self._tracking[Map.STATS]) == 1:
             self._statistics = None
             self.host.request_statistics(_REFRESH)
         return encode(messages.TrackAddResponse(handle))
 
-    def _track_delete(self, connection: Connection, body: bytes) -> bytes:
-        instance = self._tracking_of(connection).remove(connection, decode(messages.TrackDeleteRequest, body).handle)
+    def _track_delete(self, connection: Connection, request: messages.TrackDeleteRequest) -> bytes:
+        instance = self._tracking[connection.map].remove(connection, request.handle)
         if instance is None:
             return encode(messages.TrackDeleteResponse(), Status.BAD_HANDLE)
         return encode(messages.TrackDeleteResponse(instance))
 
-    def _set_current_map(self, connection: Connection, body: bytes) -> bytes:
-        chosen = decode(messages.SetCurrentMapRequest, body).map_id
+    def _set_current_map(self, connection: Connection, request: messages.SetCurrentMapRequest) -> bytes:
         if connection.iterations or connection.trackers:
             return status_response(Response.SET_CURRENT_MAP, Status.BUSY)
-        if chosen not in (Map.ICMAP, Map.STATS):
+        if request.map_id not in (Map.ICMAP, Map.STATS):
             return status_response(Response.SET_CURRENT_MAP, Status.NOT_EXIST)
-        connection.map = Map(chosen)
+        connection.map = Map(request.map_id)
         return status_response(Response.SET_CURRENT_MAP)
 
     def keys_changed(self, changes: list[KeyChange]) -> None:
         """Tell the trackers, change by change; a new configuration version goes round the ring."""
         for change in changes:
-            self._follow(change)
-            self._tracking.changed(change)
+            if change.event == Track.ADD:
+                insort(self._names, change.name)
+            elif change.event == Track.DELETE:
+                del self._names[bisect_left(self._names, change.name)]
+            self._tracking[Map.ICMAP].changed(change)
             if change.name == CONFIG_VERSION:
                 self._send_version(MulticastReason.NEW_CONFIG_VERSION, MulticastClass.NORMAL)
-
-    def _follow(self, change: KeyChange) -> None:
-        """Keep the sorted names that iterations walk."""
-        position = bisect_left(self._names, change.name)
-        known = self._names[position : position + 1] == [change.name]
-        if change.event == Track.DELETE:
-            if known:
-                del self._names[position]
-        elif not known:
-            insort(self._names, change.name)
 
     # Statistics.
 
@@ -310,20 +288,20 @@ class CmapEngine(Engine):
 
     def connection_changed(self, added: bool, values: Mapping[str, Value]) -> None:
         """Trackers are told at once: a program may come and go between two comparisons."""
-        if self._statistics_tracking:
+        if self._tracking[Map.STATS]:
             for name, value in values.items():
                 sides = (value, NO_VALUE) if added else (NO_VALUE, value)
-                self._statistics_tracking.changed(KeyChange(Track.ADD if added else Track.DELETE, name, *sides))
+                self._tracking[Map.STATS].changed(KeyChange(Track.ADD if added else Track.DELETE, name, *sides))
 
     def _compare_statistics(self, values: Mapping[str, Value]) -> None:
-        if not self._statistics_tracking:
+        if not self._tracking[Map.STATS]:
             self._statistics = None
             return
         if self._statistics is not None:
             for change in statistics_changes(self._statistics, values):
-                self._statistics_tracking.changed(change)
+                self._tracking[Map.STATS].changed(change)
         self._statistics = values
-        self.host.after(rules.REFRESH_SECONDS, _REFRESH)
+        self.host.after(REFRESH_SECONDS, _REFRESH)
 
     def timer(self, token: Hashable) -> None:
         """Time to compare the statistics again, or for the next notifications."""

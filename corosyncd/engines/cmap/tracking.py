@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping
 
 from coroipc.errors import Status
 from coroipc.layouts import encode
-from corosyncd.engines.cmap.connection import TRACKERS_OF_ONE_CLIENT, TRACKERS_OF_ONE_USER, Connection
+from corosyncd.engines.cmap.connection import Connection
 from corosyncd.engines.cmap.notifier import Notifier
 from corosyncd.engines.engine import Host
 from corosyncd.icmap.changes import KeyChange, Track
@@ -17,6 +17,8 @@ from corosyncd.icmap.trackers import MAXIMUM_TRACKERS, Trackers
 from corosyncd.icmap.values import NO_VALUE, Value
 from libcmap.messages import Notification, readdressed
 
+TRACKERS_OF_ONE_CLIENT = 1024
+TRACKERS_OF_ONE_USER = 2048
 NOTIFICATIONS_OF_ONE_USER = 1 << 20
 """That wait to be sent. More of them than programs can be told of at this rate: those that track are disconnected."""
 _NOT_COMPARED = ("stats.ipcs.service", "stats.schedmiss.")

@@ -7,14 +7,15 @@ so that a second join never succeeds). While the leave is on its way the answer 
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 from enum import Enum
 from typing import Final
 
 from coroipc.errors import Status
-from corosyncd.engines.cpg.iteration import Listing
 from corosyncd.engines.cpg.zero_copy import Buffers
 from corosyncd.engines.engine import Client
+from libcpg.messages import IterationNextResponse
 
 
 class State(Enum):
@@ -27,44 +28,20 @@ class State(Enum):
 
 
 JOIN: Final = {
-    State.UNJOINED: (Status.OK, State.JOIN_STARTED),
-    State.JOIN_STARTED: (Status.EXIST, State.JOIN_STARTED),
-    State.JOINED: (Status.EXIST, State.JOINED),
-    State.LEAVE_STARTED: (Status.BUSY, State.LEAVE_STARTED),
+    State.UNJOINED: Status.OK,
+    State.JOIN_STARTED: Status.EXIST,
+    State.JOINED: Status.EXIST,
+    State.LEAVE_STARTED: Status.BUSY,
 }
-"""Answer to a join request, and the state after it."""
+"""Answer to a join request."""
 
 LEAVE: Final = {
-    State.UNJOINED: (Status.NOT_EXIST, State.UNJOINED),
-    State.JOIN_STARTED: (Status.BUSY, State.JOIN_STARTED),
-    State.JOINED: (Status.OK, State.LEAVE_STARTED),
-    State.LEAVE_STARTED: (Status.NOT_EXIST, State.LEAVE_STARTED),
-}
-"""Answer to a leave request, and the state after it."""
-
-SEND: Final = {
     State.UNJOINED: Status.NOT_EXIST,
-    State.JOIN_STARTED: Status.OK,
+    State.JOIN_STARTED: Status.BUSY,
     State.JOINED: Status.OK,
     State.LEAVE_STARTED: Status.NOT_EXIST,
 }
-"""Answer to a message or a fragment."""
-
-OWN_JOIN_DELIVERED: Final = {
-    State.UNJOINED: State.UNJOINED,
-    State.JOIN_STARTED: State.JOINED,
-    State.JOINED: State.JOINED,
-    # The program left (died) before its join came round: the leave is behind it and ends what this begins.
-    State.LEAVE_STARTED: State.LEAVE_STARTED,
-}
-
-OWN_LEAVE_DELIVERED: Final = {
-    State.UNJOINED: State.UNJOINED,
-    # Not this connection's leave: the previous process of this engine had sent it for the same pid and group. This one goes on.
-    State.JOIN_STARTED: State.JOIN_STARTED,
-    State.JOINED: State.JOIN_STARTED,
-    State.LEAVE_STARTED: State.UNJOINED,
-}
+"""Answer to a leave request."""
 
 
 @dataclass(slots=True, eq=False)
@@ -74,7 +51,7 @@ class Connection:
     client: Client
     state: State = State.UNJOINED
     sends: bool = False
-    """SEND of the state, kept apart for the hot path."""
+    """Whether it may send messages and fragments: what follows from the state, kept apart for the hot path."""
     group: bytes = b""
     pid: int = 0
     initial_owed: bool = False
@@ -86,7 +63,7 @@ class Connection:
     transitions_at_first: int = 0
     """The same when it began its present fragmented message."""
     buffers: Buffers = field(default_factory=Buffers)
-    iterations: dict[int, Listing] = field(default_factory=dict)
+    iterations: dict[int, Iterator[IterationNextResponse | None]] = field(default_factory=dict)
     next_iteration: int = 1
     warned: bool = False
     """A message or a buffer of it was refused, and the log says so already."""
@@ -94,4 +71,4 @@ class Connection:
     def enter(self, state: State) -> None:
         """Change the state."""
         self.state = state
-        self.sends = SEND[state] is Status.OK
+        self.sends = state in (State.JOIN_STARTED, State.JOINED)

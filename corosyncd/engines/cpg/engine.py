@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import ClassVar, Final
 
-from coroipc.errors import CorosyncError, MessageError, NameTooLong, Status
+from coroipc.errors import CorosyncError, NameTooLong, Status
 from coroipc.layouts import decode, encode, layout, status_response
 from corosyncd.engines.cpg import wire
 from corosyncd.engines.cpg.connection import Connection
@@ -20,31 +20,20 @@ from corosyncd.engines.quota import Quota
 from corosyncd.engines.wire import CPG_NAME_MAX
 from corosyncd.totem.events import RingId
 from libcpg import messages
-from libcpg.messages import (
-    ATOMIC_MESSAGE_LIMIT,
-    Deliver,
-    Fragment,
-    IterationNextResponse,
-    IterationResponse,
-    McastRequest,
-    MembershipResponse,
-    PartialMcastRequest,
-    Request,
-    Response,
-)
+from libcpg.messages import ATOMIC_MESSAGE_LIMIT, Fragment, Request, Response
 from libcpg.zero_copy import FILE_PREFIX, AllocateRequest, ExecuteRequest, FreeRequest
 
 _MCAST: Final = int(Request.MCAST)
-_MCAST_REQUEST: Final = layout(McastRequest).head
-_MCAST_REQUEST_DATA: Final = layout(McastRequest).size
+_MCAST_REQUEST: Final = layout(messages.McastRequest).head
+_MCAST_REQUEST_DATA: Final = layout(messages.McastRequest).size
 _RING_MCAST: Final = int(Function.MCAST)
 _RING_MCAST_HEAD: Final = wire.MCAST
 _RING_MCAST_VIEW: Final = wire.MCAST_VIEW
 _RING_MCAST_DATA: Final = wire.MCAST_DATA
 _NAME_VALUE: Final = wire.NAME_VALUE
 _DELIVER: Final = int(Response.DELIVER)
-_DELIVER_HEAD: Final = layout(Deliver).head
-_DELIVER_SIZE: Final = layout(Deliver).size
+_DELIVER_HEAD: Final = layout(messages.Deliver).head
+_DELIVER_SIZE: Final = layout(messages.Deliver).size
 _OK: Final = int(Status.OK)
 _NAME_MAX: Final = CPG_NAME_MAX
 _LIMIT: Final = ATOMIC_MESSAGE_LIMIT
@@ -57,8 +46,8 @@ _COPIED_ONCE: Final = 4096
 _REFUSED_NAME: Final[dict[int, bytes]] = {
     Request.JOIN: status_response(Response.JOIN, Status.NAME_TOO_LONG),
     Request.LEAVE: status_response(Response.LEAVE, Status.NAME_TOO_LONG),
-    Request.MEMBERSHIP_GET: encode(MembershipResponse(), Status.NAME_TOO_LONG),
-    Request.ITERATION_INITIALIZE: encode(IterationResponse(), Status.NAME_TOO_LONG),
+    Request.MEMBERSHIP_GET: encode(messages.MembershipResponse(), Status.NAME_TOO_LONG),
+    Request.ITERATION_INITIALIZE: encode(messages.IterationResponse(), Status.NAME_TOO_LONG),
 }
 
 
@@ -129,8 +118,6 @@ class CpgEngine(Engine):
             response = self._requests[request_id](connection, body)
         except NameTooLong:
             response = _REFUSED_NAME[request_id]
-        except MessageError:
-            response = status_response(0, Status.INVALID_PARAM)
         self.host.respond(client, response)
 
     def _mcast(self, connection: Connection, body: bytes) -> None:
@@ -164,9 +151,10 @@ class CpgEngine(Engine):
             self.host.log("warning", text)
 
     def _partial_mcast(self, connection: Connection, body: bytes) -> bytes:
-        return status_response(Response.PARTIAL_MCAST, self._send_fragment(connection, decode(PartialMcastRequest, body)))
+        status = self._send_fragment(connection, decode(messages.PartialMcastRequest, body))
+        return status_response(Response.PARTIAL_MCAST, status)
 
-    def _send_fragment(self, connection: Connection, request: PartialMcastRequest) -> int:
+    def _send_fragment(self, connection: Connection, request: messages.PartialMcastRequest) -> int:
         """A change of the group after the first fragment ends the message: receivers that came or went would not agree on it."""
         if not connection.sends:
             return Status.NOT_EXIST
@@ -228,7 +216,7 @@ class CpgEngine(Engine):
     def _membership_get(self, connection: Connection, body: bytes) -> bytes:
         name = decode(messages.MembershipRequest, body).group
         members = self._membership.processes.members(name)
-        return encode(MembershipResponse(tuple(messages.Address(*place) for place in members)))
+        return encode(messages.MembershipResponse(tuple(messages.Address(*place) for place in members)))
 
     def _local_get(self, connection: Connection, body: bytes) -> bytes:
         return encode(messages.LocalResponse(self.host.node_id))
@@ -240,25 +228,25 @@ class CpgEngine(Engine):
         if group is None:
             raise NameTooLong("cpg_iteration_initialize")
         if len(connection.iterations) >= ITERATIONS_OF_ONE_CLIENT:
-            return encode(IterationResponse(), Status.NO_RESOURCES)
+            return encode(messages.IterationResponse(), Status.NO_RESOURCES)
         try:
             opened = listing(self._membership.processes, request.kind, group)
         except ValueError:
-            return encode(IterationResponse(), Status.INVALID_PARAM)
+            return encode(messages.IterationResponse(), Status.INVALID_PARAM)
         if not self._iterations.take(connection.client.uid):
-            return encode(IterationResponse(), Status.NO_RESOURCES)
+            return encode(messages.IterationResponse(), Status.NO_RESOURCES)
         handle = connection.next_iteration
         connection.next_iteration += 1
         connection.iterations[handle] = opened
-        return encode(IterationResponse(handle))
+        return encode(messages.IterationResponse(handle))
 
     def _iteration_next(self, connection: Connection, body: bytes) -> bytes:
         handle = decode(messages.IterationNextRequest, body).handle
         opened = connection.iterations.get(handle)
         if opened is None:
-            return encode(IterationNextResponse(), Status.LIBRARY)
-        entry = opened.next()
-        return encode(entry) if entry is not None else encode(IterationNextResponse(), Status.NO_SECTIONS)
+            return encode(messages.IterationNextResponse(), Status.LIBRARY)
+        entry = next(opened)
+        return encode(entry) if entry is not None else encode(messages.IterationNextResponse(), Status.NO_SECTIONS)
 
     def _iteration_finalize(self, connection: Connection, body: bytes) -> bytes:
         handle = decode(messages.IterationFinalizeRequest, body).handle

@@ -6,7 +6,8 @@ the others follow in descending order. After the end an iteration starts over. S
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator
+from itertools import cycle
 
 from libcpg.messages import Iteration, IterationNextResponse
 
@@ -15,28 +16,8 @@ ITERATIONS_OF_ONE_CLIENT = 64
 ITERATIONS_OF_ONE_USER = 64
 
 
-class Listing:
-    """One open iteration."""
-
-    __slots__ = ("_entries", "_position")
-
-    def __init__(self, entries: Sequence[IterationNextResponse]) -> None:
-        """Before the first entry."""
-        self._entries = entries
-        self._position = 0
-
-    def next(self) -> IterationNextResponse | None:
-        """The next entry; None at the end, after which the iteration starts over."""
-        if self._position == len(self._entries):
-            self._position = 0
-            return None
-        entry = self._entries[self._position]
-        self._position += 1
-        return entry
-
-
-def listing(processes: Iterable[tuple[int, int, bytes]], kind: int, name: bytes) -> Listing:
-    """A snapshot of ``processes`` (node, pid, group; in list order) as ``kind`` (an Iteration) asks for it.
+def listing(processes: Iterable[tuple[int, int, bytes]], kind: int, name: bytes) -> Iterator[IterationNextResponse | None]:
+    """A snapshot of ``processes`` (node, pid, group; in list order) as ``kind`` asks for it, over and over, None at each end.
 
     ``name`` counts for one group only. Raises ValueError for an unknown kind.
     """
@@ -52,4 +33,4 @@ def listing(processes: Iterable[tuple[int, int, bytes]], kind: int, name: bytes)
             entries.append(IterationNextResponse(group))
         else:
             entries.extend(IterationNextResponse(group, *place) for place in [first, *reversed(others)])
-    return Listing(entries)
+    return cycle((*entries, None))

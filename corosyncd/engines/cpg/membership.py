@@ -10,16 +10,59 @@ from collections.abc import Sequence
 
 from coroipc.errors import Status
 from coroipc.layouts import encode
-from corosyncd.engines.cpg import connection as states
 from corosyncd.engines.cpg import wire
 from corosyncd.engines.cpg.confchg import configuration_changes
-from corosyncd.engines.cpg.connection import Connection, State
+from corosyncd.engines.cpg.connection import JOIN, LEAVE, Connection, State
 from corosyncd.engines.cpg.processes import Place, ProcessList
-from corosyncd.engines.cpg.sync import Round
 from corosyncd.engines.cpg.wire import Function
 from corosyncd.engines.engine import Client, Host, MulticastClass
 from corosyncd.totem.events import NO_RING, RingId
 from libcpg.messages import JoinFlag, JoinRequest, Reason, TotemConfiguration
+
+Changes = list[tuple[bytes, list[Place]]]
+"""(group, processes), one for each group concerned, by the groups' names."""
+
+
+class Round:
+    """One round, from its configuration to its activation."""
+
+    def __init__(self, ring_id: RingId, members: tuple[int, ...], left: tuple[int, ...]) -> None:
+        """``left``: members of the last activated ring that did not come along from it (they may be back already)."""
+        self.ring_id = ring_id
+        self.members = members
+        self.left = left
+        self._join_lists: dict[int, list[tuple[int, bytes]]] = {}
+
+    def store(self, source: int, entries: list[tuple[int, bytes]]) -> None:
+        """A node's processes, as (pid, group); a second list of the node replaces its first."""
+        self._join_lists.pop(source, None)
+        self._join_lists[source] = entries
+
+    def downs(self, known: ProcessList) -> Changes:
+        """Processes of the nodes that left, in list order."""
+        gone = set(self.left)
+        by_group: dict[bytes, list[Place]] = {}
+        for node_id, pid, name in known:
+            if node_id in gone:
+                by_group.setdefault(name, []).append((node_id, pid))
+        return sorted(by_group.items())
+
+    def ups(self, known: ProcessList, own_node: int) -> Changes:
+        """Enter the processes of other nodes that were not known. Each group lists them in reverse order of arrival, as the
+        upstream daemon does: its clients on all nodes see the same order."""
+        by_group: dict[bytes, list[Place]] = {}
+        for source in reversed(self._join_lists):
+            if source == own_node:
+                continue
+            for pid, name in reversed(self._join_lists[source]):
+                if known.add(source, pid, name):
+                    by_group.setdefault(name, []).append((source, pid))
+        return sorted(by_group.items())
+
+    def zombies(self, known: ProcessList, own_node: int) -> list[tuple[int, int, bytes]]:
+        """Processes of other nodes that no join list names: they ended while nobody here could hear of it."""
+        alive = {(source, pid, name) for source, entries in self._join_lists.items() for pid, name in entries}
+        return [process for process in known if process[0] != own_node and process not in alive]
 
 
 class Membership:
@@ -59,7 +102,7 @@ class Membership:
             return Status.EXIST if claim.listening else Status.TRY_AGAIN
         if claim is None and (self._host.node_id, request.pid, request.group) in self.processes:
             return Status.TRY_AGAIN
-        status, state = states.JOIN[connection.state]
+        status = JOIN[connection.state]
         if status != Status.OK:
             return status
         if len(self._claims) >= wire.MEMBERS_IN_JOIN_LIST:
@@ -67,7 +110,7 @@ class Membership:
         connection.group, connection.pid = request.group, request.pid
         connection.initial_owed = bool(request.flags & JoinFlag.INITIAL_TOTEM_CONFIGURATION)
         self._claims[request.pid, request.group] = connection
-        connection.enter(state)
+        connection.enter(State.JOIN_STARTED)
         process = wire.encode_process(request.group, request.pid, Reason.JOIN)
         self._host.multicast(Function.PROCESS_JOIN, (process,))
         return Status.OK
@@ -75,13 +118,13 @@ class Membership:
     def start_leave(self, connection: Connection, group: bytes) -> int:
         """A status. Only the group that the connection is in can be left; the upstream daemon multicasts a leave for any
         (docs/protocol/services.md §8 P8)."""
-        status, state = states.LEAVE[connection.state]
+        status = LEAVE[connection.state]
         if status != Status.OK:
             return status
         if group != connection.group:
             return Status.NOT_EXIST
         self._send_leave(connection.group, connection.pid, Reason.LEAVE)
-        connection.enter(state)
+        connection.enter(State.LEAVE_STARTED)
         return Status.OK
 
     def gone(self, connection: Connection) -> None:
@@ -128,7 +171,8 @@ class Membership:
         connection = self._claims.get((pid, name))
         if connection is None:
             return
-        connection.enter(states.OWN_JOIN_DELIVERED[connection.state])
+        if connection.state is State.JOIN_STARTED:  # Else the program has left meanwhile: the leave ends what this begins.
+            connection.enter(State.JOINED)
         receivers = self.processes.groups[name].receivers
         if connection.listening and connection.client not in receivers:
             receivers.insert(0, connection.client)
@@ -140,7 +184,10 @@ class Membership:
         self._withdraw(connection)
         if connection.state is State.LEAVE_STARTED:
             del self._claims[pid, name]
-        connection.enter(states.OWN_LEAVE_DELIVERED[connection.state])
+            connection.enter(State.UNJOINED)
+        else:
+            # The previous process of this engine had sent it for the same pid and group. This connection's join is yet to come.
+            connection.enter(State.JOIN_STARTED)
 
     def _withdraw(self, connection: Connection) -> None:
         """Its group's messages are not for it any more."""

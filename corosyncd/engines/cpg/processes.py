@@ -5,8 +5,9 @@ Source: docs/protocol/services.md §3.2. One entry per (node, pid, group); a pro
 
 from __future__ import annotations
 
-from bisect import bisect_left, bisect_right
+from bisect import bisect_left
 from collections.abc import Iterator
+from operator import itemgetter
 
 from corosyncd.engines.engine import Client
 
@@ -35,51 +36,39 @@ class ProcessList:
     def __init__(self) -> None:
         """Nobody is known."""
         self.groups: dict[bytes, Group] = {}
-        # (node, pid, name) by (node, pid); processes of the same place keep the order in which they became known.
-        self._places: list[Place] = []
-        self._names: list[bytes] = []
+        self._known: dict[tuple[int, int, bytes], None] = {}
+        """(node, pid, name) in the order in which they became known."""
 
     def __iter__(self) -> Iterator[tuple[int, int, bytes]]:
-        """(node, pid, name) in list order, as of now."""
-        return iter([(*place, name) for place, name in zip(self._places, self._names, strict=True)])
+        """(node, pid, name) in list order, as of now; processes of the same place keep the order in which they became known."""
+        return iter(sorted(self._known, key=itemgetter(0, 1)))
 
     def __contains__(self, process: tuple[int, int, bytes]) -> bool:
-        node_id, pid, name = process
-        group = self.groups.get(name)
-        if group is None:
-            return False
-        position = bisect_left(group.members, (node_id, pid))
-        return group.members[position : position + 1] == [(node_id, pid)]
+        return process in self._known
 
     def add(self, node_id: int, pid: int, name: bytes) -> bool:
         """Enter a process; False where it is known already."""
-        if (node_id, pid, name) in self:
+        if (node_id, pid, name) in self._known:
             return False
+        self._known[node_id, pid, name] = None
         place = (node_id, pid)
         group = self.groups.get(name)
         if group is None:
             group = self.groups[name] = Group(name)
         group.members.insert(bisect_left(group.members, place), place)
         group.nodes[node_id] = group.nodes.get(node_id, 0) + 1
-        position = bisect_right(self._places, place)
-        self._places.insert(position, place)
-        self._names.insert(position, name)
         return True
 
     def remove(self, node_id: int, pid: int, name: bytes) -> None:
         """Forget a known process; a group without members is forgotten with its last one. KeyError where it is unknown."""
-        place = (node_id, pid)
+        del self._known[node_id, pid, name]
         group = self.groups[name]
-        del group.members[bisect_left(group.members, place)]
+        del group.members[bisect_left(group.members, (node_id, pid))]
         group.nodes[node_id] -= 1
         if not group.nodes[node_id]:
             del group.nodes[node_id]
         if not group.members:
             del self.groups[name]
-        position = bisect_right(self._places, place) - 1
-        while self._names[position] != name:
-            position -= 1
-        del self._places[position], self._names[position]
 
     def members(self, name: bytes) -> list[Place]:
         """The group's processes in list order; none for an unknown group."""

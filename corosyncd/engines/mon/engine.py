@@ -10,41 +10,31 @@ from dataclasses import dataclass
 from typing import ClassVar, Final
 
 from coroipc.map_values import ValueType
-from corosyncd.engines.engine import Description, Engine, Host, KeyChange, KeyOperation
-from corosyncd.engines.machine import Machine
-from corosyncd.engines.resources import FAILED, NANOSECONDS, PREFIX, RUNNING, STOPPED, leading_number, poll_period
-from corosyncd.icmap.values import Value, number, text, uint64
+from corosyncd.engines.engine import Description, Engine, Host, KeyChange
+from corosyncd.engines.resources import FAILED, NANOSECONDS, PREFIX, RUNNING, STOPPED, leading_number, poll_period, publish
+from corosyncd.icmap.values import number, text, uint64
 
 PERIOD_MS: Final = 3000
-
-
-@dataclass(frozen=True, slots=True)
-class Resource:
-    """One reading and its keys; ``first`` is the type of ``current`` before the first reading, ``kind`` afterwards."""
-
-    name: str
-    read: Callable[[Machine], float]
-    first: ValueType
-    kind: ValueType
-
-    def key(self, leaf: str) -> str:
-        """Name of one of its keys."""
-        return f"{PREFIX}system.{self.name}.{leaf}"
-
-
-RESOURCES: Final = (
-    Resource("memory_used", lambda machine: machine.memory_used(), ValueType.INT32, ValueType.UINT32),
-    Resource("load_15min", lambda machine: machine.load_15min(), ValueType.DOUBLE, ValueType.DOUBLE),
-)
+SYSTEM: Final = f"{PREFIX}system."
 
 
 @dataclass(slots=True)
-class Monitoring:
-    """How a resource is watched now; without a ``limit`` it is not."""
+class Resource:
+    """One reading, and how it is watched now; without a ``limit`` it is not."""
 
+    name: str
+    read: Callable[[], float]
+    first: ValueType
+    """The type of ``current`` before the first reading; ``kind`` is that afterwards."""
+    kind: ValueType
     limit: float | None = None
     period_ms: int = PERIOD_MS
     state: str = STOPPED
+
+    @property
+    def prefix(self) -> str:
+        """Of its keys."""
+        return f"{SYSTEM}{self.name}."
 
 
 class MonEngine(Engine):
@@ -55,80 +45,69 @@ class MonEngine(Engine):
         service_id=6,
         load_name="corosync_mon",
         title="corosync resource monitoring service",
-        tracked=tuple(resource.key("") for resource in RESOURCES),
+        tracked=(f"{SYSTEM}memory_used.", f"{SYSTEM}load_15min."),
     )
 
     def __init__(self, host: Host, saved_state: bytes | None = None) -> None:
         """A restarted engine begins anew: there is no state to save."""
         super().__init__(host, saved_state)
-        self._monitored = {resource.name: (resource, Monitoring()) for resource in RESOURCES}
+        self._resources = [
+            Resource("memory_used", host.machine.memory_used, ValueType.INT32, ValueType.UINT32),
+            Resource("load_15min", host.machine.load_15min, ValueType.DOUBLE, ValueType.DOUBLE),
+        ]
 
     def start(self) -> None:
         """Every resource has its keys, whether it is monitored or not."""
-        for resource, monitoring in self._monitored.values():
-            pairs = [
-                (resource.key("current"), number(resource.first, 0)),
-                (resource.key("last_updated"), uint64(0)),
-            ]
-            if leading_number(self.host.key(resource.key("poll_period"))) is None:
-                pairs.append((resource.key("poll_period"), uint64(PERIOD_MS)))
-            self._set([*pairs, (resource.key("state"), text(STOPPED))])
-            self._configure(resource, monitoring)
+        for resource in self._resources:
+            prefix = resource.prefix
+            pairs = [(prefix + "current", number(resource.first, 0)), (prefix + "last_updated", uint64(0))]
+            if leading_number(self.host.key(prefix + "poll_period")) is None:
+                pairs.append((prefix + "poll_period", uint64(PERIOD_MS)))
+            publish(self.host, *pairs, (prefix + "state", text(STOPPED)))
+            self._configure(resource)
 
     def keys_changed(self, changes: list[KeyChange]) -> None:
         """Another limit or period holds at once."""
         changed = {change.name for change in changes}
-        for resource, monitoring in self._monitored.values():
-            if changed & {resource.key("max"), resource.key("poll_period")}:
-                self._configure(resource, monitoring)
+        for resource in self._resources:
+            if changed & {resource.prefix + "max", resource.prefix + "poll_period"}:
+                self._configure(resource)
 
     def timer(self, token: Hashable) -> None:
         """Time for a reading."""
-        for resource, monitoring in self._monitored.values():
+        for resource in self._resources:
             if resource.name == token:
-                self._poll(resource, monitoring)
+                self._poll(resource)
 
-    def _configure(self, resource: Resource, monitoring: Monitoring) -> None:
+    def _configure(self, resource: Resource) -> None:
         """A changed limit or period is the only thing that lets a failed resource run again, as in upstream."""
-        period = poll_period(
-            self.host.key(resource.key("poll_period")),
-            monitoring.period_ms,
-            lambda warning: self.host.log("warning", f"resource {resource.name}: {warning}"),
-        )
-        limit = leading_number(self.host.key(resource.key("max")))
-        if (limit, period) == (monitoring.limit, monitoring.period_ms):
+        period = poll_period(self.host, resource.prefix, resource.period_ms)
+        limit = leading_number(self.host.key(resource.prefix + "max"))
+        if (limit, period) == (resource.limit, resource.period_ms):
             return
-        monitoring.limit, monitoring.period_ms = limit, period
+        resource.limit, resource.period_ms = limit, period
         if limit is None:
             self.host.cancel(resource.name)
-            self._enter(resource, monitoring, STOPPED)
+            self._enter(resource, STOPPED)
         else:
-            self._enter(resource, monitoring, RUNNING)
-            self._poll(resource, monitoring)
+            self._enter(resource, RUNNING)
+            self._poll(resource)
 
-    def _poll(self, resource: Resource, monitoring: Monitoring) -> None:
-        if monitoring.limit is None:
-            return
+    def _poll(self, resource: Resource) -> None:
         try:
-            current = resource.read(self.host.machine)
+            current = resource.read()
         except OSError as error:
             self.host.log("error", f"resource {resource.name} cannot be read: {error}")
         else:
-            self._set(
-                [
-                    (resource.key("current"), number(resource.kind, current)),
-                    (resource.key("last_updated"), uint64(int(self.host.now() * NANOSECONDS))),
-                ]
-            )
-            if current > monitoring.limit:
-                self._enter(resource, monitoring, FAILED)
-        self.host.after(monitoring.period_ms / 1000, resource.name)
+            now = uint64(int(self.host.now() * NANOSECONDS))
+            reading = number(resource.kind, current)
+            publish(self.host, (resource.prefix + "current", reading), (resource.prefix + "last_updated", now))
+            if resource.limit is not None and current > resource.limit:
+                self._enter(resource, FAILED)
+        self.host.after(resource.period_ms / 1000, resource.name)
 
-    def _enter(self, resource: Resource, monitoring: Monitoring, state: str) -> None:
-        if state != monitoring.state:
-            self.host.log("info", f"resource {resource.name} was {monitoring.state} and is {state}")
-            monitoring.state = state
-            self._set([(resource.key("state"), text(state))])
-
-    def _set(self, pairs: list[tuple[str, Value]]) -> None:
-        self.host.change_keys([KeyOperation("set", name, value, permission=False) for name, value in pairs])
+    def _enter(self, resource: Resource, state: str) -> None:
+        if state != resource.state:
+            self.host.log("info", f"resource {resource.name} was {resource.state} and is {state}")
+            resource.state = state
+            publish(self.host, (resource.prefix + "state", text(state)))

@@ -1,5 +1,1 @@
 """The load generator of the upstream daemon: a given number of messages from every node, then the end of every daemon."""
-
-from corosyncd.engines.pload.engine import PloadEngine
-
-__all__ = ["PloadEngine"]

@@ -11,7 +11,7 @@ from typing import ClassVar, Final
 
 from coroipc.layouts import encode
 from coroipc.map_values import ValueType
-from corosyncd.engines.engine import Description, Engine, Host, KeyChange
+from corosyncd.engines.engine import Description, Engine, Host, KeyChange, Unconfirmed
 from corosyncd.engines.pload import wire
 from corosyncd.engines.pload.wire import Function, Start
 from corosyncd.engines.wire import decode
@@ -37,7 +37,7 @@ class PloadEngine(Engine):
         title="corosync profile loading service",
         functions=len(Function),
         tracked=("pload.",),
-        orders={Function.START: True},
+        orders={Function.START: Unconfirmed.REPEATED},
     )
 
     def __init__(self, host: Host, saved_state: bytes | None = None) -> None:

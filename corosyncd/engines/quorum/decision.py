@@ -6,14 +6,12 @@ Source: docs/protocol/services.md §5.1.
 from __future__ import annotations
 
 import json
-from dataclasses import dataclass
 from typing import NamedTuple
 
 from corosyncd.totem.events import NO_RING, RingId
 
 
-@dataclass(frozen=True, slots=True)
-class Decision:
+class Decision(NamedTuple):
     """What the provider decided for a ring. Until it has: not quorate, no members."""
 
     quorate: bool = False
@@ -41,7 +39,7 @@ def compare(last_synced: tuple[int, ...], transitional: frozenset[int], members:
 
 def encode(decision: Decision, last_synced: tuple[int, ...]) -> bytes:
     """The state to save."""
-    return json.dumps([decision.quorate, decision.members, decision.ring_id, last_synced]).encode()
+    return json.dumps([*decision, last_synced]).encode()
 
 
 def decode(blob: bytes) -> tuple[Decision, tuple[int, ...]]:

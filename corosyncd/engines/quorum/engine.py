@@ -7,9 +7,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
-from typing import ClassVar, Final
+from textwrap import wrap
+from typing import Any, ClassVar, Final
 
-from coroipc.errors import MessageError, Status
+from coroipc.errors import Status
 from coroipc.layouts import decode, encode, status_response
 from corosyncd.engines.engine import Client, ConfigurationError, Description, Engine, Host
 from corosyncd.engines.quorum import decision
@@ -19,7 +20,7 @@ from libquorum import messages
 from libquorum.messages import Model, Provider, Request, Response, Track
 
 PROVIDER_KEY: Final = "quorum.provider"
-PROVIDERS: Final = ("corosync_votequorum",)
+PROVIDER: Final = "corosync_votequorum"
 LOG_LIST_WIDTH: Final = 256
 """Characters of node ids on one line of the log; longer lists continue on the next."""
 PRIMARY: Final = "This node is within the primary component and will provide service."
@@ -53,30 +54,29 @@ class QuorumEngine(Engine):
         self._decision, self._last_synced = decision.decode(saved_state) if saved_state is not None else (Decision(), ())
         self._transitional = frozenset(self._last_synced)
         # Settled members that came along in every change since: rounds that were begun and not completed count too.
-        self._restarted = saved_state is not None
         self._has_provider = False
         self._change = MembershipChange(self._last_synced, (), ())
         self._ring_id = self._decision.ring_id
         self._clients: dict[Client, _Connection] = {}
-        self._calls: dict[int, Callable[[Client, _Connection, bytes], bytes]] = {
-            Request.GETQUORATE: self._getquorate,
-            Request.TRACKSTART: self._trackstart,
-            Request.TRACKSTOP: self._trackstop,
-            Request.GETTYPE: self._gettype,
-            Request.MODEL_GETTYPE: self._model_gettype,
+        self._calls: dict[int, tuple[type[Any], Callable[[Client, _Connection, Any], bytes]]] = {
+            Request.GETQUORATE: (messages.GetquorateRequest, self._getquorate),
+            Request.TRACKSTART: (messages.TrackstartRequest, self._trackstart),
+            Request.TRACKSTOP: (messages.TrackstopRequest, self._trackstop),
+            Request.GETTYPE: (messages.GettypeRequest, self._gettype),
+            Request.MODEL_GETTYPE: (messages.ModelGettypeRequest, self._model_gettype),
         }
 
     def start(self) -> None:
         """Raises ConfigurationError for a provider that does not exist. Without one this node is always quorate."""
         value = self.host.key(PROVIDER_KEY)
-        provider = str(value.python()) if value is not None else None
-        if provider is not None and provider not in PROVIDERS:
-            raise ConfigurationError(f"Invalid quorum provider: {provider} (known: {', '.join(PROVIDERS)})")
-        self._has_provider = provider is not None
-        if provider is not None:
-            self.host.log("notice", f"Using quorum provider {provider}")
-        elif not self._restarted:
-            self._decision = Decision(quorate=True)
+        if value is None:
+            self._decision = self._decision._replace(quorate=True)
+            return
+        provider = str(value.python())
+        if provider != PROVIDER:
+            raise ConfigurationError(f"Invalid quorum provider: {provider} (known: {PROVIDER})")
+        self._has_provider = True
+        self.host.log("notice", f"Using quorum provider {provider}")
 
     # Rounds and decisions ---------------------------------------------------------------------------------------------------
 
@@ -133,40 +133,35 @@ class QuorumEngine(Engine):
 
     def request(self, client: Client, request_id: int, body: bytes) -> None:
         """One request; one that is shorter than its layout gets the generic error."""
-        try:
-            response = self._calls[request_id](client, self._clients[client], body)
-        except MessageError:
-            response = status_response(0, Status.INVALID_PARAM)
-        self.host.respond(client, response)
+        kind, handle = self._calls[request_id]
+        self.host.respond(client, handle(client, self._clients[client], decode(kind, body)))
 
-    def _getquorate(self, _client: Client, _connection: _Connection, _body: bytes) -> bytes:
+    def _getquorate(self, _client: Client, _connection: _Connection, request: messages.GetquorateRequest) -> bytes:
         return encode(messages.GetquorateResponse(self._decision.quorate))
 
-    def _trackstart(self, client: Client, connection: _Connection, body: bytes) -> bytes:
-        flags = decode(messages.TrackstartRequest, body).flags
-        if flags & (Track.CURRENT | Track.CHANGES):
+    def _trackstart(self, client: Client, connection: _Connection, request: messages.TrackstartRequest) -> bytes:
+        if request.flags & (Track.CURRENT | Track.CHANGES):
             if connection.model is Model.V1:
                 self.host.notify(client, self._node_list(MembershipChange(self._change.members, (), ())))
             self.host.notify(client, self._notification(connection.model))
         if connection.tracking:
             return status_response(Response.TRACKSTART, Status.EXIST)
-        if flags & (Track.CHANGES | Track.CHANGES_ONLY):
+        if request.flags & (Track.CHANGES | Track.CHANGES_ONLY):
             connection.tracking = True
         return status_response(Response.TRACKSTART)
 
-    def _trackstop(self, _client: Client, connection: _Connection, _body: bytes) -> bytes:
+    def _trackstop(self, _client: Client, connection: _Connection, request: messages.TrackstopRequest) -> bytes:
         # OK also for a client that does not track: upstream's answer, which programs rely on when they clean up.
         connection.tracking = False
         return status_response(Response.TRACKSTOP)
 
-    def _gettype(self, _client: Client, _connection: _Connection, _body: bytes) -> bytes:
+    def _gettype(self, _client: Client, _connection: _Connection, request: messages.GettypeRequest) -> bytes:
         return encode(messages.GettypeResponse(self._provider_type()))
 
-    def _model_gettype(self, _client: Client, connection: _Connection, body: bytes) -> bytes:
-        model = decode(messages.ModelGettypeRequest, body).model
-        if model not in (Model.V0, Model.V1):
+    def _model_gettype(self, _client: Client, connection: _Connection, request: messages.ModelGettypeRequest) -> bytes:
+        if request.model not in (Model.V0, Model.V1):
             return encode(messages.ModelGettypeResponse(), Status.INVALID_PARAM)
-        connection.model = Model(model)
+        connection.model = Model(request.model)
         return encode(messages.ModelGettypeResponse(self._provider_type()))
 
     def _provider_type(self) -> Provider:
@@ -175,13 +170,12 @@ class QuorumEngine(Engine):
     # Events and log lines ---------------------------------------------------------------------------------------------------
 
     def _node_list(self, change: MembershipChange) -> bytes:
-        ring_id = self._ring_id
-        return encode(messages.NodeListNotification(ring_id.representative, ring_id.sequence, *change))
+        return encode(messages.NodeListNotification(*self._ring_id, *change))
 
     def _notification(self, model: Model) -> bytes:
-        quorate, members, ring_id = self._decision.quorate, self._decision.members, self._decision.ring_id
+        quorate, members, ring_id = self._decision
         if model is Model.V1:
-            return encode(messages.QuorumNotification(quorate, ring_id.representative, ring_id.sequence, members))
+            return encode(messages.QuorumNotification(quorate, *ring_id, members))
         return encode(messages.QuorumNotificationV0(quorate, ring_id.sequence, members))
 
     def _log_list(self, title: str, nodes: Sequence[int]) -> None:
@@ -191,11 +185,6 @@ class QuorumEngine(Engine):
 
 def list_lines(title: str, nodes: Sequence[int]) -> list[str]:
     r"""``title[n]: 1 2 3`` in as many lines as it takes; all but the last end with ``\``."""
-    rows = [""]
-    for node in nodes:
-        word = f" {node}"
-        if len(rows[-1]) + len(word) > LOG_LIST_WIDTH:
-            rows.append("")
-        rows[-1] += word
+    rows = wrap(" ".join(map(str, nodes)), LOG_LIST_WIDTH, initial_indent=" ", subsequent_indent=" ") or [""]
     head = f"{title}[{len(nodes)}]:"
     return [f"{head}{row}\\" for row in rows[:-1]] + [head + rows[-1]]

@@ -7,7 +7,7 @@ events get the status response: id 0 and a status.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final
+from typing import Any, Final
 
 from coroipc.errors import MessageError, Status
 from coroipc.layouts import decode, encode, status_response
@@ -25,7 +25,6 @@ from corosyncd.engines.votequorum.votes import (
     Votes,
     calculate,
 )
-from corosyncd.totem.events import RingId
 from libvotequorum import messages
 from libvotequorum.messages import InfoFlag, Request, Track
 
@@ -64,64 +63,68 @@ class Device:
         """Whether a device is registered on this node."""
         return self._vote_count.votes.us.has(NodeFlag.DEVICE_REGISTERED)
 
-    # What the device's program asks -----------------------------------------------------------------------------------------
+    # Requests of the device's program ---------------------------------------------------------------------------------------
 
-    def register(self, client: Client, name: str) -> Status | None:
+    def register(self, client: Client, request: messages.QdeviceRegisterRequest) -> Status | None:
         """Register; None: the answer comes when the registration has gone round the ring."""
+        if not wire.name_fits(request.name):
+            return Status.INVALID_PARAM
         if not self._vote_count.settings.device_usable:
             return Status.ACCESS
         if self.registered:
-            return Status.OK if name == self.name else Status.EXIST
+            return Status.OK if request.name == self.name else Status.EXIST
         if self._registering is not None:
             return Status.TRY_AGAIN
-        self._registering = (client, name)
-        self._vote_count.send(wire.DeviceRegistration(True, name))
+        self._registering = (client, request.name)
+        self._vote_count.send(wire.DeviceRegistration(True, request.name))
         return None
 
-    def unregister(self, name: str) -> Status:
+    def unregister(self, _client: Client, request: messages.QdeviceUnregisterRequest) -> Status:
         """End the registration; a round that waits for a poll goes on."""
-        if (refusal := self._refusal(name)) is not None:
+        if (refusal := self._refusal(request.name)) is not None:
             return refusal
         self._vote_count.set_own_flags(0, DEVICE_FLAGS)
         self._host.cancel(DEVICE_TIMER)
         self._vote_count.send_own_info()
-        self._vote_count.send(wire.DeviceRegistration(False, name))
+        self._vote_count.send(wire.DeviceRegistration(False, request.name))
         self._release()
         return Status.OK
 
-    def rename(self, old: str, new: str) -> Status:
+    def rename(self, _client: Client, request: messages.QdeviceUpdateRequest) -> Status:
         """Give the device another name on all nodes."""
-        if (refusal := self._refusal(old)) is not None:
+        if not wire.name_fits(request.new_name):
+            return Status.INVALID_PARAM
+        if (refusal := self._refusal(request.old_name)) is not None:
             return refusal
-        self._vote_count.send(wire.DeviceRename(old, new))
+        self._vote_count.send(wire.DeviceRename(request.old_name, request.new_name))
         return Status.OK
 
-    def poll(self, name: str, cast_vote: bool, ring_id: RingId) -> Status:
+    def poll(self, _client: Client, request: messages.QdevicePollRequest) -> Status:
         """A sign of life and a vote, for the ring that the device knows."""
         if not self._vote_count.settings.device_usable:
             return Status.ACCESS
         if not self.registered:
             return Status.NOT_EXIST
-        if ring_id != self._vote_count.votes.ring_id:
+        if (request.ring_nodeid, request.ring_sequence) != self._vote_count.votes.ring_id:
             return Status.MESSAGE_ERROR
-        if name != self.name:
+        if request.name != self.name:
             return Status.INVALID_PARAM
-        vote = NodeFlag.DEVICE_CASTS_VOTE if cast_vote else 0
+        vote = NodeFlag.DEVICE_CASTS_VOTE if request.cast_vote else 0
         if self._vote_count.set_own_flags(NodeFlag.DEVICE_ALIVE | vote, NodeFlag.DEVICE_CASTS_VOTE):
             self._vote_count.send_own_info()
         self._arm(self._vote_count.settings.device_timeout_ms)
         self._release()
         return Status.OK
 
-    def master_wins(self, name: str, allow: bool) -> Status:
+    def master_wins(self, _client: Client, request: messages.QdeviceMasterWinsRequest) -> Status:
         """Whether the device's vote beats the count of nodes."""
         if not self._vote_count.settings.device_usable:
             return Status.ACCESS
-        if (refusal := self._refusal(name)) is not None:
+        if (refusal := self._refusal(request.name)) is not None:
             return refusal
         flag = NodeFlag.DEVICE_MASTER_WINS
-        self._vote_count.set_master_wins(allow)
-        if self._vote_count.set_own_flags(flag if allow else 0, flag):
+        self._vote_count.set_master_wins(request.allow)
+        if self._vote_count.set_own_flags(flag if request.allow else 0, flag):
             self._vote_count.send_own_info()
         return Status.OK
 
@@ -209,38 +212,39 @@ class Library:
         self._vote_count = vote_count
         self._device = device
         self._notifier = notifier
-        self._calls: dict[int, Callable[[Client, bytes], Status | None]] = {
-            Request.GETINFO: self._getinfo,
-            Request.SETEXPECTED: self._setexpected,
-            Request.SETVOTES: self._setvotes,
-            Request.TRACKSTART: self._trackstart,
-            Request.TRACKSTOP: self._trackstop,
-            Request.QDEVICE_REGISTER: self._register,
-            Request.QDEVICE_UNREGISTER: self._unregister,
-            Request.QDEVICE_UPDATE: self._update,
-            Request.QDEVICE_POLL: self._poll,
-            Request.QDEVICE_MASTER_WINS: self._master_wins,
+        self._calls: dict[int, tuple[type[Any], Callable[[Client, Any], Status | None]]] = {
+            Request.GETINFO: (messages.GetinfoRequest, self._getinfo),
+            Request.SETEXPECTED: (messages.SetexpectedRequest, self._setexpected),
+            Request.SETVOTES: (messages.SetvotesRequest, self._setvotes),
+            Request.TRACKSTART: (messages.TrackstartRequest, self._trackstart),
+            Request.TRACKSTOP: (messages.TrackstopRequest, self._trackstop),
+            Request.QDEVICE_REGISTER: (messages.QdeviceRegisterRequest, device.register),
+            Request.QDEVICE_UNREGISTER: (messages.QdeviceUnregisterRequest, device.unregister),
+            Request.QDEVICE_UPDATE: (messages.QdeviceUpdateRequest, device.rename),
+            Request.QDEVICE_POLL: (messages.QdevicePollRequest, device.poll),
+            Request.QDEVICE_MASTER_WINS: (messages.QdeviceMasterWinsRequest, device.master_wins),
         }
 
     def answer(self, client: Client, request_id: int, body: bytes) -> None:
         """One request; one that is shorter than its layout gets INVALID_PARAM."""
         try:
-            status = self._calls[request_id](client, body)
+            kind, handle = self._calls[request_id]
+            status = handle(client, decode(kind, body))
         except MessageError:
             status = Status.INVALID_PARAM
         if status is not None:
             self._host.respond(client, status_response(messages.Response.STATUS, status))
 
-    def _getinfo(self, client: Client, body: bytes) -> None:
+    def _getinfo(self, client: Client, request: messages.GetinfoRequest) -> None:
         votes = self._vote_count.votes
-        node = votes.nodes.get(decode(messages.GetinfoRequest, body).nodeid or votes.own_id)
+        node = votes.nodes.get(request.nodeid or votes.own_id)
         if node is None:
             self._host.respond(client, encode(messages.Info(), Status.NOT_EXIST))
         else:
             self._host.respond(client, encode(node_information(votes, node, self._device.name)))
 
-    def _setexpected(self, _client: Client, body: bytes) -> Status:
-        wanted = decode(messages.SetexpectedRequest, body).expected_votes
+    def _setexpected(self, _client: Client, request: messages.SetexpectedRequest) -> Status:
+        wanted = request.expected_votes
         votes = self._vote_count.votes
         if self._too_many(wanted):
             return Status.INVALID_PARAM
@@ -252,8 +256,7 @@ class Library:
         self._vote_count.send(wire.Reconfigure(votes.own_id, wanted, wire.Parameter.EXPECTED_VOTES))
         return Status.OK
 
-    def _setvotes(self, _client: Client, body: bytes) -> Status:
-        request = decode(messages.SetvotesRequest, body)
+    def _setvotes(self, _client: Client, request: messages.SetvotesRequest) -> Status:
         changed = self._vote_count.votes.with_votes_of(request.nodeid, request.votes)
         if changed is None:
             return Status.NAME_NOT_FOUND
@@ -272,8 +275,8 @@ class Library:
         self._host.log("error", f"{vote_sum} votes were refused: {too_many_votes()}")
         return True
 
-    def _trackstart(self, client: Client, body: bytes) -> Status:
-        context, flags = decode(messages.TrackstartRequest, body)
+    def _trackstart(self, client: Client, request: messages.TrackstartRequest) -> Status:
+        context, flags = request
         if flags & (Track.CURRENT | Track.CHANGES):
             self._notifier.present_state(client, context, self._vote_count.votes)
         if client in self._notifier.contexts:
@@ -282,28 +285,8 @@ class Library:
             self._notifier.contexts[client] = context
         return Status.OK
 
-    def _trackstop(self, client: Client, _body: bytes) -> Status:
+    def _trackstop(self, client: Client, request: messages.TrackstopRequest) -> Status:
         return Status.NOT_EXIST if self._notifier.contexts.pop(client, None) is None else Status.OK
-
-    def _register(self, client: Client, body: bytes) -> Status | None:
-        name = decode(messages.QdeviceRegisterRequest, body).name
-        return self._device.register(client, name) if wire.name_fits(name) else Status.INVALID_PARAM
-
-    def _unregister(self, _client: Client, body: bytes) -> Status:
-        return self._device.unregister(decode(messages.QdeviceUnregisterRequest, body).name)
-
-    def _update(self, _client: Client, body: bytes) -> Status:
-        old, new = decode(messages.QdeviceUpdateRequest, body)
-        return self._device.rename(old, new) if wire.name_fits(new) else Status.INVALID_PARAM
-
-    def _poll(self, _client: Client, body: bytes) -> Status:
-        request = decode(messages.QdevicePollRequest, body)
-        ring_id = RingId(request.ring_nodeid, request.ring_sequence)
-        return self._device.poll(request.name, request.cast_vote, ring_id)
-
-    def _master_wins(self, _client: Client, body: bytes) -> Status:
-        request = decode(messages.QdeviceMasterWinsRequest, body)
-        return self._device.master_wins(request.name, request.allow)
 
 
 def node_information(votes: Votes, node: Node, device_name: str) -> messages.Info:

@@ -8,7 +8,7 @@ Source: votequorum(5), docs/protocol/services.md §4.6, docs/protocol/configurat
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Protocol
 from zlib import crc32
 
@@ -20,6 +20,8 @@ from corosyncd.icmap.values import Value, integer_of, text_of
 DEFAULT_WINDOW_MS = 10000
 DEFAULT_DEVICE_TIMEOUT_MS = 10000
 DEFAULT_DEVICE_SYNC_TIMEOUT_MS = 30000
+ABSENT = -1
+"""Stands for the votes of a device that has no such key."""
 PREFIXES = ("quorum.", "nodelist.")
 CANCEL_WAITING_KEY = "quorum.cancel_wait_for_all"
 """Below one of the prefixes, but an order to the running node, not configuration."""
@@ -67,7 +69,7 @@ class Reading:
     notices: tuple[tuple[str, str], ...]
 
 
-class Conflict(Exception):
+class Conflict(ConfigurationError):
     """The configuration contradicts itself; refuses a start, and leaves the data of a running node as they are."""
 
 
@@ -80,43 +82,33 @@ class _NodeList:
     own: int = 1
 
 
-@dataclass(frozen=True, slots=True)
-class _Device:
-    """``quorum.device``: ``votes`` is None where the key is absent."""
-
-    configured: bool
-    votes: int | None
-    timeout_ms: int
-    sync_timeout_ms: int
-
-
+@dataclass(slots=True)
 class _Reader:
     """One pass over the keys, in the order of section 4.6; ``previous`` is None at the node's start.
 
     At run time a conflict with the device does not refuse the configuration: the device is put out of use instead.
     """
 
-    def __init__(self, keys: Keys, own_id: int, previous: Settings | None, *, device_registered: bool) -> None:
-        self._keys = keys
-        self._own_id = own_id
-        self._previous = previous
-        self._device_registered = device_registered
-        self._device_usable = True
-        self.notices: list[tuple[str, str]] = []
+    _keys: Keys
+    _own_id: int
+    _previous: Settings | None
+    _device_registered: bool
+    _device_usable: bool = True
+    notices: list[tuple[str, str]] = field(default_factory=list)
 
     def read(self, tracking_barrier: int) -> Settings:
         """All checks; raises Conflict."""
         nodelist = self._nodelist()
-        device = self._device()
+        device_configured = text_of(self._keys.key("quorum.device.model")) != ""
         expected = self._number("quorum.expected_votes", 0)
-        two_node = self._flag("quorum.two_node")
         if not nodelist.count and not expected:
             raise Conflict("configuration error: nodelist or quorum.expected_votes must be configured!")
-        two_node = self._two_node_or_device(two_node, device)
-        rules, follows = self._rules(two_node)
+        rules, follows = self._rules(self._two_node(device_configured))
         initial = rules.tie_breaker
         rules = self._tie_breaker_allowed(rules, nodelist)
-        device_votes, nodelist_expected = self._device_votes(device, rules, nodelist, expected)
+        device_votes, nodelist_expected = 0, nodelist.total
+        if device_configured:
+            device_votes, nodelist_expected = self._device_votes(rules, nodelist, expected)
         if rules.expected_votes_tracking:
             expected = self._tracked(tracking_barrier, nodelist_expected if nodelist.count else 0, expected)
         settings = Settings(
@@ -125,12 +117,12 @@ class _Reader:
             rules=rules,
             initial_tie_breaker=initial,
             waiting_follows_two_node=follows,
-            device_configured=device.configured,
+            device_configured=device_configured,
             device_usable=self._device_usable,
             device_votes=device_votes,
             window_ms=self._window(),
-            device_timeout_ms=device.timeout_ms,
-            device_sync_timeout_ms=device.sync_timeout_ms,
+            device_timeout_ms=self._number("quorum.device.timeout", DEFAULT_DEVICE_TIMEOUT_MS),
+            device_sync_timeout_ms=self._number("quorum.device.sync_timeout", DEFAULT_DEVICE_SYNC_TIMEOUT_MS),
             fingerprint=fingerprint(self._keys),
         )
         self._check_sums(settings, nodelist)
@@ -161,15 +153,6 @@ class _Reader:
             if self._number(f"{_NODE_PREFIX}{position}.nodeid", 0) == self._own_id:
                 own = votes
         return _NodeList(len(positions), total, own)
-
-    def _device(self) -> _Device:
-        votes = self._number("quorum.device.votes", -1)
-        return _Device(
-            configured=text_of(self._keys.key("quorum.device.model")) != "",
-            votes=votes if votes >= 0 else None,
-            timeout_ms=self._number("quorum.device.timeout", DEFAULT_DEVICE_TIMEOUT_MS),
-            sync_timeout_ms=self._number("quorum.device.sync_timeout", DEFAULT_DEVICE_SYNC_TIMEOUT_MS),
-        )
 
     def _rules(self, two_node: bool) -> tuple[Rules, bool]:
         """The options; those that cannot change at run time come from the previous settings, where there are any."""
@@ -216,8 +199,9 @@ class _Reader:
 
     # Checks -----------------------------------------------------------------------------------------------------------------
 
-    def _two_node_or_device(self, two_node: bool, device: _Device) -> bool:
-        if not (two_node and device.configured):
+    def _two_node(self, device_configured: bool) -> bool:
+        two_node = self._flag("quorum.two_node")
+        if not (two_node and device_configured):
             return two_node
         text = "configuration error: two_node and quorum device cannot be configured at the same time!"
         if self._previous is None:
@@ -238,26 +222,25 @@ class _Reader:
         self._note("warning", "auto_tie_breaker needs wait_for_all in an odd sized cluster: auto_tie_breaker is disabled")
         return replace(rules, tie_breaker=TieBreaker.NONE)
 
-    def _device_votes(self, device: _Device, rules: Rules, nodelist: _NodeList, expected: int) -> tuple[int, int]:
+    def _device_votes(self, rules: Rules, nodelist: _NodeList, expected: int) -> tuple[int, int]:
         """The device's votes, and what the nodelist makes of expected_votes."""
-        if not device.configured:
-            return 0, nodelist.total
+        votes = self._number("quorum.device.votes", ABSENT)
         for option in ("last_man_standing", "auto_tie_breaker", "allow_downscale"):
             on = rules.tie_breaker is not TieBreaker.NONE if option == "auto_tie_breaker" else getattr(rules, option)
             if on:
                 self._refuse_device(f"configuration error: quorum.device is not compatible with {option}")
-        if device.votes is None and expected:
+        if votes == ABSENT and expected:
             self._refuse_device("configuration error: quorum.device.votes must be specified when quorum.expected_votes is set")
-        elif device.votes is None and nodelist.count != nodelist.total:
+        elif votes == ABSENT and nodelist.count != nodelist.total:
             self._refuse_device("configuration error: quorum.device.votes must be specified when not all nodes votes 1")
-        elif device.votes is None:
+        elif votes == ABSENT:
             return nodelist.total - 1, 2 * nodelist.total - 1
-        elif expected and expected - device.votes < 2:
+        elif expected and expected - votes < 2:
             self._refuse_device("configuration error: quorum.device.votes is too high or expected_votes is too low")
-        if device.votes is None:
+        if votes == ABSENT:
             # Out of use, and nobody can say what it would vote; the others may still count what it did.
             return self._previous.device_votes if self._previous is not None else 0, nodelist.total
-        return device.votes, nodelist.total
+        return votes, nodelist.total
 
     def _tracked(self, barrier: int, nodelist_expected: int, expected: int) -> int:
         """The expected votes with expected_votes_tracking; 0 leaves them to the nodelist.
@@ -311,16 +294,9 @@ def fingerprint(keys: Keys) -> int:
     return check_sum
 
 
-def read_at_start(keys: Keys, own_id: int, tracking_barrier: int) -> Reading:
-    """The node's first reading. Raises ConfigurationError with upstream's text."""
-    reader = _Reader(keys, own_id, None, device_registered=False)
-    try:
-        return Reading(reader.read(tracking_barrier), tuple(reader.notices))
-    except Conflict as conflict:
-        raise ConfigurationError(str(conflict)) from conflict
-
-
-def read_again(keys: Keys, own_id: int, tracking_barrier: int, previous: Settings, *, device_registered: bool) -> Reading:
-    """A reading at run time. Raises Conflict: the previous settings stay in force."""
-    reader = _Reader(keys, own_id, previous, device_registered=device_registered)
+def read(
+    keys: Keys, own_id: int, tracking_barrier: int, previous: Settings | None = None, *, device_registered: bool = False
+) -> Reading:
+    """Read the configuration; ``previous`` is given at run time. Raises Conflict with upstream's text."""
+    reader = _Reader(keys, own_id, previous, device_registered)
     return Reading(reader.read(tracking_barrier), tuple(reader.notices))

@@ -14,7 +14,7 @@ from dataclasses import asdict, dataclass, replace
 from typing import Any, ClassVar, Final
 
 from coroipc.errors import Status
-from corosyncd.engines.engine import Client, Description, Engine, Host, KeyChange, KeyOperation, MulticastClass
+from corosyncd.engines.engine import Client, Description, Engine, Host, KeyChange, KeyOperation, MulticastClass, Unconfirmed
 from corosyncd.engines.votequorum import configuration, wire
 from corosyncd.engines.votequorum.clients import DEVICE_TIMER, Device, Library
 from corosyncd.engines.votequorum.configuration import CANCEL_WAITING_KEY, PREFIXES, Settings
@@ -85,7 +85,7 @@ class VoteQuorumEngine(Engine):
         synchronised=True,
         priority=2,
         tracked=(*PREFIXES, RELOADING_KEY, RELOAD_STATUS_KEY, EXPECTED_VOTES_BARRIER),
-        orders={function: function is not wire.Function.NODE_INFO for function in wire.Function},
+        orders=dict.fromkeys(wire.Function, Unconfirmed.REPEATED) | {wire.Function.NODE_INFO: Unconfirmed.DROPPED},
         serves_during_sync=True,
     )
 
@@ -109,7 +109,7 @@ class VoteQuorumEngine(Engine):
         if self._saved is None:
             # Whoever keeps it on disk sets this key before the start, and tracks it: an engine has no files.
             barrier = integer_of(self.host.key(EXPECTED_VOTES_BARRIER), 0)
-            reading = configuration.read_at_start(self.host, self.host.node_id, barrier)
+            reading = configuration.read(self.host, self.host.node_id, barrier)
             self._log(reading.notices)
             self._assemble(SavedState(self._first_votes(reading.settings, barrier), reading.settings))
             self._vote_count.send_own_info()
@@ -229,7 +229,7 @@ class VoteQuorumEngine(Engine):
         rules = replace(vote_count.settings.rules, last_man_standing=vote_count.votes.rules.last_man_standing)
         in_force = replace(vote_count.settings, rules=rules, device_votes=vote_count.votes.device_votes)
         try:
-            reading = configuration.read_again(
+            reading = configuration.read(
                 self.host,
                 self.host.node_id,
                 vote_count.votes.tracking_barrier,

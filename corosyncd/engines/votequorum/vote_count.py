@@ -163,7 +163,7 @@ class VoteCount:
         if info.node_id != source:
             raise ValueError(f"node {source} sent the votes of node {info.node_id}")
         known = self.votes.nodes.get(source)
-        node, quorate_peer = self._node_from(info, known)
+        node, quorate_peer = self._node_from(info)
         leaving = node.state is NodeState.LEAVING
         self.votes = self.votes.with_nodes(node)
         self._check_last_man_standing(node)
@@ -173,7 +173,7 @@ class VoteCount:
         if self.votes.rules.wait_for_all and node.has(NodeFlag.QUORATE) and not node.has(NodeFlag.WAITING):
             self.votes = self.votes.with_flag(NodeFlag.WAITING, False)
 
-    def _node_from(self, info: wire.NodeInfo, known: Node | None) -> tuple[Node, bool]:
+    def _node_from(self, info: wire.NodeInfo) -> tuple[Node, bool]:
         """The node as its message describes it, and whether we, inquorate, take over a quorate node's expected votes.
 
         Of our own message only the arrival counts: an older one in flight must not roll back what changed here since.

@@ -10,15 +10,14 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Hashable
 from dataclasses import dataclass
-from enum import Enum, auto
 from typing import ClassVar, Final
 
 from coroipc.map_values import ValueType
-from corosyncd.engines.engine import Description, Engine, Host, KeyChange, KeyOperation
-from corosyncd.engines.resources import FAILED, NANOSECONDS, PREFIX, STOPPED, poll_period
+from corosyncd.engines.engine import Description, Engine, Host, KeyChange
+from corosyncd.engines.resources import FAILED, NANOSECONDS, PREFIX, STOPPED, poll_period, publish
 from corosyncd.engines.wd.watchdog_timer import ASK, DEFAULT_TIMEOUT, TIMEOUTS, WatchdogTimer
 from corosyncd.icmap.changes import Track
-from corosyncd.icmap.values import Value, uint32, uint64
+from corosyncd.icmap.values import uint32, uint64
 
 PERIOD_MS: Final = 6000
 FIRST_CHECK_MS: Final = 6000
@@ -39,22 +38,13 @@ _SILENT_LEAVES: Final = ("last_updated", "current")
 """Keys that change all the time and say nothing about how to watch."""
 
 
-class State(Enum):
-    """Where the watching of a resource stands."""
-
-    STOPPED = auto()
-    RUNNING = auto()
-    FAILED = auto()
-
-
 @dataclass(slots=True)
 class Resource:
-    """One watched resource."""
+    """One watched resource. While there is something to check, a timer with its ``prefix`` for a token runs."""
 
     prefix: str
     name: str
     period_ms: int = PERIOD_MS
-    state: State = State.STOPPED
 
 
 class WdEngine(Engine):
@@ -78,8 +68,8 @@ class WdEngine(Engine):
         self._recoveries: dict[str, Callable[[], None]] = {
             "watchdog": self._let_expire,
             "quit": self._let_expire,
-            "reboot": lambda: self.host.machine.restart(),
-            "shutdown": lambda: self.host.machine.power_off(),
+            "reboot": host.machine.restart,
+            "shutdown": host.machine.power_off,
         }
 
     def start(self) -> None:
@@ -122,11 +112,9 @@ class WdEngine(Engine):
         if token == ASK:
             self._watchdog.ask()
             return
-        resource = self._resources.get(str(token))
-        if resource is None or resource.state is not State.RUNNING:
-            return
+        resource = self._resources[str(token)]
         if self._is_well(resource):
-            self.host.after(resource.period_ms / 1000, resource.prefix)
+            self._check_in(resource, resource.period_ms)
         else:
             self._fail(resource)
 
@@ -144,7 +132,7 @@ class WdEngine(Engine):
             self.host.log(
                 "warning", f"{TIMEOUT_KEY} {value.python()!r} is not used: {allowed}; it stays {self._watchdog.timeout}"
             )
-        self._set(TIMEOUT_KEY, uint32(self._watchdog.timeout))
+        publish(self.host, (TIMEOUT_KEY, uint32(self._watchdog.timeout)))
 
     # Resources.
 
@@ -152,10 +140,10 @@ class WdEngine(Engine):
         resource = Resource(_prefix(kind, name), name)
         self._resources[resource.prefix] = resource
         if self.host.key(resource.prefix + "poll_period") is None:
-            self._set(resource.prefix + "poll_period", uint64(PERIOD_MS))
-        self._read_period(resource)
+            publish(self.host, (resource.prefix + "poll_period", uint64(PERIOD_MS)))
+        resource.period_ms = poll_period(self.host, resource.prefix, PERIOD_MS)
         if self._may_run(resource):
-            self._run(resource, max(2 * resource.period_ms, FIRST_CHECK_MS))
+            self._check_in(resource, max(2 * resource.period_ms, FIRST_CHECK_MS))
 
     def _changed(self, resource: Resource, leaf: str, event: int) -> None:
         """Any change of what is not a report starts the watching anew, also of a failed resource."""
@@ -167,18 +155,11 @@ class WdEngine(Engine):
             return
         before = resource.period_ms
         if leaf == "poll_period":
-            self._read_period(resource)
+            resource.period_ms = poll_period(self.host, resource.prefix, before)
             if resource.period_ms == before:
                 return
         if self._may_run(resource):
-            self._run(resource, max(before, resource.period_ms))
-
-    def _read_period(self, resource: Resource) -> None:
-        resource.period_ms = poll_period(
-            self.host.key(resource.prefix + "poll_period"),
-            resource.period_ms,
-            lambda warning: self.host.log("warning", f"resource {resource.name}: {warning}"),
-        )
+            self._check_in(resource, max(before, resource.period_ms))
 
     def _may_run(self, resource: Resource) -> bool:
         """Whether there is something to check; otherwise the watching stops."""
@@ -188,12 +169,10 @@ class WdEngine(Engine):
         elif state is not None and state not in NOT_CHECKED:
             return True
         self.host.cancel(resource.prefix)
-        resource.state = State.STOPPED
         return False
 
-    def _run(self, resource: Resource, first_check_ms: int) -> None:
-        resource.state = State.RUNNING
-        self.host.after(first_check_ms / 1000, resource.prefix)
+    def _check_in(self, resource: Resource, milliseconds: int) -> None:
+        self.host.after(milliseconds / 1000, resource.prefix)
 
     def _is_well(self, resource: Resource) -> bool:
         updated = self.host.key(resource.prefix + "last_updated")
@@ -211,7 +190,6 @@ class WdEngine(Engine):
         return state != FAILED
 
     def _fail(self, resource: Resource) -> None:
-        resource.state = State.FAILED
         recovery = self._text(resource, "recovery") or ""
         self.host.log("crit", f"resource {resource.name} has failed; recovery: {recovery}")
         action = self._recoveries.get(recovery)
@@ -228,9 +206,6 @@ class WdEngine(Engine):
     def _text(self, resource: Resource, leaf: str) -> str | None:
         value = self.host.key(resource.prefix + leaf)
         return str(value.python()) if value is not None and value.type == ValueType.STRING else None
-
-    def _set(self, name: str, value: Value) -> None:
-        self.host.change_keys([KeyOperation("set", name, value, permission=False)])
 
 
 def _prefix(kind: str, name: str) -> str:

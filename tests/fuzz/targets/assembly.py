@@ -7,10 +7,11 @@ from collections import Counter
 from corosyncd.totem.assembly import ASSEMBLY_LIMIT, Assembly
 from corosyncd.totem.effects import EffectQueue
 from corosyncd.totem.statistics import Statistics
-from corosyncd.totem.wire import MCAST, MalformedFrame, Reason, decode_packed
+from corosyncd.totem.wire import MCAST, MalformedFrame, Reason
 from tests.fuzz import corpus
 from tests.fuzz.pieces import cut, joined
 from tests.fuzz.target import claim
+from tests.totem_frames import decode_packed
 
 FRAMES_EACH = 64
 """Most frames that one input is cut into."""

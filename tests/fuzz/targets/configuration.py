@@ -9,6 +9,7 @@ from __future__ import annotations
 import os
 from collections import Counter
 from collections.abc import Iterable
+from dataclasses import asdict
 from ipaddress import ip_address
 from pathlib import Path
 from typing import Final
@@ -17,7 +18,6 @@ from msgpack import packb
 
 from corosyncd.config import helper
 from corosyncd.config.load import HostFacts, load
-from corosyncd.config.resolver import Address
 from corosyncd.icmap.config_map import ConfigMap
 from corosyncd.log.settings import from_keys
 from corosyncd.totem.config import derive
@@ -108,8 +108,8 @@ class ConfigurationTarget:
             addresses=lambda: ["10.84.0.1"],
             is_elsewhere=lambda address: False,
             resolver=lambda ip_version: _Numeric(),
-            user_id={"haclient": 90}.get,
-            group_id={"haclient": 91}.get,
+            user_id={"haclient": 90}.__getitem__,
+            group_id={"haclient": 91}.__getitem__,
             state_directory=lambda: "/tmp",
         )
 
@@ -123,7 +123,7 @@ class ConfigurationTarget:
             claim(problem.status > 0 and bool(problem.message), f"an error has a status and a text: {problem}")
             self.dropped[f"exit status {problem.status}"] += 1
         self.dropped["warning"] += len(loaded.warnings)
-        answer = helper.decode(self._path, packb(loaded.document(), unicode_errors="surrogateescape"))
+        answer = helper.decode(self._path, packb(asdict(loaded), unicode_errors="surrogateescape"))
         claim(answer.errors == loaded.errors and answer.keys == loaded.keys, f"the answer arrives as sent: {answer.errors}")
         if not loaded.errors:
             derive(answer.settings["totem"], answer.settings["node_count"])
@@ -141,14 +141,13 @@ class _Numeric:
 
     def addresses(self, name: str) -> list[str]:
         found = self.lookup(name)
-        return [found.text] if found else []
+        return [found] if found else []
 
     def reverse(self, address: str) -> str | None:
         return None
 
-    def lookup(self, name: str) -> Address | None:
+    def lookup(self, name: str) -> str | None:
         try:
-            address = ip_address(name)
+            return str(ip_address(name))
         except ValueError:
             return None
-        return Address(address.version, str(address))

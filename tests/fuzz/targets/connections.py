@@ -94,7 +94,7 @@ def _act(connection: Connection, server: _Server, rings: list[_Ring], other: soc
             with suppress(OSError):
                 other.send(bytes(rest[0]))
         case 3:
-            connection.notify_many([response(9, body=bytes(8 * rest[1]))] * (rest[0] % 32))
+            connection.notify([response(9, body=bytes(8 * rest[1]))] * (rest[0] % 32))
         case 4:
             connection.statistics()
             connection.set_flow_control(rest[0] % 3)

@@ -34,7 +34,7 @@ BODY: Final = (2 << 16 | 1).to_bytes(16, "little")
 KEY: Final = "resources.process.7.state"
 COUNTERS: Final = {"stats.ipcs.service2.77.0x1.requests": uint64(0), "stats.ipcs.cpg\0closed": uint64(0)}
 SAID: Final[tuple[messages.ToExecutive, ...]] = (
-    messages.Hello("cpg", 2, "corosync_cpg", "groups", 4, 4, (2,), (3,), True, 1, ("resources.",), ((3, True),), False),
+    messages.Hello(2, "corosync_cpg", "groups", 4, 4, True, 1, ("resources.",), ((3, True),)),
     messages.Ready(),
     *(messages.Multicast(kind, [BODY]) for kind in range(3)),
     messages.AdmissionClosed(),

@@ -7,10 +7,11 @@ from collections import Counter
 from corosyncd.totem import wire
 from tests.fuzz import corpus
 from tests.fuzz.target import claim
+from tests.totem_frames import Mcast, decode, decode_packed, encode, encode_packed
 
 
 class FramesTarget:
-    """``wire.decode`` of one datagram, and ``wire.decode_packed`` of what it carries."""
+    """``decode`` of one datagram, and ``decode_packed`` of what it carries."""
 
     def __init__(self) -> None:
         self.seeds = list(corpus.datagrams())
@@ -19,17 +20,17 @@ class FramesTarget:
     def run(self, data: bytes) -> None:
         """One datagram."""
         try:
-            frame = wire.decode(data)
+            frame = decode(data)
         except wire.MalformedFrame as fault:
             self.dropped[fault.reason] += 1
             return
         swapped = data[0] != wire.MAGIC & 0xFF
-        again = wire.encode(frame, swapped)
+        again = encode(frame, swapped)
         claim(data.startswith(again), f"{type(frame).__name__} encodes to other bytes than it was decoded from")
-        if isinstance(frame, wire.Mcast):
+        if isinstance(frame, Mcast):
             try:
-                packed = wire.decode_packed(frame.payload, swapped)
+                packed = decode_packed(frame.payload, swapped)
             except wire.MalformedFrame as fault:
                 self.dropped[fault.reason] += 1
                 return
-            claim(wire.encode_packed(packed, swapped) == frame.payload, "packed messages encode to other bytes")
+            claim(encode_packed(packed, swapped) == frame.payload, "packed messages encode to other bytes")

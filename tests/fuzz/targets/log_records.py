@@ -1,6 +1,6 @@
 """What the log process is sent, and what it makes of texts that come from the ring and from programs.
 
-Claims: a datagram is a record or is counted as refused; a record becomes lines that forge no other line and drive no terminal.
+Claims: a datagram is a record or is refused; a record becomes lines that forge no other line and drive no terminal.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ class LogRecordsTarget:
             return
         kind, form, rest = data[0], data[1], data[2:]
         output = _Output()
-        sink = Sink(Settings(format=FORMATS[form % 2]), output, output)  # type: ignore[arg-type]
+        sink = Sink(Settings(format=FORMATS[form % 2]), output.write, output)  # type: ignore[arg-type]
         kind %= 3
         if kind == LINE:
             level, text = parse_line(rest)
@@ -53,7 +53,7 @@ class LogRecordsTarget:
             sink.take(pack(_record(rest.decode("utf-8", "surrogateescape"))))
         elif not _settings(rest):
             sink.take(rest)
-        self.dropped["refused"] += sink.refused
+        self.dropped["refused"] += not output.lines
         for line in output.lines:
             claim(CONTROLS.isdisjoint(line), f"a line is one line: {line!r}")
             claim(

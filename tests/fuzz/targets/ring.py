@@ -18,6 +18,7 @@ from corosyncd.totem.ring import Ring, State
 from corosyncd.totem.statistics import COUNTERS
 from tests.fuzz import corpus
 from tests.fuzz.target import claim
+from tests.totem_frames import decode
 from tests.unit.totem_cluster import Cluster
 
 OWN: Final = 2
@@ -99,7 +100,7 @@ def _counted(ring: Ring) -> int:
 
 def _malformed(frame: bytes) -> bool:
     try:
-        wire.decode(frame)
+        decode(frame)
     except wire.MalformedFrame:
         return True
     return False

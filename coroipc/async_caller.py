@@ -1,0 +1,203 @@
+"""A caller of a service for asyncio, over the same channel as ``caller.BlockingCaller``.
+
+Source: docs/protocol/ipc.md §4.3 to §4.5 and §4.10, docs/protocol/client-api.md §1.3.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from typing import Self, Unpack
+
+from coroipc.caller import LIVENESS_INTERVAL
+from coroipc.channel import HARD_STOP, SOFT_STOP, Channel
+from coroipc.errors import BadHandle, LibraryError, TimedOut, check
+from coroipc.handshake import LARGE_MESSAGES, Daemon
+from coroipc.messages import status_of
+
+_SPINS = 3
+"""Turns of the loop that an asyncio call looks for its response before a thread waits for it."""
+
+
+class AsyncCaller:
+    """One connection to a service, for asyncio: ``connect`` first, ``aclose`` last, or ``async with``.
+
+    Calls of several tasks take turns. A cancelled call leaves its response behind, which the next call discards. All methods
+    belong to the loop in which ``connect`` ran.
+    """
+
+    def __init__(self, service: str, *, max_message_size: int = LARGE_MESSAGES, **daemon: Unpack[Daemon]) -> None:
+        """Nothing happens before ``connect``."""
+        self.service = service
+        self._connect = partial(Channel.connect, service, max_message_size, **daemon)
+        self._channel: Channel | None = None
+        self._call_lock = asyncio.Lock()
+        self._event_lock = asyncio.Lock()
+        self._owed_responses = 0
+        self._waiting: asyncio.Future[bytes] | None = None
+        self._event_waiter: asyncio.Future[None] | None = None
+        self._closing = False
+        # A thread of its own: in the loop's shared pool a few slow calls would hold up everybody.
+        self._thread = ThreadPoolExecutor(1, f"coroipc-{service}")
+
+    async def connect(self, timeout: float | None = None) -> None:
+        """Connect, waiting up to ``timeout`` seconds. Raises as the constructor of BlockingCaller does; BadHandle when closed."""
+        if self._closing or self._channel is not None:
+            raise BadHandle(f"{self.service}: connected or closed already")
+        loop = asyncio.get_running_loop()
+        connecting = loop.run_in_executor(self._thread, self._connect, timeout)
+        try:
+            self._channel = await asyncio.shield(connecting)
+        except asyncio.CancelledError:
+            connecting.add_done_callback(_close_late_channel)
+            raise
+
+    def fileno(self) -> int:
+        """The connection's descriptor. Raises BadHandle."""
+        return self._open_channel().fileno()
+
+    async def call(self, request: bytes, timeout: float | None = None) -> bytes:
+        """Send a request and return its response, header included. Raises as BlockingCaller.call does."""
+        response = await self.call_raw(request, timeout)
+        check(status_of(response), self.service)
+        return response
+
+    async def call_raw(self, request: bytes, timeout: float | None = None, *, flow_limit: int = HARD_STOP) -> bytes:
+        """As ``call``, whatever the response's status."""
+        try:
+            async with asyncio.timeout(timeout), self._call_lock:
+                while self._owed_responses:
+                    await self._next_response()
+                self._open_channel().put(request, flow_limit)
+                self._owed_responses += 1
+                self._wake()
+                return await self._next_response()
+        except TimeoutError as error:
+            raise TimedOut(self.service) from error
+
+    def send(self, request: bytes, flow_limit: int = SOFT_STOP) -> None:
+        """Send a request that has no response. Raises TryAgain, LibraryError, TooBig, BadHandle."""
+        self._open_channel().put(request, flow_limit)
+        self._wake()
+
+    async def next_event(self, timeout: float | None = None) -> bytes | None:
+        """The next event, header included; None where none came within ``timeout`` seconds (None: wait for ever).
+
+        Raises LibraryError when the daemon has gone and its last event is taken, BadHandle.
+        """
+        try:
+            async with asyncio.timeout(timeout), self._event_lock:
+                while not (events := self._open_channel().take_events(1)):
+                    await self._readable()
+                return events[0]
+        except TimeoutError:
+            return None
+
+    async def aclose(self) -> None:
+        """End the connection; calls under way end with LibraryError or BadHandle. Repeatable."""
+        if self._closing:
+            return
+        self._closing = True
+        channel, self._channel = self._channel, None
+        if channel is None:
+            self._thread.shutdown(wait=False)
+            return
+        loop = asyncio.get_running_loop()
+        loop.remove_reader(channel.fileno())
+        loop.remove_writer(channel.fileno())
+        if self._event_waiter is not None:
+            _resolve(self._event_waiter)
+        if self._waiting is not None:
+            self._waiting.add_done_callback(_read_result)
+            channel.interrupt()
+        # One thread: it closes the channel when it has come out of its wait.
+        closed = loop.run_in_executor(self._thread, channel.close)
+        self._thread.shutdown(wait=False)
+        await asyncio.shield(closed)
+
+    async def __aenter__(self) -> Self:
+        """Connect; ``aclose`` follows at the end of the block."""
+        await self.connect()
+        return self
+
+    async def __aexit__(self, *unused: object) -> None:
+        """Close."""
+        await self.aclose()
+
+    def _open_channel(self) -> Channel:
+        if self._channel is None:
+            raise BadHandle(self.service)
+        return self._channel
+
+    def _wake(self) -> None:
+        channel = self._open_channel()
+        if not channel.wake():
+            asyncio.get_running_loop().add_writer(channel.fileno(), self._wake_again, channel)
+
+    def _wake_again(self, channel: Channel) -> None:
+        try:
+            if not channel.wake():
+                return
+        except LibraryError:
+            pass  # The calls that wait find the connection lost.
+        asyncio.get_running_loop().remove_writer(channel.fileno())
+
+    async def _next_response(self) -> bytes:
+        if self._waiting is None:
+            for _ in range(_SPINS):
+                channel = self._open_channel()
+                response = channel.take_response()
+                if response is not None:
+                    self._owed_responses -= 1
+                    return response
+                await asyncio.sleep(0)
+            loop = asyncio.get_running_loop()
+            self._waiting = loop.run_in_executor(self._thread, self._wait_for_response, self._open_channel())
+        waiting = self._waiting
+        try:
+            return await asyncio.shield(waiting)
+        finally:
+            # A cancelled call leaves the thread waiting, and the next call takes over from here.
+            if waiting.done():
+                self._waiting = None
+                self._owed_responses -= 1
+
+    def _wait_for_response(self, channel: Channel) -> bytes:
+        """In the thread: the next response. Raises LibraryError when the daemon has gone or the connection closes."""
+        while not self._closing:
+            response = channel.take_response(LIVENESS_INTERVAL)
+            if response is not None:
+                return response
+            channel.check_alive()
+        raise LibraryError(f"{self.service}: the connection was closed")
+
+    async def _readable(self) -> None:
+        """Wait until the socket is readable or ``aclose`` is called."""
+        loop = asyncio.get_running_loop()
+        channel = self._open_channel()
+        ready: asyncio.Future[None] = loop.create_future()
+        self._event_waiter = ready
+        loop.add_reader(channel.fileno(), _resolve, ready)
+        try:
+            await ready
+        finally:
+            if self._channel is channel:
+                loop.remove_reader(channel.fileno())
+
+
+def _resolve(future: asyncio.Future[None]) -> None:
+    if not future.done():
+        future.set_result(None)
+
+
+def _read_result(future: asyncio.Future[bytes]) -> None:
+    """Nobody may be left to take it, which is no cause for asyncio's complaint."""
+    if not future.cancelled():
+        future.exception()
+
+
+def _close_late_channel(connecting: asyncio.Future[Channel]) -> None:
+    """A cancelled ``connect`` went through after all."""
+    if not connecting.cancelled() and connecting.exception() is None:
+        connecting.result().close()

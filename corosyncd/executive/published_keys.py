@@ -1,0 +1,75 @@
+"""The keys by which the map shows the ring's members and this node's engines.
+
+Source: docs/protocol/services.md §1.2, docs/protocol/configuration.md §17.3, docs/protocol/client-api.md §2.4.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Mapping
+
+from corosyncd.executive.engine_state import EngineState
+from corosyncd.icmap.runtime_keys import Keys
+from corosyncd.icmap.values import text, uint16, uint32, uint64
+
+COUNTER_PERIOD = 1.0
+"""Seconds between two publications of the engines' counters, which are never published per message."""
+_ZERO = uint64(0)
+
+
+class Members:
+    """Every node that was ever a member since the start."""
+
+    def __init__(self, addresses: Mapping[int, str]) -> None:
+        """``addresses``: node id to its printable addresses (one a link), as the configuration names them."""
+        self._addresses = addresses
+        self._join_counts: Counter[int] = Counter()
+
+    def joined(self, nodes: Iterable[int]) -> Keys:
+        """The keys of the nodes that a regular configuration lists as joined."""
+        keys: Keys = []
+        for node in nodes:
+            self._join_counts[node] += 1
+            prefix = f"runtime.members.{node}"
+            keys += [
+                # A link-local address stands there without its interface, as with upstream.
+                (f"{prefix}.ip", text(f"r(0) ip({self._addresses.get(node, '').partition('%')[0]}) ")),
+                (f"{prefix}.join_count", uint32(self._join_counts[node])),
+                (f"{prefix}.status", text("joined")),
+            ]
+        return keys
+
+
+def left(nodes: Iterable[int]) -> Keys:
+    """The keys of the nodes that a transitional configuration lists as left."""
+    return [(f"runtime.members.{node}.status", text("left")) for node in nodes]
+
+
+def of_loaded(engine: EngineState) -> Keys:
+    """What a loaded engine shows, its counters with their present values."""
+    prefix = f"internal_configuration.service.{engine.service_id}"
+    return [
+        (f"{prefix}.name", text(engine.load_name)),
+        (f"{prefix}.ver", uint32(0)),
+        (f"runtime.services.{engine.name}.service_id", uint16(engine.service_id)),
+        *_counters(engine),
+    ]
+
+
+def changed_counters(engines: Iterable[EngineState]) -> Keys:
+    """The counters that differ from what was published last; they count as published from now on."""
+    changed: Keys = []
+    for engine in engines:
+        counters = _counters(engine)
+        changed += [(name, value) for name, value in counters if engine.published.get(name, _ZERO) != value]
+        engine.published = dict(counters)
+    return changed
+
+
+def _counters(engine: EngineState) -> Keys:
+    """How many messages of each function the engine has sent and received."""
+    return [
+        (f"runtime.services.{engine.name}.{function}.{direction}", uint64(counts[function]))
+        for function in range(engine.functions)
+        for direction, counts in (("tx", engine.tx), ("rx", engine.rx))
+    ]

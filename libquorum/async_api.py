@@ -1,0 +1,38 @@
+"""``AsyncQuorum``: the quorum library for asyncio. A module of its own, since asyncio takes long to load."""
+
+from __future__ import annotations
+
+from typing import Unpack
+
+from coroipc.async_library import AsyncLibrary
+from coroipc.handshake import Daemon
+from coroipc.library import call
+from libquorum import messages
+from libquorum.api import Session
+from libquorum.messages import Event, Model, Track, decode_event
+
+
+class AsyncQuorum(AsyncLibrary[Event]):
+    """One connection to the quorum service, for asyncio."""
+
+    def __init__(self, model: int = Model.V1, **daemon: Unpack[Daemon]) -> None:
+        """The arguments are those of ``Quorum``; nothing happens before ``connect``."""
+        self._session = Session(model)
+        super().__init__("quorum", decode_event, self._session.choose_model, **daemon)
+
+    async def getquorate(self) -> bool:
+        """``Quorum.getquorate`` for asyncio."""
+        return (await self._run(call(messages.GetquorateRequest(), messages.GetquorateResponse))).quorate
+
+    async def trackstart(self, flags: int = Track.CHANGES) -> None:
+        """``Quorum.trackstart`` for asyncio."""
+        await self._run(call(messages.TrackstartRequest(flags)))
+
+    async def trackstop(self) -> None:
+        """``Quorum.trackstop`` for asyncio."""
+        await self._run(call(messages.TrackstopRequest()))
+
+    @property
+    def provider(self) -> int:
+        """Whether a quorum provider decides: a Provider, as the daemon said at connect."""
+        return self._session.provider

@@ -1,0 +1,64 @@
+"""Which modules mypyc compiles to C where COROSYNCD_COMPILE=1 asks for it; without it, the package is pure Python.
+
+Every module runs interpreted as well and does the same then. docs/operating.md says how to install the compiled build.
+"""
+
+import os
+import sys
+from concurrent.futures import ThreadPoolExecutor
+from itertools import chain
+from typing import Any
+
+from setuptools import Extension, setup
+from setuptools.command.build_ext import build_ext
+
+# What runs for each packet, token and message, found with a profile of busy nodes. What runs at changes of membership is left
+# out, since compiling it takes minutes and brings nothing, and so is engines/engine.py: loaded engines derive from its class
+# Engine, and an interpreted class cannot derive from a compiled one.
+HOT = {
+    # Receive the token and frames, put messages in order, pack the next ones.
+    "corosyncd/totem": "assembly delivery effects operational ordering packing ring sequence state statistics timers wire",
+    # Packets, encryption, sockets.
+    "corosyncd/knet": "assembly compression crypto knet link packets",
+    "corosyncd/transport": "datagrams knet udp udpu",
+    # Between the executive and its engines.
+    "corosyncd/executive": "config_map_owner engine_state executive flow_control router supervision",
+    "corosyncd/link": "codec frame_writer frames link loop",
+    "corosyncd/engines": "admission calls host timers wire",
+    # The engine that carries programs' messages, and the shared memory through which they come and go.
+    "corosyncd/engines/cpg": "connection engine wire",
+    # The map: reading it, changing it, telling who tracks it.
+    "corosyncd/engines/cmap": "connection engine notifier tracking",
+    "corosyncd/icmap": "config_map rules trackers",
+    "coroipc": "ringbuffer semaphores",
+    "coroipc/server": "client_ring connection event_queue",
+    # What drives all of it in a node's processes.
+    "corosyncd/daemon": "engine_host engine_links ipc_clients link_polling node",
+}
+
+
+class ParallelBuild(build_ext):
+    """Compiles the C files of an extension side by side; setuptools takes one after the other."""
+
+    def build_extension(self, ext: Extension) -> None:
+        compile_some = self.compiler.compile
+
+        def compile_all(sources: list[str], **options: Any) -> list[str]:
+            with ThreadPoolExecutor(len(os.sched_getaffinity(0))) as pool:
+                return list(chain.from_iterable(pool.map(lambda source: compile_some([source], **options), sources)))
+
+        self.compiler.compile = compile_all
+        super().build_extension(ext)
+
+
+compiles = os.environ.get("COROSYNCD_COMPILE") == "1"
+extensions = []
+if compiles and not {"egg_info", "dist_info"} & set(sys.argv):  # These ask only for requirements and metadata.
+    from mypyc.build import mypycify
+
+    files = [f"{folder}/{name}.py" for folder, names in HOT.items() for name in names.split()]
+    # `make types` checks the types, with the libraries that a build may lack. One C file a module: a single one takes gigabytes.
+    options = ["--config-file=", "--ignore-missing-imports"]
+    extensions = mypycify([*options, *files], opt_level="1", debug_level="0", group_name="corosyncd", multi_file=True)
+
+setup(ext_modules=extensions, cmdclass={"build_ext": ParallelBuild}, setup_requires=["mypy>=2.4,<3"] if compiles else [])

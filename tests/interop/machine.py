@@ -1,0 +1,128 @@
+"""A Debian with a systemd of its own, booted in seconds.
+
+What happens in a machine goes with it: it is an overlay over a tree of files, which stays as it is and can carry several. Its
+network is its own.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import shutil
+import signal
+import socket
+import subprocess
+import tempfile
+from collections.abc import Collection, Iterator
+from pathlib import Path
+from types import TracebackType
+from typing import Final
+
+from corosynclab import DEADLINE, LabError
+from corosynclab.waiting import execute
+
+NAME: Final = "node1"
+"""Its hostname."""
+_PROGRAMS: Final = {"mmdebstrap": "mmdebstrap", "systemd-nspawn": "systemd-container", "nsenter": "util-linux"}
+_ENVIRONMENT: Final = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "DEBIAN_FRONTEND": "noninteractive", "LC_ALL": "C.UTF-8"}
+_PIP: Final = ("/etc/ssl/certs", "/etc/pip.conf")
+"""What pip needs in a machine to fetch packages as it does on this host."""
+
+
+def missing_programs() -> list[str]:
+    """What this host lacks for a machine, in words; empty when nothing."""
+    return [f"{name} (package {package})" for name, package in _PROGRAMS.items() if shutil.which(name) is None]
+
+
+@contextlib.contextmanager
+def debian(release: str, packages: Collection[str]) -> Iterator[Path]:
+    """The files of a small Debian with these packages. Raises LabError."""
+    with tempfile.TemporaryDirectory(prefix="debian-") as folder:
+        options = ("--variant=apt", f"--include={','.join(packages)}", "--aptopt=Apt::Install-Recommends false")
+        execute("mmdebstrap", "--quiet", "--dpkgopt=force-unsafe-io", *options, release, folder, timeout=5 * DEADLINE)
+        yield Path(folder)
+
+
+class Machine:
+    """One machine over ``tree``; used in a ``with`` statement, after which nothing of it is left."""
+
+    def __init__(self, tree: Path) -> None:
+        """``tree`` must stay as it is meanwhile; it may be another machine's ``root``."""
+        self._folder = Path(tempfile.mkdtemp(prefix="machine-"))
+        self.root = self._folder / "root"
+        """Its files."""
+        self._tree = tree
+        self._console = self._folder / "console"
+        self._nspawn: subprocess.Popen[bytes] | None = None
+        self._leader = 0
+
+    def __enter__(self) -> Machine:
+        for each in ("root", "changes", "work"):
+            (self._folder / each).mkdir()
+        layers = f"lowerdir={self._tree},upperdir={self._folder}/changes,workdir={self._folder}/work"
+        execute("mount", "-t", "overlay", "overlay", "-o", layers, self.root)
+        (self.root / "etc/hostname").write_text(f"{NAME}\n")
+        return self
+
+    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
+        self.power_off()
+        execute("umount", self.root)
+        shutil.rmtree(self._folder)
+
+    def prepare(self, script: str, source: Path) -> None:
+        """Run a shell script while the machine is off, with this host's network. Raises LabError.
+
+        It runs in a copy of the folder ``source`` of this host, and may change that.
+        """
+        pip = [f"--bind-ro={path}" for path in _PIP if Path(path).exists()]
+        variables = {name: value for name, value in os.environ.items() if name.startswith("PIP_")} | _ENVIRONMENT
+        settings = [f"--setenv={name}={value}" for name, value in variables.items()]
+        copy = (f"--overlay={source}::/src", "--chdir=/src")
+        execute(*self._command(*pip, *copy, *settings), "sh", "-euc", script, timeout=10 * DEADLINE)
+
+    def boot(self) -> None:
+        """Switch it on, and wait until systemd says that everything has started. Raises LabError."""
+        address = self._folder / "notices"
+        address.unlink(missing_ok=True)
+        with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as notices, self._console.open("ab") as console:
+            notices.bind(str(address))
+            notices.settimeout(DEADLINE)
+            self._nspawn = subprocess.Popen(
+                self._command("--boot", "--private-network", "--notify-ready=yes"),
+                env=os.environ | {"NOTIFY_SOCKET": str(address), "UNIFIED_CGROUP_HIERARCHY": "yes"},
+                stdin=subprocess.DEVNULL,
+                stdout=console,
+                stderr=console,
+            )
+            seen: dict[str, str] = {}
+            while "READY" not in seen:
+                try:
+                    lines = notices.recv(4096).decode().splitlines()
+                except TimeoutError:
+                    raise LabError(f"the machine has not booted within {DEADLINE:.0f} s\n{self._console.read_text()}") from None
+                seen |= {name: value for name, _, value in (line.partition("=") for line in lines)}
+        self._leader = int(seen["X_NSPAWN_LEADER_PID"])
+
+    def run(self, *command: str, check: bool = True) -> subprocess.CompletedProcess[str]:
+        """Run a command in the machine, as root in /root. Raises LabError where it fails and ``check`` is true."""
+        enter = ("nsenter", f"--target={self._leader}", "--all", "--wdns=/root", "--")
+        return execute(*enter, *command, check=check, env=_ENVIRONMENT)
+
+    def power_off(self) -> None:
+        """As if its plug were pulled."""
+        if self._nspawn is not None:
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(self._leader or self._nspawn.pid, signal.SIGKILL)
+            self._nspawn.wait(DEADLINE)
+            self._nspawn, self._leader = None, 0
+
+    def _command(self, *options: str) -> list[str]:
+        return [
+            "systemd-nspawn",
+            "--quiet",
+            f"--directory={self.root}",
+            "--register=no",
+            "--timezone=off",
+            "--keep-unit",
+            *options,
+        ]

@@ -1,0 +1,146 @@
+"""Runs of whole nodes with one cause of trouble, and the flight records that they leave."""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Callable
+from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
+from random import Random
+from typing import Final
+
+from corosyncctl.causes import members_changed
+from corosyncctl.events import Event, event
+from corosyncd.knet.crypto import Crypto
+from corosyncd.knet.knet import Knet
+from corosyncsim import faults
+from corosyncsim.cluster import Cluster
+from corosyncsim.faults import Fault, Load, Plan
+from corosyncsim.injector import Injector
+from corosyncsim.knet import KnetOptions, crypto
+from corosyncsim.network import Conditions
+from corosyncsim.node import Power
+from corosyncsim.services.options import Options
+from corosyncsim.services.population import Population
+from libcfg import messages as cfg
+from libcpg.messages import decode_event
+
+KILL: Final = "kill"
+OTHER_KEY: Final = "other key"
+BEGINNING: Final = datetime(2026, 1, 1, tzinfo=UTC)
+CLOCKS_APART: Final = 30.0
+"""Seconds: nobody keeps the clocks of these hosts right."""
+RECORDED: Final = ("emerg", "alert", "crit", "error", "warning", "notice")
+_LINE: Final = re.compile(r" *([\d.]+) (\d+)\.(\d+)(?:/(\S+))? +(.*)")
+_LOGGED: Final = re.compile(r"(?:(\w+) )?(\w+): (.*)")
+_EXIT: Final = re.compile(r"exits with status (\d+): (.*)")
+
+
+@dataclass(frozen=True)
+class Run:
+    """What a run leaves behind."""
+
+    cluster: Cluster
+    struck: tuple[int, ...]
+    """Whom the cause struck."""
+    node: int
+    """Who left."""
+    witness: int
+    """One of those whom the cause did not strike."""
+    records: dict[int, list[Event]]
+
+
+class FlightRecorders:
+    """Turns the trace of a run into each node's flight record, with the lines that the daemon adds around the ring."""
+
+    def __init__(self, random: Random) -> None:
+        self.records: dict[int, list[Event]] = defaultdict(list)
+        self._boots: dict[int, int] = defaultdict(int)
+        self._ahead = defaultdict(lambda: random.uniform(-CLOCKS_APART, CLOCKS_APART))
+
+    def take(self, line: str) -> None:
+        """A line of the trace."""
+        match = _LINE.match(line)
+        if match is None:
+            return
+        seconds, node, _life, engine, what = match.groups()
+        if what == "goes down with its machine":
+            self._boots[int(node)] += 1
+        elif what == "starts":
+            self._record(node, seconds, "MAIN", "notice", "Corosync Cluster Engine 3.1.7 starting up")
+        elif ended := _EXIT.match(what):
+            how = "normally" if ended[1] == "0" else f"with status {ended[1]}: {ended[2]}"
+            self._record(node, seconds, "MAIN", "notice", f"Corosync Cluster Engine exiting {how}")
+        elif (logged := _LOGGED.match(what)) and logged[2] in RECORDED:
+            self._record(node, seconds, logged[1] or (engine or "TOTEM").upper(), logged[2], logged[3])
+
+    def _record(self, node: str, seconds: str, subsystem: str, level: str, text: str) -> None:
+        number = int(node)
+        moment = BEGINNING + timedelta(seconds=float(seconds) + self._ahead[number])
+        self.records[number].append(event(moment, subsystem, level, text, f"boot {self._boots[number]}"))
+
+
+def formed(random: Random, seed: int, knet: KnetOptions | None) -> tuple[Cluster, FlightRecorders]:
+    """A cluster of whole nodes, of three to five, that has come to rest."""
+    nodes = tuple(sorted(random.sample(range(1, 20), random.randint(3, 5))))
+    token = {"token": random.choice((1000, 3000))}
+    load = Load(1.0, 1, 0.0, 0, 0.0)
+    options = Options(restart_delay=random.uniform(0.5, 30.0))
+    plan = Plan(seed, nodes, token, Conditions(delay=random.uniform(0.0001, 0.001)), load, False, (), 0.0, options, knet=knet)
+    recorders = FlightRecorders(random)
+    cluster = Cluster(plan, recorders.take, frames=False)
+    cluster.start()
+    assert cluster.run_until(lambda: not cluster.still_apart(), 30.0)
+    cluster.run(random.uniform(1.0, 5.0))
+    return cluster, recorders
+
+
+def run(kind: str, seed: int) -> Run:
+    """Let one cause strike for long enough that a node leaves, and go on until all are one again, where they can be."""
+    random = Random(seed)
+    cluster, recorders = formed(random, seed, KnetOptions(encrypted=True) if kind == OTHER_KEY else None)
+    round_seconds = cluster.parameters.token + cluster.parameters.consensus
+    length = round_seconds * random.uniform(1.5, 4.0) + 1.0
+    count = 2 if kind in (faults.NOT_TRANSITIVE, KILL) else 1
+    struck = tuple(random.sample(tuple(cluster.nodes), count))
+    if kind == faults.NOT_TRANSITIVE:  # On an idle ring only neighbours need each other: the token goes from one to the next.
+        ring = sorted(cluster.nodes)
+        struck = (struck[0], ring[(ring.index(struck[0]) + 1) % len(ring)])
+    if kind == faults.NOT_TRANSITIVE:
+        length += 4 * round_seconds
+    node = struck[-1]
+    witness = next(each for each in cluster.nodes if each not in struck)
+    if kind == KILL:
+        kill(cluster, *struck)
+    elif kind == OTHER_KEY:
+        cluster.spoilt_links[node] = lambda knet: _give_key(knet, crypto(seed + 1, f"node {node}"))
+        Injector(cluster).strike(Fault(cluster.kernel.now, faults.LEAVE, length, struck))
+        cluster.run(length + 2 * round_seconds)
+        return Run(cluster, struck, node, witness, dict(recorders.records))
+    else:
+        Injector(cluster).strike(Fault(cluster.kernel.now, kind, length, struck))
+    cluster.run(length)
+    assert cluster.run_until(lambda: all(node.power is not Power.DOWN for node in cluster.nodes.values()), 40.0)
+    assert cluster.run_until(lambda: not cluster.still_apart(), 60.0)
+    if kind == faults.NOT_TRANSITIVE:  # The others have gone on without one of the two.
+        node = next(each for each in struck if any(each in members_changed(event)[1] for event in recorders.records[witness]))
+    return Run(cluster, struck, node, witness, dict(recorders.records))
+
+
+def _give_key(knet: Knet, other: Crypto) -> None:
+    """The node starts with another key than the others."""
+    knet.use_key(knet.add_key(other), knet.next_timer)
+    knet.drop_keys()
+
+
+def kill(cluster: Cluster, by: int, node: int) -> None:
+    """One node ends the daemon of another."""
+
+    def script() -> Callable[..., object]:
+        from coroipc.library import call
+
+        yield from call(cfg.KillNodeRequest(node, "it is sick"))
+
+    assert isinstance(cluster.programs, Population)
+    cluster.programs.services.program(by, "cfg", lambda _journal: (decode_event, script()))
