@@ -13,7 +13,18 @@ from msgpack import Packer
 
 from corosyncd.icmap.changes import KeyChange, KeyOperation
 from corosyncd.icmap.values import Value
-from corosyncd.link.messages import ChangeKeys, Deliver, Hello, KeysChanged, Multicast, Size, ToEngine, ToExecutive
+from corosyncd.link.messages import (
+    ChangeKeys,
+    ConnectionChanged,
+    Deliver,
+    Hello,
+    KeysChanged,
+    Multicast,
+    Size,
+    Statistics,
+    ToEngine,
+    ToExecutive,
+)
 
 Reader = Callable[[Any], Any]
 """Turns what msgpack gives into a field's type. Raises TypeError or ValueError."""
@@ -52,7 +63,12 @@ def _value(kind: Any, data: Any) -> Value:
     return Value(kind, data)
 
 
-_text, _number, _mapping = _a(str), _a(int), _a(dict)
+def _rows(values: dict[str, Value]) -> list[tuple[str, int, bytes]]:
+    """Not as a map: msgpack interns a map's keys, and Python 3.12 never frees those. Each connection has keys of its own."""
+    return [(name, value.type, value.data) for name, value in values.items()]
+
+
+_text, _number, _list = _a(str), _a(int), _a(list)
 _READERS: Final[dict[Any, Reader]] = {
     int: _number,
     str: _text,
@@ -63,7 +79,7 @@ _READERS: Final[dict[Any, Reader]] = {
     tuple[int, ...]: _all(int),
     tuple[str, ...]: _all(str),
     tuple[tuple[int, int], ...]: lambda pairs: tuple((_number(first), _number(second)) for first, second in pairs),
-    dict[str, Value]: lambda values: {_text(name): _value(*value) for name, value in _mapping(values).items()},
+    dict[str, Value]: lambda rows: {_text(name): _value(kind, data) for name, kind, data in _list(rows)},
     list[KeyChange]: lambda changes: [
         KeyChange(_number(event), _text(name), _value(kind, data), _value(old_kind, old_data))
         for event, name, kind, data, old_kind, old_data in changes
@@ -76,6 +92,8 @@ _READERS: Final[dict[Any, Reader]] = {
 """By the type of a message's field."""
 _WRITERS: Final[dict[type, Callable[[Any], Sequence[Any]]]] = {
     Hello: lambda message: [message._asdict()],
+    Statistics: lambda message: [message.token, _rows(message.values)],
+    ConnectionChanged: lambda message: [message.added, _rows(message.values)],
     KeysChanged: lambda message: [message.confirm, [(event, name, *new, *old) for event, name, new, old in message.changes]],
     ChangeKeys: lambda message: [
         message.token,

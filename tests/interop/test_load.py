@@ -42,7 +42,7 @@ class Usage(NamedTuple):
     names: dict[int, str]
     descriptors: dict[int, int]
     memory: dict[int, int]
-    """Anonymous bytes: all but files and shared memory."""
+    """Anonymous bytes. Not their proportional share, which also grows when a sibling copies a page of the fork server's."""
 
 
 def usage(node: Node) -> Usage:
@@ -50,7 +50,7 @@ def usage(node: Node) -> Usage:
     descriptors = {pid: len(os.listdir(f"/proc/{pid}/fd")) for pid in names}
     memory = {}
     for pid in names:
-        match = re.search(r"^Pss_Anon: +(\d+) kB", Path(f"/proc/{pid}/smaps_rollup").read_text(), re.MULTILINE)
+        match = re.search(r"^Anonymous: +(\d+) kB", Path(f"/proc/{pid}/smaps_rollup").read_text(), re.MULTILINE)
         assert match
         memory[pid] = int(match[1]) << 10
     return Usage(names, descriptors, memory)

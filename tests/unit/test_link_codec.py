@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from typing import Any
 
 import pytest
@@ -74,6 +75,15 @@ def test_a_message_comes_back_as_it_was(codec: Codec, message: Any) -> None:
     assert again == message
 
 
+@pytest.mark.parametrize("kind", [messages.Statistics, messages.ConnectionChanged])
+def test_the_keys_of_a_connection_are_not_interned(kind: Any) -> None:
+    """Python 3.12 keeps interned strings for ever, and each connection has other keys."""
+    interned = sys.intern("stats.ipcs.service2.9.0x1.sent")
+    (name,) = TO_ENGINE.decode(unpackb(TO_ENGINE.encode(kind(1, {interned: uint64(7)})))).values
+    assert name == interned
+    assert name is not interned
+
+
 def test_messages_without_arguments_are_equal_to_their_own_kind_only() -> None:
     assert messages.Stop() == messages.Stop()
     assert messages.Stop() != messages.Alive()
@@ -121,9 +131,10 @@ for _ in range(400):
         [12, [1, 2]],
         [10, True, ["one"]],
         [14, 1, {"stats.x": 1}],
-        [14, 1, {1: [6, b"\1\0\0\0"]}],
-        [14, 1, {"stats.x": [6, "text"]}],
-        [23, True, {b"stats.x": [6, b"\1\0\0\0"]}],
+        [14, 1, [["stats.x", 1]]],
+        [14, 1, [[1, 6, b"\1\0\0\0"]]],
+        [14, 1, [["stats.x", 6, "text"]]],
+        [23, True, [[b"stats.x", 6, b"\1\0\0\0"]]],
         [19, float("inf"), "reason"],
         [19, 15, NESTED],
         [19, 15, b"reason"],
