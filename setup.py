@@ -17,12 +17,13 @@ from setuptools.command.build_ext import build_ext
 # Engine, and an interpreted class cannot derive from a compiled one.
 HOT = {
     # Receive the token and frames, put messages in order, pack the next ones.
-    "corosyncd/totem": "assembly delivery effects operational ordering packing ring sequence state statistics timers wire",
+    "corosyncd/totem": "assembly config delivery effects operational ordering packing port_watch ring sequence state "
+    "statistics timers wire",
     # Packets, encryption, sockets.
-    "corosyncd/knet": "assembly compression crypto knet link packets",
+    "corosyncd/knet": "assembly compression crypto host knet link packets",
     "corosyncd/transport": "datagrams knet udp udpu",
     # Between the executive and its engines.
-    "corosyncd/executive": "config_map_owner engine_state executive flow_control router supervision",
+    "corosyncd/executive": "config_map_owner engine_state executive flow_control router state supervision",
     "corosyncd/link": "codec frame_writer frames link loop",
     "corosyncd/engines": "admission calls host timers wire",
     # The engine that carries programs' messages, and the shared memory through which they come and go.
@@ -30,7 +31,7 @@ HOT = {
     # The map: reading it, changing it, telling who tracks it.
     "corosyncd/engines/cmap": "connection engine notifier tracking",
     "corosyncd/icmap": "config_map rules trackers",
-    "coroipc": "ringbuffer semaphores",
+    "coroipc": "layouts ringbuffer semaphores",
     "coroipc/server": "client_ring connection event_queue",
     # What drives all of it in a node's processes.
     "corosyncd/daemon": "engine_host engine_links ipc_clients link_polling node",
@@ -60,5 +61,8 @@ if compiles and not {"egg_info", "dist_info"} & set(sys.argv):  # These ask only
     # `make types` checks the types, with the libraries that a build may lack. One C file a module: a single one takes gigabytes.
     options = ["--config-file=", "--ignore-missing-imports"]
     extensions = mypycify([*options, *files], opt_level="1", debug_level="0", group_name="corosyncd", multi_file=True)
+    for extension in extensions:
+        # Direct calls: a process that has just woken up misses the cache at each jump through a table of the linker.
+        extension.extra_compile_args = [*extension.extra_compile_args, "-fvisibility=hidden", "-fno-plt"]
 
 setup(ext_modules=extensions, cmdclass={"build_ext": ParallelBuild}, setup_requires=["mypy>=2.4,<3"] if compiles else [])

@@ -88,6 +88,8 @@ def _flag(form: str) -> Field:
     return Field(form, lambda value: (int(value),), bool)
 
 
+_UNCOUNTED: Final = Field("", lambda value: (), lambda: None)
+
 # Corosync's own integer types are aligned to 8 bytes; the packed ones stand in plain C structures.
 U8 = Annotated[int, Field("B7x")]
 U32 = Annotated[int, Field("I4x")]
@@ -101,7 +103,7 @@ Data = Annotated[bytes, ListField(number_of_elements("I4x"), 1, bytes, bytes)]
 Words = Annotated[tuple[int, ...], ListField(number_of_elements("I4x"), 4, pack_words, unpack_words)]
 PackedWords = Annotated[tuple[int, ...], ListField(number_of_elements("I"), 4, pack_words, unpack_words)]
 """Words that begin right behind their number."""
-Rest = Annotated[bytes, ListField(Field("", lambda value: (), lambda: None), 1, bytes, bytes)]
+Rest = Annotated[bytes, ListField(_UNCOUNTED, 1, bytes, bytes)]
 """Everything that is left of the message."""
 
 
@@ -156,20 +158,22 @@ class Layout:
         """The header and the fixed part."""
         self.size = declared.size or self.head.size
         """The C structure's. Where a list begins before its end, as many unused bytes follow the list."""
+        self._padding = bytes(self.size - self.head.size)
         self._kind = kind
         self._has_status = declared.header == RESPONSE
 
     def encode(self, status: int, values: tuple[Any, ...]) -> bytes:
         """The bytes of a message; a request has no status."""
-        items = [self.identifier, 0, status] if self._has_status else [self.identifier, 0]
-        for index, (_, pack, _), _ in self._fixed:
+        items: list[Any] = [self.identifier, 0, status] if self._has_status else [self.identifier, 0]
+        for index, field, _ in self._fixed:
+            pack = field.pack
             if pack is None:
                 items.append(values[index])
             else:
                 items += pack(values[index])
         behind = b"".join([listed.pack(values[index]) for index, listed in self._lists])
         items[1] = self.size + len(behind)
-        return self.head.pack(*items) + behind + bytes(self.size - self.head.size)
+        return self.head.pack(*items) + behind + self._padding
 
     def decode(self, octets: Buffer) -> Any:
         """Raises MessageError where the message is too short, and what the fields' own rules say."""
@@ -178,7 +182,8 @@ class Layout:
         items = self.head.unpack_from(octets)
         values: list[Any] = [None] * len(self._fixed)
         start = 3 if self._has_status else 2
-        for index, (_, _, unpack), count in self._fixed:
+        for index, field, count in self._fixed:
+            unpack = field.unpack
             values[index] = items[start] if unpack is None else unpack(*items[start : start + count])
             start += count
         return self._kind(*(self._take_lists(octets, values) if self._lists else values))

@@ -29,7 +29,7 @@ import struct
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from mmap import PAGESIZE
-from typing import Any
+from typing import Any, Final
 
 from coroipc.mapping import Mapping
 from coroipc.owned_file import open_owned
@@ -37,37 +37,37 @@ from coroipc.semaphores import ProcessSharedSemaphore, Semaphore, SemaphoreOverf
 
 Buffer = bytes | bytearray | memoryview
 
-WRITE_POINTER = 0
-READ_POINTER = 1
-WORD_COUNT = 2
-HEADER_PATH_OFFSET = 12
-DATA_PATH_OFFSET = 4108
-PATH_SIZE = 4096
-REFERENCE_COUNT = 8204 // 4
-SEMAPHORE_OFFSET = 8208
-USER_WORD = 8240 // 4
-HEADER_SIZE = 8248
-CREATED_HEADER_SIZE = 8252
+WRITE_POINTER: Final = 0
+READ_POINTER: Final = 1
+WORD_COUNT: Final = 2
+HEADER_PATH_OFFSET: Final = 12
+DATA_PATH_OFFSET: Final = 4108
+PATH_SIZE: Final = 4096
+REFERENCE_COUNT: Final = 8204 // 4
+SEMAPHORE_OFFSET: Final = 8208
+USER_WORD: Final = 8240 // 4
+HEADER_SIZE: Final = 8248
+CREATED_HEADER_SIZE: Final = 8252
 """What the server makes: 4 bytes of user data. A C client cuts response and event headers back to HEADER_SIZE."""
 
-COMMITTED = 0xA1A1A1A1
-ALLOCATED = 0xA110CED0
-RECLAIMED = 0xD0D0D0D0
+COMMITTED: Final = 0xA1A1A1A1
+ALLOCATED: Final = 0xA110CED0
+RECLAIMED: Final = 0xD0D0D0D0
 
-CHUNK_OVERHEAD = 8
-FREE_MARGIN = 12
+CHUNK_OVERHEAD: Final = 8
+FREE_MARGIN: Final = 12
 """A chunk is written only if its length and this many bytes are free: the pointers of a full ring never meet."""
 
-DIRECT_COPY_SIZE = 8192
+DIRECT_COPY_SIZE: Final = 8192
 """A batch's chunk of this size or more is copied straight into the ring; smaller ones are joined first."""
 
-LONGEST_PREFIX = 254
+LONGEST_PREFIX: Final = 254
 
-LARGEST_FILE = 32 << 20
+LARGEST_FILE: Final = 32 << 20
 """Bytes of a ring's file that a client maps: twice the largest that corosyncd makes."""
 
-_CHUNK_HEADER = struct.Struct("=II")
-_PADDING = (b"", b"\0\0\0", b"\0\0", b"\0")
+_CHUNK_HEADER: Final = struct.Struct("=II")
+_PADDING: Final = (b"", b"\0\0\0", b"\0\0", b"\0")
 
 _Characters = ctypes.Array[ctypes.c_char]
 
@@ -255,7 +255,10 @@ class RingBuffer:
                 raise ValueError("an empty chunk cannot be told from none")
             length = 2 + ((size + 3) >> 2)
             if size < DIRECT_COPY_SIZE:
-                parts += (pack(size, COMMITTED), chunk, _PADDING[size & 3])
+                parts.append(pack(size, COMMITTED))
+                parts.append(chunk)
+                if size & 3:
+                    parts.append(_PADDING[size & 3])
             else:
                 parts.append(pack(size, COMMITTED))
                 position = self._copy_in(self._copy_in(position, b"".join(parts)), chunk)

@@ -13,21 +13,21 @@ import errno
 import os
 import time
 from struct import Struct
-from typing import Any, Protocol
+from typing import Any, Final, Protocol
 
-SEMAPHORE_SIZE = 32
+SEMAPHORE_SIZE: Final = 32
 """Bytes of a ``sem_t`` of glibc on x86-64."""
 
 # PyDLL keeps the interpreter lock: three times faster than CDLL, and right for calls that never sleep.
 _quick = ctypes.PyDLL(None)
-_sem_post = _quick["sem_post"]
-_sem_trywait = _quick["sem_trywait"]
-_sem_getvalue = _quick["sem_getvalue"]
-_sem_init = _quick["sem_init"]
-_sem_destroy = _quick["sem_destroy"]
+_sem_post: Final = _quick["sem_post"]
+_sem_trywait: Final = _quick["sem_trywait"]
+_sem_getvalue: Final = _quick["sem_getvalue"]
+_sem_init: Final = _quick["sem_init"]
+_sem_destroy: Final = _quick["sem_destroy"]
 # CDLL lets other threads run while this one sleeps.
 _sleeping = ctypes.CDLL(None, use_errno=True)
-_sem_timedwait = _sleeping["sem_timedwait"]
+_sem_timedwait: Final = _sleeping["sem_timedwait"]
 _semtimedop = _sleeping["semtimedop"]
 _semtimedop.argtypes = [ctypes.c_int, ctypes.c_char_p, ctypes.c_size_t, ctypes.c_char_p]
 
@@ -36,13 +36,13 @@ _run_signal_handlers = ctypes.pythonapi.PyErr_CheckSignals
 _get_errno = ctypes.get_errno
 _set_errno = ctypes.set_errno
 
-_TIME = Struct("@ll")
+_TIME: Final = Struct("@ll")
 """struct timespec: seconds, nanoseconds."""
-_TAKE_ONE = Struct("@Hhh").pack(0, -1, 0)
+_TAKE_ONE: Final = Struct("@Hhh").pack(0, -1, 0)
 """struct sembuf: number, operation, flags."""
 
-_LONG_TIME = 86400.0
-_KEY_ATTEMPTS = 64
+_LONG_TIME: Final = 86400.0
+_KEY_ATTEMPTS: Final = 64
 """Random keys tried before giving up."""
 
 

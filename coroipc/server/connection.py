@@ -9,7 +9,7 @@ import asyncio
 import socket
 from collections.abc import Sequence
 from dataclasses import InitVar, dataclass, field
-from typing import Protocol
+from typing import Final, Protocol
 
 from coroipc.messages import DISCONNECT, REQUEST_HEADER
 from coroipc.ringbuffer import RingCorrupt
@@ -18,14 +18,14 @@ from coroipc.server.client_ring import ClientProcess
 from coroipc.server.event_queue import PORTION, EventQueue
 from coroipc.server.files import ConnectionFiles
 
-BATCH = 64
+BATCH: Final = 64
 """Requests taken at most before other connections have their turn."""
 
-SURPLUS_WAKEUPS = 4096
+SURPLUS_WAKEUPS: Final = 4096
 """Wake-up bytes without a request that a client may send before it is taken for hostile. C clients send none."""
 
-_READ_SIZE = 65536
-_unpack_header = REQUEST_HEADER.unpack_from
+_READ_SIZE: Final = 65536
+_unpack_header: Final = REQUEST_HEADER.unpack_from
 
 
 class Handler(Protocol):

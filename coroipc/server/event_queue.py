@@ -11,27 +11,27 @@ from collections import deque
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from math import inf
-from typing import Protocol
+from typing import Final, Protocol
 
 from coroipc.ringbuffer import RingCorrupt
 from coroipc.server.backlog import Backlog
 from coroipc.server.client_ring import ClientRing
 
-WARNING_STEPS = (1 << 20, 4 << 20, 16 << 20, 64 << 20)
+WARNING_STEPS: Final = (1 << 20, 4 << 20, 16 << 20, 64 << 20)
 """Overflow at which a slow client is reported, once each until its queue is empty again."""
 
-REFILL_PARTS = 4
+REFILL_PARTS: Final = 4
 """A refilled ring is announced in so many parts: the next refill comes while the client still reads."""
 
-PAUSE_FROM = 1 / 64
+PAUSE_FROM: Final = 1 / 64
 """Share of its limit from which on a client that reads too slowly has to pause between its requests."""
-PAUSE = 0.01
-LONGEST_PAUSE = 1.0
+PAUSE: Final = 0.01
+LONGEST_PAUSE: Final = 1.0
 """Seconds: ``PAUSE`` at first, twice as long at a quarter of the limit, and the longest from half of it on."""
-PORTION = 65536
-LARGEST_PORTION = 1 << 20
+PORTION: Final = 65536
+LARGEST_PORTION: Final = 1 << 20
 """Bytes of requests between two pauses: twice as many after each pause in which the client did not read."""
-ACTIVE_SECONDS = 5.0
+ACTIVE_SECONDS: Final = 5.0
 """A client that has read nothing for so long does not read, and one that has asked for nothing for so long does not send."""
 
 

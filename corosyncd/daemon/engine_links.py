@@ -12,7 +12,7 @@ import signal
 import socket
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
-from typing import Any
+from typing import Any, Final
 
 from corosyncd.daemon import process
 from corosyncd.daemon.engine_options import EngineOptions
@@ -27,7 +27,7 @@ from corosyncd.link.messages import Refuse, ToEngine
 from corosyncd.log.levels import Logger
 from corosyncd.totem.events import RingId
 
-_BY_FOREIGN_MEMORY = frozenset({signal.SIGBUS, signal.SIGABRT})
+_BY_FOREIGN_MEMORY: Final = frozenset({signal.SIGBUS, signal.SIGABRT})
 """Signals by which a program's shared memory can end an engine: a truncated file, or a semaphore at which the C library
 aborts."""
 

@@ -13,7 +13,7 @@ import signal
 import traceback
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, Final
 
 from corosyncd.daemon import process
 from corosyncd.daemon.engine_links import EngineLinks
@@ -34,15 +34,15 @@ from corosyncd.log.text import one_line
 from corosyncd.totem.events import Configuration, Deliver, Multicast, Notice, StoreRingSequence, Unicast
 from corosyncd.totem.ring import PAUSE_FRACTION, Ring
 
-EXIT_FAILED = 15
+EXIT_FAILED: Final = 15
 """After an error of the executive's own."""
-DRY_LIMIT = 64
+DRY_LIMIT: Final = 64
 """Reads before an expired timer is looked at even though datagrams keep coming."""
-FEW_FRAMES = 2
+FEW_FRAMES: Final = 2
 """Frames of a visit whose deliveries may come before their sending."""
-FULL_COLLECTION = 200
+FULL_COLLECTION: Final = 200
 """Checks between two collections of the whole young heap; the others collect its youngest generation."""
-WATCH_PERIODS = 2
+WATCH_PERIODS: Final = 2
 """Checks of the driver's own scheduling within the shortest pause that it must notice."""
 
 
@@ -144,9 +144,8 @@ class Node:
         if not self._reading:
             return False  # the ring has not begun: what comes before waits in the socket
         received = self._transport.receive()
-        receive = self._ring.receive
         for content, segment, source in received:
-            receive(content, segment, now, source)
+            self._ring.receive(content, segment, now, source)
         return bool(received)
 
     def _on_timer(self) -> None:

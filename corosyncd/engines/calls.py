@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Sequence
+from typing import Final
 
 from corosyncd.engines.admission import RequestAdmission
 from corosyncd.engines.clients import Clients
@@ -15,6 +16,8 @@ from corosyncd.link import messages
 from corosyncd.link.frame_writer import FrameWriter
 from corosyncd.log.text import one_line
 from corosyncd.totem.events import NO_RING, RingId
+
+_NORMAL: Final = MulticastClass.NORMAL
 
 
 class Calls:
@@ -69,19 +72,21 @@ class Calls:
         return self.admission.credit
 
     def multicast(self, function: int, pieces: Sequence[Buffer], kind: MulticastClass = MulticastClass.NORMAL) -> None:
-        size = HEADER_SIZE + sum(map(len, pieces))
-        self._multicast((header(self._service_id, function, size), *pieces), size, kind)
+        size = HEADER_SIZE
+        for piece in pieces:
+            size += len(piece)
+        self._multicast([header(self._service_id, function, size), *pieces], size, kind)
 
     def multicast_raw(self, message: bytes, kind: MulticastClass = MulticastClass.NORMAL) -> None:
         self._multicast((message,), len(message), kind)
 
     def _multicast(self, pieces: Sequence[Buffer], size: int, kind: MulticastClass) -> None:
-        if kind == MulticastClass.NORMAL:
+        if kind == _NORMAL:
             self.admission.spend(size)
         elif kind == MulticastClass.SYNC and not self.step_open:
             self.rejected_sync_messages += 1
             return
-        self._writer.multicast(int(kind), pieces, size)
+        self._writer.multicast(kind, pieces, size)
 
     def notify(self, client: Client, event: bytes) -> None:
         self.events += 1

@@ -30,7 +30,7 @@ EVENTS_AT_ONCE: Final = 8192
 """Events of one batch of deliveries that gather before they are written and the executive hears of the progress."""
 _ACCESS_KEYS: Final = "uidgid."
 """Say which users and groups may connect: corosync.conf(5) "uidgid", cmap_keys(8)."""
-_REQUEST = struct.Struct("=i4xi4x")
+_REQUEST: Final = struct.Struct("=i4xi4x")
 
 
 class EngineHost:

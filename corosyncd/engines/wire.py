@@ -7,20 +7,21 @@ sits on a slot of eight bytes. Padding is written as zeros and never read: upstr
 from __future__ import annotations
 
 import struct
+from typing import Final
 
 from coroipc import layouts
 from coroipc.errors import MessageError
 from coroipc.layouts import M
 
-MESSAGE = "<i4xi4x"
+MESSAGE: Final = "<i4xi4x"
 """Header of a ring message: id (service << 16 | function), size of the whole message."""
-HEADER = struct.Struct(MESSAGE)
-HEADER_SIZE: int = HEADER.size
+HEADER: Final = struct.Struct(MESSAGE)
+HEADER_SIZE: Final[int] = HEADER.size
 
-CPG_NAME_MAX = 128
+CPG_NAME_MAX: Final = 128
 """Bytes of the name of a closed process group."""
 
-NAME_MAX = 256
+NAME_MAX: Final = 256
 """Bytes of any other name."""
 
 

@@ -6,6 +6,7 @@ A client's change is answered when every other engine that tracks it has confirm
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
+from typing import Final
 
 from coroipc.errors import Status
 from corosyncd.executive.engine_state import EngineState
@@ -14,7 +15,7 @@ from corosyncd.icmap.config_map import ConfigMap
 from corosyncd.icmap.values import NO_VALUE, Value
 from corosyncd.link.messages import SNAPSHOT_GOES_ON, KeysChanged, KeysResult
 
-SNAPSHOT_BYTES = 256 * 1024
+SNAPSHOT_BYTES: Final = 256 * 1024
 """Names and values in one message of a snapshot: well below the largest frame of a link."""
 
 

@@ -5,17 +5,18 @@ from __future__ import annotations
 from collections import deque
 from dataclasses import dataclass, field
 from enum import Enum, auto
+from typing import Final
 
 from corosyncd.icmap.values import Value
 from corosyncd.link.messages import Deliver, Hello, RingMessage, ToEngine
 from corosyncd.totem.events import NO_RING, RingId
 from corosyncd.totem.packing import ROUND_TAG
 
-DEATH_LIMIT = 3
+DEATH_LIMIT: Final = 3
 """Deaths of one engine within ``DEATH_WINDOW`` (supervision) that end the node, without those that a refused client caused."""
-SYNC_TAG = ROUND_TAG
+SYNC_TAG: Final = ROUND_TAG
 """Tags of queued messages: a service id for ordinary ones, this plus the service id for those of a round."""
-BARRIER_TAG = SYNC_TAG + 64
+BARRIER_TAG: Final = SYNC_TAG + 64
 
 
 class Phase(Enum):
@@ -124,7 +125,7 @@ class EngineState:
 
     def deliver(self, batch: list[RingMessage], now: float) -> None:
         """Queue deliveries on the engine's link, to be confirmed by ``Consumed``; an absent engine gets them when it is back."""
-        size = sum([len(body) for _source, _function, body in batch])
+        size = sum(len(body) for _source, _function, body in batch)
         self.outstanding.append((batch, size))
         self.outstanding_bytes += size
         self.expect_reply(now)

@@ -9,6 +9,7 @@ takes ``actions()`` and every engine's ``pending_messages``. See docs/design.md 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from typing import Final
 
 from corosyncd.executive import published_keys
 from corosyncd.executive.actions import Action, Exit, ReopenLogs, SettingsChanged, StartRing, StoreExpectedVotes
@@ -32,8 +33,8 @@ from corosyncd.link.frames import Frame
 from corosyncd.link.messages import MulticastClass
 from corosyncd.totem.events import Configuration, ConfigurationKind, Group, Queue, RingId
 
-EXIT_SERVICE_REFUSED = 20
-SETTINGS = ("totem.", "logging.")
+EXIT_SERVICE_REFUSED: Final = 20
+SETTINGS: Final = ("totem.", "logging.")
 """Keys that this process goes by from the moment that a program changes them."""
 
 
@@ -106,10 +107,10 @@ class Executive:
     def deliver(self, delivered: Sequence[tuple[int, Group, bytes]], now: float) -> None:
         """Messages in total order."""
         self.state.now = now
-        add = self.router.add
+        router, engines = self.router, Group.ENGINES
         for source, group, body in delivered:
-            if group is Group.ENGINES:
-                add(source, body)
+            if group is engines:
+                router.add(source, body)
                 continue
             self.router.flush(now)
             try:

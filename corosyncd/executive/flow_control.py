@@ -5,16 +5,18 @@ Each engine has credit for what it sends, as far as the ring's queue has room. E
 
 from __future__ import annotations
 
+from typing import Final
+
 from corosyncd.executive.engine_state import EngineState
 from corosyncd.executive.router import Router
 from corosyncd.executive.state import ExecutiveState
 from corosyncd.link.messages import Credit
 
-CREDIT_LIMIT = 2 * 1024 * 1024 + 256 * 1024
+CREDIT_LIMIT: Final = 2 * 1024 * 1024 + 256 * 1024
 """Bytes of NORMAL messages that one engine may have waiting for the ring: two of the largest messages and room for small ones."""
-CREDIT_QUANTUM = 128 * 1024
+CREDIT_QUANTUM: Final = 128 * 1024
 """Credit is handed out in pieces of at least this size, so that it does not cost a link message a client message."""
-OUTSTANDING_HIGH_MARK = 8 * 1024 * 1024
+OUTSTANDING_HIGH_MARK: Final = 8 * 1024 * 1024
 """Delivered bytes that an engine has not worked off: past this the token is slowed down."""
 
 
@@ -53,6 +55,9 @@ class FlowControl:
 
     def throttle(self) -> None:
         """Delay the token while an engine does not keep up."""
-        engines = self._state.engines.values()
-        behind = max((engine.outstanding_bytes for engine in engines), default=0) + self._router.held_bytes
-        self._state.ring.token_delay = self.throttle_delay if behind > OUTSTANDING_HIGH_MARK else 0.0
+        behind = 0
+        for engine in self._state.engines.values():
+            behind = max(behind, engine.outstanding_bytes)
+        delay = self.throttle_delay if behind + self._router.held_bytes > OUTSTANDING_HIGH_MARK else 0.0
+        if delay != self._state.ring.token_delay:
+            self._state.ring.token_delay = delay

@@ -7,13 +7,14 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Callable, Sequence
+from typing import Final
 
 from corosyncd.executive.engine_state import EngineState
 from corosyncd.icmap.values import Value, uint64
 from corosyncd.link.messages import RingMessage
 
-_IDENTIFIER = struct.Struct("=i")
-MINIMUM_MESSAGE = 16
+_IDENTIFIER: Final = struct.Struct("=i")
+MINIMUM_MESSAGE: Final = 16
 """Bytes of the header (id, size) that every engine message begins with."""
 
 
@@ -39,7 +40,7 @@ class Router:
         if len(body) < MINIMUM_MESSAGE:
             self.dropped["short"] += 1
             return
-        identifier = _IDENTIFIER.unpack_from(body)[0]
+        identifier: int = _IDENTIFIER.unpack_from(body)[0]
         engine = self.services.get(identifier >> 16)
         if engine is None:
             self.dropped["unknown_service"] += 1
@@ -105,7 +106,7 @@ class Router:
         unpack = _IDENTIFIER.unpack_from
         good = bodies
         for body in bodies:
-            identifier = unpack(body)[0] if len(body) >= MINIMUM_MESSAGE else -1
+            identifier: int = unpack(body)[0] if len(body) >= MINIMUM_MESSAGE else -1
             if identifier >> 16 == service and identifier & 0xFFFF < len(counters):
                 counters[identifier & 0xFFFF] += 1
             else:

@@ -23,7 +23,7 @@ class RingPort(Protocol):
     def confirmed(self, place: int, *, everywhere: bool) -> bool:
         """Whether it is proved that members have sent all up to a place, or, with ``everywhere``, that all members have it."""
 
-    def submit(self, group: Group, messages: Sequence[bytes], queue: Queue = ..., tag: int = ...) -> None:
+    def submit(self, group: Group, messages: Sequence[bytes], queue: Queue = Queue.NORMAL, tag: int = 0) -> None:
         """Queue messages for the ring."""
 
     def withdraw(self, tag: int) -> int:

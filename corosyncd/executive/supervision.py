@@ -6,6 +6,7 @@ See docs/design.md "What happens when something dies" and "Life cycle".
 from __future__ import annotations
 
 from collections.abc import Callable
+from typing import Final
 
 from corosyncd.executive.actions import Exit, KillEngine, SpawnEngine
 from corosyncd.executive.config_map_owner import ConfigMapOwner
@@ -18,18 +19,18 @@ from corosyncd.icmap.values import uint32
 from corosyncd.link.messages import Alive, Deliver, Stop, SyncComplete
 from corosyncd.totem.events import NO_RING
 
-PROGRESS_LIMIT = 1.0
+PROGRESS_LIMIT: Final = 1.0
 """Seconds that an engine with unconfirmed work may make no progress; then it counts as dead."""
-READY_LIMIT = 5.0
+READY_LIMIT: Final = 5.0
 """Seconds that a restarted engine may take to be ready while a synchronisation waits for it; CPU starvation does not count."""
-DEATH_WINDOW = 60.0
-START_LIMIT = 60.0
+DEATH_WINDOW: Final = 60.0
+START_LIMIT: Final = 60.0
 """Seconds that the first start of all engines may take, perhaps from a slow disk. Time without a processor does not count."""
-STOP_LIMIT = 2.0
+STOP_LIMIT: Final = 2.0
 """Seconds that one engine may take to close its clients."""
-CHECK_PERIOD = 0.25
+CHECK_PERIOD: Final = 0.25
 """Seconds between two checks of the engines. A check that is late by as much again shows that this process was not scheduled."""
-EXIT_FATAL = 15
+EXIT_FATAL: Final = 15
 
 
 class Supervision:

@@ -21,8 +21,8 @@ from corosyncd.knet.packets import Overhead
 CIPHERS: Final = {"none": 0, "aes128": 16, "aes192": 24, "aes256": 32}
 """Bytes of each cipher's key."""
 BLOCK: Final = 16
-_INNER = bytes(byte ^ 0x36 for byte in range(256))
-_OUTER = bytes(byte ^ 0x5C for byte in range(256))
+_INNER: Final = bytes(byte ^ 0x36 for byte in range(256))
+_OUTER: Final = bytes(byte ^ 0x5C for byte in range(256))
 _PADDING: Final = [bytes((count,)) * count for count in range(BLOCK + 1)]
 
 IN_CLEAR: Final = bytes(16)

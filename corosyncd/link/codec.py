@@ -120,7 +120,8 @@ class Codec:
     def encode(self, message: Any) -> bytes:
         """One message without bodies as msgpack."""
         kind = type(message)
-        return pack([self._numbers[kind], *_WRITERS.get(kind, iter)(message)])
+        writer = _WRITERS.get(kind)
+        return pack([self._numbers[kind], *(message if writer is None else writer(message))])
 
     def decode(self, entry: Any) -> Any:
         """The message of an entry that msgpack has read. Raises ValueError."""
@@ -128,7 +129,9 @@ class Codec:
             kind, readers = self._layouts[entry[0]]
             if kind is Hello:
                 entry = [0, *[entry[1][name] for name in Hello._fields]]
-            return kind(*[read(argument) for read, argument in zip(readers, entry[1:], strict=True)])
+            if len(entry) != 1 + len(readers):
+                raise ValueError(f"{kind.__name__} has {len(readers)} fields")
+            return kind(*[read(entry[index + 1]) for index, read in enumerate(readers)])
         except (LookupError, TypeError, ValueError) as error:
             raise ValueError(f"an entry of a frame is no message: {error!r}") from error
 

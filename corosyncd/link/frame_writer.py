@@ -101,7 +101,7 @@ class FrameWriter:
 
     def _deliver(self, messages: list[RingMessage]) -> None:
         """Take a batch that fits the frame in the making as it is, any other message by message."""
-        size = sum([len(body) for _source, _function, body in messages]) + len(messages) * _MESSAGE_OVERHEAD
+        size = sum(len(body) + _MESSAGE_OVERHEAD for _source, _function, body in messages)
         if self._open_bytes + size > FRAME_BYTES or self._messages + len(messages) > FRAME_MESSAGES:
             if len(messages) > 1:
                 for message in messages:
@@ -112,10 +112,10 @@ class FrameWriter:
             self._close_entry()
             self._open = [self._codec.carrier, []]
             self._kind = 0
-        words, bodies = self._open[1], self._bodies
+        words: list[int] = self._open[1]
         for source, function, body in messages:
             words += (source, function, len(body))
-            bodies.append(body)
+            self._bodies.append(body)
         self._messages += len(messages)
         self._open_bytes += size
 
@@ -148,7 +148,7 @@ class FrameWriter:
                 pieces = [b"".join(pieces)]
             self._sealed.append((pieces, self._open_bytes))
             self._bytes += self._open_bytes
-        self._begin()
+            self._begin()
 
     def head(self) -> list[Buffer] | None:
         """The pieces of the oldest finished frame, or of its next part; None when there is none."""

@@ -17,6 +17,7 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Sequence
+from functools import lru_cache
 from typing import Any, Final, NamedTuple
 
 from msgpack import Packer, unpackb
@@ -37,9 +38,9 @@ LARGEST_FRAME: Final = 1024 * 1024 + 64 * 1024
 PART: Final = b"\xff\xff\xff\xff"
 """In the place of a head's length, which is never so large."""
 
-_PACKER = Packer()
-_HEAD_LENGTH = struct.Struct("=I")
-_PART_HEAD = struct.Struct("=4sI")
+_PACKER: Final = Packer()
+_HEAD_LENGTH: Final = struct.Struct("=I")
+_PART_HEAD: Final = struct.Struct("=4sI")
 _MAXIMUM_NODE_ID: Final = 0xFFFFFFFF
 _MAXIMUM_SEQUENCE: Final = 0xFFFFFFFFFFFFFFFF
 
@@ -51,10 +52,24 @@ class Frame(NamedTuple):
     messages: list[Any]
 
 
+@lru_cache(maxsize=16)
+def _head_start(ring_id: RingId, entries: int) -> bytes:
+    array = _PACKER.pack_array_header
+    return b"".join((array(3), pack(ring_id[0]), pack(ring_id[1]), array(entries)))
+
+
+@lru_cache(maxsize=1, typed=True)
+def _ring_id(representative: object, sequence: object) -> RingId:
+    if type(representative) is not int or type(sequence) is not int:
+        raise TypeError("a ring id is two numbers")
+    if not (0 <= representative <= _MAXIMUM_NODE_ID and 0 <= sequence <= _MAXIMUM_SEQUENCE):
+        raise ValueError("no ring id")
+    return RingId(representative, sequence)
+
+
 def pack_head(ring_id: RingId, entries: Sequence[bytes]) -> bytes:
     """The length word and the head of a frame, from entries as msgpack."""
-    array = _PACKER.pack_array_header
-    head = b"".join((array(3), pack(ring_id[0]), pack(ring_id[1]), array(len(entries)), *entries))
+    head = _head_start(ring_id, len(entries)) + b"".join(entries)
     return _HEAD_LENGTH.pack(len(head)) + head
 
 
@@ -62,38 +77,42 @@ def decode(chunk: bytes, codec: Codec) -> Frame:
     """The frame that a chunk of the ring is. Raises ValueError for what no correct peer writes."""
     if len(chunk) < _HEAD_LENGTH.size:
         raise ValueError("a frame ends inside its length word")
-    offset = _HEAD_LENGTH.size + _HEAD_LENGTH.unpack_from(chunk)[0]
+    offset: int = _HEAD_LENGTH.size + _HEAD_LENGTH.unpack_from(chunk)[0]
     if offset > len(chunk):
         raise ValueError("a frame ends inside its head")
 
     try:
         representative, sequence, entries = unpackb(chunk[_HEAD_LENGTH.size : offset], unicode_errors="surrogateescape")
-        if not (type(representative) is type(sequence) is int):
-            raise TypeError("a ring id is two numbers")
-        if not (0 <= representative <= _MAXIMUM_NODE_ID and 0 <= sequence <= _MAXIMUM_SEQUENCE):
-            raise ValueError("no ring id")
+        ring_id = _ring_id(representative, sequence)
         messages: list[Any] = []
         for entry in entries:
             if entry[0] != codec.carrier:
                 messages.append(codec.decode(entry))
                 continue
-            words = entry[-1]
-            lengths = words[2::3] if codec is TO_ENGINE else words
-            bodies = []
-            for length in lengths:
-                bodies.append(chunk[offset : offset + length])
-                offset += length
-            if bodies and min(lengths) < 0:
-                raise ValueError("a body of negative length")
+            words: list[int] = entry[-1]
             if codec is TO_ENGINE:
-                messages.append(Deliver(list(zip(words[0::3], words[1::3], bodies, strict=True))))
+                batch = []
+                for index in range(0, len(words), 3):
+                    batch.append((words[index], words[index + 1], _body(chunk, offset, words[index + 2])))
+                    offset += words[index + 2]
+                messages.append(Deliver(batch))
             else:
+                bodies = []
+                for length in words:
+                    bodies.append(_body(chunk, offset, length))
+                    offset += length
                 messages.append(Multicast(entry[1], bodies))
     except (LookupError, TypeError, ValueError) as error:
         raise ValueError(f"the head of a frame cannot be read: {error}") from error
     if offset != len(chunk):
         raise ValueError(f"the messages of a frame own {offset} bytes of its {len(chunk)}")
-    return Frame(RingId(representative, sequence), messages)
+    return Frame(ring_id, messages)
+
+
+def _body(chunk: bytes, offset: int, length: int) -> bytes:
+    if length < 0:
+        raise ValueError("a body of negative length")
+    return chunk[offset : offset + length]
 
 
 def split(frame: bytes, largest: int) -> list[Buffer]:

@@ -79,7 +79,8 @@ class Assembly:
         if size < _LENGTHS_AT:
             self._statistics.drop(Reason.PACKING)
             return
-        originator, fragmented, continuation, count = _KEY.unpack_from(frame)
+        key: tuple[int, int, int, int] = _KEY.unpack_from(frame)
+        originator, fragmented, continuation, count = key
         if frame[0] != _NATIVE_MAGIC:
             self._accept_swapped(frame)
             return
@@ -117,11 +118,12 @@ class Assembly:
 
     def _deliver(self, originator: int, frame: bytes, lengths: tuple[int, ...], position: int) -> None:
         """Whole messages, from ``position`` on."""
-        append, group, header, startswith = self._effects.messages.append, Group.ENGINES, _ENGINES, frame.startswith
+        messages, group = self._effects.messages, Group.ENGINES
         for length in lengths:
             end = position + length
-            if startswith(header, position, end):
-                append((originator, group, frame[position + _ENGINES_SIZE : end]))
+            body = position + _ENGINES_SIZE
+            if body <= end and frame[position:body] == _ENGINES:
+                messages.append((originator, group, frame[body:end]))
             else:
                 self._deliver_other(originator, frame[position:end])
             position = end

@@ -39,10 +39,10 @@ class Delivery:
         if self.stopped:
             return
         assembly = self._assembly
-        seq, aru, frames, accept = queue.high_delivered, queue.aru, queue.frames, assembly.accept
+        seq, aru, frames = queue.high_delivered, queue.aru, queue.frames
         while seq != aru:
             seq = (seq + 1) & MASK
-            accept(frames[seq])
+            assembly.accept(frames[seq])
             if assembly.barrier_seen:
                 assembly.barrier_seen = False
                 self.stopped = True

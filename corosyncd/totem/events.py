@@ -7,7 +7,7 @@ Sources: Amir et al., "The Totem Single-Ring Ordering and Membership Protocol" (
 from __future__ import annotations
 
 from enum import Enum, IntEnum
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 
 class RingId(NamedTuple):
@@ -21,7 +21,7 @@ class RingId(NamedTuple):
         return f"{self.representative:x}.{self.sequence:x}"
 
 
-NO_RING = RingId(0, 0)
+NO_RING: Final = RingId(0, 0)
 
 
 class Group(IntEnum):

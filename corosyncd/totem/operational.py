@@ -72,14 +72,20 @@ def take_train(state: RingState, train: bytes, segment: int) -> int:
         or not MCAST.size <= segment <= MAXIMUM_FRAME_SIZE
     ):
         return 0
-    frames, senders, ring, unpack = queue.frames, queue.senders, queue.ring_id, _PLACE[False].unpack_from
+    frames, senders, unpack = queue.frames, queue.senders, _PLACE[False].unpack_from
+    representative, sequence = queue.ring_id
     seq, last = (queue.aru + 1) & MASK, (queue.released + WINDOW) & MASK
     start, limit = 0, len(train) - MCAST.size
-    while start <= limit and seq != last and train.startswith(_ORDINARY_FRAME, start):
-        encapsulated, node, place, representative, sequence = unpack(train, start)
-        if place != seq or encapsulated == ENCAPSULATED or node not in senders or ring != (representative, sequence):
+    while start <= limit and seq != last:
+        frame = train[start : start + segment]
+        head: tuple[int, int, int, int, int] = unpack(frame)
+        encapsulated, node, place, its_representative, its_sequence = head
+        ordinary = frame.startswith(_ORDINARY_FRAME) and encapsulated != ENCAPSULATED
+        if not (
+            ordinary and place == seq and node in senders and its_representative == representative and its_sequence == sequence
+        ):
             break
-        frames[seq] = train[start : start + segment]
+        frames[seq] = frame
         seq = (seq + 1) & MASK
         start += segment
     state.statistics.mcast_rx += -(-start // segment)

@@ -106,17 +106,17 @@ class Ring:
         self._begin(now)
         nodes = self._state.node_list
         nodes.source = source
-        take = self._frame if source not in nodes.misnamed else self._frame_of_misnamed
+        misnamed = source in nodes.misnamed
         train = buffer if isinstance(buffer, bytes) else bytes(buffer)
         size = len(train)
         if self._state.port_watch.suspects:
             self._state.port_watch.heard(train, segment_size)
         if segment_size <= 0 or segment_size >= size:
-            take(train, now)
+            self._datagram(train, misnamed, now)
         else:
-            start = operational.take_train(self._state, train, segment_size) if take == self._frame and not self._silent else 0
+            start = 0 if misnamed or self._silent else operational.take_train(self._state, train, segment_size)
             while start < size:
-                take(train[start : start + segment_size], now)
+                self._datagram(train[start : start + segment_size], misnamed, now)
                 start += segment_size
         if self._state.effects.has_output:
             self._deliver_later = True
@@ -372,9 +372,9 @@ class Ring:
         if state.queue.high_delivered != state.queue.aru and state.memb_state is State.OPERATIONAL:
             state.delivery.contiguous(state.queue)
 
-    def _frame_of_misnamed(self, frame: bytes, now: float) -> None:
-        """One datagram of a host with a wrong id. Its ring may have the id of this one: only frames that may correct it count."""
-        if frame[TYPE_OFFSET : TYPE_OFFSET + 1] in MEMBERSHIP_TYPES:
+    def _datagram(self, frame: bytes, misnamed: bool, now: float) -> None:
+        """A ``misnamed`` host has a wrong id. Its ring may have the id of this one: only frames that may correct it count."""
+        if not misnamed or frame[TYPE_OFFSET : TYPE_OFFSET + 1] in MEMBERSHIP_TYPES:
             self._frame(frame, now)
         else:
             self._state.statistics.drop(Reason.NODE_LIST)

@@ -11,42 +11,42 @@ import socket
 import struct
 from collections.abc import Sequence
 from contextlib import suppress
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
-SOL_UDP = 17
-UDP_SEGMENT = 103
-UDP_GRO = 104
-TRUNCATED = int(socket.MSG_TRUNC)
+SOL_UDP: Final = 17
+UDP_SEGMENT: Final = 103
+UDP_GRO: Final = 104
+TRUNCATED: Final = int(socket.MSG_TRUNC)
 """As a plain number: the enumeration's own operators are Python code, which each datagram would run."""
-IP_RECVERR = 11
-IP_FREEBIND = 15
-IPV6_FREEBIND = 78
-IPV6_RECVERR = 25
-SOCKET_PRIORITY = 6
-LARGEST_DATAGRAM = 65_536
-ETHERNET_SEGMENT = 1472
+IP_RECVERR: Final = 11
+IP_FREEBIND: Final = 15
+IPV6_FREEBIND: Final = 78
+IPV6_RECVERR: Final = 25
+SOCKET_PRIORITY: Final = 6
+LARGEST_DATAGRAM: Final = 65_536
+ETHERNET_SEGMENT: Final = 1472
 """Bytes of a datagram that fit an Ethernet packet behind the headers of IPv4 ..."""
-ETHERNET_SEGMENT_IPV6 = 1452
+ETHERNET_SEGMENT_IPV6: Final = 1452
 """... and of IPv6."""
-LARGEST_TRAIN = 64_000
+LARGEST_TRAIN: Final = 64_000
 """Bytes in one UDP_SEGMENT send; the kernel's own limit is a little under 64 KiB."""
-TRAIN_SEGMENTS = 60
+TRAIN_SEGMENTS: Final = 60
 """Segments in one UDP_SEGMENT send (the kernel takes 64)."""
-RECEIVE_BATCH = 64
+RECEIVE_BATCH: Final = 64
 """Datagrams or trains read before the ring gets its turn."""
-ERROR_BATCH = 64
+ERROR_BATCH: Final = 64
 """Entries of one socket's error queue read at a time."""
 
-SEGMENT_SIZE = struct.Struct("=H")
-GRO_SIZE = struct.Struct("=i")
-_EXTENDED_ERROR = struct.Struct("=IBBBBII")
+SEGMENT_SIZE: Final = struct.Struct("=H")
+GRO_SIZE: Final = struct.Struct("=i")
+_EXTENDED_ERROR: Final = struct.Struct("=IBBBBII")
 """struct sock_extended_err: errno, origin, ICMP type and code, padding, info, data; the offender's address follows."""
-_LOCAL_ORIGIN = 1
-_PORT_UNREACHABLE = frozenset({(2, 3, 3), (3, 1, 4)})
+_LOCAL_ORIGIN: Final = 1
+_PORT_UNREACHABLE: Final = frozenset({(2, 3, 3), (3, 1, 4)})
 """(origin, type, code): from ICMP, and from ICMPv6."""
 _OFFENDER: dict[int, tuple[int, int]] = {socket.AF_INET: (4, 8), socket.AF_INET6: (8, 24)}
 """Where the address begins and ends in the socket address of who sent the error."""
-NO_SEGMENTATION = frozenset({errno.EINVAL, errno.EMSGSIZE, errno.EIO, errno.EOPNOTSUPP, errno.ENOPROTOOPT})
+NO_SEGMENTATION: Final = frozenset({errno.EINVAL, errno.EMSGSIZE, errno.EIO, errno.EOPNOTSUPP, errno.ENOPROTOOPT})
 
 
 class BindError(Exception):

@@ -13,7 +13,7 @@ import select
 import socket
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from corosyncd.transport.datagrams import (
     ETHERNET_SEGMENT,
@@ -43,12 +43,12 @@ from corosyncd.transport.datagrams import (
 if TYPE_CHECKING:
     from corosyncd.knet.knet import Notice
 
-SOCKET_BUFFER = 2_179_072
+SOCKET_BUFFER: Final = 2_179_072
 """Bytes asked for in both directions, as upstream does (16 frames of its largest size)."""
-TOKEN_TYPE = 0
-TYPE_OFFSET = 3
+TOKEN_TYPE: Final = 0
+TYPE_OFFSET: Final = 3
 """Where a frame of the ring has its type. A single token ends a batch; the event loop announces again what may wait behind it."""
-_REFUSED = frozenset({errno.ECONNREFUSED})
+_REFUSED: Final = frozenset({errno.ECONNREFUSED})
 
 
 class UdpuTransport:

@@ -125,7 +125,7 @@ class CpgEngine(Engine):
         if size < _MCAST_REQUEST_DATA:
             self._dropped(connection, "shorter than its header")
             return
-        _, _, _, length = _MCAST_REQUEST.unpack_from(body)
+        length: int = _MCAST_REQUEST.unpack_from(body)[3]
         if not connection.sends:
             self._dropped(connection, "its sender is in no group")
             return
@@ -280,7 +280,8 @@ class CpgEngine(Engine):
             raise ValueError(f"unknown cpg function {function}")
 
     def _deliver_mcast(self, source: int, message: bytes) -> None:
-        name_length, length, pid = _RING_MCAST_VIEW.unpack_from(message)
+        fields: tuple[int, int, int] = _RING_MCAST_VIEW.unpack_from(message)
+        name_length, length, pid = fields
         end = _RING_MCAST_DATA + length
         if name_length > _NAME_MAX or end > len(message) or length > _LIMIT:
             raise ValueError(f"cpg message: name of {name_length}, data of {length} in {len(message)} bytes")
@@ -293,9 +294,8 @@ class CpgEngine(Engine):
             event = head + message[_RING_MCAST_DATA:end]
         else:
             event = b"".join((head, memoryview(message)[_RING_MCAST_DATA:end]))
-        notify = self.host.notify
         for client in group.receivers:
-            notify(client, event)
+            self.host.notify(client, event)
 
     def _deliver_partial(self, source: int, message: bytes) -> None:
         partial = wire.decode_partial(message)

@@ -9,11 +9,11 @@ from __future__ import annotations
 import struct
 from collections.abc import Sequence
 from enum import IntEnum
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from corosyncd.engines import wire
 
-SERVICE_ID = 2
+SERVICE_ID: Final = 2
 
 
 class Function(IntEnum):
@@ -29,29 +29,29 @@ class Function(IntEnum):
     PARTIAL_MCAST = 6
 
 
-_NAME = "I4x128s"
+_NAME: Final = "I4x128s"
 
-_PROCESS = struct.Struct("<" + _NAME + "I4xI4x")
+_PROCESS: Final = struct.Struct("<" + _NAME + "I4xI4x")
 
-_JOIN_LIST_HEADER = struct.Struct("<i4xi4xi4x")
-_JOIN_LIST_ENTRY = struct.Struct("<I4x" + _NAME)
+_JOIN_LIST_HEADER: Final = struct.Struct("<i4xi4xi4x")
+_JOIN_LIST_ENTRY: Final = struct.Struct("<I4x" + _NAME)
 
-MCAST = struct.Struct("<" + _NAME + "I4xI4xI4xQ")
+MCAST: Final = struct.Struct("<" + _NAME + "I4xI4xI4xQ")
 """name length, name, message length, pid, source node, source connection; the data follows."""
-MCAST_DATA = wire.HEADER_SIZE + MCAST.size
-MCAST_VIEW = struct.Struct("<16xI132xI4xI")
+MCAST_DATA: Final = wire.HEADER_SIZE + MCAST.size
+MCAST_VIEW: Final = struct.Struct("<16xI132xI4xI")
 """What a receiver needs of a whole MCAST: name length, message length, pid; the name begins at ``NAME_VALUE``."""
-NAME_VALUE = 24
+NAME_VALUE: Final = 24
 
-PARTIAL_MCAST = struct.Struct("<" + _NAME + "I4xI4xI4xI4xI4xQ")
+PARTIAL_MCAST: Final = struct.Struct("<" + _NAME + "I4xI4xI4xI4xI4xQ")
 """name length, name, whole length, fragment length, pid, type, source node, source connection; the fragment follows."""
-PARTIAL_MCAST_DATA = wire.HEADER_SIZE + PARTIAL_MCAST.size
+PARTIAL_MCAST_DATA: Final = wire.HEADER_SIZE + PARTIAL_MCAST.size
 
-DOWN_LIST_SLOTS = 384
-_DOWN_LIST = struct.Struct(f"<I4xI4x{DOWN_LIST_SLOTS}I")
-_DOWN_LIST_OLD = struct.Struct(f"<I4x{DOWN_LIST_SLOTS}I")
+DOWN_LIST_SLOTS: Final = 384
+_DOWN_LIST: Final = struct.Struct(f"<I4xI4x{DOWN_LIST_SLOTS}I")
+_DOWN_LIST_OLD: Final = struct.Struct(f"<I4x{DOWN_LIST_SLOTS}I")
 
-MEMBERS_IN_JOIN_LIST = 7000
+MEMBERS_IN_JOIN_LIST: Final = 7000
 """Processes of one node: their join list must fit a ring message of 1 MiB."""
 
 
