@@ -24,7 +24,8 @@ BATCH: Final = 64
 SURPLUS_WAKEUPS: Final = 4096
 """Wake-up bytes without a request that a client may send before it is taken for hostile. C clients send none."""
 
-_READ_SIZE: Final = 65536
+_WAKEUPS: Final = bytearray(65536)
+"""Where the wake-up bytes of all clients are read to: only their number counts."""
 _unpack_header: Final = REQUEST_HEADER.unpack_from
 
 
@@ -226,7 +227,7 @@ class Connection:
     def _readable(self) -> None:
         # Bytes first, then chunks: a client commits a chunk before it sends its byte, so that no chunk is left behind.
         try:
-            count = len(self._socket.recv(_READ_SIZE))
+            count = self._socket.recv_into(_WAKEUPS)
         except BlockingIOError:
             self.recv_retries += 1
             return
@@ -241,11 +242,11 @@ class Connection:
             if self._wakeups - self.requests - pending > SURPLUS_WAKEUPS:
                 self.close("it sends wake-ups without requests")
                 return
-        # A client that ended without reading its events leaves an error behind its last bytes. uvloop reports that once only.
-        if self._socket.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
-            self.hang_up()
-        elif not (self._scheduled or self._gated):
+        if not (self._scheduled or self._gated):
             self._serve()
+        # A client that ended without reading its events leaves an error behind its last bytes. uvloop reports that once only.
+        if not self.closed and self._socket.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
+            self.hang_up()
 
     def _schedule(self) -> None:
         if not (self._scheduled or self.closed):

@@ -200,12 +200,12 @@ class EventQueue:
         except (RingCorrupt, ValueError) as error:
             self._owner.close(f"event ring: {error}")
             return -1
-        if written:
-            self.dispatched += written
-            part = -(-written // parts)
-            for sent in range(0, written, part):
-                if not self._wake(min(part, written - sent)):
-                    return -1
+        self.dispatched += written
+        left, part = written, -(-written // parts)
+        while left > 0:
+            if not self._wake(min(part, left)):
+                return -1
+            left -= part
         return written
 
     def _enqueue(self, events: Sequence[bytes]) -> None:
@@ -235,7 +235,7 @@ class EventQueue:
             self._unsent_wakeups += count
             return True
         try:
-            unsent = count - self._socket.send(bytes(count), socket.MSG_NOSIGNAL)
+            unsent = count - self._socket.send(b"\0" * count, socket.MSG_NOSIGNAL)
         except BlockingIOError:
             unsent = count
         except OSError:

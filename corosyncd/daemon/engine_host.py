@@ -67,24 +67,27 @@ class EngineDriver:
         end = LinkEnd.attach(options.link, doorbell)
         self._clients = Clients()
         if listener is not None and engine.description.requests:
-            self._clients = IpcClients(loop, listener, engine.description, options, end.memory_note, self.begin_turn)
+            self._clients = IpcClients(loop, listener, engine.description, options, end.memory_note, self)
         writer, write = end.writer, self._log.write
         self.host = EngineHost(engine, options.node_id, options.saved_state, writer, self._clients, write, LocalMachine())
         self._end = end
         self._link = LinkLoop(loop, end, self._frames, self.finish_turn, self._link_ended)
         self.host.write = self._write
         loop.set_exception_handler(self._loop_failed)
-        self.host.at(time.monotonic())
-        self.host.hello()
+        self.host_now().hello()
         self.finish_turn()
 
-    def begin_turn(self) -> EngineHost:
-        """Set the host's current time and schedule the end of the loop iteration; call it before every call of the engine."""
+    def host_now(self) -> EngineHost:
+        """The host at the present time; the caller ends the turn by ``finish_turn``."""
         self.host.at(time.monotonic())
+        return self.host
+
+    def begin_turn(self) -> EngineHost:
+        """The host at the present time; the turn ends with this iteration of the loop."""
         if not self._turn_due:
             self._turn_due = True
             self._loop.call_soon(self.finish_turn)
-        return self.host
+        return self.host_now()
 
     def finish_turn(self) -> None:
         """Write events, then the link, and set the timer."""
@@ -114,15 +117,13 @@ class EngineDriver:
         self._end.close()
 
     def _frames(self, frames: list[Frame]) -> None:
-        host = self.host
-        host.at(time.monotonic())
+        host = self.host_now()
         for frame in frames:
             host.receive(frame)
 
     def _timer_expired(self) -> None:
         self._timer = self._timer_at = None
-        self.host.at(time.monotonic())
-        self.host.handle_timer()
+        self.host_now().handle_timer()
         self.finish_turn()
 
     def _link_ended(self, _reason: str) -> None:

@@ -11,8 +11,8 @@ import errno
 import os
 import socket
 from collections import deque
-from collections.abc import Callable, Sequence
-from typing import Final
+from collections.abc import Sequence
+from typing import Final, Protocol
 
 from coroipc.errors import Status
 from coroipc.map_values import ValueType
@@ -40,6 +40,19 @@ _STATISTIC_TYPES: Final = {
 
 _ORDERLY_ENDS: Final = frozenset({"the client has gone", "it has disconnected", "the service ends"})
 """Reasons for a disconnect that are not logged."""
+
+
+class Turns(Protocol):
+    """The engine's driver. A turn is some calls of the engine; at its end, events are written, and then the link."""
+
+    def begin_turn(self) -> EngineHost:
+        """The host at the present time. The turn ends with this iteration of the loop."""
+
+    def host_now(self) -> EngineHost:
+        """The same for a caller that ends the turn itself, which spares the loop an iteration."""
+
+    def finish_turn(self) -> None:
+        """End the turn."""
 
 
 class _ConnectedClient:
@@ -70,19 +83,18 @@ class IpcClients(Clients):
         description: Description,
         options: EngineOptions,
         note: MemoryNote,
-        begin_turn: Callable[[], EngineHost],
+        turns: Turns,
     ) -> None:
         """Programs are told to try again until ``accept``; those of a restarted engine wait unanswered in the socket's queue.
 
-        ``note`` names the client whose memory is in use. ``begin_turn`` returns the host with the current time set, and schedules
-        the end of the loop's iteration, where events are written, then the link.
+        ``note`` names the client whose memory is in use.
         """
         self._loop = loop
         self._description = description
         self._daemon_uid = options.daemon_uid
         self._refused_users = frozenset(options.refused_users)
         self._refused_groups = frozenset(options.refused_groups)
-        self._begin_turn = begin_turn
+        self._turns = turns
         self._accepting = False
         self._closed: list[Client] | None = None
         self._connected: dict[int, _ConnectedClient] = {}
@@ -113,7 +125,7 @@ class IpcClients(Clients):
             return -errno.EAGAIN
         if self._admits(uid, gid):
             return 0
-        self._begin_turn().complain("error", uid, "denied", f"Denied connection attempt from {uid}:{gid}")
+        self._turns.begin_turn().complain("error", uid, "denied", f"Denied connection attempt from {uid}:{gid}")
         return -errno.EACCES
 
     def _admits(self, uid: int, gid: int) -> bool:
@@ -122,7 +134,7 @@ class IpcClients(Clients):
         if uid in self._refused_users:
             return False
         group = None if gid in self._refused_groups else gid
-        return group == 0 or self._begin_turn().allowed(uid, group)
+        return group == 0 or self._turns.begin_turn().allowed(uid, group)
 
     def connected(self, connection: Connection) -> None:
         identifier = self._identifier_base + connection.identifier
@@ -130,7 +142,7 @@ class IpcClients(Clients):
         program = _ConnectedClient(client, connection)
         connection.state = program
         self._connected[client.identifier] = program
-        host = self._begin_turn()
+        host = self._turns.begin_turn()
         host.connection_changed(True, self._statistics_of(program))
         host.connected(client)
 
@@ -140,7 +152,7 @@ class IpcClients(Clients):
         if left_out is not None:
             more = f" ({left_out} more were refused since the last such line)" if left_out else ""
             text = f"Process {client[0]} of user {client[1]} cannot connect: {reason}{more}"
-            self._begin_turn().log("error", text)
+            self._turns.begin_turn().log("error", text)
 
     def budget(self, connection: Connection) -> int:
         """Room on the ring is judged request by request: what has none waits here."""
@@ -156,19 +168,19 @@ class IpcClients(Clients):
     def slow(self, connection: Connection, queued_bytes: int) -> None:
         who = f"process {connection.pid} ({connection.procname})"
         text = f"{who} does not read its events: {queued_bytes} bytes wait for it"
-        self._begin_turn().complain("warning", connection.uid, "slow", text)
+        self._turns.begin_turn().complain("warning", connection.uid, "slow", text)
 
     def missed(self, connection: Connection, reason: str) -> None:
         who = f"process {connection.pid} ({connection.procname})"
         what = f"{who} has missed events: {reason}. It may go on sending; its connection ends when it reads"
-        self._begin_turn().log("warning", what)
+        self._turns.begin_turn().log("warning", what)
 
     def gone(self, connection: Connection, reason: str) -> None:
         program = self._program_of(connection)
         program.events.clear()
         program.waiting.clear()
         del self._connected[program.client.identifier]
-        host = self._begin_turn()
+        host = self._turns.begin_turn()
         who = f"process {connection.pid} ({connection.procname}) of user {connection.uid}"
         text = f"the connection of {who} has ended: {reason}"
         if reason in _ORDERLY_ENDS:
@@ -189,7 +201,7 @@ class IpcClients(Clients):
     def _serve(self, program: _ConnectedClient) -> None:
         """Hand what waits to the engine, as far as it admits them."""
         waiting = program.waiting
-        host = self._begin_turn()
+        host = self._turns.host_now()
         client = program.client
         connection = program.connection
         before = len(waiting)
@@ -198,6 +210,7 @@ class IpcClients(Clients):
         if (waiting or program.admission_flow) and len(waiting) < before:
             # The room on the ring is short, and it had some: the others are first when there is more.
             self._connected[client.identifier] = self._connected.pop(client.identifier)
+        self._turns.finish_turn()
 
     def _resume(self) -> None:
         self._resume_due = False

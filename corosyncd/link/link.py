@@ -30,7 +30,6 @@ _PAGE: Final = 4096
 _HEADER_BYTES: Final = -(-HEADER_SIZE // _PAGE) * _PAGE
 _NOTE_OFFSET: Final = 8
 """Of the memory note in the segment's first page; the bytes before it belong to ``segments``."""
-_DOORBELL_BYTES: Final = 256
 
 
 class LinkBroken(Exception):
@@ -83,7 +82,9 @@ class LinkEnd:
             raise ValueError(f"no link of kind {kind!r} with rings of {ring_bytes} bytes")
         segment: Segment = PosixSegment.create(purpose, size) if kind == "posix" else SystemVSegment.create(size)
         try:
-            own, other = socket.socketpair()
+            # A peer that ends with unread bytes leaves an error, which uvloop reports once only. Packets, unlike a stream,
+            # give the error first.
+            own, other = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
             end = cls(segment, ring_bytes, own, TO_EXECUTIVE, create=True)
         except BaseException:
             segment.unlink()
@@ -109,6 +110,8 @@ class LinkEnd:
         Raises LinkBroken.
         """
         writer = self.writer
+        if not writer.backlog_bytes:
+            return True
         writer.seal()
         outgoing = self._outgoing
         written = False
@@ -148,7 +151,7 @@ class LinkEnd:
         return self._incoming.has_news()
 
     def sleep_prepare(self) -> bool:
-        """True: nothing is there, and whatever comes will ring the doorbell. Doorbell bytes must have been read before.
+        """True: nothing is there, and whatever comes will ring the doorbell.
 
         Raises LinkBroken.
         """
@@ -167,22 +170,13 @@ class LinkEnd:
         return False
 
     def read_doorbell(self) -> None:
-        """Take the doorbell's bytes; sets ``peer_gone`` at its end."""
+        """Take one ring of the doorbell; sets ``peer_gone`` at its end."""
         try:
-            while True:
-                received = self.doorbell.recv(_DOORBELL_BYTES)
-                if not received:
-                    self.peer_gone = True
-                    return
-                if len(received) < _DOORBELL_BYTES:
-                    break
+            if not self.doorbell.recv(1):
+                self.peer_gone = True
         except BlockingIOError:
-            return
+            pass
         except OSError:
-            self.peer_gone = True
-            return
-        # A peer that ended without reading our bytes leaves an error behind its own last ones. uvloop reports that once only.
-        if self.doorbell.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
             self.peer_gone = True
 
     def _ring_doorbell(self) -> None:

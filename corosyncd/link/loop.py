@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Callable
+from time import monotonic
 from typing import Final
 
 from corosyncd.link.frames import Frame
@@ -100,27 +100,29 @@ class LinkLoop:
     def _work(self) -> None:
         self._scheduled = None
         end = self.end
-        deadline = time.monotonic() + TURN_SECONDS
+        gone = end.peer_gone  # As known before reading: its last frames are read then.
         try:
-            while True:
-                frames = end.receive(FRAMES_AT_ONCE)
-                if frames:
-                    self._frames(frames)
-                    if self._descriptor < 0:
-                        return  # Closed by what a frame said.
-                elif end.peer_gone:
-                    self._turn_end()
-                    self._end(PEER_ENDED)
-                    return
-                elif self._polled or end.sleep_prepare():
-                    break
-                if time.monotonic() >= deadline:
-                    self._scheduled = self._loop.call_soon(self._work)
-                    break
+            dry = self._read()
+            if self._descriptor < 0:
+                return  # Closed by what a frame said.
+            self._turn_end()  # Programs wait for this, and nobody waits for the preparation of the sleep.
+            if dry and gone:
+                self._end(PEER_ENDED)
+            elif end.peer_gone or not (dry and (self._polled or end.sleep_prepare())):
+                self._schedule()
         except LinkBroken as error:
             self._end(str(error))
-            return
-        self._turn_end()
+
+    def _read(self) -> bool:
+        """Hand frames over for at most TURN_SECONDS; whether none is left."""
+        deadline = monotonic() + TURN_SECONDS
+        while frames := self.end.receive(FRAMES_AT_ONCE):
+            self._frames(frames)
+            if self._descriptor < 0 or not self.end.has_news():
+                break
+            if monotonic() >= deadline:
+                return False
+        return True
 
     def _end(self, reason: str) -> None:
         if self._descriptor >= 0:

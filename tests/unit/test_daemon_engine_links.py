@@ -107,7 +107,8 @@ def programs() -> Iterator[IpcClients]:
     options = EngineOptions("", 1, {}, serves_later=True, refused_users=(STRANGER,), refused_groups=(GROUP, 0))
     host = SimpleNamespace(allowed=lambda uid, gid: uid == 1000 or gid in (GROUP, GROUP + 1), complain=lambda *_: None)
     loop = asyncio.new_event_loop()
-    programs = IpcClients(loop, listener, Description("toy", 9, "toy", "toy"), options, MemoryNote(), lambda: cast(Any, host))
+    turns: Any = SimpleNamespace(begin_turn=lambda: host)
+    programs = IpcClients(loop, listener, Description("toy", 9, "toy", "toy"), options, MemoryNote(), turns)
     programs._accepting = True
     yield programs
     loop.close()
