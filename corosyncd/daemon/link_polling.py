@@ -10,7 +10,7 @@ from typing import Final
 
 from corosyncd.daemon.engine_links import EngineLinks
 
-PATIENCE: Final = 0.002
+PATIENCE: Final = 0.01
 """Seconds without a token after which engines have to ring their doorbells again: it may be lost."""
 
 

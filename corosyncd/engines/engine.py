@@ -52,6 +52,9 @@ class Description:
     confirmed their sender. With what becomes of them if the ring changes before."""
     serves_during_sync: bool = False
     """votequorum keeps reading requests while a synchronisation runs."""
+    confirms_lazily: bool = False
+    """Deliveries that follow each other closely are confirmed together. Only for an engine that takes no harm if, after a
+    restart, it gets messages again that its previous process had handled."""
 
 
 class Client:

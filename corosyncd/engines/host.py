@@ -28,6 +28,9 @@ from corosyncd.totem.events import RingId
 
 EVENTS_AT_ONCE: Final = 8192
 """Events of one batch of deliveries that gather before they are written and the executive hears of the progress."""
+CONFIRMATION_INTERVAL: Final = 0.02
+CONFIRMATION_BYTES: Final = 256 * 1024
+"""An engine that confirms lazily does so after so many seconds, or so many bytes of deliveries."""
 _ACCESS_KEYS: Final = "uidgid."
 """Say which users and groups may connect: corosync.conf(5) "uidgid", cmap_keys(8)."""
 _REQUEST: Final = struct.Struct("=i4xi4x")
@@ -65,6 +68,9 @@ class EngineHost:
         self._complaints = RateLimit(burst=3, interval=60.0)
         self._started = self._stopped = False
         self._flow = 0
+        self._unconfirmed = 0
+        """Bytes of deliveries that are handled, and of which the executive has not heard that."""
+        self._next_confirmation = 0.0
         self._engine = engine(self.calls, saved_state)
 
     def at(self, now: float) -> None:
@@ -91,10 +97,14 @@ class EngineHost:
 
     def next_timer(self) -> float | None:
         """When ``handle_timer`` is wanted."""
-        return self.calls.timers.next()
+        due = self.calls.timers.next()
+        if self._unconfirmed and (due is None or self._next_confirmation < due):
+            return self._next_confirmation
+        return due
 
     def handle_timer(self) -> None:
         """Tell the engine which timers have expired."""
+        self._confirm()
         for token in self.calls.timers.expired(self.calls.time):
             self._engine.timer(token)
         self._apply_flow()
@@ -183,6 +193,7 @@ class EngineHost:
             case messages.KeysResult(token, statuses):
                 engine.keys_changed_result(calls.answered(token), list(statuses))
             case messages.ConfigurationChanged(transitional, members):
+                self._confirm()
                 calls.ring_id = self._writer.ring_id = ring_id
                 calls.step_open = calls.activation_open = False
                 self._admission.close()
@@ -241,13 +252,13 @@ class EngineHost:
 
     def _deliver(self, batch: list[messages.RingMessage]) -> None:
         calls, deliver, functions = self.calls, self._engine.deliver, self.description.functions
-        size = calls.events = 0
+        calls.events = 0
         for source, function, body in batch:
             if calls.events > EVENTS_AT_ONCE:
-                self._send(messages.Consumed(size))
+                self._confirm()
                 self.write()
-                size = calls.events = 0
-            size += len(body)
+                calls.events = 0
+            self._unconfirmed += len(body)
             if function >= functions:
                 self.decode_errors.unknown_function(source, function)
                 continue
@@ -255,7 +266,15 @@ class EngineHost:
                 deliver(source, function, body)
             except (ValueError, struct.error) as error:
                 self.decode_errors.refused(source, function, error)
-        self._send(messages.Consumed(size))
+        lazy = self.description.confirms_lazily and not calls.in_sync
+        if not lazy or calls.time >= self._next_confirmation or self._unconfirmed >= CONFIRMATION_BYTES:
+            self._confirm()
+
+    def _confirm(self) -> None:
+        if self._unconfirmed:
+            self._send(messages.Consumed(self._unconfirmed))
+            self._unconfirmed = 0
+            self._next_confirmation = self.calls.time + CONFIRMATION_INTERVAL
 
     def _change_keys(self, confirm: int, changes: list[KeyChange]) -> None:
         """Bring the replica up to date, then tell the engine; it starts with the last part of the snapshot."""

@@ -203,6 +203,8 @@ class Ordering:
             if release:
                 self._statistics.mcast_tx += len(new)
             frames += new
+            # Work that came just before the visit at which the token would rest has sent no hold cancel.
+            self.held = False
         # E. The sums change by exactly this node's contribution, or the whole ring starves or floods.
         fcc = (token.fcc + sent - self._sent_last) & MASK
         total_backlog = (token.backlog + backlog - self.backlog_reported) & MASK

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Hashable, Sequence
+from dataclasses import replace
 from typing import Any, ClassVar
 
 import pytest
@@ -21,7 +22,7 @@ from corosyncd.engines.engine import (
     MulticastClass,
     SharedFile,
 )
-from corosyncd.engines.host import EVENTS_AT_ONCE, EngineHost
+from corosyncd.engines.host import CONFIRMATION_BYTES, CONFIRMATION_INTERVAL, EVENTS_AT_ONCE, EngineHost
 from corosyncd.icmap.values import NO_VALUE, Value, text, uint8, uint64
 from corosyncd.link.codec import TO_EXECUTIVE
 from corosyncd.link.frame_writer import FrameWriter
@@ -261,6 +262,33 @@ def test_the_engine_starts_with_the_last_part_of_the_snapshot() -> None:
     assert bench.answers(KeysChanged(0, [key("toy.a", text("x"))])) == [Ready]
     assert bench.engine.told == ["start"]
     assert [name for name, _ in bench.host.calls.keys("toy.")] == ["toy.a", "toy.b"]
+
+
+class LazyEngine(ToyEngine):
+    description = replace(ToyEngine.description, confirms_lazily=True)
+
+
+DELIVERY = Deliver([(2, 0, bytes(20))])
+
+
+def test_an_engine_confirms_each_delivery_unless_it_is_lazy() -> None:
+    assert Bench().run().answers(DELIVERY, DELIVERY) == [Consumed, Consumed]
+
+
+def test_a_lazy_engine_confirms_the_first_delivery_at_once_and_those_close_behind_it_by_a_timer() -> None:
+    bench = Bench(LazyEngine).run()
+    assert bench.send(DELIVERY, DELIVERY, DELIVERY) == [Frame(RING, [Consumed(20)])]
+    assert bench.host.next_timer() == CONFIRMATION_INTERVAL
+    bench.host.at(CONFIRMATION_INTERVAL)
+    bench.host.handle_timer()
+    assert bench.said() == [Frame(RING, [Consumed(40)])]
+    assert bench.host.next_timer() is None
+
+
+def test_a_lazy_engine_confirms_at_once_when_much_has_come_and_during_a_synchronisation() -> None:
+    bench = Bench(LazyEngine).run()
+    assert bench.answers(DELIVERY, Deliver([(2, 0, bytes(CONFIRMATION_BYTES))]), DELIVERY) == [Consumed, Consumed]
+    assert bench.answers(ConfigurationChanged((1,), (1,)), DELIVERY) == [Consumed, AdmissionClosed, Consumed]
 
 
 def test_an_engine_that_refuses_the_configuration_says_why() -> None:

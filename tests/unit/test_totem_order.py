@@ -282,6 +282,17 @@ def test_work_cancels_the_hold_wherever_it_is(sender: int) -> None:
     assert cluster[1].ring.statistics.token_hold_cancel_rx >= 1
 
 
+@pytest.mark.parametrize("sender", [1, 2, 3])
+@pytest.mark.parametrize("idle_visits", [28, 29, 30, 31])
+def test_a_large_message_that_comes_just_before_the_token_would_rest_does_not_wait_for_the_hold_time(
+    sender: int, idle_visits: int
+) -> None:
+    cluster = formed(3)
+    cluster.run_until(lambda: cluster[sender].ring._state.ordering.seq_unchanged == idle_visits)
+    cluster[sender].send(bytes(200_000))
+    cluster.run_until(lambda: all_have(cluster, 1), seconds=0.005)
+
+
 def test_a_lost_cancel_costs_no_more_than_the_hold_time() -> None:
     cluster = formed(3)
     cluster.run(3)

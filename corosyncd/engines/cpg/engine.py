@@ -70,6 +70,7 @@ class CpgEngine(Engine):
         ),
         one_way=frozenset({Request.MCAST}),
         synchronised=True,
+        confirms_lazily=True,  # After a restart it ignores all messages until its first synchronisation.
     )
 
     def __init__(self, host: Host, saved_state: bytes | None = None) -> None:
