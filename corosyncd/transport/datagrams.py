@@ -7,6 +7,7 @@ Source: udp(7), ip(7), docs/protocol/totem.md §5.2.
 from __future__ import annotations
 
 import errno
+import select
 import socket
 import struct
 from collections.abc import Sequence
@@ -112,10 +113,40 @@ def trains(frames: Sequence[bytes], largest_segment: int) -> list[tuple[int, Seq
     return result
 
 
-def accept_trains(sock: socket.socket) -> None:
-    """Have datagrams of one size come as a train, where the kernel can do it; else they come one by one."""
-    with suppress(OSError):
-        sock.setsockopt(SOL_UDP, UDP_GRO, 1)
+class Receiver:
+    """Reads a socket. Datagrams of one size come as a train, where the kernel can do it; else they come one by one."""
+
+    def __init__(self, sock: socket.socket, counters: Counters) -> None:
+        """``sock`` does not block, and stays the caller's to close."""
+        self.socket = sock
+        self._counters = counters
+        self._poll = select.poll()
+        self._poll.register(sock, select.POLLIN)
+        with suppress(OSError):
+            sock.setsockopt(SOL_UDP, UDP_GRO, 1)
+
+    def read(self, turn: int) -> tuple[bytes, int, str] | None:
+        """The next train, its segment size (0: one datagram) and its source address; None when nothing waits.
+
+        ``turn`` counts the reads of one wake-up from 0. The address is empty where a read has brought nothing of use.
+        """
+        # Most wake-ups bring one or two trains, and asking costs less than the exception of a read that fails.
+        if 0 < turn <= 2 and not self._poll.poll(0):
+            return None
+        try:
+            train, ancillary, flags, source = self.socket.recvmsg(LARGEST_DATAGRAM, 64)
+        except BlockingIOError:
+            return None
+        except OSError:
+            return b"", 0, ""  # An error of an earlier send, which the error queue explains.
+        if flags & TRUNCATED:
+            self._counters.truncated += 1
+            return b"", 0, ""
+        segment = 0
+        for level, kind, data in ancillary:
+            if level == SOL_UDP and kind == UDP_GRO:
+                segment = GRO_SIZE.unpack(data)[0]
+        return train, segment, source[0]
 
 
 def send_errors(sock: socket.socket) -> list[SendError]:
@@ -144,8 +175,10 @@ def without_scope(address: str) -> str:
 
 def socket_address(address: str, port: int) -> tuple[str, int] | tuple[str, int, int, int]:
     """What bind and connect take. Raises OSError for an interface that this host does not have (any more)."""
+    if "%" not in address:
+        return address, port
     host, _, interface = address.partition("%")
-    return (host, port, 0, socket.if_nametoindex(interface)) if interface else (host, port)
+    return host, port, 0, socket.if_nametoindex(interface)
 
 
 def bind(sock: socket.socket, address: str, port: int) -> None:

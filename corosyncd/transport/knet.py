@@ -16,24 +16,20 @@ from typing import Final
 
 from corosyncd.knet.config import KnetConfig
 from corosyncd.knet.crypto import Crypto
-from corosyncd.knet.knet import Datagrams, Knet, Notice
+from corosyncd.knet.knet import LINKS, Datagrams, Knet, Notice
 from corosyncd.transport.datagrams import (
-    GRO_SIZE,
     IP_RECVERR,
     IPV6_RECVERR,
-    LARGEST_DATAGRAM,
     LARGEST_TRAIN,
     NO_SEGMENTATION,
     RECEIVE_BATCH,
     SEGMENT_SIZE,
     SOCKET_PRIORITY,
     SOL_UDP,
-    TRUNCATED,
-    UDP_GRO,
     UDP_SEGMENT,
     BindError,
     Counters,
-    accept_trains,
+    Receiver,
     bind,
     send_errors,
     socket_address,
@@ -72,13 +68,13 @@ class KnetTransport:
         self.counters = Counters()
         self.knet = Knet(config, clock(), crypto)
         self._clock = clock
-        self._buffer = bytearray(LARGEST_DATAGRAM)
-        self._view = memoryview(self._buffer)
         self._largest_segment = LARGEST_TRAIN // 2
         self._ports = dict(ports)
         self._sockets: dict[int, socket.socket] = {}
         self._links: dict[int, int] = {}
         """Link number by descriptor."""
+        self._receivers: dict[int, Receiver] = {}
+        """By descriptor."""
         self._readable = select.epoll()
         self._errors = select.epoll()
         try:
@@ -109,12 +105,12 @@ class KnetTransport:
         for option, value in options:
             with suppress(OSError):  # An old kernel lacks some of them, and goes without.
                 sock.setsockopt(level, option, value)
-        accept_trains(sock)
         try:
             bind(sock, address, self._ports[link])
         except OSError as error:
             raise BindError(f"cannot bind UDP {address} port {self._ports[link]} for link {link}: {error.strerror}") from error
         self._links[sock.fileno()] = link
+        self._receivers[sock.fileno()] = Receiver(sock, self.counters)
         self._readable.register(sock, select.EPOLLIN)
         self._errors.register(sock, 0)  # Only errors, which are always reported.
 
@@ -162,6 +158,7 @@ class KnetTransport:
     def _shut(self, link: int) -> None:
         sock = self._sockets.pop(link)
         self._links.pop(sock.fileno(), None)
+        self._receivers.pop(sock.fileno(), None)
         sock.close()
 
     @property
@@ -222,43 +219,36 @@ class KnetTransport:
         return largest
 
     def receive(self) -> list[tuple[bytes, int, int]]:
-        """Read what waits, at most RECEIVE_BATCH datagrams or trains: (frame, 0, node that sent it)."""
+        """Read what waits, at most RECEIVE_BATCH datagrams or trains a link: (frame, 0, node that sent it)."""
         received: list[tuple[bytes, int, int]] = []
         now = self._clock()
-        left = RECEIVE_BATCH
-        for descriptor, events in self._readable.poll(0):
-            link = self._links.get(descriptor)
-            if events & select.EPOLLIN and link is not None:
-                left = self._read(self._sockets[link], received, now, left)
+        if len(self._receivers) == 1:  # No need to ask which one has something.
+            for receiver in self._receivers.values():
+                self._read(receiver, received, now)
+        else:
+            for descriptor, events in self._readable.poll(0, LINKS):
+                if events & select.EPOLLIN and descriptor in self._receivers:
+                    self._read(self._receivers[descriptor], received, now)
         if self.knet.datagrams:
             self._flush()
         return received
 
-    def _read(self, sock: socket.socket, received: list[tuple[bytes, int, int]], now: float, left: int) -> int:
-        while left:
-            left -= 1
-            try:
-                size, ancillary, flags, source = sock.recvmsg_into([self._view], 64)
-            except BlockingIOError:
+    def _read(self, receiver: Receiver, received: list[tuple[bytes, int, int]], now: float) -> None:
+        for turn in range(RECEIVE_BATCH):
+            read = receiver.read(turn)
+            if read is None:
                 break
-            except OSError:
-                continue  # An error of an earlier send, which the error queue explains.
-            address = self._listed.get(source[0])
-            if flags & TRUNCATED:
-                self.counters.truncated += 1
-            elif address is None and self._block_unlisted:
+            train, segment, source = read
+            if not train:
+                continue
+            address = self._listed.get(source)
+            if address is None and self._block_unlisted:
                 self.counters.foreign_source += 1
-                self.counters.foreign_address = source[0]
-            else:
-                segment = size
-                for level, kind, data in ancillary:
-                    if level == SOL_UDP and kind == UDP_GRO:
-                        segment = GRO_SIZE.unpack(data)[0]
-                train = bytes(self._view[:size])
-                datagrams = [train[start : start + segment] for start in range(0, size, segment or 1)]
-                frames = self.knet.receive(datagrams, address or source[0], now)
-                received += [(frame, 0, host) for frame, host in frames]
-        return left
+                self.counters.foreign_address = source
+                continue
+            datagrams = [train[start : start + segment] for start in range(0, len(train), segment)] if segment else [train]
+            for frame, host in self.knet.receive(datagrams, address or source, now):
+                received.append((frame, 0, host))
 
     def send(self, frames: Sequence[bytes], target: int = 0, token: bytes | None = None) -> None:
         """Send frames to every peer, and behind them a token to one."""

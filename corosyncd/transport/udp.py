@@ -13,7 +13,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from corosyncd.config.addresses import BROADCAST, interface_of, is_elsewhere
-from corosyncd.transport.datagrams import RECEIVE_BATCH, SOCKET_PRIORITY, BindError, accept_trains, trains, without_scope
+from corosyncd.transport.datagrams import RECEIVE_BATCH, SOCKET_PRIORITY, BindError, Receiver, trains, without_scope
 from corosyncd.transport.udpu import UdpuTransport
 
 SOCKET_BUFFER: Final = 1 << 20
@@ -50,14 +50,14 @@ class UdpTransport(UdpuTransport):
     ) -> None:
         """Opens and binds the sockets; everything is sent from the port below ``port``. Raises BindError."""
         self._readable = select.epoll()
-        self._group: tuple[socket.socket, socket.socket] | None = None
+        self._group: tuple[Receiver, socket.socket] | None = None
         """What hears the group, and what is connected to it; None before an interface has had the own address."""
         super().__init__(node_id, members, port, block_unlisted=block_unlisted, source_port=port - 1)
         self.config = config
         self.group = config.address
         self._interface = interface_of(self._own)
         self.next_timer = clock() + config.interface_check
-        self._readable.register(self._receiver, select.EPOLLIN)
+        self._readable.register(self._receiver.socket, select.EPOLLIN)
         try:
             if not is_elsewhere(self._own):
                 self._group = self._open_group()
@@ -65,7 +65,7 @@ class UdpTransport(UdpuTransport):
             self.close()
             raise
 
-    def _open_group(self) -> tuple[socket.socket, socket.socket]:
+    def _open_group(self) -> tuple[Receiver, socket.socket]:
         kind = socket.SOCK_DGRAM | socket.SOCK_CLOEXEC | socket.SOCK_NONBLOCK
         receiver, sender = socket.socket(self._family, kind), socket.socket(self._family, kind)
         try:
@@ -86,9 +86,8 @@ class UdpTransport(UdpuTransport):
             sender.close()
             message = f"cannot use {self.config.address} port {self.port} from {self._own} for multicasts: {error.strerror}"
             raise BindError(message) from error
-        accept_trains(receiver)
         self._readable.register(receiver, select.EPOLLIN)
-        return receiver, sender
+        return Receiver(receiver, self.counters), sender
 
     def _join(self, receiver: socket.socket, sender: socket.socket) -> None:
         """Hear the group on the own interface, and send to it from there."""
@@ -156,5 +155,7 @@ class UdpTransport(UdpuTransport):
         super().close()
 
     def _close_group(self) -> None:
-        for sock in self._group or ():
-            sock.close()
+        if self._group is not None:
+            receiver, sender = self._group
+            receiver.socket.close()
+            sender.close()

@@ -18,21 +18,17 @@ from typing import TYPE_CHECKING, Final
 from corosyncd.transport.datagrams import (
     ETHERNET_SEGMENT,
     ETHERNET_SEGMENT_IPV6,
-    GRO_SIZE,
     IP_RECVERR,
     IPV6_RECVERR,
-    LARGEST_DATAGRAM,
     NO_SEGMENTATION,
     RECEIVE_BATCH,
     SEGMENT_SIZE,
     SOCKET_PRIORITY,
     SOL_UDP,
-    TRUNCATED,
-    UDP_GRO,
     UDP_SEGMENT,
     BindError,
     Counters,
-    accept_trains,
+    Receiver,
     bind,
     send_errors,
     socket_address,
@@ -47,8 +43,13 @@ SOCKET_BUFFER: Final = 2_179_072
 """Bytes asked for in both directions, as upstream does (16 frames of its largest size)."""
 TOKEN_TYPE: Final = 0
 TYPE_OFFSET: Final = 3
-"""Where a frame of the ring has its type. A single token ends a batch; the event loop announces again what may wait behind it."""
+"""Where a frame of the ring has its type."""
 _REFUSED: Final = frozenset({errno.ECONNREFUSED})
+
+
+def _ends_with_token(train: bytes, segment: int) -> bool:
+    last = (len(train) - 1) // segment * segment if segment else 0
+    return last + TYPE_OFFSET < len(train) and train[last + TYPE_OFFSET] == TOKEN_TYPE
 
 
 class UdpuTransport:
@@ -67,11 +68,8 @@ class UdpuTransport:
         self._family = socket.AF_INET6 if ":" in self._own else socket.AF_INET
         self._block_unlisted = block_unlisted
         self._largest_segment = ETHERNET_SEGMENT_IPV6 if self._family == socket.AF_INET6 else ETHERNET_SEGMENT
-        self._buffer = bytearray(LARGEST_DATAGRAM)
-        self._view = memoryview(self._buffer)
-        self._receiver = self._open(port)
-        self._receiver.setsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY, SOCKET_PRIORITY)
-        accept_trains(self._receiver)
+        self._receiver = Receiver(self._open(port), self.counters)
+        self._receiver.socket.setsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY, SOCKET_PRIORITY)
         self._peers: dict[int, socket.socket] = {}
         self._by_descriptor: dict[int, int] = {}
         self._errors = select.epoll()
@@ -155,7 +153,7 @@ class UdpuTransport:
 
     def fileno(self) -> int:
         """The receiving socket's descriptor."""
-        return self._receiver.fileno()
+        return self._receiver.socket.fileno()
 
     def errors_fileno(self) -> int:
         """A descriptor that is readable while ``refusals`` has something to tell."""
@@ -192,7 +190,7 @@ class UdpuTransport:
     def close(self) -> None:
         """Close every socket."""
         self._errors.close()
-        self._receiver.close()
+        self._receiver.socket.close()
         for sock in self._peers.values():
             sock.close()
 
@@ -203,37 +201,24 @@ class UdpuTransport:
         """
         return self.receive_from(self._receiver)
 
-    def receive_from(self, sock: socket.socket) -> list[tuple[bytes, int, int]]:
+    def receive_from(self, receiver: Receiver) -> list[tuple[bytes, int, int]]:
         """The same from another socket that hears the nodes."""
         received: list[tuple[bytes, int, int]] = []
-        receive = sock.recvmsg_into
-        buffers = [self._view]
-        sources, block = self._sources, self._block_unlisted
-        for _ in range(RECEIVE_BATCH):
-            try:
-                size, ancillary, flags, address = receive(buffers, 64)
-            except BlockingIOError:
+        for turn in range(RECEIVE_BATCH):
+            read = receiver.read(turn)
+            if read is None:
                 break
-            except OSError as error:
-                if error.errno in _REFUSED:
-                    continue
-                raise
-            source = sources.get(address[0])
-            if flags & TRUNCATED:
-                self.counters.truncated += 1
-            elif source is None and block:
+            train, segment, address = read
+            if not address:
+                continue
+            source = self._sources.get(address)
+            if source is None and self._block_unlisted:
                 self.counters.foreign_source += 1
-                self.counters.foreign_address = address[0]
-            else:
-                segment = 0
-                if ancillary:
-                    for level, kind, data in ancillary:
-                        if level == SOL_UDP and kind == UDP_GRO:
-                            segment = GRO_SIZE.unpack(data)[0]
-                received.append((bytes(self._view[:size]), segment, source or 0))
-                if self._buffer[TYPE_OFFSET] == TOKEN_TYPE and not segment:
-                    # Nearly always nothing follows it: asking again would cost a call that fails.
-                    break
+                self.counters.foreign_address = address
+                continue
+            received.append((train, segment, source or 0))
+            if _ends_with_token(train, segment):
+                break  # Nearly always nothing follows it; the event loop announces again what does.
         return received
 
     def send(self, frames: Sequence[bytes], target: int = 0, token: bytes | None = None) -> None:

@@ -88,7 +88,7 @@ def test_an_interface_that_was_replaced_gets_new_sockets(monkeypatch: pytest.Mon
             assert two._group is before
         two.handle_timer(8.0)
         assert two._group is not before
-        assert before[0].fileno() == -1
+        assert before[0].socket.fileno() == -1
         one.send([b"frame"])
         assert read(two, 1) == [(b"frame", 1)]
     finally:
