@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from corosyncd.knet.packets import DATA, LARGEST_MESSAGE, NUMBER_AT
+from corosyncd.knet.packets import LARGEST_MESSAGE, NUMBER_AT, PAYLOAD_AT
 
 WINDOW: Final = 4096
 """Messages behind the newest that are told apart from duplicates."""
@@ -52,7 +52,7 @@ class Assembly:
             return None
         if count == 1:
             self._seen[sequence % WINDOW] = 1
-            return packets[0][DATA.size :]
+            return packets[0][PAYLOAD_AT:]
         if not 1 < count <= MOST_FRAGMENTS:
             return None
         partial = self._partial.get(sequence)
@@ -64,7 +64,7 @@ class Assembly:
         for packet in packets:
             number = packet[NUMBER_AT]
             if 1 <= number <= count and fragments[number - 1] is None:
-                fragments[number - 1] = payload = packet[DATA.size :]
+                fragments[number - 1] = payload = packet[PAYLOAD_AT:]
                 partial.missing -= 1
                 partial.size += len(payload)
         if partial.size > LARGEST_MESSAGE:

@@ -24,6 +24,7 @@ BLOCK: Final = 16
 _INNER: Final = bytes(byte ^ 0x36 for byte in range(256))
 _OUTER: Final = bytes(byte ^ 0x5C for byte in range(256))
 _PADDING: Final = [bytes((count,)) * count for count in range(BLOCK + 1)]
+_equal: Final = hmac.compare_digest
 
 IN_CLEAR: Final = bytes(16)
 """The mark of packets that are not sealed."""
@@ -98,7 +99,7 @@ class Crypto:
         bodies: list[bytes | None] = []
         for datagram in datagrams:
             body = datagram[:-size]
-            genuine = len(datagram) > size and hmac.compare_digest(self._digest(body), datagram[-size:])
+            genuine = len(datagram) > size and _equal(self._digest(body), datagram[-size:])
             bodies.append(body if genuine else None)
         if self._decrypt is None:
             return bodies
@@ -108,7 +109,7 @@ class Crypto:
         start = 0
         for body in whole:
             end = start + len(body)
-            opened.append(_without_padding(plain[start + BLOCK : end]) if body else None)
+            opened.append(_without_padding(plain, start + BLOCK, end) if body else None)
             start = end
         return opened
 
@@ -131,6 +132,6 @@ def _contexts(key: bytes, iv: bytes) -> tuple[Callable[[bytes], bytes], Callable
     return cipher.encryptor().update, cipher.decryptor().update
 
 
-def _without_padding(plain: bytes) -> bytes | None:
-    count = plain[-1]
-    return plain[:-count] if 1 <= count <= BLOCK and plain.endswith(_PADDING[count]) else None
+def _without_padding(plain: bytes, start: int, end: int) -> bytes | None:
+    count = plain[end - 1]
+    return plain[start : end - count] if 1 <= count <= BLOCK and plain[end - count : end] == _PADDING[count] else None

@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Sequence
-from itertools import groupby
 from math import inf
 from typing import Final, NamedTuple
 
@@ -23,6 +22,7 @@ from corosyncd.knet.packets import (
     COMMON,
     DATA,
     NUMBER_AT,
+    PAYLOAD_AT,
     PING,
     PMTUD,
     SMALLEST_PATH,
@@ -47,9 +47,17 @@ _DATA: Final = int(PacketType.DATA)
 _NO_OVERHEAD: Final = Overhead()
 
 
-def _head(packet: bytes) -> bytes:
-    """What all fragments of a message begin with."""
-    return packet[:NUMBER_AT]
+def _by_message(packets: list[bytes]) -> list[list[bytes]]:
+    """Runs of packets that begin alike, as the fragments of one message do."""
+    runs: list[list[bytes]] = []
+    head = b""
+    for packet in packets:
+        if len(head) == NUMBER_AT and packet.startswith(head):
+            runs[-1].append(packet)
+        else:
+            head = packet[:NUMBER_AT]
+            runs.append([packet])
+    return runs
 
 
 class Datagrams(NamedTuple):
@@ -191,6 +199,8 @@ class Knet:
             return messages
         packets = [packet for message in messages for packet in message]
         self.sealed_packets += len(packets)
+        if len(messages) == 1:
+            return [self._crypto.seal(packets)]
         sealed = iter(self._crypto.seal(packets))
         return [[next(sealed) for _ in message] for message in messages]
 
@@ -200,7 +210,7 @@ class Knet:
             host.carriers.append(host.carriers.pop(0))
 
     def _put(self, link: Link, what: str, packets: list[bytes]) -> None:
-        link.count(what, len(packets), sum(map(len, packets)))
+        link.count(what, packets)
         self.datagrams.append(Datagrams(link.number, link.address, packets))
 
     def receive(self, datagrams: Sequence[bytes], address: str, now: float) -> list[tuple[bytes, int]]:
@@ -210,7 +220,8 @@ class Knet:
         if len(opened) < len(datagrams):
             self._unreadable(None, address)
         # The fragments of a message come behind one another: what they have in common is looked at once.
-        for head, packets in groupby(opened, _head):
+        for packets in _by_message(opened):
+            head = packets[0]
             if len(head) < _SMALLEST_PACKET or head[0] != VERSION:
                 self._unreadable(head, address)
                 continue
@@ -219,7 +230,7 @@ class Knet:
             if host is None:
                 self._foreign(node_id, address)
             elif kind == _DATA:
-                frame = self._data(host, list(packets), address, now)
+                frame = self._data(host, packets, address, now)
                 if frame is not None:
                     frames.append((frame, node_id))
             else:
@@ -253,10 +264,10 @@ class Knet:
     def _data(self, host: Host, packets: list[bytes], address: str, now: float) -> bytes | None:
         """Fragments of one message, or a whole one; returns the message that they complete."""
         link = host.by_address.get(address)
-        if link is None or min(map(len, packets)) <= DATA.size:
+        if link is None or any(len(packet) <= PAYLOAD_AT for packet in packets):
             self._foreign(host.node_id, address)
             return None
-        link.count("rx_data", len(packets), sum(map(len, packets)))
+        link.count("rx_data", packets)
         link.refused_at = inf  # its port is open after all
         if not host.carriers:
             # Only for a host that is out of reach: a link that loses packets would else come up again with the next message, and
@@ -282,19 +293,19 @@ class Knet:
             self._foreign(host.node_id, address)
         elif kind == PacketType.PING and len(packet) == PING.size:
             *_, sequence, timed = PING.unpack(packet)
-            link.count("rx_ping", 1, len(packet))
+            link.count("rx_ping", [packet])
             host.assembly.ping(sequence, bool(timed))
             self._answer(link, PacketType.PONG, packet, "tx_pong")
         elif kind == PacketType.PONG and len(packet) == PING.size:
             seconds, nanoseconds = TIME.unpack_from(packet, 7)
-            link.count("rx_pong", 1, len(packet))
+            link.count("rx_pong", [packet])
             if link.pong(seconds + nanoseconds / 1e9, now):
                 self._up(host, link, now)
         elif kind == PacketType.PMTUD and len(packet) >= PMTUD.size:
-            link.count("rx_pmtu", 1, len(packet))
+            link.count("rx_pmtu", [packet])
             self._answer(link, PacketType.PMTUD_REPLY, packet[: PMTUD.size], "")
         elif kind == PacketType.PMTUD_REPLY and len(packet) >= PMTUD.size:
-            link.count("rx_pmtu", 1, len(packet))
+            link.count("rx_pmtu", [packet])
             if link.path.answered(int.from_bytes(packet[7:9], "little"), now):
                 self._tell_mtu(link)
             self._measure()
@@ -307,7 +318,7 @@ class Knet:
     def _put_control(self, link: Link, what: str, packet: bytes) -> None:
         packets = self._crypto.seal([packet]) if self._crypto else [packet]
         if what:  # Upstream does not count its answers to probes.
-            link.count(what, 1, len(packets[0]))
+            link.count(what, packets)
         self.datagrams.append(Datagrams(link.number, link.address, packets))
 
     def _ping(self, link: Link, now: float, *, timed: bool) -> None:

@@ -18,8 +18,13 @@ REFUSED: Final = 0.5
 NO_LATENCY: Final = 0xFFFFFFFF
 
 KINDS: Final = ("data", "ping", "pong", "pmtu")
-COUNTERS: Final = tuple(f"{way}_{kind}_{what}" for way in ("tx", "rx") for kind in KINDS for what in ("packets", "bytes"))
-"""``tx_data_packets`` …, as the statistics name them."""
+
+
+class _Traffic:
+    __slots__ = ("packets", "size")
+
+    def __init__(self) -> None:
+        self.packets = self.size = 0
 
 
 class Link:
@@ -53,7 +58,13 @@ class Link:
 
     def clear(self) -> None:
         """Begin to count at zero."""
-        self.counters = dict.fromkeys(COUNTERS, 0)
+        self._traffic = {f"{way}_{kind}": _Traffic() for way in ("tx", "rx") for kind in KINDS}
+
+    @property
+    def counters(self) -> dict[str, int]:
+        """``tx_data_packets``, ``rx_ping_bytes`` …, as the statistics name them."""
+        packets = {f"{what}_packets": traffic.packets for what, traffic in self._traffic.items()}
+        return packets | {f"{what}_bytes": traffic.size for what, traffic in self._traffic.items()}
 
     @property
     def timeout(self) -> float:
@@ -93,11 +104,12 @@ class Link:
         self._tolerance = TOLERANCE
         self._tolerance_at = now
 
-    def count(self, what: str, packets: int, size: int) -> None:
+    def count(self, what: str, packets: list[bytes]) -> None:
         """Add packets to a counter (``tx_data``, ``rx_ping`` …)."""
-        counters = self.counters
-        counters[f"{what}_packets"] += packets
-        counters[f"{what}_bytes"] += size
+        traffic = self._traffic[what]
+        traffic.packets += len(packets)
+        for packet in packets:
+            traffic.size += len(packet)
 
     def _up(self) -> bool:
         self.connected = True

@@ -25,6 +25,9 @@ DATA: Final = Struct(">BBHxxHBxBBBb")
 """version, type, source host, sequence, compression, to all hosts, number of fragments, fragment, channel."""
 NUMBER_AT: Final = 12
 """Where a fragment has its number; what stands before it is the same in all fragments of a message."""
+PAYLOAD_AT: Final = 14
+_NUMBERED: Final = [bytes((number, 0)) for number in range(256)]
+"""The rest of a fragment's header: its number, and channel 0."""
 PING: Final = Struct(">BBHxxB16sHB")
 """version, type, source host, link, time, sequence, timed."""
 PMTUD: Final = Struct(">BBHxxB2s")
@@ -71,8 +74,5 @@ def fragments(message: bytes, sequence: int, host: int, *, payload: int, to_all:
     if size <= payload:
         return [DATA.pack(VERSION, PacketType.DATA, host, sequence, compression, to_all, 1, 0, 0) + message]
     count = -(-size // payload)
-    return [
-        DATA.pack(VERSION, PacketType.DATA, host, sequence, compression, to_all, count, number, 0)
-        + message[(number - 1) * payload : number * payload]
-        for number in range(1, count + 1)
-    ]
+    head = DATA.pack(VERSION, PacketType.DATA, host, sequence, compression, to_all, count, 0, 0)[:NUMBER_AT]
+    return [head + _NUMBERED[index + 1] + message[index * payload : (index + 1) * payload] for index in range(count)]

@@ -252,7 +252,13 @@ class KnetTransport:
 
     def send(self, frames: Sequence[bytes], target: int = 0, token: bytes | None = None) -> None:
         """Send frames to every peer, and behind them a token to one."""
-        self.knet.send(frames, target, token)
+        # Large frames leave one by one: the peers open one while the next is sealed, and each stays in the processor's cache.
+        first = 0
+        while first < len(frames) - 1 and len(frames[first]) > LARGEST_TRAIN // 2:
+            self.knet.send([frames[first]])
+            self._flush()
+            first += 1
+        self.knet.send(frames[first:], target, token)
         self._flush()
 
     def _flush(self) -> None:
