@@ -34,6 +34,9 @@ class CountingHost(Host):
     def notify(self, client: Client, event: bytes) -> None:
         self.told += 1
 
+    def notify_in_place(self, client: Client, pieces: Sequence[Buffer]) -> None:
+        self.told += 1
+
 
 def best(step: Callable[[], None]) -> float:
     """Microseconds a call, the best of a few rounds."""

@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final, NamedTuple, TypeVar, TypeVarTuple
 
-from coroipc.ringbuffer import RingBuffer
+from coroipc.ringbuffer import Buffer, RingBuffer
 
 Arguments = TypeVarTuple("Arguments")
 Result = TypeVar("Result")
@@ -70,7 +70,7 @@ class ClientRing:
 
         ring = noted(make)()
         self.largest = ring.largest
-        self.write: Callable[[Sequence[bytes]], bool] = noted(ring.write)
+        self.write: Callable[[Sequence[Buffer]], bool] = noted(ring.write)
         self.write_many: Callable[[Iterable[bytes]], int] = noted(ring.write_many)
         self.read_many: Callable[[int, int], list[bytes]] = noted(ring.read_many)
         self.next_size: Callable[[], int] = noted(ring.next_size)

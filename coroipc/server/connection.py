@@ -12,7 +12,7 @@ from dataclasses import InitVar, dataclass, field
 from typing import Final, Protocol
 
 from coroipc.messages import DISCONNECT, REQUEST_HEADER
-from coroipc.ringbuffer import RingCorrupt
+from coroipc.ringbuffer import Buffer, RingCorrupt
 from coroipc.server.backlog import Backlog
 from coroipc.server.client_ring import ClientProcess
 from coroipc.server.event_queue import PORTION, EventQueue
@@ -134,6 +134,11 @@ class Connection:
         """
         if events and not (self.closed or self._leaving):
             self._event_queue.put(events)
+
+    def notify_in_place(self, pieces: Sequence[Buffer]) -> None:
+        """As ``notify``, for one event that these pieces make up."""
+        if not (self.closed or self._leaving):
+            self._event_queue.put_in_place(pieces)
 
     def set_flow_control(self, value: int) -> None:
         """Store the word that clients look at before each request: 0 go, 1 stop, 2 stop multicasts."""

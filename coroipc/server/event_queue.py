@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from math import inf
 from typing import Final, Protocol
 
-from coroipc.ringbuffer import RingCorrupt
+from coroipc.ringbuffer import Buffer, RingCorrupt
 from coroipc.server.backlog import Backlog
 from coroipc.server.client_ring import ClientRing
 
@@ -107,6 +107,20 @@ class EventQueue:
             self._enqueue(events[written:])
         else:
             self.sent += len(events)
+
+    def put_in_place(self, pieces: Sequence[Buffer]) -> None:
+        """Hand one event to the client. Its pieces are joined only if it has to wait."""
+        try:
+            written = not self._queue and self._ring.write(pieces)
+        except (RingCorrupt, ValueError) as error:
+            self._owner.close(f"event ring: {error}")
+            return
+        if written:
+            self.dispatched += 1
+            self.sent += 1
+            self._wake(1)
+        else:
+            self.put([b"".join(pieces)])
 
     def retry(self) -> bool:
         """Move overflow into the ring; whether any went."""

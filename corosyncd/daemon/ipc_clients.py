@@ -23,7 +23,7 @@ from coroipc.server.server import USER_CONNECTION_LIMIT, Server
 from coroipc.server.shared_file import SharedFile
 from corosyncd.daemon.engine_options import EngineOptions
 from corosyncd.engines.clients import Clients
-from corosyncd.engines.engine import Client, Description
+from corosyncd.engines.engine import Buffer, Client, Description
 from corosyncd.engines.host import EngineHost
 from corosyncd.icmap.values import Value, number, text
 from corosyncd.log.rate_limit import RateLimit
@@ -251,6 +251,12 @@ class IpcClients(Clients):
             if not program.events:
                 self._with_events.append(program)
             program.events.append(event)
+
+    def notify_in_place(self, client: Client, pieces: Sequence[Buffer]) -> None:
+        program = self._connected.get(client.identifier)
+        if program is not None:
+            self._write_events(program)
+            program.connection.notify_in_place(pieces)
 
     def disconnect(self, client: Client, reason: str) -> None:
         program = self._connected.get(client.identifier)

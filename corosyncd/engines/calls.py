@@ -58,6 +58,7 @@ class Calls:
         self._notify = clients.notify
         # Calls that need nothing of this class.
         self.respond = clients.respond
+        self.notify_in_place = clients.notify_in_place
         self.disconnect = clients.disconnect
         self.take_file = clients.take_file
         self.set_flow_control = clients.set_flow_control

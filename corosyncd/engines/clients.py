@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from coroipc.errors import NotSupported
-from corosyncd.engines.engine import Client, SharedFile
+from corosyncd.engines.engine import Buffer, Client, SharedFile
 from corosyncd.icmap.values import Value
 
 
@@ -23,6 +23,10 @@ class Clients:
 
     def notify(self, client: Client, event: bytes) -> None:
         """Queue an event for the client."""
+
+    def notify_in_place(self, client: Client, pieces: Sequence[Buffer]) -> None:
+        """Hand the client the event that these pieces make up, behind those that are queued."""
+        self.notify(client, b"".join(pieces))
 
     def disconnect(self, client: Client, reason: str) -> None:
         """Close the connection soon; ``EngineHost.gone`` follows."""

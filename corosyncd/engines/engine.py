@@ -119,6 +119,9 @@ class Host(Protocol):
     def notify(self, client: Client, event: bytes) -> None:
         """Queue one event for the client, in order. A client past its limit is disconnected and named in the log."""
 
+    def notify_in_place(self, client: Client, pieces: Sequence[Buffer]) -> None:
+        """As ``notify``, for a large event: its pieces are put together in the client's ring, if that has room."""
+
     def disconnect(self, client: Client, reason: str) -> None:
         """Close one client's connection; ``client_gone`` follows."""
 

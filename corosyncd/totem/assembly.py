@@ -12,7 +12,7 @@ from typing import Final
 
 from corosyncd.totem.effects import EffectQueue
 from corosyncd.totem.events import Group
-from corosyncd.totem.packing import GROUP_HEADERS, MAXIMUM_MESSAGE, lengths_layout
+from corosyncd.totem.packing import GROUP_HEADERS, MAXIMUM_MESSAGE, Packer, lengths_layout
 from corosyncd.totem.statistics import Statistics
 from corosyncd.totem.wire import MAXIMUM_NODES, ORDINARY_MCAST, Reason
 
@@ -31,6 +31,8 @@ _FRAGMENT_AT: Final = _LENGTHS_AT + 2
 _KEY: Final = ORDINARY_MCAST.partial("system_from", "packed_fragmented", "packed_continuation", "packed_msg_count")
 _SWAPPED_KEY: Final = ORDINARY_MCAST.partial("system_from", "packed_fragmented", "packed_msg_count", swapped=True)
 _NATIVE_MAGIC: Final = 0x70
+_VIEW_FROM: Final = 1024
+"""Bytes from which on a view of a fragment costs less than its copy."""
 
 
 class _Record:
@@ -39,7 +41,7 @@ class _Record:
     __slots__ = ("discarding", "last", "parts", "size")
 
     def __init__(self) -> None:
-        self.parts: list[bytes] = []
+        self.parts: list[bytes | memoryview] = []
         self.size = 0
         self.last = 0
         """The ``fragmented`` number of the last frame taken; the next frame must continue it."""
@@ -50,9 +52,11 @@ class _Record:
 class Assembly:
     """Takes frames in their total order and puts the messages in them into the effect queue."""
 
-    __slots__ = ("_effects", "_records", "_sets", "_statistics", "barrier_seen", "in_use")
+    __slots__ = ("_effects", "_packer", "_records", "_sets", "_statistics", "barrier_seen", "in_use")
 
-    def __init__(self, effects: EffectQueue, statistics: Statistics) -> None:
+    def __init__(self, effects: EffectQueue, statistics: Statistics, packer: Packer | None = None) -> None:
+        """``packer`` is this node's: it still has the large messages that it has sent."""
+        self._packer = packer
         self._effects = effects
         self._statistics = statistics
         self._sets: tuple[dict[int, _Record], dict[int, _Record]] = ({}, {})
@@ -113,7 +117,7 @@ class Assembly:
             return False
         record.last = fragmented
         record.size += size
-        record.parts.append(frame[_FRAGMENT_AT:])
+        record.parts.append(memoryview(frame)[_FRAGMENT_AT:] if size >= _VIEW_FROM else frame[_FRAGMENT_AT:])
         return True
 
     def _deliver(self, originator: int, frame: bytes, lengths: tuple[int, ...], position: int) -> None:
@@ -137,6 +141,17 @@ class Assembly:
             self._effects.messages.append((originator, Group.ENGINES, message[_ENGINES_SIZE:]))
         else:
             self._statistics.drop(Reason.GROUP)
+
+    def _deliver_parts(self, originator: int, parts: list[bytes | memoryview], size: int, last_frame: bytes) -> None:
+        """A message of ``size`` bytes that came in fragments. It is copied once, and not at all if this node has sent it."""
+        if parts[0][:_ENGINES_SIZE] != _ENGINES:
+            self._deliver_other(originator, b"".join(parts))
+            return
+        body = self._packer.take_sent(last_frame) if self._packer is not None else None
+        if body is None or _ENGINES_SIZE + len(body) != size:
+            parts[0] = parts[0][_ENGINES_SIZE:]
+            body = b"".join(parts)
+        self._effects.messages.append((originator, Group.ENGINES, body))
 
     def _accept_swapped(self, frame: bytes) -> None:
         """A frame of an originator with the other byte order: this node cannot read its messages."""
@@ -190,7 +205,7 @@ class Assembly:
             end = position + lengths[0]
             parts.append(frame[position:end])
             position, first = end, 1
-            self._deliver_other(originator, b"".join(parts))
+            self._deliver_parts(originator, parts, record.size + lengths[0], frame)
             parts.clear()
             record.size = 0
         if first < count:

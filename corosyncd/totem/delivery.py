@@ -28,7 +28,7 @@ class Delivery:
     def __init__(self, effects: EffectQueue, packer: Packer, statistics: Statistics) -> None:
         self._effects = effects
         self._packer = packer
-        self._assembly = Assembly(effects, statistics)
+        self._assembly = Assembly(effects, statistics, packer)
         self._pending: deque[bytes | Configuration] = deque()
         """The end of the old ring and the new configurations, when a barrier stands among them."""
         self.stopped = False

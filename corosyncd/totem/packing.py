@@ -29,6 +29,9 @@ MESSAGES_A_RUN: Final = 512
 SPLIT_FRACTION: Final = 8
 """A frame with less than 1/8 of its room left is sent as it is, since fragments cost the sender and the receivers time. But only
 if it is as long as the frame before: frames of equal length leave in one system call (segmentation offload)."""
+KEPT_FROM: Final = 64 << 10
+KEPT_MESSAGES: Final = 8
+"""The last few messages of so many bytes are kept until this node delivers them: it need not put them together again."""
 LENGTH_SIZE: Final = 2
 LAST_FRAGMENT_NUMBER: Final = 255
 
@@ -106,7 +109,7 @@ class _SendQueue:
 class Packer:
     """The two send queues of a node, and what makes frames of them."""
 
-    __slots__ = ("_current", "_node_id", "_queues", "_room", "in_use")
+    __slots__ = ("_current", "_kept", "_node_id", "_queues", "_room", "in_use")
 
     def __init__(self, node_id: int, net_mtu: int) -> None:
         self._node_id = node_id
@@ -114,6 +117,8 @@ class Packer:
         self._queues = (_SendQueue(), _SendQueue())
         self.in_use = Queue.SYNC
         self._current = self._queues[Queue.SYNC]
+        self._kept: list[tuple[bytes, bytes]] = []
+        """The last frame of a large message, and the message's body."""
 
     def use(self, queue: Queue) -> None:
         """From now on frames are made of this queue's messages; the other one waits."""
@@ -186,23 +191,36 @@ class Packer:
         only = lengths_layout(1).pack(whole)
         while queued.runs and len(frames) < limit:
             continuation = queued.fragment
-            pieces: tuple[bytes, ...]
+            ended = b""
             if continuation and len(queued.partial) - queued.offset > whole:
                 # Most frames are this, where messages are large.
                 count, room_before = 1, 0
-                pieces = (only, self._next_fragment(queued, whole))
+                pieces = [only, self._next_fragment(queued, whole)]
             else:
+                if len(queued.partial) >= KEPT_FROM:
+                    ended = queued.runs[0].messages[queued.runs[0].index]
                 lengths, parts, room_before = self._fill(queued, room_before)
                 count = len(lengths)
-                pieces = (lengths_layout(count).pack(*lengths), *parts)
+                pieces = [lengths_layout(count).pack(*lengths), *parts]
             # fmt: off
             head = pack(MAGIC, VERSION, mcast, ORDINARY, node, 0, node, seq, this_seqno, representative, sequence, 0, 0,
                         0, 0, queued.fragment, continuation, count)
             # fmt: on
-            frames.append(b"".join((head, *pieces)))
+            frames.append(b"".join([head, *pieces]))
+            if ended:
+                self._kept.append((frames[-1], ended))
+                del self._kept[:-KEPT_MESSAGES]
             seq = (seq + 1) & 0xFFFFFFFF
             this_seqno = (this_seqno + 1) & 0xFFFFFFFF
         return frames
+
+    def take_sent(self, last_frame: bytes) -> bytes | None:
+        """The body of the message that ends in this very frame of ``take``, once; None where it was not kept."""
+        for index, (frame, body) in enumerate(self._kept):
+            if frame is last_frame:
+                del self._kept[: index + 1]
+                return body
+        return None
 
     def _fill(self, queued: _SendQueue, room_before: int) -> tuple[list[int], list[bytes], int]:
         """The chunks of one frame: the last fragment of the partly sent message, whole messages, the first fragment of another.

@@ -99,6 +99,9 @@ class FakeHost:
     def notify(self, client: Client, event: bytes) -> None:
         self.events.append((client, event))
 
+    def notify_in_place(self, client: Client, pieces: Sequence[Buffer]) -> None:
+        self.notify(client, b"".join(pieces))
+
     def disconnect(self, client: Client, reason: str) -> None:
         self.disconnected.append((client, reason))
 

@@ -203,6 +203,17 @@ def test_a_ring_is_refilled_as_soon_as_its_client_has_read_and_not_when_a_timer_
     assert server.backlog.fill(client.connection._event_queue) == 0
 
 
+def test_an_event_in_pieces_waits_where_the_ring_is_full_and_overtakes_none_that_waits(server: _Server, connect: Connect) -> None:
+    client = connect()
+    events = [bytes([number]) * len(EVENT) for number in range(IN_RING + 1)] + [b"small enough to fit"]
+    for event in events:
+        client.connection.notify_in_place((event[:8], memoryview(event)[8:]))
+    for expected in (events[:IN_RING], events[IN_RING:]):
+        assert client._events.read_many(100, 1 << 30) == expected
+        assert client.socket.recv(100) == bytes(len(expected))
+        server.loop.settle()
+
+
 def test_a_client_that_takes_its_wake_ups_before_the_events_waits_for_the_shortest_pause(
     server: _Server, connect: Connect
 ) -> None:

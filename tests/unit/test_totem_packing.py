@@ -26,10 +26,10 @@ LONGEST_BODY = MAXIMUM_MESSAGE - len(packing.GROUP_HEADERS[Group.ENGINES])
 class Receiver:
     """An assembly, and what came out of it."""
 
-    def __init__(self) -> None:
+    def __init__(self, own: Packer | None = None) -> None:
         self.statistics = Statistics()
         self.effects = EffectQueue(9)
-        self.assembly = Assembly(self.effects, self.statistics)
+        self.assembly = Assembly(self.effects, self.statistics, own)
         self.assembly.use(NORMAL_SET)
 
     def accept(self, *frames: bytes) -> list[tuple[int, Group, bytes]]:
@@ -59,6 +59,22 @@ def bodies(messages: list[tuple[int, Group, bytes]]) -> list[bytes]:
 
 
 ENGINES = packing.GROUP_HEADERS[Group.ENGINES]
+
+
+def test_a_node_delivers_its_last_large_messages_without_putting_them_together_again() -> None:
+    sender = packer()
+    sent = [bytes([number]) * packing.KEPT_FROM for number in range(2 + packing.KEPT_MESSAGES)]
+    sender.submit(Group.ENGINES, sent, Queue.NORMAL, 1)
+    delivered = bodies(Receiver(sender).accept(*sender.take(1000, 1, 0, RING)))
+    assert delivered == sent
+    assert [one is other for one, other in zip(delivered, sent, strict=True)] == [False] * 2 + [True] * packing.KEPT_MESSAGES
+
+
+def test_a_node_discards_its_own_large_message_where_all_others_do() -> None:
+    sender = packer()
+    sender.submit(Group.ENGINES, [bytes(packing.KEPT_FROM), b"next"], Queue.NORMAL, 1)
+    frames = sender.take(1000, 1, 0, RING)[1:]
+    assert bodies(Receiver(sender).accept(*frames)) == bodies(Receiver().accept(*frames)) == [b"next"]
 
 
 def test_small_messages_share_a_frame() -> None:

@@ -41,6 +41,8 @@ _FRAGMENTS: Final = frozenset(Fragment)
 
 _COPIED_ONCE: Final = 4096
 """From this many bytes on, a view costs less than the copy that a slice makes."""
+_IN_PLACE: Final = 64 * 1024
+"""From this many bytes on, a copy costs more than a wake-up of its own. Several receivers share one copy while it waits."""
 
 # Whole structures also on errors: C libraries read the other fields without looking at the error first.
 _REFUSED_NAME: Final[dict[int, bytes]] = {
@@ -291,6 +293,10 @@ class CpgEngine(Engine):
         if group is None or not group.receivers or source not in group.nodes:
             return
         head = _DELIVER_HEAD.pack(_DELIVER, _DELIVER_SIZE + length, _OK, name_length, name, length, source, pid)
+        if length >= _IN_PLACE and len(group.receivers) == 1:
+            (client,) = group.receivers
+            self.host.notify_in_place(client, (head, memoryview(message)[_RING_MCAST_DATA:end]))
+            return
         if length < _COPIED_ONCE:
             event = head + message[_RING_MCAST_DATA:end]
         else:
