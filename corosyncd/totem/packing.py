@@ -25,7 +25,8 @@ QUEUE_LIMIT: Final = 128 << 20
 ROUND_TAG: Final = 64
 """Messages with this tag or a higher one belong to the synchronisation in which they were queued."""
 MESSAGES_A_RUN: Final = 512
-"""The memory of sent messages is freed a run at a time: this bounds how many stay."""
+BYTES_A_RUN: Final = 256 << 10
+"""The memory of sent messages is freed a run at a time: these bound what stays."""
 SPLIT_FRACTION: Final = 8
 """A frame with less than 1/8 of its room left is sent as it is, since fragments cost the sender and the receivers time. But only
 if it is as long as the frame before: frames of equal length leave in one system call (segmentation offload)."""
@@ -76,6 +77,9 @@ class _Run:
         costs = accumulate([length + LENGTH_SIZE for length in lengths], initial=start)
         next(costs)
         self.costs += costs
+
+    def is_full(self) -> bool:
+        return len(self.messages) >= MESSAGES_A_RUN or self.costs[-1] >= BYTES_A_RUN
 
     def cost_before(self, index: int) -> int:
         return self.costs[index - 1] if index else 0
@@ -139,7 +143,7 @@ class Packer:
         if queued.cost > QUEUE_LIMIT:
             raise QueueFull(f"{queued.cost} bytes wait in the {queue.name.lower()} queue already")
         run = queued.runs[-1] if queued.runs else None
-        if run is None or run.tag != tag or run.header is not header or len(run.messages) >= MESSAGES_A_RUN:
+        if run is None or run.tag != tag or run.header is not header or run.is_full():
             run = _Run(header, tag)
             queued.runs.append(run)
         first = len(run.messages)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import tracemalloc
 from pathlib import Path
 
 import pytest
@@ -75,6 +76,20 @@ def test_a_node_discards_its_own_large_message_where_all_others_do() -> None:
     sender.submit(Group.ENGINES, [bytes(packing.KEPT_FROM), b"next"], Queue.NORMAL, 1)
     frames = sender.take(1000, 1, 0, RING)[1:]
     assert bodies(Receiver(sender).accept(*frames)) == bodies(Receiver().accept(*frames)) == [b"next"]
+
+
+def test_large_messages_are_freed_when_they_are_sent_although_the_queue_never_runs_empty() -> None:
+    sender = packer(65000)
+    own = Receiver(sender)
+    tracemalloc.start()
+    try:
+        for _ in range(40):
+            sender.submit(Group.ENGINES, [bytes(LONGEST_BODY)], Queue.NORMAL, 1)
+            own.accept(*sender.take(sender.backlog() - 2, 1, 0, RING))
+        held, _peak = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert held < 5 * LONGEST_BODY
 
 
 def test_small_messages_share_a_frame() -> None:
