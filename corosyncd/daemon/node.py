@@ -42,6 +42,8 @@ FEW_FRAMES: Final = 2
 """Frames of a visit whose deliveries may come before their sending."""
 FULL_COLLECTION: Final = 200
 """Checks between two collections of the whole young heap; the others collect its youngest generation."""
+TIMER_ROUNDING: Final = 0.0006
+"""Seconds. uvloop rounds to milliseconds: a timer that it rounds down comes early, again and again until its clock has moved."""
 WATCH_PERIODS: Final = 2
 """Checks of the driver's own scheduling within the shortest pause that it must notice."""
 
@@ -425,4 +427,4 @@ class Node:
                 return  # a timer that fires early only looks again
             self._timer.cancel()
         self._timer_at = due
-        self._timer = self._loop.call_at(due, self._on_timer)
+        self._timer = self._loop.call_at(due + TIMER_ROUNDING if due > now else due, self._on_timer)
