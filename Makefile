@@ -84,7 +84,7 @@ mutate: $(STAMP)  ## change the code at random places, and list the changes that
 	$(BIN)/python -m tests.mutation --module '$(MODULE)' --seconds $(SECONDS) --seed $(or $(SEED),1)
 
 bench: $(COMPILED)  ## clusters of corosyncd, pure and compiled, and of Corosync in turn, same C programs: needs what interop needs, and gcc
-	$(BIN)/python -m bench --compiled $(COMPILED)
+	$(BIN)/python -m bench --compiled $(COMPILED) --rings udpu knet encrypted wide
 
 failover: $(STAMP)  ## kill daemons of corosyncd and of upstream in turn: how soon the others go on (about 15 minutes)
 	$(BIN)/python -m bench.failover

@@ -32,6 +32,8 @@ WIDE: Final = Window("wide", "udpu, window_size 300, max_messages 150", {"window
 WINDOWS: Final = (UDPU, KNET, ENCRYPTED, WIDE)
 USUAL: Final = (UDPU, KNET, ENCRYPTED)
 """What is measured unless others are asked for."""
+AT_REST: Final = (UDPU, ENCRYPTED)
+"""Where the start and the idle node are measured, too."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,9 +53,9 @@ FIGURES: Final = (
     Figure("round_trip_p99", "round trip of a message, 99th percentile, µs"),
     Figure("cmap_p50", "cmap_get, median, µs", windows=(UDPU,)),
     Figure("notification_p50", "cmap_set until its notification, median, µs", windows=(UDPU,)),
-    Figure("idle_cpu", "processor time of an idle node, % of a core", 2, windows=(UDPU,)),
-    Figure("memory", "memory of an idle node, MB", 1, windows=(UDPU,)),
-    Figure("start_cpu", "processor time of a start, ms", windows=(UDPU,)),
+    Figure("idle_cpu", "processor time of an idle node, % of a core", 2, windows=AT_REST),
+    Figure("memory", "memory of an idle node, MB", 1, windows=AT_REST),
+    Figure("start_cpu", "processor time of a start, ms", windows=AT_REST),
 )
 
 Samples = dict[tuple[str, str, str], list[float]]

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
-from bench.figures import COMPILED, PURE, UDPU, UPSTREAM, Window
+from bench.figures import AT_REST, COMPILED, PURE, UDPU, UPSTREAM, Window
 from bench.programs import BenchError, Client, Programs
 from bench.usage import processor_share, processor_time, proportional_set_size
 from corosynclab import DEADLINE, Lab, LabError, Node, wait_until
@@ -100,8 +100,10 @@ def measure(ring: Cluster, programs: Programs, plan: Plan) -> Measured:
         # leave little to the programs: its usual state is what comes after that.
         wait_until(lambda: True not in ring.realtime(), "the end of the start", ring.lab.logs)
     figures = {}
+    if ring.window in AT_REST:
+        figures = {"start_cpu": start * 1000} | _idle(ring, plan.idle_seconds)
     if ring.window is UDPU:
-        figures = {"start_cpu": start * 1000} | _idle(ring, plan.idle_seconds) | _map(ring, programs, plan.load_seconds)
+        figures |= _map(ring, programs, plan.load_seconds)
     small = run_load(ring, programs, "throughput", SMALL, plan.load_seconds)
     bulk = run_load(ring, programs, "throughput", BULK, plan.load_seconds)
     round_trip = run_load(ring, programs, "latency", SMALL, plan.round_trips)
