@@ -24,7 +24,7 @@ BLOCK: Final = 16
 _INNER: Final = bytes(byte ^ 0x36 for byte in range(256))
 _OUTER: Final = bytes(byte ^ 0x5C for byte in range(256))
 _PADDING: Final = [bytes((count,)) * count for count in range(BLOCK + 1)]
-_equal: Final = hmac.compare_digest
+_compare_digest: Final = hmac.compare_digest
 
 IN_CLEAR: Final = bytes(16)
 """The mark of packets that are not sealed."""
@@ -99,7 +99,7 @@ class Crypto:
         bodies: list[bytes | None] = []
         for datagram in datagrams:
             body = datagram[:-size]
-            genuine = len(datagram) > size and _equal(self._digest(body), datagram[-size:])
+            genuine = len(datagram) > size and _compare_digest(self._digest(body), datagram[-size:])
             bodies.append(body if genuine else None)
         if self._decrypt is None:
             return bodies

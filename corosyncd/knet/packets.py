@@ -25,7 +25,7 @@ DATA: Final = Struct(">BBHxxHBxBBBb")
 """version, type, source host, sequence, compression, to all hosts, number of fragments, fragment, channel."""
 NUMBER_AT: Final = 12
 """Where a fragment has its number; what stands before it is the same in all fragments of a message."""
-PAYLOAD_AT: Final = 14
+PAYLOAD_AT: Final[int] = DATA.size
 _NUMBERED: Final = [bytes((number, 0)) for number in range(256)]
 """The rest of a fragment's header: its number, and channel 0."""
 PING: Final = Struct(">BBHxxB16sHB")
