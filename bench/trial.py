@@ -12,7 +12,7 @@ from typing import Any, Final
 from bench.figures import AT_REST, COMPILED, PURE, UDPU, UPSTREAM, Window
 from bench.programs import BenchError, Client, Programs
 from bench.usage import processor_share, processor_time, proportional_set_size
-from corosynclab import DEADLINE, Lab, LabError, Node, wait_until
+from corosynclab import DEADLINE, Lab, Node, wait_until
 from corosynclab.node import PACKAGES
 
 SENDER: Final = 1
@@ -55,8 +55,8 @@ class Cluster:
         """Until all nodes are members of one ring. Raises LabError, also where another build runs than should."""
         self.lab.wait_ring(NODES)
         kind = {PURE: "corosyncd runs as pure Python", COMPILED: "corosyncd runs compiled"}.get(self.side, "")
-        if any(kind not in node.written() for node in self.lab):
-            raise LabError(f"no {kind!r} in the log of the side {self.side}")
+        for node in self.lab:
+            node.wait_logged(kind)
 
     def daemon(self, number: int) -> frozenset[int]:
         """All processes of a node's daemon."""

@@ -167,7 +167,7 @@ class Node:
         return self.output.read_text(errors="replace") if self.output.exists() else ""
 
     def logged(self, text: str) -> int:
-        """How often a text stands in the log."""
+        """How often a text stands in the log now. Another process writes it, a little late: see ``wait_logged``."""
         return self.written().count(text)
 
     def wait_logged(self, text: str, count: int = 1) -> None:

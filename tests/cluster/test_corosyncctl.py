@@ -15,7 +15,7 @@ import pytest
 
 from corosyncctl.snapshot import take
 from corosyncctl.tool import Failed
-from corosynclab import DEADLINE, Lab, Node
+from corosynclab import DEADLINE, Lab, Node, wait_until
 
 NODES = [("node1", True, 1), ("node2", True, 1), ("node3", True, 1)]
 NO_KEY = "corosyncctl: there is no key example.answer; corosyncctl map list shows all\n"
@@ -203,6 +203,8 @@ def test_without_one_node_and_then_without_two(cluster: Lab) -> None:
 
 
 def test_the_flight_record(cluster: Lab) -> None:
+    record = cluster[1].state / "fdata-events-0.jsonl"
+    wait_until(lambda: record.read_text().count("within the primary component") >= 2, "the last line's record", cluster[1].log)
     status, text = ctl(cluster[1], "events --since 1h --json")
     events = [json.loads(line) for line in text.splitlines()]
     assert status == 0

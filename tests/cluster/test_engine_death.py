@@ -225,12 +225,12 @@ def test_a_ring_is_formed_although_an_engine_dies_in_the_middle_of_its_synchroni
         for cpg in members.values():
             wait_group(cpg, ALL)
         engine = struck.pid_of("cpg")
-        rings = struck.logged("A new membership")
+        rings = struck.logged(f"Members left: {lost.number}")
         deaths = struck.logged("Engine cpg has died")
         # Stopped before the ring without the lost node is formed, it keeps that ring's synchronisation open until it is dead.
         os.kill(engine, signal.SIGSTOP)
         lost.kill()
-        struck.wait_logged("A new membership", rings + 1)
+        struck.wait_logged(f"Members left: {lost.number}", rings + 1)
         lost.start()
         with suppress(ProcessLookupError):  # On a slow machine the progress rule was quicker.
             os.kill(engine, signal.SIGKILL)

@@ -175,7 +175,7 @@ def test_a_reload_takes_nodes_in_and_out_and_neither_moves_nor_renames_one() -> 
             cfg.reload_configuration()
         with cluster[1].connect(Cmap) as cmap:
             assert cmap.get("nodelist.node.1.ring0_addr") == cluster[2].address
-        assert cluster[1].logged("new config has different address for link 0 (addr changed from 127.0.0.2 to 127.0.0.77)")
+        cluster[1].wait_logged("new config has different address for link 0 (addr changed from 127.0.0.2 to 127.0.0.77)")
         write(entries[0], {**entries[1], "nodeid": 20})
         for node in old:
             with node.connect(Cfg) as cfg, pytest.raises(InvalidParameter):

@@ -38,6 +38,7 @@ def test_hup_to_all_processes_of_a_node_makes_every_node_reload_and_nothing_dies
             send(pid, *REQUESTS)
         for node in cluster:
             node.wait_logged("Configuration was reloaded: totem.token = 5000")
+            node.wait_logged("Config reload requested by node 1")
             assert node.logged("Config reload requested by node 1") == 1
         one.wait_logged("SIGUSR2 has no effect")
         assert family.items() <= one.processes().items()

@@ -50,7 +50,9 @@ def check_death(lab: Lab, target: int, corosyncd: Collection[int]) -> None:
     lab.wait_ring(survivors)
     reporters = [number for number in survivors if number in corosyncd]
     assert sum(statistic(lab[number], "totem.early_suspicions") for number in reporters) >= 1
-    assert any(f"node {target} {EARLY}" in lab[number].log(400) for number in reporters)
+    wait_until(
+        lambda: any(lab[number].logged(f"node {target} {EARLY}") for number in reporters), "the suspicion's line", lab.logs
+    )
     for number in survivors:
         entered, lost, timeouts = before[number]
         assert ring_counters(lab[number]) == (entered + 1, lost, timeouts), lab[number].log()

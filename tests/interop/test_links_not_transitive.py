@@ -39,7 +39,7 @@ def heal(lab: Lab) -> None:
 def wait_named(node: Node) -> None:
     """Until the node has the pair in its statistics and in its log."""
     wait_until(lambda: statistic(node, f"{PAIR}.backoff"), f"node {node.number}: the broken pair", explain=node.log)
-    assert NAMED in node.log(400)
+    node.wait_logged(NAMED)
 
 
 def ring_id(node: Node) -> str:

@@ -181,6 +181,7 @@ def test_a_program_with_many_user_ids_of_one_group_ends_two_engines_and_never_th
         for number in range(1, DEATH_LIMIT + 2):
             cut_own_files(node.instance, STRANGER + number, STRANGER)
             node.connect(Cpg).close()
-        assert node.logged("Engine cpg has died") == 2
         assert status_for(node.instance, STRANGER - 1, STRANGER) is Status.ACCESS
         assert status_for(node.instance, STRANGER, STRANGER) is Status.OK  # Named itself, and not by its group alone.
+        assert node.stop() == 0  # The log is complete then.
+        assert node.logged("Engine cpg has died") == 2
