@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any, Final, get_args, get_type_hints
 
-from msgpack import Packer
+from msgpack import Packer, unpackb
 
 from corosyncd.icmap.changes import KeyChange, KeyOperation
 from corosyncd.icmap.values import Value
@@ -110,7 +110,6 @@ class Codec:
     def __init__(self, messages: Any, carrier: type) -> None:
         """``messages`` is a union of ``corosyncd.link.messages``, and ``carrier`` the one among them that has bodies."""
         self._numbers = {message: number for number, message in enumerate(get_args(messages), 1)}
-        self.carrier = self._numbers[carrier]
         self._layouts = {
             number: (message, [_READERS[hint] for hint in get_type_hints(message, include_extras=True).values()])
             for message, number in self._numbers.items()
@@ -123,9 +122,10 @@ class Codec:
         writer = _WRITERS.get(kind)
         return pack([self._numbers[kind], *(message if writer is None else writer(message))])
 
-    def decode(self, entry: Any) -> Any:
-        """The message of an entry that msgpack has read. Raises ValueError."""
+    def decode(self, content: bytes) -> Any:
+        """The message that ``encode`` has written. Raises ValueError."""
         try:
+            entry = unpackb(content, unicode_errors="surrogateescape")
             kind, readers = self._layouts[entry[0]]
             if kind is Hello:
                 entry = [0, *[entry[1][name] for name in Hello._fields]]

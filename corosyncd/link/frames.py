@@ -1,12 +1,11 @@
-"""Frames of a link: a msgpack head with messages, and the raw bodies of ring messages behind it.
+"""Frames of a link: the ring id that the sender saw last, and entries behind it.
 
-    u32 length of the head | msgpack [representative, sequence, [entry, ...]] | body | body | ...
+    frame:  u32 0 | u32 representative | u64 sequence | entry | entry | ...
+    entry:  u32 length of the content | i32 kind | u32 source | content
 
-The first two numbers are the ring id that the sender saw last. An entry is a message as ``codec`` writes it. Only DELIVER (to an
-engine) and MULTICAST (to the executive) own bodies, in their order; the entry has the lengths:
-
-    [DELIVER, [source, function, length, source, function, length, ...]]
-    [MULTICAST, class, [length, ...]]
+The content of the kind CODED is a message as ``codec`` writes it. Any other is a ring message as it stands. On its way to an
+engine the kind is its function and the source its node; on its way to the executive the kind is its MulticastClass. Ring messages
+that follow each other are read as one ``Deliver`` or ``Multicast``.
 
 A frame that is too large for its link's ring travels in parts, which follow each other without a gap:
 
@@ -16,14 +15,12 @@ A frame that is too large for its link's ring travels in parts, which follow eac
 from __future__ import annotations
 
 import struct
-from collections.abc import Sequence
 from functools import lru_cache
 from typing import Any, Final, NamedTuple
 
-from msgpack import Packer, unpackb
-
-from corosyncd.link.codec import TO_ENGINE, Codec, pack
+from corosyncd.link.codec import TO_ENGINE, Codec
 from corosyncd.link.messages import Deliver, Multicast
+from corosyncd.named_tuples import maker
 from corosyncd.totem.events import RingId
 
 Buffer = bytes | bytearray | memoryview
@@ -31,18 +28,19 @@ Buffer = bytes | bytearray | memoryview
 FRAME_BYTES: Final = 256 * 1024
 """A frame of several entries is closed before it grows past this: two frames never fill a ring."""
 FRAME_MESSAGES: Final = 1024
-"""Most ring messages in one frame, so that one frame is a bounded piece of work for its receiver."""
+"""Most messages in one frame, so that one frame is a bounded piece of work for its receiver."""
 LARGEST_FRAME: Final = 1024 * 1024 + 64 * 1024
 """A single entry may be this large, its body included: the largest ring message (1 MiB) and what describes it."""
 
 PART: Final = b"\xff\xff\xff\xff"
-"""In the place of a head's length, which is never so large."""
+CODED: Final = -1
 
-_PACKER: Final = Packer()
-_HEAD_LENGTH: Final = struct.Struct("=I")
+HEAD: Final = struct.Struct("=4xIQ")
+HEAD_SIZE: Final[int] = HEAD.size
+ENTRY: Final = struct.Struct("=IiI")
+ENTRY_SIZE: Final[int] = ENTRY.size
 _PART_HEAD: Final = struct.Struct("=4sI")
-_MAXIMUM_NODE_ID: Final = 0xFFFFFFFF
-_MAXIMUM_SEQUENCE: Final = 0xFFFFFFFFFFFFFFFF
+_unpack_entry: Final = ENTRY.unpack_from
 
 
 class Frame(NamedTuple):
@@ -52,67 +50,47 @@ class Frame(NamedTuple):
     messages: list[Any]
 
 
-@lru_cache(maxsize=16)
-def _head_start(ring_id: RingId, entries: int) -> bytes:
-    array = _PACKER.pack_array_header
-    return b"".join((array(3), pack(ring_id[0]), pack(ring_id[1]), array(entries)))
+_frame: Final = maker(Frame)
+_deliver: Final = maker(Deliver)
+_multicast: Final = maker(Multicast)
 
 
-@lru_cache(maxsize=1, typed=True)
-def _ring_id(representative: object, sequence: object) -> RingId:
-    if type(representative) is not int or type(sequence) is not int:
-        raise TypeError("a ring id is two numbers")
-    if not (0 <= representative <= _MAXIMUM_NODE_ID and 0 <= sequence <= _MAXIMUM_SEQUENCE):
-        raise ValueError("no ring id")
-    return RingId(representative, sequence)
-
-
-def pack_head(ring_id: RingId, entries: Sequence[bytes]) -> bytes:
-    """The length word and the head of a frame, from entries as msgpack."""
-    head = _head_start(ring_id, len(entries)) + b"".join(entries)
-    return _HEAD_LENGTH.pack(len(head)) + head
+@lru_cache(maxsize=1)
+def _ring_id(head: bytes) -> RingId:
+    if len(head) < HEAD_SIZE:
+        raise ValueError("a frame ends inside its head")
+    return RingId(*HEAD.unpack(head))
 
 
 def decode(chunk: bytes, codec: Codec) -> Frame:
     """The frame that a chunk of the ring is. Raises ValueError for what no correct peer writes."""
-    if len(chunk) < _HEAD_LENGTH.size:
-        raise ValueError("a frame ends inside its length word")
-    offset: int = _HEAD_LENGTH.size + _HEAD_LENGTH.unpack_from(chunk)[0]
-    if offset > len(chunk):
-        raise ValueError("a frame ends inside its head")
-
-    try:
-        representative, sequence, entries = unpackb(chunk[_HEAD_LENGTH.size : offset], unicode_errors="surrogateescape")
-        ring_id = _ring_id(representative, sequence)
-        messages: list[Any] = []
-        for entry in entries:
-            if entry[0] != codec.carrier:
-                messages.append(codec.decode(entry))
-                continue
-            words: list[int] = entry[-1]
-            if codec is TO_ENGINE:
+    ring_id = _ring_id(chunk[:HEAD_SIZE])
+    messages: list[Any] = []
+    batch: list[Any] = []
+    end, before = HEAD_SIZE, CODED
+    while end < len(chunk):
+        start = end + ENTRY_SIZE
+        if start > len(chunk):
+            raise ValueError("a frame ends inside the head of an entry")
+        entry: tuple[int, int, int] = _unpack_entry(chunk, end)
+        length, kind, source = entry
+        end = start + length
+        if end > len(chunk) or kind < CODED:
+            raise ValueError(f"an entry of kind {kind} ends at byte {end} of a frame of {len(chunk)}")
+        if kind == CODED:
+            messages.append(codec.decode(chunk[start:end]))
+        elif codec is TO_ENGINE:
+            if before == CODED:
                 batch = []
-                for index in range(0, len(words), 3):
-                    batch.append((words[index], words[index + 1], _body(chunk, offset, words[index + 2])))
-                    offset += words[index + 2]
-                messages.append(Deliver(batch))
-            else:
-                bodies = []
-                for length in words:
-                    bodies.append(_body(chunk, offset, length))
-                    offset += length
-                messages.append(Multicast(entry[1], bodies))
-    except (LookupError, TypeError, ValueError) as error:
-        raise ValueError(f"the head of a frame cannot be read: {error}") from error
-    if offset != len(chunk):
-        raise ValueError(f"the messages of a frame own {offset} bytes of its {len(chunk)}")
-    return Frame(ring_id, messages)
-
-
-def _body(chunk: bytes, offset: int, length: int) -> bytes:
-    if length < 0:
-        raise ValueError("a body of negative length")
-    return chunk[offset : offset + length]
+                messages.append(_deliver((batch,)))
+            batch.append((source, kind, chunk[start:end]))
+        else:
+            if before != kind:
+                batch = []
+                messages.append(_multicast((kind, batch)))
+            batch.append(chunk[start:end])
+        before = kind
+    return _frame((ring_id, messages))
 
 
 def split(frame: bytes, largest: int) -> list[Buffer]:

@@ -2,27 +2,29 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from typing import Any
 
-from msgpack import unpackb
-
-from corosyncd.link.codec import TO_ENGINE, Codec, pack
-from corosyncd.link.frames import pack_head
+from corosyncd.link.codec import Codec
+from corosyncd.link.frames import CODED, ENTRY, HEAD
 from corosyncd.link.messages import Deliver, Multicast
 from corosyncd.totem.events import RingId
 
 
-def entry_of(codec: Codec, message: Any) -> tuple[list[Any], list[bytes]]:
-    """How a message stands in a frame's head, and its bodies."""
+def entry(content: bytes, kind: int = CODED, source: int = 0) -> bytes:
+    """An entry of a frame."""
+    return ENTRY.pack(len(content), kind, source) + content
+
+
+def entries_of(codec: Codec, message: Any) -> bytes:
+    """How a message stands in a frame."""
     if isinstance(message, Multicast):
-        return [codec.carrier, message.kind, [len(body) for body in message.bodies]], message.bodies
-    if isinstance(message, Deliver) and codec is TO_ENGINE:
-        words = [word for source, function, body in message.messages for word in (source, function, len(body))]
-        return [codec.carrier, words], [body for _source, _function, body in message.messages]
-    return unpackb(codec.encode(message), unicode_errors="surrogateescape"), []
+        return b"".join(entry(body, message.kind) for body in message.bodies)
+    if isinstance(message, Deliver):
+        return b"".join(entry(body, function, source) for source, function, body in message.messages)
+    return entry(codec.encode(message))
 
 
-def frame_of(ring_id: RingId, entries: Iterable[Any], bodies: Sequence[bytes] = ()) -> bytes:
-    """A frame with these entries in its head."""
-    return pack_head(ring_id, [pack(entry) for entry in entries]) + b"".join(bodies)
+def frame_of(ring_id: RingId, entries: Iterable[bytes]) -> bytes:
+    """A frame with these entries."""
+    return HEAD.pack(*ring_id) + b"".join(entries)

@@ -70,7 +70,7 @@ MESSAGES_TO_EXECUTIVE = [
     ids=lambda value: type(value).__name__,
 )
 def test_a_message_comes_back_as_it_was(codec: Codec, message: Any) -> None:
-    again = codec.decode(unpackb(codec.encode(message)))
+    again = codec.decode(codec.encode(message))
     assert type(again) is type(message)
     assert again == message
 
@@ -79,7 +79,7 @@ def test_a_message_comes_back_as_it_was(codec: Codec, message: Any) -> None:
 def test_the_keys_of_a_connection_are_not_interned(kind: Any) -> None:
     """Python 3.12 keeps interned strings for ever, and each connection has other keys."""
     interned = sys.intern("stats.ipcs.service2.9.0x1.sent")
-    (name,) = TO_ENGINE.decode(unpackb(TO_ENGINE.encode(kind(1, {interned: uint64(7)})))).values
+    (name,) = TO_ENGINE.decode(TO_ENGINE.encode(kind(1, {interned: uint64(7)}))).values
     assert name == interned
     assert name is not interned
 
@@ -99,7 +99,7 @@ def test_text_that_is_not_utf8_survives_as_the_bytes_it_came_from() -> None:
     message = messages.Fatal(255, b"killed by \xff\xfe".decode("utf-8", "surrogateescape"))
     encoded = TO_EXECUTIVE.encode(message)
     assert encoded.endswith(b"killed by \xff\xfe")
-    assert TO_EXECUTIVE.decode(unpackb(encoded, unicode_errors="surrogateescape")) == message
+    assert TO_EXECUTIVE.decode(encoded) == message
 
 
 HELLO_FIELDS = HELLO._asdict()
@@ -143,6 +143,6 @@ for _ in range(400):
     ids=lambda entry: str(entry)[:30],
 )
 def test_an_entry_that_is_no_message_is_refused(entry: Any) -> None:
-    sent = unpackb(pack(entry), strict_map_key=False)
+    sent = pack(entry)
     with pytest.raises(ValueError, match="no message"):
         TO_EXECUTIVE.decode(sent)

@@ -15,7 +15,7 @@ from hypothesis import strategies as st
 from corosyncd.link.codec import TO_ENGINE, TO_EXECUTIVE, Codec
 from corosyncd.link.frame_writer import FrameWriter
 from corosyncd.link.frames import decode
-from corosyncd.link.messages import Credit, Deliver, Multicast, SaveState, ToEngine
+from corosyncd.link.messages import Credit, Deliver, Multicast, Ready, SaveState, ToEngine
 from corosyncd.totem.events import RingId
 
 ring_ids = st.builds(RingId, st.integers(0, 2**32 - 1), st.integers(0, 2**64 - 1))
@@ -84,31 +84,38 @@ def test_a_frame_with_bytes_changed_is_refused_or_decoded_within_its_bounds(data
     )
 
 
-def packed(head: Any, behind: bytes = b"") -> bytes:
-    raw = msgpack.packb(head)
-    return struct.pack("=I", len(raw)) + raw + behind
+def packed(content: Any) -> bytes:
+    raw = msgpack.packb(content)
+    return EMPTY + struct.pack("=IiI", len(raw), -1, 0) + raw
 
 
+EMPTY = struct.pack("=4xIQ", 1, 2)
+
+
+def test_the_layout() -> None:
+    assert encode(RingId(1, 2), [Deliver([(7, 3, b"abc")])]) == EMPTY + struct.pack("=IiI", 3, 3, 7) + b"abc"
+    assert decode(packed([2]), TO_EXECUTIVE) == ((1, 2), [Ready()])
+
+
+@pytest.mark.parametrize("codec", [TO_ENGINE, TO_EXECUTIVE])
 @pytest.mark.parametrize(
-    ("chunk", "codec"),
+    "chunk",
     [
-        (b"", TO_ENGINE),
-        (b"\x05\0\0\0abcd", TO_ENGINE),
-        (packed([1, 2]), TO_ENGINE),
-        (packed([2**32, 2, []]), TO_ENGINE),
-        (packed([1, -1, []]), TO_ENGINE),
-        (packed([True, 1, []]), TO_ENGINE),
-        (packed([1, 2, [[]]]), TO_ENGINE),
-        (packed([1, 2, [["x"]]]), TO_ENGINE),
-        (packed([1, 2, []], b"surplus"), TO_ENGINE),
-        (packed([1, 2, [[1, [5, 0, 4]]]], b"abc"), TO_ENGINE),
-        (packed([1, 2, [[1, [5, 0, -1]]]]), TO_ENGINE),
-        (packed([1, 2, [[1, [5, 0]]]]), TO_ENGINE),
-        (packed([1, 2, [[1, 5, 0, 0]]]), TO_ENGINE),
-        (packed([1, 2, [[3, 0, [2**62, 1]]]], b"abc"), TO_EXECUTIVE),
-        (packed([1, 2, [[3, 0, 3]]], b"abc"), TO_EXECUTIVE),
-        (packed([1, 2, [[3, 0]]]), TO_EXECUTIVE),
-        (packed([1, 2, [[20, {(1): 2}]]]), TO_EXECUTIVE),
+        b"",
+        EMPTY[:-1],
+        EMPTY + bytes(11),
+        EMPTY + struct.pack("=IiI", 4, 0, 5) + b"abc",
+        EMPTY + struct.pack("=IiI", 2, 0, 5) + b"abc",
+        EMPTY + struct.pack("=IiI", 2**32 - 1, 0, 5) + b"abc",
+        EMPTY + struct.pack("=IiI", 3, -2, 5) + b"abc",
+        EMPTY + struct.pack("=IiI", 0, -1, 0),
+        EMPTY + struct.pack("=IiI", 3, -1, 0) + b"abc",
+        packed(1),
+        packed([]),
+        packed(["x"]),
+        packed([1, [5, 0, 4]]),
+        packed([3, 0, [1]]),
+        packed([20, {1: 2}]),
     ],
 )
 def test_a_malformed_frame_is_refused(chunk: bytes, codec: Codec) -> None:

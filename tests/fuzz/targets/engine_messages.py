@@ -17,7 +17,7 @@ from corosyncd.icmap.values import text, uint32, uint64
 from corosyncd.link import messages
 from corosyncd.link.codec import TO_EXECUTIVE, pack
 from corosyncd.link.frames import decode
-from tests.fuzz.link_frames import entry_of, frame_of
+from tests.fuzz.link_frames import entry, frame_of
 from tests.fuzz.pieces import cut, joined
 from tests.fuzz.target import LARGEST_INPUT, claim
 from tests.fuzz.targets.executive import RING, WORDS_LIMIT, configured_node
@@ -62,7 +62,7 @@ SAID: Final[tuple[messages.ToExecutive, ...]] = (
     messages.AdmissionOpened(),
 )
 """Every message, with arguments as engines give them."""
-READY, MULTICAST = 2, TO_EXECUTIVE.carrier
+READY, MULTICAST = 2, 3
 
 
 class EngineMessagesTarget:
@@ -73,12 +73,12 @@ class EngineMessagesTarget:
 
     def __init__(self) -> None:
         self.dropped: Counter[str] = Counter()
-        entries = [entry_of(TO_EXECUTIVE, message)[0] for message in SAID]
+        entries = [_word_of(message) for message in SAID]
         self.seeds = [
             bytes((engine, flags)) + joined(map(_packed, words))
             for engine in range(5)
             for flags in (0, IN_A_ROUND)
-            for words in (*([entry] for entry in entries), entries[-12:-10], entries[:12])
+            for words in (*([word] for word in entries), entries[-12:-10], entries[:12])
         ]
 
     def run(self, data: bytes) -> None:
@@ -87,7 +87,7 @@ class EngineMessagesTarget:
             return
         words = [_word(piece) for piece in cut(data[HEAD:], WORDS_EACH)]
         ring_id = FOREIGN if data[1] & OF_ANOTHER_RING else RING
-        chunk = frame_of(ring_id, words, _bodies(words))
+        chunk = frame_of(ring_id, map(_entries, words))
         node = configured_node(in_a_round=bool(data[1] & IN_A_ROUND))
         engine = list(node.engines.values())[data[0] % len(node.engines)]
         node.send(node.engines["cmap"], messages.RequestStatistics(1))
@@ -108,7 +108,7 @@ def _word(piece: bytes) -> list[Any]:
     kind = piece[0] if piece else READY
     word = [kind, *map(_argument, cut(piece[1:], ARGUMENTS_EACH))]
     fits = len(word) == 3 and type(word[2]) is list and all(type(size) is int and 0 <= size < LARGEST_INPUT for size in word[2])
-    if kind == MULTICAST and not fits:
+    if kind == MULTICAST and not (fits and type(word[1]) is int and 0 <= word[1] < 1 << 31):
         return [kind, 0, []]  # No frame: its bodies would not be where it says.
     return word
 
@@ -122,9 +122,16 @@ def _argument(piece: bytes) -> Any:
         return None
 
 
-def _bodies(words: list[list[Any]]) -> list[bytes]:
-    sizes = [size for word in words if word[0] == MULTICAST for size in word[2]]
-    return [BODY[:size].ljust(size, b"x") for size in sizes]
+def _word_of(message: Any) -> Any:
+    if isinstance(message, messages.Multicast):
+        return [MULTICAST, message.kind, [len(body) for body in message.bodies]]
+    return _argument(TO_EXECUTIVE.encode(message))
+
+
+def _entries(word: list[Any]) -> bytes:
+    if word[0] == MULTICAST:
+        return b"".join(entry(BODY[:size].ljust(size, b"x"), word[1]) for size in word[2])
+    return entry(pack(word))
 
 
 def _go_on(node: ScriptedNode) -> None:

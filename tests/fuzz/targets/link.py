@@ -10,7 +10,7 @@ from corosyncd.link import messages
 from corosyncd.link.codec import TO_ENGINE, TO_EXECUTIVE
 from corosyncd.link.frames import decode
 from corosyncd.totem.events import RingId
-from tests.fuzz.link_frames import entry_of, frame_of
+from tests.fuzz.link_frames import entries_of, frame_of
 from tests.fuzz.target import claim
 from tests.fuzz.targets.engine_messages import SAID
 
@@ -33,9 +33,9 @@ class LinkTarget:
         self.dropped: Counter[str] = Counter()
         self.seeds = []
         for direction, told in enumerate((TOLD, SAID)):
-            entries = [entry_of(CODECS[direction], message) for message in told]
-            alone = [frame_of(RingId(1, 4), [entry], bodies) for entry, bodies in entries]
-            together = frame_of(RingId(1, 4), [entry for entry, _ in entries], [body for _, bodies in entries for body in bodies])
+            entries = [entries_of(CODECS[direction], message) for message in told]
+            alone = [frame_of(RingId(1, 4), [entry]) for entry in entries]
+            together = frame_of(RingId(1, 4), entries)
             self.seeds += [bytes((direction,)) + chunk for chunk in (*alone, together)]
 
     def run(self, data: bytes) -> None:
@@ -48,6 +48,5 @@ class LinkTarget:
         except ValueError as error:
             self.dropped[type(error).__name__] += 1
             return
-        entries = [entry_of(codec, message) for message in frame.messages]
-        chunk = frame_of(frame.ring_id, [entry for entry, _ in entries], [body for _, bodies in entries for body in bodies])
+        chunk = frame_of(frame.ring_id, [entries_of(codec, message) for message in frame.messages])
         claim(decode(chunk, codec) == frame, "a frame is read as it was written")
