@@ -27,7 +27,7 @@ HOT = {
     "corosyncd/link": "codec frame_writer frames link loop",
     "corosyncd/engines": "admission calls host timers wire",
     # The engine that carries programs' messages, and the shared memory through which they come and go.
-    "corosyncd/engines/cpg": "connection engine wire",
+    "corosyncd/engines/cpg": "connection engine processes wire",
     # The map: reading it, changing it, telling who tracks it.
     "corosyncd/engines/cmap": "connection engine notifier tracking",
     "corosyncd/icmap": "config_map rules trackers",

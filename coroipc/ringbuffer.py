@@ -66,7 +66,7 @@ LONGEST_PREFIX: Final = 254
 LARGEST_FILE: Final = 32 << 20
 """Bytes of a ring's file that a client maps: twice the largest that corosyncd makes."""
 
-_CHUNK_HEADER: Final = struct.Struct("=II")
+_pack_chunk_header: Final = struct.Struct("=II").pack
 _PADDING: Final = (b"", b"\0\0\0", b"\0\0", b"\0")
 
 _Characters = ctypes.Array[ctypes.c_char]
@@ -244,7 +244,6 @@ class RingBuffer:
         words = 0
         count = 0
         parts: list[Buffer] = []
-        pack = _CHUNK_HEADER.pack
         for chunk in chunks:
             size = len(chunk)
             if size + FREE_MARGIN > free:
@@ -254,13 +253,12 @@ class RingBuffer:
             if size == 0:
                 raise ValueError("an empty chunk cannot be told from none")
             length = 2 + ((size + 3) >> 2)
+            parts.append(_pack_chunk_header(size, COMMITTED))
             if size < DIRECT_COPY_SIZE:
-                parts.append(pack(size, COMMITTED))
                 parts.append(chunk)
                 if size & 3:
                     parts.append(_PADDING[size & 3])
             else:
-                parts.append(pack(size, COMMITTED))
                 position = self._copy_in(self._copy_in(position, b"".join(parts)), chunk)
                 parts = [_PADDING[size & 3]]
             free -= length * 4

@@ -12,6 +12,7 @@ import ctypes
 import errno
 import os
 import time
+from collections.abc import Callable
 from struct import Struct
 from typing import Any, Final, Protocol
 
@@ -20,8 +21,8 @@ SEMAPHORE_SIZE: Final = 32
 
 # PyDLL keeps the interpreter lock: three times faster than CDLL, and right for calls that never sleep.
 _quick = ctypes.PyDLL(None)
-_sem_post: Final = _quick["sem_post"]
-_sem_trywait: Final = _quick["sem_trywait"]
+_sem_post: Final[Callable[[object], int]] = _quick["sem_post"]
+_sem_trywait: Final[Callable[[object], int]] = _quick["sem_trywait"]
 _sem_getvalue: Final = _quick["sem_getvalue"]
 _sem_init: Final = _quick["sem_init"]
 _sem_destroy: Final = _quick["sem_destroy"]
@@ -100,7 +101,7 @@ class ProcessSharedSemaphore:
                 raise SemaphoreOverflow
 
     def try_wait(self) -> bool:
-        return bool(_sem_trywait(self._reference) == 0)
+        return _sem_trywait(self._reference) == 0
 
     def take(self, count: int) -> int:
         reference = self._reference
@@ -163,7 +164,7 @@ class ProcessSharedSemaphore:
 class NamedSemaphore:
     """A named POSIX semaphore (posix_ipc), for the link between the executive and an engine."""
 
-    __slots__ = ("_busy", "_semaphore", "name")
+    __slots__ = ("_acquire", "_busy", "_release", "_semaphore", "name")
 
     def __init__(self, name: str, *, create: bool) -> None:
         """Make it (mode 0600, value 0; FileExistsError when it is there) or open it. Raises OSError."""
@@ -178,12 +179,13 @@ class NamedSemaphore:
         except posix_ipc.ExistentialError as error:
             kind = FileExistsError if create else FileNotFoundError
             raise kind(errno.EEXIST if create else errno.ENOENT, f"semaphore {name}") from error
+        self._release: Callable[[], None] = self._semaphore.release
+        self._acquire: Callable[[float], None] = self._semaphore.acquire
 
     def post(self, count: int = 1) -> None:
-        release = self._semaphore.release
         try:
             for _ in range(count):
-                release()
+                self._release()
         except OSError as error:
             raise SemaphoreOverflow from error
 
@@ -191,18 +193,18 @@ class NamedSemaphore:
         return self.take(1) == 1
 
     def take(self, count: int) -> int:
-        acquire = self._semaphore.acquire
         taken = 0
         try:
             while taken < count:
-                acquire(0)
+                self._acquire(0)
                 taken += 1
         except self._busy:
             pass
         return taken
 
     def value(self) -> int:
-        return int(self._semaphore.value)
+        value: int = self._semaphore.value
+        return value
 
     def wait(self, timeout: float | None) -> bool:
         try:

@@ -26,6 +26,9 @@ SURPLUS_WAKEUPS: Final = 4096
 
 _WAKEUPS: Final = bytearray(65536)
 """Where the wake-up bytes of all clients are read to: only their number counts."""
+_HEADER_SIZE: Final[int] = REQUEST_HEADER.size
+_SOL_SOCKET: Final = socket.SOL_SOCKET
+_SO_ERROR: Final = socket.SO_ERROR
 _unpack_header: Final = REQUEST_HEADER.unpack_from
 
 
@@ -250,7 +253,7 @@ class Connection:
         if not (self._scheduled or self._gated):
             self._serve()
         # A client that ended without reading its events leaves an error behind its last bytes. uvloop reports that once only.
-        if not self.closed and self._socket.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
+        if not self.closed and self._socket.getsockopt(_SOL_SOCKET, _SO_ERROR):
             self.hang_up()
 
     def _schedule(self) -> None:
@@ -328,10 +331,11 @@ class Connection:
         """Cut the batch at the first request that ends the connection; the reason, empty for none."""
         limit = self.max_message_size
         for index, request in enumerate(requests):
-            if len(request) < REQUEST_HEADER.size:
+            if len(request) < _HEADER_SIZE:
                 del requests[index:]
                 return f"a request of {len(request)} bytes"
-            identifier, size = _unpack_header(request)
+            header: tuple[int, int] = _unpack_header(request)
+            identifier, size = header
             if 0 < size <= limit and identifier != DISCONNECT:
                 continue
             del requests[index:]

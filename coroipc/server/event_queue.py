@@ -33,6 +33,7 @@ LARGEST_PORTION: Final = 1 << 20
 """Bytes of requests between two pauses: twice as many after each pause in which the client did not read."""
 ACTIVE_SECONDS: Final = 5.0
 """A client that has read nothing for so long does not read, and one that has asked for nothing for so long does not send."""
+_NO_SIGNAL: Final = int(socket.MSG_NOSIGNAL)
 
 
 class Owner(Protocol):
@@ -249,7 +250,7 @@ class EventQueue:
             self._unsent_wakeups += count
             return True
         try:
-            unsent = count - self._socket.send(b"\0" * count, socket.MSG_NOSIGNAL)
+            unsent = count - self._socket.send(b"\0" * count, _NO_SIGNAL)
         except BlockingIOError:
             unsent = count
         except OSError:

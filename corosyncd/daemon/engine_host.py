@@ -12,7 +12,7 @@ import socket
 import time
 import traceback
 from collections.abc import Sequence
-from typing import Any
+from typing import Any, Final
 
 from corosyncd.daemon.engine_options import EngineOptions
 from corosyncd.daemon.event_loop import new_event_loop
@@ -27,6 +27,8 @@ from corosyncd.engines.host import EngineHost
 from corosyncd.link.frames import Frame
 from corosyncd.link.link import LinkEnd
 from corosyncd.link.loop import LinkLoop
+
+_clock: Final = time.monotonic
 
 
 class NoEngine(Exception):
@@ -79,7 +81,7 @@ class EngineDriver:
 
     def host_now(self) -> EngineHost:
         """The host at the present time; the caller ends the turn by ``finish_turn``."""
-        self.host.at(time.monotonic())
+        self.host.at(_clock())
         return self.host
 
     def begin_turn(self) -> EngineHost:
@@ -100,7 +102,7 @@ class EngineDriver:
                 self._timer.cancel()
             self._timer = None
             if deadline is not None:
-                delay = max(0.0, deadline - time.monotonic())
+                delay = max(0.0, deadline - _clock())
                 self._timer = self._loop.call_later(delay, self._timer_expired)
 
     def _write(self) -> None:

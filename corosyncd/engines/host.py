@@ -33,7 +33,10 @@ CONFIRMATION_BYTES: Final = 256 * 1024
 """An engine that confirms lazily does so after so many seconds, or so many bytes of deliveries."""
 _ACCESS_KEYS: Final = "uidgid."
 """Say which users and groups may connect: corosync.conf(5) "uidgid", cmap_keys(8)."""
-_REQUEST: Final = struct.Struct("=i4xi4x")
+_REQUEST: Final = struct.Struct("=i12x")
+_REQUEST_SIZE: Final[int] = _REQUEST.size
+_unpack_request: Final = _REQUEST.unpack_from
+_DELIVER: Final = messages.Deliver
 
 
 class EngineHost:
@@ -130,10 +133,10 @@ class EngineHost:
 
     def serve(self, client: Client, message: bytes) -> bool:
         """One request. False: it must wait, with all that follows from this client, until admission changes."""
-        if len(message) < _REQUEST.size:
+        if len(message) < _REQUEST_SIZE:
             self._clients.disconnect(client, f"a request of {len(message)} bytes")
             return True
-        request: int = _REQUEST.unpack_from(message)[0]
+        request: int = _unpack_request(message)[0]
         verdict = self._admission.judge(request, len(message))
         if verdict is Admission.SERVE:
             try:
@@ -177,14 +180,15 @@ class EngineHost:
     def receive(self, frame: Frame) -> None:
         """Handle a frame's messages in order. Only the engine's own failure raises: the process must then end."""
         for message in frame.messages:
-            self._handle(message, frame.ring_id)
+            if type(message) is _DELIVER:  # Nearly all are, and a pattern costs more.
+                self._deliver(message[0])
+            else:
+                self._handle(message, frame.ring_id)
         self._apply_flow()
 
     def _handle(self, message: messages.ToEngine, ring_id: RingId) -> None:
         engine, calls = self._engine, self.calls
         match message:
-            case messages.Deliver(batch):
-                self._deliver(batch)
             case messages.Credit(size):
                 self._admission.grant(size)
                 self._set_admission()

@@ -17,6 +17,7 @@ MESSAGE: Final = "<i4xi4x"
 """Header of a ring message: id (service << 16 | function), size of the whole message."""
 HEADER: Final = struct.Struct(MESSAGE)
 HEADER_SIZE: Final[int] = HEADER.size
+_pack_header: Final = HEADER.pack
 
 CPG_NAME_MAX: Final = 128
 """Bytes of the name of a closed process group."""
@@ -27,7 +28,7 @@ NAME_MAX: Final = 256
 
 def header(service: int, function: int, size: int) -> bytes:
     """The header of a ring message whose whole length, header included, is ``size``."""
-    return HEADER.pack(service << 16 | function, size)
+    return _pack_header(service << 16 | function, size)
 
 
 def decode(kind: type[M], message: bytes) -> M:

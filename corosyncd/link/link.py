@@ -164,7 +164,7 @@ class LinkEnd:
         except SemaphoreOverflow as error:
             raise LinkBroken("the semaphore is at its maximum") from error
         semaphore.take(1)
-        if semaphore.value() == 0:
+        if not incoming.has_news() or semaphore.value() == 0:
             return True
         incoming.user_word = 0
         return False

@@ -24,15 +24,15 @@ from libcpg.messages import ATOMIC_MESSAGE_LIMIT, Fragment, Request, Response
 from libcpg.zero_copy import FILE_PREFIX, AllocateRequest, ExecuteRequest, FreeRequest
 
 _MCAST: Final = int(Request.MCAST)
-_MCAST_REQUEST: Final = layout(messages.McastRequest).head
+_unpack_request: Final = layout(messages.McastRequest).head.unpack_from
 _MCAST_REQUEST_DATA: Final = layout(messages.McastRequest).size
 _RING_MCAST: Final = int(Function.MCAST)
-_RING_MCAST_HEAD: Final = wire.MCAST
-_RING_MCAST_VIEW: Final = wire.MCAST_VIEW
+_pack_ring_mcast: Final = wire.MCAST.pack
+_unpack_ring_mcast: Final = wire.MCAST_VIEW.unpack_from
 _RING_MCAST_DATA: Final = wire.MCAST_DATA
 _NAME_VALUE: Final = wire.NAME_VALUE
 _DELIVER: Final = int(Response.DELIVER)
-_DELIVER_HEAD: Final = layout(messages.Deliver).head
+_pack_deliver: Final = layout(messages.Deliver).head.pack
 _DELIVER_SIZE: Final = layout(messages.Deliver).size
 _OK: Final = int(Status.OK)
 _NAME_MAX: Final = CPG_NAME_MAX
@@ -128,7 +128,7 @@ class CpgEngine(Engine):
         if size < _MCAST_REQUEST_DATA:
             self._dropped(connection, "shorter than its header")
             return
-        length: int = _MCAST_REQUEST.unpack_from(body)[3]
+        length: int = _unpack_request(body)[3]
         if not connection.sends:
             self._dropped(connection, "its sender is in no group")
             return
@@ -137,7 +137,7 @@ class CpgEngine(Engine):
             return
         host = self.host
         name = connection.group
-        head = _RING_MCAST_HEAD.pack(len(name), name, length, connection.pid, host.node_id, connection.client.identifier)
+        head = _pack_ring_mcast(len(name), name, length, connection.pid, host.node_id, connection.client.identifier)
         if length < _COPIED_ONCE:
             host.multicast(_RING_MCAST, (head, body[_MCAST_REQUEST_DATA : _MCAST_REQUEST_DATA + length]))
         else:
@@ -283,7 +283,7 @@ class CpgEngine(Engine):
             raise ValueError(f"unknown cpg function {function}")
 
     def _deliver_mcast(self, source: int, message: bytes) -> None:
-        fields: tuple[int, int, int] = _RING_MCAST_VIEW.unpack_from(message)
+        fields: tuple[int, int, int] = _unpack_ring_mcast(message)
         name_length, length, pid = fields
         end = _RING_MCAST_DATA + length
         if name_length > _NAME_MAX or end > len(message) or length > _LIMIT:
@@ -292,7 +292,7 @@ class CpgEngine(Engine):
         group = self._groups.get(name)
         if group is None or not group.receivers or source not in group.nodes:
             return
-        head = _DELIVER_HEAD.pack(_DELIVER, _DELIVER_SIZE + length, _OK, name_length, name, length, source, pid)
+        head = _pack_deliver(_DELIVER, _DELIVER_SIZE + length, _OK, name_length, name, length, source, pid)
         if length >= _IN_PLACE and len(group.receivers) == 1:
             (client,) = group.receivers
             self.host.notify_in_place(client, (head, memoryview(message)[_RING_MCAST_DATA:end]))
