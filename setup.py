@@ -23,7 +23,7 @@ HOT = {
     "corosyncd/knet": "assembly compression crypto host knet link packets",
     "corosyncd/transport": "datagrams knet udp udpu",
     # Between the executive and its engines.
-    "corosyncd/executive": "config_map_owner engine_state executive flow_control router state supervision",
+    "corosyncd/executive": "config_map_owner engine_state executive flow_control orders router state supervision sync",
     "corosyncd/link": "codec frame_writer frames link loop",
     "corosyncd/engines": "admission calls host timers wire",
     # The engine that carries programs' messages, and the shared memory through which they come and go.

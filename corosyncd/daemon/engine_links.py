@@ -75,7 +75,7 @@ class EngineLinks:
         self._settings = settings
         self._log = log
         self._children: dict[str, _Child] = {}
-        self._touched: set[_Child] = set()
+        self._touched: list[_Child] = []
         self._polled: dict[str, LinkLoop] = {}
         self._sharing: list[NewEngine] = []
         """Engines that get one process, in the next turn of the loop."""
@@ -165,7 +165,7 @@ class EngineLinks:
         child = self._children.get(name)
         return process.ran(child.pid or self._fork_server.pid) if child is not None else None
 
-    def send(self, name: str, messages: Iterable[tuple[RingId, ToEngine]]) -> None:
+    def send(self, name: str, messages: list[tuple[RingId, ToEngine]]) -> None:
         """Queue messages for an engine; ``flush`` writes them. Those for a dead one are dropped: it has no reader."""
         child = self._children.get(name)
         if child is None or child.link_gone:
@@ -178,7 +178,7 @@ class EngineLinks:
         except (BacklogFull, ValueError) as error:
             self._log("SERV", "error", f"Engine {name} cannot be told what it must know: {error}")
             self.kill(name)
-        self._touched.add(child)
+        self._touched.append(child)
 
     def flush(self) -> None:
         """Write what was queued since the last flush."""
@@ -282,7 +282,7 @@ class EngineLinks:
 
     def _drop(self, name: str) -> None:
         child = self._children.pop(name)
-        self._touched.discard(child)
+        self._touched = [other for other in self._touched if other is not child]
         self._polled.pop(name, None)
         if child.loop is not None:
             child.loop.close()

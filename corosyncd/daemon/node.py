@@ -130,7 +130,7 @@ class Node:
         now = self._now()
         statistics = self._ring.statistics
         tokens = statistics.orf_token_rx
-        heard = self._parts.links.poll() if self._polling.active else ()
+        heard = self._parts.links.poll() if self._polling.active else []
         for name, frames in heard:
             self._receive_frames(name, frames, now)
         self._receive_datagrams(now)

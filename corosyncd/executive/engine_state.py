@@ -9,6 +9,7 @@ from typing import Final
 
 from corosyncd.icmap.values import Value
 from corosyncd.link.messages import Deliver, Hello, RingMessage, ToEngine
+from corosyncd.named_tuples import maker
 from corosyncd.totem.events import NO_RING, RingId
 from corosyncd.totem.packing import ROUND_TAG
 
@@ -17,6 +18,7 @@ DEATH_LIMIT: Final = 3
 SYNC_TAG: Final = ROUND_TAG
 """Tags of queued messages: a service id for ordinary ones, this plus the service id for those of a round."""
 BARRIER_TAG: Final = SYNC_TAG + 64
+_deliver: Final = maker(Deliver)
 
 
 class Phase(Enum):
@@ -130,7 +132,7 @@ class EngineState:
         self.outstanding_bytes += size
         self.expect_reply(now)
         if self.running:
-            self.send(Deliver(batch))
+            self.send(_deliver((batch,)))
 
     def expect_reply(self, now: float) -> None:
         """An answer is expected from it, soon."""

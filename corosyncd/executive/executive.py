@@ -36,6 +36,7 @@ from corosyncd.totem.events import Configuration, ConfigurationKind, Group, Queu
 EXIT_SERVICE_REFUSED: Final = 20
 SETTINGS: Final = ("totem.", "logging.")
 """Keys that this process goes by from the moment that a program changes them."""
+_MULTICAST: Final = messages.Multicast
 
 
 def refusal_text(load_name: str, reason: str) -> str:
@@ -203,13 +204,14 @@ class Executive:
         self.state.now = now
         engine = self.engines[name]
         for message in frame.messages:
-            self._handle(engine, message, frame.ring_id)
+            if type(message) is _MULTICAST:  # Nearly all are, and a pattern costs more.
+                self._multicast(engine, frame.ring_id, message[0], message[1])
+            else:
+                self._handle(engine, message, frame.ring_id)
 
     def _handle(self, engine: EngineState, message: messages.ToExecutive, ring_id: RingId) -> None:
         state = self.state
         match message:
-            case messages.Multicast(kind, bodies):
-                self._multicast(engine, ring_id, kind, bodies)
             case messages.Consumed(size):
                 engine.consumed(size, state.now)
                 if state.ring.token_delay:  # Work that is done can only end a delay.
@@ -289,7 +291,7 @@ class Executive:
             self._ring_started = True
             self.state.act(StartRing())
 
-    def _multicast(self, engine: EngineState, ring_id: RingId, kind: int, bodies: Sequence[bytes]) -> None:
+    def _multicast(self, engine: EngineState, ring_id: RingId, kind: int, bodies: list[bytes]) -> None:
         queue, tag = Queue.NORMAL, engine.service_id
         if kind == MulticastClass.SYNC:
             if ring_id != self.state.ring_id or self.sync.service != engine.service_id:
@@ -299,7 +301,7 @@ class Executive:
         elif kind == MulticastClass.CURRENT and self.sync.queue_open:
             queue = Queue.SYNC
         if queue is Queue.NORMAL:
-            self.flow_control.spend(engine, sum(map(len, bodies)))
+            self.flow_control.spend(engine, sum(len(body) for body in bodies))
         if accepted := self.router.outgoing(engine, bodies):
             self.state.ring.submit(Group.ENGINES, accepted, queue, tag=tag)
 

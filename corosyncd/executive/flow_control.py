@@ -20,6 +20,11 @@ OUTSTANDING_HIGH_MARK: Final = 8 * 1024 * 1024
 """Delivered bytes that an engine has not worked off: past this the token is slowed down."""
 
 
+def _is_short(engine: EngineState) -> bool:
+    """Whether it has spent enough for another piece of credit."""
+    return engine.credit_granted - engine.credit_taken <= CREDIT_LIMIT - CREDIT_QUANTUM
+
+
 class FlowControl:
     """The credit of all engines, and the token's delay."""
 
@@ -34,7 +39,7 @@ class FlowControl:
     def spend(self, engine: EngineState, size: int) -> None:
         """An engine has sent so many bytes of NORMAL messages."""
         engine.credit_taken += size
-        self.credit_out = True
+        self.credit_out |= _is_short(engine)
 
     def grant(self, engine: EngineState) -> None:
         """Hand out the credit that the ring's queue has room for."""
@@ -51,7 +56,7 @@ class FlowControl:
             for engine in self._state.engines.values():
                 if engine.credit_taken and engine.running:
                     self.grant(engine)
-                    self.credit_out |= engine.credit_granted - engine.credit_taken < CREDIT_LIMIT - CREDIT_QUANTUM
+                    self.credit_out |= _is_short(engine)
 
     def throttle(self) -> None:
         """Delay the token while an engine does not keep up."""

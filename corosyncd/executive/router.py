@@ -1,11 +1,10 @@
 """From the ring to the engines and back: which engine a message belongs to, in batches, counted by function.
 
-A ring message's first word is (service id << 16) | function (docs/protocol/services.md §1.1).
+A ring message's first word, little endian, is (service id << 16) | function (docs/protocol/services.md §1.1).
 """
 
 from __future__ import annotations
 
-import struct
 from collections.abc import Callable, Sequence
 from typing import Final
 
@@ -13,7 +12,6 @@ from corosyncd.executive.engine_state import EngineState
 from corosyncd.icmap.values import Value, uint64
 from corosyncd.link.messages import RingMessage
 
-_IDENTIFIER: Final = struct.Struct("=i")
 MINIMUM_MESSAGE: Final = 16
 """Bytes of the header (id, size) that every engine message begins with."""
 
@@ -40,12 +38,11 @@ class Router:
         if len(body) < MINIMUM_MESSAGE:
             self.dropped["short"] += 1
             return
-        identifier: int = _IDENTIFIER.unpack_from(body)[0]
-        engine = self.services.get(identifier >> 16)
+        engine = self.services.get(body[2] | body[3] << 8)
         if engine is None:
             self.dropped["unknown_service"] += 1
             return
-        function = identifier & 0xFFFF
+        function = body[0] | body[1] << 8
         if function >= engine.functions:
             self.dropped["unknown_function"] += 1
             return
@@ -103,10 +100,9 @@ class Router:
         """Count an engine's multicasts; return those that bear its own service id."""
         service = engine.service_id
         counters = engine.tx
-        unpack = _IDENTIFIER.unpack_from
         good = bodies
         for body in bodies:
-            identifier: int = unpack(body)[0] if len(body) >= MINIMUM_MESSAGE else -1
+            identifier = body[0] | body[1] << 8 | body[2] << 16 | body[3] << 24 if len(body) >= MINIMUM_MESSAGE else -1
             if identifier >> 16 == service and identifier & 0xFFFF < len(counters):
                 counters[identifier & 0xFFFF] += 1
             else:

@@ -21,6 +21,7 @@ ASSEMBLY_LIMIT: Final = MAXIMUM_MESSAGE + (64 << 10)
 NORMAL_SET: Final = 0
 SYNC_SET: Final = 1
 
+_ENGINES_GROUP: Final = Group.ENGINES
 _ENGINES: Final = GROUP_HEADERS[Group.ENGINES]
 _SYNC: Final = GROUP_HEADERS[Group.SYNC]
 _ENGINES_SIZE: Final = len(_ENGINES)
@@ -28,7 +29,9 @@ _SYNC_SIZE: Final = len(_SYNC)
 _LENGTHS_AT: Final = ORDINARY_MCAST.size
 _FRAGMENT_AT: Final = _LENGTHS_AT + 2
 """Where the only chunk of a frame begins."""
-_KEY: Final = ORDINARY_MCAST.partial("system_from", "packed_fragmented", "packed_continuation", "packed_msg_count")
+_unpack_key: Final = ORDINARY_MCAST.partial(
+    "system_from", "packed_fragmented", "packed_continuation", "packed_msg_count"
+).unpack_from
 _SWAPPED_KEY: Final = ORDINARY_MCAST.partial("system_from", "packed_fragmented", "packed_msg_count", swapped=True)
 _NATIVE_MAGIC: Final = 0x70
 _VIEW_FROM: Final = 1024
@@ -83,7 +86,7 @@ class Assembly:
         if size < _LENGTHS_AT:
             self._statistics.drop(Reason.PACKING)
             return
-        key: tuple[int, int, int, int] = _KEY.unpack_from(frame)
+        key: tuple[int, int, int, int] = _unpack_key(frame)
         originator, fragmented, continuation, count = key
         if frame[0] != _NATIVE_MAGIC:
             self._accept_swapped(frame)
@@ -94,8 +97,8 @@ class Assembly:
         if position > size:
             self._statistics.drop(Reason.PACKING)
             return
-        lengths = lengths_layout(count).unpack_from(frame, _LENGTHS_AT)
-        if position + sum(lengths) != size:
+        lengths = [frame[at] | frame[at + 1] << 8 for at in range(_LENGTHS_AT, position, 2)]
+        if position + sum(length for length in lengths) != size:
             self._statistics.drop(Reason.PACKING)
             return
         if fragmented or continuation or originator in self._records:
@@ -120,9 +123,9 @@ class Assembly:
         record.parts.append(memoryview(frame)[_FRAGMENT_AT:] if size >= _VIEW_FROM else frame[_FRAGMENT_AT:])
         return True
 
-    def _deliver(self, originator: int, frame: bytes, lengths: tuple[int, ...], position: int) -> None:
+    def _deliver(self, originator: int, frame: bytes, lengths: list[int], position: int) -> None:
         """Whole messages, from ``position`` on."""
-        messages, group = self._effects.messages, Group.ENGINES
+        messages, group = self._effects.messages, _ENGINES_GROUP
         for length in lengths:
             end = position + length
             body = position + _ENGINES_SIZE
@@ -167,7 +170,7 @@ class Assembly:
         self._records.pop(originator, None)
 
     def _assemble(
-        self, originator: int, fragmented: int, continuation: int, frame: bytes, lengths: tuple[int, ...], position: int
+        self, originator: int, fragmented: int, continuation: int, frame: bytes, lengths: list[int], position: int
     ) -> None:
         """The rules of §2.4, for a frame that begins or ends within a message.
 
@@ -196,7 +199,7 @@ class Assembly:
         if not fragmented:
             del self._records[originator]
 
-    def _extend(self, originator: int, record: _Record, frame: bytes, lengths: tuple[int, ...], position: int) -> None:
+    def _extend(self, originator: int, record: _Record, frame: bytes, lengths: list[int], position: int) -> None:
         """Complete the message that was open, deliver the whole ones behind it, keep the start of the one that goes on."""
         parts, first, count = record.parts, 0, len(lengths)
         if record.last:

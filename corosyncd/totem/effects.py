@@ -7,8 +7,14 @@ for it. A configuration stays behind everything that belongs to the one before.
 from __future__ import annotations
 
 from collections import deque
+from typing import Final
 
+from corosyncd.named_tuples import maker
 from corosyncd.totem.events import Configuration, Deliver, Group, Multicast, Notice, Output, StoreRingSequence, Unicast, Withheld
+
+_multicast: Final = maker(Multicast)
+_unicast: Final = maker(Unicast)
+_deliver: Final = maker(Deliver)
 
 
 class EffectQueue:
@@ -32,10 +38,10 @@ class EffectQueue:
         last = outputs[-1] if outputs else None
         if self.muted:
             outputs.append(Withheld(frames))
-        elif isinstance(last, Multicast):
+        elif type(last) is Multicast:
             last.frames.extend(frames)
         else:
-            outputs.append(Multicast(frames))
+            outputs.append(_multicast((frames,)))
 
     def multicast_and_loop(self, frame: bytes) -> None:
         """Send a frame that this node must receive as well: a join, or a hold cancel."""
@@ -47,7 +53,7 @@ class EffectQueue:
         if node_id == self._node_id:
             self.loopback.append(frame)
         else:
-            self._outputs.append(Unicast(node_id, frame))
+            self._outputs.append(_unicast((node_id, frame)))
 
     def configuration(self, configuration: Configuration) -> None:
         """Close the deliveries of the configuration so far."""
@@ -69,7 +75,7 @@ class EffectQueue:
 
     def _close_deliveries(self) -> None:
         if self.messages:
-            self._outputs.append(Deliver(self.messages))
+            self._outputs.append(_deliver((self.messages,)))
             self.messages = []
 
     def drain(self) -> list[Output]:

@@ -5,6 +5,7 @@ Source: Amir et al. 1995, section 4; docs/protocol/totem.md §3.7, §3.9.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Final
 
 from corosyncd.totem import fast_failover
@@ -57,8 +58,8 @@ class _Nothing:
 NOTHING: Final = _Nothing()
 
 _ORDINARY_FRAME: Final = next(signature for signature, known in SIGNATURES.items() if known == (FrameType.MCAST, False))
-_PLACE: Final = tuple(
-    MCAST.partial("encapsulated", "system_from", "seq", "ring_representative", "ring_sequence", swapped=swapped)
+_PLACE: Final[tuple[Callable[[bytes], tuple[int, int, int, int, int]], ...]] = tuple(
+    MCAST.partial("encapsulated", "system_from", "seq", "ring_representative", "ring_sequence", swapped=swapped).unpack_from
     for swapped in (False, True)
 )
 
@@ -72,14 +73,13 @@ def take_train(state: RingState, train: bytes, segment: int) -> int:
         or not MCAST.size <= segment <= MAXIMUM_FRAME_SIZE
     ):
         return 0
-    frames, senders, unpack = queue.frames, queue.senders, _PLACE[False].unpack_from
+    frames, senders, unpack = queue.frames, queue.senders, _PLACE[False]
     representative, sequence = queue.ring_id
     seq, last = (queue.aru + 1) & MASK, (queue.released + WINDOW) & MASK
     start, limit = 0, len(train) - MCAST.size
     while start <= limit and seq != last:
         frame = train[start : start + segment]
-        head: tuple[int, int, int, int, int] = unpack(frame)
-        encapsulated, node, place, its_representative, its_sequence = head
+        encapsulated, node, place, its_representative, its_sequence = unpack(frame)
         ordinary = frame.startswith(_ORDINARY_FRAME) and encapsulated != ENCAPSULATED
         if not (
             ordinary and place == seq and node in senders and its_representative == representative and its_sequence == sequence
@@ -99,9 +99,9 @@ def mcast_operational(state: RingState, frame: bytes, swapped: bool, now: float)
     size = len(frame)
     if size < MCAST.size or size > MAXIMUM_FRAME_SIZE:
         raise MalformedFrame(Reason.SHORT_FRAME if size < MCAST.size else Reason.LONG_FRAME)
-    encapsulated, node, seq, representative, sequence = _PLACE[swapped].unpack_from(frame)
+    encapsulated, node, seq, representative, sequence = _PLACE[swapped](frame)
     queue = state.queue
-    if queue.ring_id != (representative, sequence):
+    if not queue.is_of(representative, sequence):
         foreign(state, node, RingId(representative, sequence), GatherReason.FOREIGN_MCAST_OPERATIONAL, now)
     elif encapsulated == ENCAPSULATED:
         state.statistics.drop(Reason.NOT_RECOVERING)
@@ -167,7 +167,7 @@ def _drop_mcast(state: RingState, ring: RingId) -> None:
 def _place(frame: bytes, swapped: bool) -> tuple[int, int, int, RingId]:
     if len(frame) < MCAST.size:
         raise MalformedFrame(Reason.SHORT_FRAME)
-    encapsulated, node, seq, representative, sequence = _PLACE[swapped].unpack_from(frame)
+    encapsulated, node, seq, representative, sequence = _PLACE[swapped](frame)
     return encapsulated, node, seq, RingId(representative, sequence)
 
 
@@ -181,7 +181,7 @@ def token(state: RingState, frame: bytes, swapped: bool, now: float) -> None:
     statistics.orf_token_rx += 1
     visitor = arrived = decode_orf_token(frame, swapped)
     queue = state.queue if recovery is None else recovery.queue
-    if queue.ring_id != (visitor.ring_representative, visitor.ring_sequence):
+    if not queue.is_of(visitor.ring_representative, visitor.ring_sequence):
         statistics.drop(Reason.TOKEN_FOREIGN)
         return
     if not precedes(ordering.token_seq_seen, visitor.token_seq):

@@ -13,7 +13,7 @@ from corosyncd.totem.config import TotemConfig
 from corosyncd.totem.events import RingId
 from corosyncd.totem.sequence import BEFORE_ZERO, MASK, lower, precedes
 from corosyncd.totem.statistics import Statistics
-from corosyncd.totem.wire import MAXIMUM_RETRANSMIT_ENTRIES, OrfToken, RetransmitRequest
+from corosyncd.totem.wire import MAXIMUM_RETRANSMIT_ENTRIES, OrfToken, RetransmitRequest, make_orf_token
 
 WINDOW: Final = 16384
 """Frames in a sort queue, from the first that is not released. Upstream's arrays have this size: its tokens must fit it."""
@@ -54,6 +54,10 @@ class SortQueue:
         self.high_delivered = 0
         self.released = 0
         """Everything up to here is everywhere, and gone from ``frames``."""
+
+    def is_of(self, representative: int, sequence: int) -> bool:
+        """Whether that is its ring's id."""
+        return self.ring_id.representative == representative and self.ring_id.sequence == sequence
 
     def insert(self, seq: int, frame: bytes) -> bool:
         """Take a frame; False for a duplicate and for one outside the window."""
@@ -202,7 +206,7 @@ class Ordering:
             sent += len(new)
             if release:
                 self._statistics.mcast_tx += len(new)
-            frames += new
+            frames.extend(new)
             # Work that came just before the visit at which the token would rest has sent no hold cancel.
             self.held = False
         # E. The sums change by exactly this node's contribution, or the whole ring starves or floods.
@@ -226,8 +230,8 @@ class Ordering:
         # H.
         self.token_seq_seen = token.token_seq
         # fmt: off
-        onward = OrfToken(0, self.node_id, target, seq, (token.token_seq + 1) & MASK, aru, holder, token.ring_representative,
-                          token.ring_sequence, total_backlog, fcc, token.retrans_flg, requests)
+        onward = make_orf_token((0, self.node_id, target, seq, (token.token_seq + 1) & MASK, aru, holder,
+                                 token.ring_representative, token.ring_sequence, total_backlog, fcc, token.retrans_flg, requests))
         # fmt: on
         return frames, onward
 

@@ -11,7 +11,6 @@ from collections import deque
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from functools import lru_cache
-from itertools import accumulate
 from struct import Struct
 from typing import Final
 
@@ -69,14 +68,13 @@ class _Run:
         self.index = 0
 
     def extend(self, messages: Sequence[bytes]) -> None:
-        size = len(self.header)
-        lengths = [len(message) + size for message in messages]
-        start = self.costs[-1] if self.costs else 0
-        self.messages += messages
-        self.lengths += lengths
-        costs = accumulate([length + LENGTH_SIZE for length in lengths], initial=start)
-        next(costs)
-        self.costs += costs
+        cost = self.cost_before(len(self.costs))
+        for message in messages:
+            length = len(self.header) + len(message)
+            cost += length + LENGTH_SIZE
+            self.messages.append(message)
+            self.lengths.append(length)
+            self.costs.append(cost)
 
     def is_full(self) -> bool:
         return len(self.messages) >= MESSAGES_A_RUN or self.costs[-1] >= BYTES_A_RUN
@@ -137,7 +135,7 @@ class Packer:
         header = GROUP_HEADERS[group]
         if not messages:
             return
-        if max(map(len, messages)) + len(header) > MAXIMUM_MESSAGE:
+        if any(len(header) + len(message) > MAXIMUM_MESSAGE for message in messages):
             raise ValueError(f"a message may have {MAXIMUM_MESSAGE - len(header)} bytes at most")
         queued = self._queues[queue]
         if queued.cost > QUEUE_LIMIT:

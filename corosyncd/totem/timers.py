@@ -58,17 +58,8 @@ class Timers:
 
     def nearest(self) -> float:
         """The next deadline."""
-        return min(
-            self.token,
-            self.warning,
-            self.retransmit,
-            self.heartbeat,
-            self.hold,
-            self.forward,
-            self.merge,
-            self.probe,
-            self.join,
-            self.send_join,
-            self.consensus,
-            self.apart,
-        )
+        # In pairs, which a compiled build compares without making objects of them.
+        loss = min(min(self.token, self.warning), min(self.retransmit, self.heartbeat))
+        rest = min(min(self.hold, self.forward), min(self.merge, self.probe))
+        gather = min(min(self.join, self.send_join), min(self.consensus, self.apart))
+        return min(min(loss, rest), gather)

@@ -11,6 +11,7 @@ from itertools import pairwise
 from struct import Struct
 from typing import Final, NamedTuple
 
+from corosyncd.named_tuples import maker
 from corosyncd.totem.events import RingId
 
 MAGIC: Final = 0xC070
@@ -198,6 +199,15 @@ class OrfToken(NamedTuple):
     rtr: tuple[RetransmitRequest, ...]
 
 
+make_orf_token: Final = maker(OrfToken)
+_TOKEN_SIGNATURE: Final = _signature(FrameType.ORF_TOKEN, False)
+_TOKEN_FIELDS: Final = Layout(*ORF_TOKEN.fields[3:-1]).little
+"""Those between the signature and the length of the retransmit list, which is nearly always empty."""
+_pack_token: Final = _TOKEN_FIELDS.pack
+_unpack_token: Final = _TOKEN_FIELDS.unpack_from
+_NO_REQUESTS: Final = bytes(4)
+
+
 class MergeDetect(NamedTuple):
     """A representative's announcement of its ring to others (§1.4)."""
 
@@ -286,12 +296,12 @@ def _fixed(layout: Layout, frame: bytes, swapped: bool) -> tuple[int, ...]:
 
 def decode_orf_token(frame: bytes, swapped: bool = False) -> OrfToken:
     """Raises ``MalformedFrame``: below 57 or above 1500 bytes, more than 30 requests, or a list longer than the frame."""
+    if len(frame) == ORF_TOKEN.size and frame.endswith(_NO_REQUESTS) and not swapped:
+        return make_orf_token(_unpack_token(frame, len(_TOKEN_SIGNATURE)) + ((),))  # noqa: RUF005 (without a list in between)
     if len(frame) > MAXIMUM_TOKEN_SIZE:
         raise MalformedFrame(Reason.LONG_FRAME)
     fixed = _fixed(ORF_TOKEN, frame, swapped)
     count = fixed[12]
-    if not count:
-        return OrfToken._make((*fixed[:12], ()))
     if count > MAXIMUM_RETRANSMIT_ENTRIES:
         raise MalformedFrame(Reason.LIST_TOO_LONG)
     end = ORF_TOKEN.size + RETRANSMIT_ENTRY.size * count
@@ -352,11 +362,11 @@ def _nodes(frame: bytes, offset: int, count: int, swapped: bool) -> tuple[int, .
 def encode_orf_token(token: OrfToken) -> bytes:
     """The bytes of a token."""
     rtr = token.rtr
-    fixed = ORF_TOKEN.little.pack(MAGIC, VERSION, FrameType.ORF_TOKEN, *token[:12], len(rtr))
+    fixed = _TOKEN_SIGNATURE + _pack_token(*token[:12])
     if not rtr:
-        return fixed
+        return fixed + _NO_REQUESTS
     pack = RETRANSMIT_ENTRY.little.pack
-    return fixed + b"".join([pack(*entry) for entry in rtr])
+    return fixed + len(rtr).to_bytes(4, "little") + b"".join([pack(*entry) for entry in rtr])
 
 
 def encode_merge_detect(merge: MergeDetect) -> bytes:
