@@ -5,7 +5,6 @@ Source: docs/protocol/knet.md §2.4 to §2.6.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from typing import Final
 
 from corosyncd.knet.packets import LARGEST_MESSAGE, NUMBER_AT, PAYLOAD_AT
@@ -45,7 +44,7 @@ class Assembly:
         self._seen = bytearray(WINDOW)
         self._partial: dict[int, _Partial] = {}
 
-    def add(self, sequence: int, count: int, packets: Sequence[bytes]) -> bytes | None:
+    def add(self, sequence: int, count: int, packets: list[bytes]) -> bytes | None:
         """Take packets of one message. Returns it if they complete it, None for a duplicate and where others are missing."""
         self._data_since_counter = True
         if not self._is_new(sequence):

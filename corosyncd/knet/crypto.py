@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import hashlib
 import hmac
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from typing import Any, Final, NamedTuple
 
 from corosyncd.knet.key import LARGEST_KEY, SMALLEST_KEY
@@ -21,6 +21,8 @@ from corosyncd.knet.packets import Overhead
 CIPHERS: Final = {"none": 0, "aes128": 16, "aes192": 24, "aes256": 32}
 """Bytes of each cipher's key."""
 BLOCK: Final = 16
+RANDOM_AT_ONCE: Final = 16 * BLOCK
+"""Bytes: a system call for each token would cost as much as its encryption."""
 _INNER: Final = bytes(byte ^ 0x36 for byte in range(256))
 _OUTER: Final = bytes(byte ^ 0x5C for byte in range(256))
 _PADDING: Final = [bytes((count,)) * count for count in range(BLOCK + 1)]
@@ -64,6 +66,7 @@ class Crypto:
         self._inner = hashlib.new(hash_name, padded.translate(_INNER), usedforsecurity=False)
         self._outer = hashlib.new(hash_name, padded.translate(_OUTER), usedforsecurity=False)
         self._random = random
+        self._unused = b""
         self._encrypt: Callable[[bytes], bytes] | None = None
         self._decrypt: Callable[[bytes], bytes] | None = None
         if CIPHERS[cipher]:
@@ -71,11 +74,11 @@ class Crypto:
         salted = BLOCK if CIPHERS[cipher] else 0
         self.overhead = Overhead(salt=salted, digest=self._inner.digest_size, block=salted)
 
-    def seal(self, packets: Sequence[bytes]) -> list[bytes]:
+    def seal(self, packets: list[bytes]) -> list[bytes]:
         """What travels in the place of these packets. All are encrypted in one call."""
         if self._encrypt is None:
             return [packet + self._digest(packet) for packet in packets]
-        random = self._random(BLOCK * len(packets))
+        random = self._fresh(BLOCK * len(packets))
         parts: list[bytes] = []
         ends: list[int] = []
         end = 0
@@ -93,13 +96,20 @@ class Crypto:
             start = end
         return sealed
 
-    def open(self, datagrams: Sequence[bytes]) -> list[bytes | None]:
+    def _fresh(self, size: int) -> bytes:
+        """Random bytes that were never given out before."""
+        if len(self._unused) < size:
+            self._unused = self._random(max(size, RANDOM_AT_ONCE))
+        fresh, self._unused = self._unused[:size], self._unused[size:]
+        return fresh
+
+    def open(self, datagrams: list[bytes]) -> list[bytes | None]:
         """The packets that were sealed; None for a datagram that was not sealed with this key, cipher and hash."""
         size = self.overhead.digest
         bodies: list[bytes | None] = []
         for datagram in datagrams:
-            body = datagram[:-size]
-            genuine = len(datagram) > size and _compare_digest(self._digest(body), datagram[-size:])
+            body = datagram[: max(0, len(datagram) - size)]
+            genuine = len(body) > 0 and _compare_digest(self._digest(body), datagram[len(body) :])
             bodies.append(body if genuine else None)
         if self._decrypt is None:
             return bodies

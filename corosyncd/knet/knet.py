@@ -9,7 +9,6 @@ Source: docs/protocol/knet.md §2 (data path), §3 (heartbeat), §4 (path MTU).
 from __future__ import annotations
 
 import struct
-from collections.abc import Sequence
 from math import inf
 from typing import Final, NamedTuple
 
@@ -19,8 +18,6 @@ from corosyncd.knet.crypto import Crypto
 from corosyncd.knet.host import Host
 from corosyncd.knet.link import Link
 from corosyncd.knet.packets import (
-    COMMON,
-    DATA,
     NUMBER_AT,
     PAYLOAD_AT,
     PING,
@@ -31,8 +28,11 @@ from corosyncd.knet.packets import (
     Overhead,
     PacketType,
     fragments,
+    read_common,
+    read_data,
 )
 from corosyncd.knet.path_mtu import PRECISE, PathMtu
+from corosyncd.named_tuples import maker
 
 TICK: Final = 0.2
 """Seconds between two looks at the links: pings leave, and silence is noticed, on a tick."""
@@ -42,6 +42,7 @@ LINKS: Final = 8
 ETHERNET_MTU: Final = 1500
 TARGET: Final = 9
 """Where a frame of the ring names the node that it is for, in four bytes; 0 stands for all."""
+_TO_ALL: Final = bytes(4)
 _SMALLEST_PACKET: Final = 7
 _DATA: Final = int(PacketType.DATA)
 _NO_OVERHEAD: Final = Overhead()
@@ -66,6 +67,9 @@ class Datagrams(NamedTuple):
     link: int
     address: str
     packets: list[bytes]
+
+
+_datagrams: Final = maker(Datagrams)
 
 
 class Notice(NamedTuple):
@@ -106,6 +110,8 @@ class Knet:
     def configure(self, config: KnetConfig, now: float) -> None:
         """Use other settings; links that stay keep their state. Keys change by ``add_key``, ``use_key`` and ``drop_keys``."""
         self.config = config
+        self._own_target = config.node_id.to_bytes(4, "little")
+        self._in_turn = config.mode is LinkMode.RR
         self._compression = Compression(config.compression, config.compression_threshold, config.compression_level)
         for node_id in self.hosts.keys() - config.hosts.keys():
             del self.hosts[node_id]
@@ -160,7 +166,7 @@ class Knet:
 
     # Messages
 
-    def send(self, frames: Sequence[bytes], target: int = 0, token: bytes | None = None) -> None:
+    def send(self, frames: list[bytes], target: int = 0, token: bytes | None = None) -> None:
         """Send frames to every host, and behind them a token to the host ``target``. Hosts out of reach get nothing."""
         reachable = [host for host in self.hosts.values() if host.carriers]
         if not reachable:
@@ -173,7 +179,7 @@ class Knet:
         else:
             receiver = None
         messages = self._seal(messages)
-        if self.config.mode is LinkMode.RR:
+        if self._in_turn:
             for host in reachable:
                 self._carry_in_turn(host, messages if host is receiver or receiver is None else messages[:-1])
             return
@@ -211,9 +217,9 @@ class Knet:
 
     def _put(self, link: Link, what: str, packets: list[bytes]) -> None:
         link.count(what, packets)
-        self.datagrams.append(Datagrams(link.number, link.address, packets))
+        self.datagrams.append(_datagrams((link.number, link.address, packets)))
 
-    def receive(self, datagrams: Sequence[bytes], address: str, now: float) -> list[tuple[bytes, int]]:
+    def receive(self, datagrams: list[bytes], address: str, now: float) -> list[tuple[bytes, int]]:
         """Take datagrams from that source address; returns the frames of the ring that they complete, each with its host."""
         frames: list[tuple[bytes, int]] = []
         opened = [packet for packet in self._open(datagrams, now) if packet is not None]
@@ -225,7 +231,7 @@ class Knet:
             if len(head) < _SMALLEST_PACKET or head[0] != VERSION:
                 self._unreadable(head, address)
                 continue
-            _version, kind, node_id = COMMON.unpack_from(head)
+            kind, node_id = read_common(head)
             host = self.hosts.get(node_id)
             if host is None:
                 self._foreign(node_id, address)
@@ -238,10 +244,10 @@ class Knet:
                     self._control(host, kind, packet, address, now)
         return frames
 
-    def _open(self, datagrams: Sequence[bytes], now: float) -> Sequence[bytes | None]:
+    def _open(self, datagrams: list[bytes], now: float) -> list[bytes | None]:
         if len(self._keys) == 1:
             if self._crypto is None:
-                return datagrams
+                return [*datagrams]
             self.opened_packets += len(datagrams)
             return self._crypto.open(datagrams)
         self.opened_packets += len(datagrams)
@@ -275,15 +281,19 @@ class Knet:
             if not link.fast_up():
                 return None
             self._up(host, link, now)
-        _version, _kind, _host, sequence, compression, _to_all, count, _number, channel = DATA.unpack_from(packets[0])
+        sequence, compression, count, channel = read_data(packets[0])
         if not sequence or channel:
             return None
         message = host.assembly.add(sequence, count, packets)
         if message is not None and compression:
             message = decompress(compression, message)
-        if message is None or int.from_bytes(message[TARGET : TARGET + 4], "little") not in (0, self.config.node_id):
+        if message is None or not self._is_for_this_node(message):
             return None
         return message
+
+    def _is_for_this_node(self, frame: bytes) -> bool:
+        target = frame[TARGET : TARGET + 4]
+        return _TO_ALL.startswith(target) or target == self._own_target
 
     # Heartbeat and path MTU
 

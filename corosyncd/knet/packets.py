@@ -19,8 +19,6 @@ LARGEST_PACKET: Final = 65535
 SMALLEST_PATH: Final = 576 - 40 - 28
 """UDP payload that every path carries: libknet counts the headers of IPv6 and SCTP."""
 
-COMMON: Final = Struct(">BBHxx")
-"""version, type, source host."""
 DATA: Final = Struct(">BBHxxHBxBBBb")
 """version, type, source host, sequence, compression, to all hosts, number of fragments, fragment, channel."""
 NUMBER_AT: Final = 12
@@ -66,6 +64,17 @@ class Overhead(NamedTuple):
         if self.block:
             plain += self.block - plain % self.block
         return plain + self.salt + self.digest
+
+
+# Byte by byte: a compiled build makes no objects for that.
+def read_common(packet: bytes) -> tuple[int, int]:
+    """Type and source host, which stand behind the version in every packet."""
+    return packet[1], packet[2] << 8 | packet[3]
+
+
+def read_data(packet: bytes) -> tuple[int, int, int, int]:
+    """Sequence, compression, number of fragments and channel of a packet that begins with ``DATA``."""
+    return packet[6] << 8 | packet[7], packet[8], packet[11], packet[13]
 
 
 def fragments(message: bytes, sequence: int, host: int, *, payload: int, to_all: bool, compression: int = 0) -> list[bytes]:

@@ -10,7 +10,6 @@ import errno
 import select
 import socket
 import struct
-from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final, NamedTuple
 
@@ -37,6 +36,10 @@ RECEIVE_BATCH: Final = 64
 """Datagrams or trains read before the ring gets its turn."""
 ERROR_BATCH: Final = 64
 """Entries of one socket's error queue read at a time."""
+
+TOKEN_TYPE: Final = 0
+TYPE_OFFSET: Final = 3
+"""Where a frame of the ring has its type."""
 
 SEGMENT_SIZE: Final = struct.Struct("=H")
 GRO_SIZE: Final = struct.Struct("=i")
@@ -94,9 +97,9 @@ class Counters:
         """Datagrams not sent because the socket's buffer was full: the ring asks for them again."""
 
 
-def trains(frames: Sequence[bytes], largest_segment: int) -> list[tuple[int, Sequence[bytes]]]:
+def trains(frames: list[bytes], largest_segment: int) -> list[tuple[int, list[bytes]]]:
     """Cut frames into sends: (segment size, frames), where all but the last frame have that size; 0 means a single datagram."""
-    result: list[tuple[int, Sequence[bytes]]] = []
+    result: list[tuple[int, list[bytes]]] = []
     start = 0
     count = len(frames)
     while start < count:
@@ -111,6 +114,12 @@ def trains(frames: Sequence[bytes], largest_segment: int) -> list[tuple[int, Seq
         result.append((size if end - start > 1 else 0, frames[start:end]))
         start = end
     return result
+
+
+def ends_with_token(train: bytes, segment: int) -> bool:
+    """Whether the last frame of a train is a token. Nearly always nothing follows it; the event loop announces what does."""
+    last = (len(train) - 1) // segment * segment if segment else 0
+    return last + TYPE_OFFSET < len(train) and train[last + TYPE_OFFSET] == TOKEN_TYPE
 
 
 class Receiver:

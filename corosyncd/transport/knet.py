@@ -9,7 +9,7 @@ from __future__ import annotations
 import errno
 import select
 import socket
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from typing import Final
@@ -31,6 +31,7 @@ from corosyncd.transport.datagrams import (
     Counters,
     Receiver,
     bind,
+    ends_with_token,
     send_errors,
     socket_address,
     trains,
@@ -249,8 +250,10 @@ class KnetTransport:
             datagrams = [train[start : start + segment] for start in range(0, len(train), segment)] if segment else [train]
             for frame, host in self.knet.receive(datagrams, address or source, now):
                 received.append((frame, 0, host))
+            if len(self._receivers) == 1 and received and ends_with_token(received[-1][0], 0):
+                break
 
-    def send(self, frames: Sequence[bytes], target: int = 0, token: bytes | None = None) -> None:
+    def send(self, frames: list[bytes], target: int = 0, token: bytes | None = None) -> None:
         """Send frames to every peer, and behind them a token to one."""
         # Large frames leave one by one: the peers open one while the next is sealed, and each stays in the processor's cache.
         first = 0
@@ -264,13 +267,13 @@ class KnetTransport:
     def _flush(self) -> None:
         datagrams, self.knet.datagrams = self.knet.datagrams, []
         planned: list[bytes] | None = None
-        plan: list[tuple[int, Sequence[bytes]]] = []
+        plan: list[tuple[int, list[bytes]]] = []
         for each in datagrams:
             if each.packets is not planned:
                 planned, plan = each.packets, trains(each.packets, self._largest_segment)
             self._send(each, plan)
 
-    def _send(self, datagrams: Datagrams, plan: list[tuple[int, Sequence[bytes]]]) -> None:
+    def _send(self, datagrams: Datagrams, plan: list[tuple[int, list[bytes]]]) -> None:
         sock = self._sockets.get(datagrams.link)
         if sock is None:
             return

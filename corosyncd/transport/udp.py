@@ -9,7 +9,7 @@ from __future__ import annotations
 import select
 import socket
 import struct
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from typing import Final, NamedTuple
 
 from corosyncd.config.addresses import BROADCAST, interface_of, is_elsewhere
@@ -138,7 +138,7 @@ class UdpTransport(UdpuTransport):
                 break
         return received + tokens
 
-    def send(self, frames: Sequence[bytes], target: int = 0, token: bytes | None = None) -> None:
+    def send(self, frames: list[bytes], target: int = 0, token: bytes | None = None) -> None:
         """Send frames to all nodes, and behind them a token to one."""
         if frames and self._group is not None:
             self._send(self._group[1], trains(frames, self._largest_segment))

@@ -12,7 +12,7 @@ import math
 import select
 import socket
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final
 
 from corosyncd.transport.datagrams import (
@@ -30,6 +30,7 @@ from corosyncd.transport.datagrams import (
     Counters,
     Receiver,
     bind,
+    ends_with_token,
     send_errors,
     socket_address,
     trains,
@@ -41,15 +42,7 @@ if TYPE_CHECKING:
 
 SOCKET_BUFFER: Final = 2_179_072
 """Bytes asked for in both directions, as upstream does (16 frames of its largest size)."""
-TOKEN_TYPE: Final = 0
-TYPE_OFFSET: Final = 3
-"""Where a frame of the ring has its type."""
 _REFUSED: Final = frozenset({errno.ECONNREFUSED})
-
-
-def _ends_with_token(train: bytes, segment: int) -> bool:
-    last = (len(train) - 1) // segment * segment if segment else 0
-    return last + TYPE_OFFSET < len(train) and train[last + TYPE_OFFSET] == TOKEN_TYPE
 
 
 class UdpuTransport:
@@ -217,11 +210,11 @@ class UdpuTransport:
                 self.counters.foreign_address = address
                 continue
             received.append((train, segment, source or 0))
-            if _ends_with_token(train, segment):
-                break  # Nearly always nothing follows it; the event loop announces again what does.
+            if ends_with_token(train, segment):
+                break
         return received
 
-    def send(self, frames: Sequence[bytes], target: int = 0, token: bytes | None = None) -> None:
+    def send(self, frames: list[bytes], target: int = 0, token: bytes | None = None) -> None:
         """Send frames to every peer, and behind them a token to one.
 
         The token joins the last train to its target (a train's last segment may be shorter). A target that is not configured gets
@@ -242,7 +235,7 @@ class UdpuTransport:
             if token is None or peer != target:
                 self._send(sock, plan)
 
-    def _send(self, sock: socket.socket, plan: list[tuple[int, Sequence[bytes]]]) -> None:
+    def _send(self, sock: socket.socket, plan: list[tuple[int, list[bytes]]]) -> None:
         for segment, frames in plan:
             if segment == 0:
                 for frame in frames:
