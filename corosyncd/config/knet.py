@@ -50,9 +50,9 @@ def check(document: Document) -> None:
     elif digest == "none":
         message = "the ring's packets are not encrypted: whoever reaches this network can read and forge them"
         document.warning("totem.crypto_cipher", message, found="none")
-    elif cipher != "none" and find_spec("cryptography") is None:
-        message = "encryption needs the Python package cryptography; install it with pip install 'corosyncd[knet]'"
-        document.error("totem.crypto_cipher", message, "none", found=cipher)
+    elif find_spec("cryptography") is None:
+        message = "cipher and hash need the Python package cryptography; install it with pip install 'corosyncd[knet]'"
+        document.error("totem.crypto_hash", message, "none", found=digest)
     model = document.text("totem.knet_compression_model", "none")
     if model == "lzo2":
         document.error("totem.knet_compression_model", "this daemon has no lzo2; choose another model", "zlib, lz4, zstd …")

@@ -10,7 +10,6 @@ Source: docs/protocol/knet.md §5.
 
 from __future__ import annotations
 
-import hashlib
 import hmac
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple
@@ -23,8 +22,6 @@ CIPHERS: Final = {"none": 0, "aes128": 16, "aes192": 24, "aes256": 32}
 BLOCK: Final = 16
 RANDOM_AT_ONCE: Final = 16 * BLOCK
 """Bytes: a system call for each token would cost as much as its encryption."""
-_INNER: Final = bytes(byte ^ 0x36 for byte in range(256))
-_OUTER: Final = bytes(byte ^ 0x5C for byte in range(256))
 _PADDING: Final = [bytes((count,)) * count for count in range(BLOCK + 1)]
 _compare_digest: Final = hmac.compare_digest
 
@@ -61,10 +58,7 @@ class Crypto:
             raise ValueError(f"a key has {SMALLEST_KEY} to {LARGEST_KEY} bytes, this one {len(key)}")
         if hash_name == "none":
             raise ValueError("a cipher needs a hash")
-        block = hashlib.new(hash_name, usedforsecurity=False).block_size
-        padded = (key if len(key) <= block else hashlib.new(hash_name, key, usedforsecurity=False).digest()).ljust(block, b"\0")
-        self._inner = hashlib.new(hash_name, padded.translate(_INNER), usedforsecurity=False)
-        self._outer = hashlib.new(hash_name, padded.translate(_OUTER), usedforsecurity=False)
+        self._new_hmac = _hmacs(key, hash_name)
         self._random = random
         self._unused = b""
         self._encrypt: Callable[[bytes], bytes] | None = None
@@ -72,7 +66,7 @@ class Crypto:
         if CIPHERS[cipher]:
             self._encrypt, self._decrypt = _contexts(key[: CIPHERS[cipher]], random(BLOCK))
         salted = BLOCK if CIPHERS[cipher] else 0
-        self.overhead = Overhead(salt=salted, digest=self._inner.digest_size, block=salted)
+        self.overhead = Overhead(salt=salted, digest=len(self._digest(b"")), block=salted)
 
     def seal(self, packets: list[bytes]) -> list[bytes]:
         """What travels in the place of these packets. All are encrypted in one call."""
@@ -124,16 +118,23 @@ class Crypto:
         return opened
 
     def _digest(self, content: bytes) -> bytes:
-        """HMAC from two copied hash objects, which have taken the key already."""
-        inner = self._inner.copy()
-        inner.update(content)
-        outer = self._outer.copy()
-        outer.update(inner.digest())
-        return outer.digest()
+        context = self._new_hmac()
+        context.update(content)
+        digest: bytes = context.finalize()
+        return digest
+
+
+def _hmacs(key: bytes, hash_name: str) -> Callable[[], Any]:
+    """What makes contexts that have taken the key already."""
+    # Only a node that seals its packets loads the library.
+    from cryptography.hazmat.primitives.hashes import MD5, SHA1, SHA256, SHA384, SHA512
+    from cryptography.hazmat.primitives.hmac import HMAC
+
+    hashes = {each.name: each for each in (MD5(), SHA1(), SHA256(), SHA384(), SHA512())}
+    return HMAC(key, hashes[hash_name]).copy
 
 
 def _contexts(key: bytes, iv: bytes) -> tuple[Callable[[bytes], bytes], Callable[[bytes], bytes]]:
-    # Only a node that encrypts loads the library.
     from cryptography.hazmat.primitives.ciphers import Cipher
     from cryptography.hazmat.primitives.ciphers.algorithms import AES
     from cryptography.hazmat.primitives.ciphers.modes import CBC
