@@ -1,6 +1,7 @@
 """From the ring to the engines and back: which engine a message belongs to, in batches, counted by function.
 
 A ring message's first word, little endian, is (service id << 16) | function (docs/protocol/services.md §1.1).
+It is read byte by byte, for which a compiled build makes no objects.
 """
 
 from __future__ import annotations

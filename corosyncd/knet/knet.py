@@ -292,6 +292,7 @@ class Knet:
         return message
 
     def _is_for_this_node(self, frame: bytes) -> bool:
+        """Also true of a frame that is too short to name a node: the ring counts those."""
         target = frame[TARGET : TARGET + 4]
         return _TO_ALL.startswith(target) or target == self._own_target
 

@@ -33,6 +33,7 @@ LARGEST_FRAME: Final = 1024 * 1024 + 64 * 1024
 """A single entry may be this large, its body included: the largest ring message (1 MiB) and what describes it."""
 
 PART: Final = b"\xff\xff\xff\xff"
+"""In the place of a whole frame's first word."""
 CODED: Final = -1
 
 HEAD: Final = struct.Struct("=4xIQ")

@@ -164,6 +164,7 @@ class LinkEnd:
         except SemaphoreOverflow as error:
             raise LinkBroken("the semaphore is at its maximum") from error
         semaphore.take(1)
+        # A chunk that is written and not posted yet is no reason to stay awake: its writer will see the word.
         if not incoming.has_news() or semaphore.value() == 0:
             return True
         incoming.user_word = 0

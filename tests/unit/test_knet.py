@@ -5,12 +5,32 @@ from __future__ import annotations
 import random
 
 import pytest
+from cryptography.hazmat.primitives.ciphers import Cipher
+from cryptography.hazmat.primitives.ciphers.algorithms import AES
+from cryptography.hazmat.primitives.ciphers.modes import CBC
 
 from corosyncd.knet.config import LinkMode
-from corosyncd.knet.packets import PacketType, fragments
+from corosyncd.knet.crypto import BLOCK, Crypto
+from corosyncd.knet.packets import DATA, PacketType, fragments, read_common, read_data
 from tests.unit.knet_network import Network, address, crypto, frame
 
 LARGE = frame(random.Random(1).randbytes(65_000))
+
+
+def test_a_header_is_read_as_its_layout_says() -> None:
+    packet = DATA.pack(1, 2, 0x0304, 0x0506, 7, 8, 9, 10, 11)
+    assert read_common(packet) == (2, 0x0304)
+    assert read_data(packet) == (0x0506, 7, 9, 11)
+
+
+def test_each_salt_is_made_of_random_bytes_of_its_own() -> None:
+    key = bytes(range(128))
+    sender = Crypto("aes256", "sha256", key, random.Random(1).randbytes)
+    sealed = [packet for count in (*[1] * 20, 15, 2, 47, 1) for packet in sender.seal([b"same"] * count)]
+    # Salts would differ even without random bytes, but could be predicted. One decryption of all shows what went into them.
+    decrypt = Cipher(AES(key[:32]), CBC(bytes(BLOCK))).decryptor().update
+    assert len({decrypt(packet[: -sender.overhead.digest])[:BLOCK] for packet in sealed}) == len(sealed)
+    assert sender.open(sealed) == [b"same"] * len(sealed)
 
 
 def test_a_link_carries_messages_after_its_third_answered_ping() -> None:
