@@ -167,9 +167,13 @@ def refusals(transport: UdpuTransport) -> list[tuple[int, int]]:
 def test_a_closed_port_is_reported_with_the_host_that_refused_and_loses_no_frame(hosts: tuple[str, str]) -> None:
     port = free_port()
     one = UdpuTransport(1, {1: hosts[0], 2: hosts[1]}, port)
+    closed = socket.socket(one._peers[2].family, socket.SOCK_DGRAM)
     try:
-        # IPv6 has one loopback address only: another port of it stands for the peer's.
-        one._peers[2].connect((hosts[1].removesuffix("%lo"), free_port()))
+        # IPv6 has one loopback address only: another port of it stands for the peer's. A socket that is connected to itself keeps
+        # others from taking that port, and the kernel refuses what they send to it.
+        closed.bind((hosts[1].removesuffix("%lo"), 0))
+        closed.connect(closed.getsockname())
+        one._peers[2].connect(closed.getsockname())
         assert one.refusals() == []
         one.send([b"lost", b"lost", b"gone"])
         assert refusals(one) == [(2, 2)]
@@ -178,6 +182,7 @@ def test_a_closed_port_is_reported_with_the_host_that_refused_and_loses_no_frame
         assert refusals(one) == [(2, 2)]
         assert not select.select([one.errors_fileno()], [], [], 0)[0]
     finally:
+        closed.close()
         one.close()
 
 
