@@ -1,7 +1,6 @@
 """From the ring to the engines and back: which engine a message belongs to, in batches, counted by function.
 
 A ring message's first word, little endian, is (service id << 16) | function (docs/protocol/services.md §1.1).
-It is read byte by byte, for which a compiled build makes no objects.
 """
 
 from __future__ import annotations
@@ -15,6 +14,11 @@ from corosyncd.link.messages import RingMessage
 
 MINIMUM_MESSAGE: Final = 16
 """Bytes of the header (id, size) that every engine message begins with."""
+
+
+def _service_and_function(body: bytes) -> tuple[int, int]:
+    """Read byte by byte, for which a compiled build makes no objects."""
+    return body[2] | body[3] << 8, body[0] | body[1] << 8
 
 
 class Router:
@@ -39,11 +43,11 @@ class Router:
         if len(body) < MINIMUM_MESSAGE:
             self.dropped["short"] += 1
             return
-        engine = self.services.get(body[2] | body[3] << 8)
+        service, function = _service_and_function(body)
+        engine = self.services.get(service)
         if engine is None:
             self.dropped["unknown_service"] += 1
             return
-        function = body[0] | body[1] << 8
         if function >= engine.functions:
             self.dropped["unknown_function"] += 1
             return
@@ -99,13 +103,12 @@ class Router:
 
     def outgoing(self, engine: EngineState, bodies: Sequence[bytes]) -> Sequence[bytes]:
         """Count an engine's multicasts; return those that bear its own service id."""
-        service = engine.service_id
         counters = engine.tx
         good = bodies
         for body in bodies:
-            identifier = body[0] | body[1] << 8 | body[2] << 16 | body[3] << 24 if len(body) >= MINIMUM_MESSAGE else -1
-            if identifier >> 16 == service and identifier & 0xFFFF < len(counters):
-                counters[identifier & 0xFFFF] += 1
+            service, function = _service_and_function(body) if len(body) >= MINIMUM_MESSAGE else (-1, 0xFFFF)
+            if service == engine.service_id and function < len(counters):
+                counters[function] += 1
             else:
                 self.dropped["foreign_service"] += 1
                 good = [other for other in good if other is not body]
