@@ -14,17 +14,29 @@ WINDOW: Final = 4096
 MOST_FRAGMENTS: Final = 254
 MOST_PARTIAL: Final = 32
 """Messages of one host that may be incomplete at a time; the oldest gives way."""
-_HALF: Final = 1 << 15
+PARTIAL_WINDOW: Final = 32
+"""An incomplete message is dropped once the newest is further ahead than this. Sequence numbers have 16 bits and are reused,
+so leftover fragments would otherwise complete a later message."""
+PARTIAL_TICKS: Final = 5
+"""It is also dropped after this many heartbeat ticks without a fragment: a receiver can miss a whole sequence cycle."""
 _MASK: Final = 0xFFFF
 
 
 class _Partial:
-    __slots__ = ("fragments", "missing", "size")
+    __slots__ = ("fragments", "idle_ticks", "missing", "size")
 
     def __init__(self, count: int) -> None:
-        self.fragments: list[bytes | None] = [None] * count
+        self.fragments: list[bytes] = [b""] * count
         self.missing = count
         self.size = 0
+        self.idle_ticks = 0
+
+    def join(self) -> bytes | None:
+        """The message, or None if the fragments were not cut to one size and so cannot belong together."""
+        first, last = len(self.fragments[0]), len(self.fragments[-1])
+        if last > first or self.size != first * (len(self.fragments) - 1) + last:
+            return None
+        return b"".join(self.fragments)
 
 
 class Assembly:
@@ -59,10 +71,11 @@ class Assembly:
             if len(self._partial) >= MOST_PARTIAL:
                 del self._partial[next(iter(self._partial))]
             partial = self._partial[sequence] = _Partial(count)
+        partial.idle_ticks = 0
         fragments = partial.fragments
         for packet in packets:
             number = packet[NUMBER_AT]
-            if 1 <= number <= count and fragments[number - 1] is None:
+            if 1 <= number <= count and not fragments[number - 1]:
                 fragments[number - 1] = payload = packet[PAYLOAD_AT:]
                 partial.missing -= 1
                 partial.size += len(payload)
@@ -73,28 +86,43 @@ class Assembly:
             return None
         del self._partial[sequence]
         self._seen[sequence % WINDOW] = 1
-        return b"".join(fragments)  # type: ignore[arg-type]
+        return partial.join()
+
+    def tick(self) -> None:
+        """Age the incomplete messages by one heartbeat tick."""
+        for sequence, partial in list(self._partial.items()):
+            partial.idle_ticks += 1
+            if partial.idle_ticks >= PARTIAL_TICKS:
+                del self._partial[sequence]
 
     def ping(self, sequence: int, timed: bool) -> None:
         """A ping tells the host's counter: a periodic one that it has restarted, an extra one that it has moved on."""
         if timed:
-            if sequence == 0 and self._ping_sequence > 0:
+            if sequence == 0 and self._latest:
                 self.forget()
-            self._ping_sequence = sequence
             return
-        if not self._data_since_counter and sequence != self._latest:
-            self.forget()
-            self._latest = sequence
-        self._data_since_counter = False
+        if sequence != self._ping_sequence:  # Every link carries a copy.
+            self._ping_sequence = sequence
+            if not self._data_since_counter:
+                self.forget()
+            self._data_since_counter = False
         self._is_new(sequence)
 
     def _is_new(self, sequence: int) -> bool:
         ahead = (sequence - self._latest) & _MASK
-        if not self._latest or WINDOW <= ahead < _MASK - WINDOW:
+        behind = (self._latest - sequence) & _MASK
+        if not self._latest or (ahead >= WINDOW and behind >= WINDOW):
             self.forget()
             self._latest = sequence
-        elif 0 < ahead < _HALF:
+        elif 0 < ahead < WINDOW:
             for passed in range(self._latest + 1, self._latest + ahead + 1):
                 self._seen[passed % WINDOW] = 0
             self._latest = sequence
+            if self._partial:
+                self._drop_overtaken()
         return not self._seen[sequence % WINDOW]
+
+    def _drop_overtaken(self) -> None:
+        for sequence in list(self._partial):
+            if (self._latest - sequence) & _MASK > PARTIAL_WINDOW:
+                del self._partial[sequence]

@@ -342,6 +342,7 @@ class Knet:
         if now >= self._tick_at:
             self._tick_at = now + TICK
             for host in self.hosts.values():
+                host.assembly.tick()
                 for link in host.links.values():
                     if link.silent(now):
                         self._down(host, link, now)
