@@ -34,7 +34,9 @@ HOT = {
     "coroipc": "layouts ringbuffer semaphores",
     "coroipc/server": "client_ring connection event_queue",
     # What drives all of it in a node's processes.
-    "corosyncd/daemon": "engine_host engine_links ipc_clients link_polling node",
+    "corosyncd/daemon/children": "engine_links link_polling",
+    "corosyncd/daemon/engine_process": "engine_host ipc_clients",
+    "corosyncd/daemon/runtime": "node",
 }
 
 

@@ -17,16 +17,16 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from coroipc.layouts import encode
-from corosyncd.daemon.engine_host import EngineDriver
-from corosyncd.daemon.engine_links import EngineLinks
-from corosyncd.daemon.engine_options import EngineOptions
-from corosyncd.daemon.engine_specs import UPSTREAM_ENGINES
-from corosyncd.daemon.event_loop import new_event_loop
-from corosyncd.daemon.fork_server import ForkServer, NewEngine, Report
-from corosyncd.daemon.node import Node, Parts
-from corosyncd.daemon.persistent_counter import PersistentCounter
-from corosyncd.daemon.priority import Priority
-from corosyncd.daemon.statistics_keys import Delays
+from corosyncd.daemon.children.engine_links import EngineLinks
+from corosyncd.daemon.children.engine_specs import UPSTREAM_ENGINES
+from corosyncd.daemon.children.fork_server import ForkServer, NewEngine, Report
+from corosyncd.daemon.children.persistent_counter import PersistentCounter
+from corosyncd.daemon.engine_process.engine_host import EngineDriver
+from corosyncd.daemon.runtime.node import Node, Parts
+from corosyncd.daemon.runtime.statistics_keys import Delays
+from corosyncd.daemon.system.engine_options import EngineOptions
+from corosyncd.daemon.system.event_loop import new_event_loop
+from corosyncd.daemon.system.priority import Priority
 from corosyncd.engines.engine import Client
 from corosyncd.executive.engine_state import EngineState
 from corosyncd.executive.executive import Executive

@@ -19,21 +19,21 @@ from corosyncd import VERSION
 from corosyncd.extras import needs
 
 COMMANDS: Final = {
-    "status": ("status", "nodes, links and quorum (without a command, too)"),
-    "quorum": ("quorum", "votes, what the loss of nodes would mean, the votes that the cluster expects"),
-    "groups": ("groups", "process groups and their members"),
-    "map": ("map", "the configuration map and the statistics: list, get, set, delete, watch"),
-    "events": ("events", "what has happened to this node: rings, quorum, links, pauses, reloads"),
-    "explain": ("explain", "why a node left, why there is no quorum, who does not reach whom"),
-    "doctor": ("doctor", "look for what will hurt this cluster: settings, network, host"),
-    "reload": ("administration", "let every node read its configuration file again"),
-    "leave": ("administration", "stop this node's daemon, unless that costs the others their quorum"),
-    "expel": ("administration", "end the daemon of another node"),
-    "reopen-logs": ("administration", "open this node's log files anew, after they were rotated"),
-    "config": ("config", "configuration files: new, check, show, convert, diff"),
-    "key": ("key", "the key that encrypts the cluster: generate, rotate"),
-    "install": ("install", "put the unit, the commands and the manual of this installation in place on the host"),
-    "wait": ("administration", "wait until the cluster is quorate or nodes are members, for scripts"),
+    "status": ("commands.status", "nodes, links and quorum (without a command, too)"),
+    "quorum": ("commands.quorum", "votes, what the loss of nodes would mean, the votes that the cluster expects"),
+    "groups": ("commands.groups", "process groups and their members"),
+    "map": ("commands.map", "the configuration map and the statistics: list, get, set, delete, watch"),
+    "events": ("diagnose.events", "what has happened to this node: rings, quorum, links, pauses, reloads"),
+    "explain": ("diagnose.explain", "why a node left, why there is no quorum, who does not reach whom"),
+    "doctor": ("diagnose.doctor", "look for what will hurt this cluster: settings, network, host"),
+    "reload": ("commands.administration", "let every node read its configuration file again"),
+    "leave": ("commands.administration", "stop this node's daemon, unless that costs the others their quorum"),
+    "expel": ("commands.administration", "end the daemon of another node"),
+    "reopen-logs": ("commands.administration", "open this node's log files anew, after they were rotated"),
+    "config": ("commands.config", "configuration files: new, check, show, convert, diff"),
+    "key": ("commands.key", "the key that encrypts the cluster: generate, rotate"),
+    "install": ("commands.install", "put the unit, the commands and the manual of this installation in place on the host"),
+    "wait": ("commands.administration", "wait until the cluster is quorate or nodes are members, for scripts"),
 }
 """Every command: its module, which has a function ``add_COMMAND``, and its help."""
 PATIENCE: Final = 10.0

@@ -13,7 +13,7 @@ from typing import Any, ClassVar, Self
 
 import yaml
 
-from corosyncd.daemon.start_steps import sweep_leftovers
+from corosyncd.daemon.startup.start_steps import sweep_leftovers
 from corosynclab.loopback import Loopback
 from corosynclab.namespaces import Namespaces
 from corosynclab.node import PACKAGES, Node

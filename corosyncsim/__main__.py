@@ -17,18 +17,18 @@ from time import perf_counter
 from corosyncd.extras import needs
 
 with needs("daemon"):
-    from corosyncsim import timeline
-    from corosyncsim.faults import DISTANCES, Plan, draw
-    from corosyncsim.history import History
-    from corosyncsim.knet import LINKS_LIMIT
-    from corosyncsim.link_faults import draw_with_links
-    from corosyncsim.mutations import NAMES, Mutant, changes, needs_links, needs_services
-    from corosyncsim.node_lists import with_mistakes
+    from corosyncsim.injection.faults import DISTANCES, Plan, draw
+    from corosyncsim.injection.link_faults import draw_with_links
+    from corosyncsim.injection.mutations import NAMES, Mutant, changes, needs_links, needs_services
+    from corosyncsim.injection.node_lists import with_mistakes
+    from corosyncsim.model.knet import LINKS_LIMIT
+    from corosyncsim.record import timeline
+    from corosyncsim.record.history import History
     from corosyncsim.run import Report, execute
-    from corosyncsim.scenario import BadScenario
-    from corosyncsim.scenario_runner import perform, told
+    from corosyncsim.scenarios.scenario import BadScenario
+    from corosyncsim.scenarios.scenario_runner import perform, told
+    from corosyncsim.scenarios.shrink import shrink
     from corosyncsim.services.service_faults import with_services
-    from corosyncsim.shrink import shrink
     from corosyncsim.spread import Done, each
     from corosyncsim.summary import Spent, summary
 

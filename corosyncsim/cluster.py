@@ -12,20 +12,20 @@ from corosyncd.totem.events import RingId
 from corosyncd.totem.ring import PAUSE_FRACTION, Ring
 from corosyncd.totem.state import State
 from corosyncsim.checkers.ring_rules import Progress
-from corosyncsim.defects import Mutated
-from corosyncsim.faults import Plan
-from corosyncsim.history import Process
-from corosyncsim.kernel import Kernel
-from corosyncsim.knet import NETMTU, KnetLinks, config, crypto, damaged_in_clear, damaged_when_sealed
-from corosyncsim.load import Programs
+from corosyncsim.injection.defects import Mutated
+from corosyncsim.injection.faults import Plan
+from corosyncsim.injection.odd_nodes import OddNodes, listing_at_start
+from corosyncsim.model.kernel import Kernel
+from corosyncsim.model.knet import NETMTU, KnetLinks, config, crypto, damaged_in_clear, damaged_when_sealed
+from corosyncsim.model.load import Programs
+from corosyncsim.model.node import MakeCore, MakeRingUser, Power, SimulatedNode
+from corosyncsim.model.ring_user import RingCore
 from corosyncsim.network import Network
-from corosyncsim.node import MakeCore, MakeRingUser, Power, SimulatedNode
-from corosyncsim.odd_nodes import OddNodes, listing_at_start
-from corosyncsim.recorder import Recorder
-from corosyncsim.ring_user import RingCore
+from corosyncsim.record.history import Process
+from corosyncsim.record.recorder import Recorder
+from corosyncsim.record.trace import Trace
 from corosyncsim.services.member import Member
 from corosyncsim.services.population import Population
-from corosyncsim.trace import Trace
 from libcpg.session import Event
 
 PROBE_INTERVAL: Final = 0.02

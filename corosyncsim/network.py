@@ -19,7 +19,7 @@ from random import Random
 from typing import Final
 
 from corosyncd.transport.datagrams import ETHERNET_SEGMENT, trains
-from corosyncsim.kernel import Kernel
+from corosyncsim.model.kernel import Kernel
 
 WAY_DATAGRAMS_LIMIT: Final = 4096
 """Datagrams that one way holds at a time; more are dropped, as by a router's full queue."""

@@ -45,10 +45,10 @@ def simulated_cluster() -> Iterator[MakeCluster]:
     """
     # Imported here, so that pytest starts as quickly in projects that have the plugin and do not use it.
     from corosyncsim.cluster import Cluster
-    from corosyncsim.faults import Plan
+    from corosyncsim.injection.faults import Plan
     from corosyncsim.network import Conditions
     from corosyncsim.run import violations_of
-    from corosyncsim.scenario import CONSENSUS_FACTOR, IDLE
+    from corosyncsim.scenarios.scenario import CONSENSUS_FACTOR, IDLE
     from corosyncsim.services.options import Options
 
     made: list[Cluster] = []

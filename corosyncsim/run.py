@@ -16,12 +16,12 @@ from typing import Final
 from corosyncd.totem.events import RingId
 from corosyncsim.checkers import ON_BARE_RINGS, ON_WHOLE_NODES, Property, Violation, check_history
 from corosyncsim.cluster import Cluster, wait
-from corosyncsim.faults import Plan
-from corosyncsim.history import History, Quiet
-from corosyncsim.injector import Injector
+from corosyncsim.injection.faults import Plan
+from corosyncsim.injection.injector import Injector
+from corosyncsim.model.node import MakeCore
 from corosyncsim.network import Counters
-from corosyncsim.node import MakeCore
-from corosyncsim.overlap import quorum_overlap
+from corosyncsim.record.history import History, Quiet
+from corosyncsim.record.overlap import quorum_overlap
 
 MEMBERSHIP_ROUNDS: Final = 3
 """Rounds of membership that the last fault may leave to be done: one that fails on old knowledge, one a half, one that merges."""

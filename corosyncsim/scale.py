@@ -18,7 +18,7 @@ from corosyncd.totem.config import TotemConfig
 from corosyncd.totem.events import Configuration, ConfigurationKind, Deliver, Group, Multicast, Queue, RingId, Unicast
 from corosyncd.totem.ring import Ring
 from corosyncd.transport.datagrams import ETHERNET_SEGMENT, trains
-from corosyncsim.kernel import Kernel
+from corosyncsim.model.kernel import Kernel
 
 SYNCHRONISED_SERVICES: Final = 4
 """Rounds of barriers behind each configuration: votequorum, cmap, cpg and quorum's place in them."""

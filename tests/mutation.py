@@ -35,9 +35,9 @@ from typing import Any, NamedTuple
 import pytest
 
 PACKAGES = {
-    "corosyncd/totem": "test_totem_*.py",
-    "corosyncd/executive": "test_executive*.py",
-    "coroipc/server": "test_coroipc_*.py",
+    "corosyncd/totem": "totem/test_*.py",
+    "corosyncd/executive": "executive/test_*.py",
+    "coroipc/server": "coroipc/test_*.py",
 }
 """Where code is changed, and the unit tests that are about it."""
 REPORTING = {"statistics", "log", "notice", "drop"}

@@ -19,7 +19,7 @@ def main(arguments: list[str] | None = None) -> int:
     if words == ["-v"]:  # pcs and crmsh ask often, and nothing has to be loaded for the answer.
         sys.stdout.write(version_text())
         return 0
-    from corosyncd.daemon import process
+    from corosyncd.daemon.system import process
     from corosyncd.extras import needs
 
     signal.pthread_sigmask(signal.SIG_BLOCK, set(process.SIGNALS) - set(process.STOP_SIGNALS))
@@ -27,6 +27,6 @@ def main(arguments: list[str] | None = None) -> int:
     # Modules are no garbage, and the collector would take a tenth of the start. Later the node and the engines see to it.
     gc.disable()
     with needs("daemon"):
-        from corosyncd.daemon import command
+        from corosyncd.daemon.startup import command
 
     return command.run(words)

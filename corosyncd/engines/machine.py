@@ -1,6 +1,7 @@
 """What an engine may ask of the machine that it runs on: readings, the watchdog, and to be restarted or powered off.
 
-Engines have no I/O: their host gives them one of these as ``host.machine`` (the daemon's is ``corosyncd.daemon.machine``).
+Engines have no I/O: their host gives them one of these as ``host.machine`` (the daemon's is
+``corosyncd.daemon.engine_process.machine``).
 """
 
 from __future__ import annotations

@@ -35,7 +35,7 @@ from corosyncsim.checkers import (
     transitivity,
 )
 from corosyncsim.checkers.violation import Checker, Property, Violation
-from corosyncsim.history import History
+from corosyncsim.record.history import History
 
 __all__ = [
     "ABOVE_THE_RING",

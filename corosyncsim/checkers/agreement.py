@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from corosyncsim.checkers.violation import Property, Violation
-from corosyncsim.history import History, Ring
+from corosyncsim.record.history import History, Ring
 
 PROPERTY = Property(3, "configuration agreement")
 

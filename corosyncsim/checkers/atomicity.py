@@ -2,7 +2,7 @@
 
 If two processes both go directly from a configuration to the same next one, they deliver the same set of messages in it and in
 its transitional configuration. Source: Moser et al., ICDCS 1994, specification 4. A message whose beginning went out on an
-earlier ring is not expected of a process that was not there (see ``corosyncsim.history``).
+earlier ring is not expected of a process that was not there (see ``corosyncsim.record.history``).
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from corosyncsim.checkers.violation import Property, Violation
-from corosyncsim.history import Epoch, History, Message, Ring
+from corosyncsim.record.history import Epoch, History, Message, Ring
 
 PROPERTY = Property(8, "failure atomicity")
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from corosyncsim.checkers.violation import Property, Violation
-from corosyncsim.history import History, Message, Process, Ring
+from corosyncsim.record.history import History, Message, Process, Ring
 
 PROPERTY = Property(2, "no duplication")
 

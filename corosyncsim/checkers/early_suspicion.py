@@ -21,7 +21,7 @@ from typing import Final
 
 from corosyncd.totem.config import TotemConfig
 from corosyncsim.checkers.violation import Property, Violation
-from corosyncsim.wiretap import Join
+from corosyncsim.record.wiretap import Join
 
 PROPERTY = Property(23, "early suspicion")
 REFUSALS: Final = 3

@@ -10,8 +10,8 @@ from collections.abc import Iterator
 from typing import Final
 
 from corosyncsim.checkers.violation import Property, Violation
-from corosyncsim.history import Failed, History
-from corosyncsim.services.journal import Death, GivenUp, Journal, Lost, Synchronised
+from corosyncsim.record.history import Failed, History
+from corosyncsim.record.journal import Death, GivenUp, Journal, Lost, Synchronised
 
 PROPERTY = Property(21, "engine death")
 WITHOUT_SYNC_STATE: Final = frozenset(("cfg",))

@@ -10,14 +10,14 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from corosyncsim.checkers.violation import Property, Violation
-from corosyncsim.group_views import Address, Changed, DeliveredMessage, Program, RingChange
-from corosyncsim.groups import processes
+from corosyncsim.record.group_views import Address, Changed, DeliveredMessage, Program, RingChange
+from corosyncsim.record.groups import processes
 
 PROPERTY = Property(17, "process groups")
 
 
 def check(programs: Sequence[Program]) -> Iterator[Violation]:
-    """The faults of programs whose addresses differ, at the nodes that ``corosyncsim.groups`` makes of them."""
+    """The faults of programs whose addresses differ, at the nodes that ``corosyncsim.record.groups`` makes of them."""
     names = processes(programs)
     for program in programs:
         for time, expected in faults(program):

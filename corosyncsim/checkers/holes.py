@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from corosyncsim.checkers.violation import Property, Violation
-from corosyncsim.history import Delivered, Epoch, History, Message, Ring
+from corosyncsim.record.history import Delivered, Epoch, History, Message, Ring
 
 PROPERTY = Property(11, "no holes")
 

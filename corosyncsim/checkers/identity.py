@@ -12,7 +12,7 @@ from itertools import groupby
 
 from corosyncd.totem.events import ConfigurationKind
 from corosyncsim.checkers.violation import Property, Violation
-from corosyncsim.history import History, Installed, Process, Ring
+from corosyncsim.record.history import History, Installed, Process, Ring
 
 PROPERTY = Property(4, "configuration identity")
 

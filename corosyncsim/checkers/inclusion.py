@@ -11,7 +11,7 @@ from collections.abc import Iterator
 
 from corosyncd.totem.events import ConfigurationKind
 from corosyncsim.checkers.violation import Property, Violation
-from corosyncsim.history import NO_RING, Delivered, Failed, History, Installed, Sent
+from corosyncsim.record.history import NO_RING, Delivered, Failed, History, Installed, Sent
 
 PROPERTY = Property(5, "self-inclusion")
 

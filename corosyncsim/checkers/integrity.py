@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from corosyncsim.checkers.violation import Property, Violation
-from corosyncsim.history import Delivered, Epoch, History
+from corosyncsim.record.history import Delivered, Epoch, History
 
 PROPERTY = Property(1, "integrity")
 

@@ -9,8 +9,8 @@ from collections.abc import Iterator, Sequence
 
 from corosyncd.icmap.values import Value
 from corosyncsim.checkers.violation import Property, Violation
-from corosyncsim.history import History, Process
-from corosyncsim.services.journal import Keyed, KeyTold, NodeEvent, Reloaded
+from corosyncsim.record.history import History, Process
+from corosyncsim.record.journal import Keyed, KeyTold, NodeEvent, Reloaded
 
 PROPERTY = Property(20, "the map")
 

@@ -15,9 +15,9 @@ from collections.abc import Iterator
 from typing import Final
 
 from corosyncd.totem.events import ConfigurationKind
-from corosyncsim import faults
 from corosyncsim.checkers.violation import Property, Violation
-from corosyncsim.history import Failed, History, Installed, Strike
+from corosyncsim.injection import faults
+from corosyncsim.record.history import Failed, History, Installed, Strike
 
 PROPERTY = Property(25, "no configuration changes for one lost link")
 LOSSES: Final = frozenset((faults.PARTITION, faults.ISOLATE, faults.ONE_WAY, faults.NOT_TRANSITIVE))

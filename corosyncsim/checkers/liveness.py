@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from corosyncsim.checkers.violation import Property, Violation
-from corosyncsim.history import History
+from corosyncsim.record.history import History
 
 DELIVERY = Property(13, "liveness")
 VIOLATIONS_LIMIT: Final = 10

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from itertools import pairwise
 
 from corosyncsim.checkers.violation import Property, Violation
-from corosyncsim.history import Delivered, History
+from corosyncsim.record.history import Delivered, History
 
 PROPERTY = Property(24, "node lists")
 

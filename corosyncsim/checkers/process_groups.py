@@ -11,12 +11,12 @@ from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
 from corosyncd.totem.events import RingId
-from corosyncsim import group_views
 from corosyncsim.checkers import group_changes
 from corosyncsim.checkers.violation import Violation
-from corosyncsim.group_views import Address, DeliveredMessage, Program, RingChange
-from corosyncsim.history import History, Ring
-from corosyncsim.services.journal import Changed, ClientJournal, Heard, Place, RingTold, Sent
+from corosyncsim.record import group_views
+from corosyncsim.record.group_views import Address, DeliveredMessage, Program, RingChange
+from corosyncsim.record.history import History, Ring
+from corosyncsim.record.journal import Changed, ClientJournal, Heard, Place, RingTold, Sent
 from libcpg.messages import ATOMIC_MESSAGE_LIMIT
 
 PROPERTY = group_changes.PROPERTY

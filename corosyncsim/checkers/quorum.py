@@ -2,7 +2,7 @@
 
 By majority rule a part that is told that it has quorum holds more than half of the votes, so two such parts share a node. Whoever
 was told of quorum believes in it until the next word: while one part has not yet noticed that another took over, both act; that
-time is no breach, it is reported (``corosyncsim.overlap``). Source: votequorum(5); docs/protocol/services.md §4.
+time is no breach, it is reported (``corosyncsim.record.overlap``). Source: votequorum(5); docs/protocol/services.md §4.
 """
 
 from __future__ import annotations
@@ -13,8 +13,8 @@ from typing import NamedTuple
 
 from corosyncd.totem.events import RingId
 from corosyncsim.checkers.violation import Property, Violation
-from corosyncsim.history import Failed, History, Process, Ring
-from corosyncsim.services.journal import Decided, Journal, QuorumTold
+from corosyncsim.record.history import Failed, History, Process, Ring
+from corosyncsim.record.journal import Decided, Journal, QuorumTold
 
 PROPERTY = Property(18, "quorum")
 

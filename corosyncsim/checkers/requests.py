@@ -14,8 +14,8 @@ import libcpg.messages as cpg
 import libquorum.messages as quorum
 import libvotequorum.messages as votequorum
 from corosyncsim.checkers.violation import Property, Violation
-from corosyncsim.history import History
-from corosyncsim.services.journal import Answered, Asked, Changed, ClientJournal
+from corosyncsim.record.history import History
+from corosyncsim.record.journal import Answered, Asked, Changed, ClientJournal
 
 PROPERTY = Property(19, "local programs")
 RESPONSES: Final[dict[str, Mapping[int, int]]] = {

@@ -16,8 +16,8 @@ from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
 from corosyncsim.checkers.violation import Property, Violation
-from corosyncsim.history import Ring
-from corosyncsim.wiretap import NEVER, Frame, Token
+from corosyncsim.record.history import Ring
+from corosyncsim.record.wiretap import NEVER, Frame, Token
 
 PROPERTY = Property(15, "ring rules")
 REQUESTS_LIMIT: Final = 30

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from corosyncsim.checkers.violation import Property, Violation
-from corosyncsim.history import Epoch, History
+from corosyncsim.record.history import Epoch, History
 
 PROPERTY = Property(7, "self-delivery")
 

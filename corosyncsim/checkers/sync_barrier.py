@@ -10,8 +10,8 @@ from collections.abc import Iterator
 
 from corosyncd.totem.events import RingId
 from corosyncsim.checkers.violation import Property, Violation
-from corosyncsim.history import History
-from corosyncsim.services.journal import Departed, Early, Heard, Journal, Synchronised
+from corosyncsim.record.history import History
+from corosyncsim.record.journal import Departed, Early, Heard, Journal, Synchronised
 
 PROPERTY = Property(16, "sync barrier")
 

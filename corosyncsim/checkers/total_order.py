@@ -11,7 +11,7 @@ from graphlib import CycleError, TopologicalSorter
 
 from corosyncd.totem.events import ConfigurationKind
 from corosyncsim.checkers.violation import Property, Violation
-from corosyncsim.history import NO_RING, Delivered, Event, History, Installed, Process, Ring
+from corosyncsim.record.history import NO_RING, Delivered, Event, History, Installed, Process, Ring
 
 PROPERTY = Property(10, "total order")
 

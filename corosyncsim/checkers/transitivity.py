@@ -14,9 +14,9 @@ from typing import Final
 
 from corosyncd.totem.connectivity import FIRST_BACKOFF
 from corosyncd.totem.events import ConfigurationKind
-from corosyncsim import faults
 from corosyncsim.checkers.violation import Property, Violation
-from corosyncsim.history import History, Installed, Process, Strike
+from corosyncsim.injection import faults
+from corosyncsim.record.history import History, Installed, Process, Strike
 
 PROPERTY = Property(22, "one ring over links that are not transitive")
 SETTLING: Final = 4.0

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 
-from corosyncsim.history import History
+from corosyncsim.record.history import History
 
 
 @dataclass(frozen=True, slots=True)

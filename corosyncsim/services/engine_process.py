@@ -16,7 +16,7 @@ from corosyncd.engines.host import EngineHost
 from corosyncd.link.codec import TO_ENGINE, TO_EXECUTIVE
 from corosyncd.link.frame_writer import FrameWriter
 from corosyncd.link.frames import Frame, decode
-from corosyncsim.kernel import Kernel
+from corosyncsim.model.kernel import Kernel
 from corosyncsim.services.connections import Connections, Peer
 
 

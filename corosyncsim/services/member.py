@@ -9,7 +9,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
-from corosyncsim.services.journal import ClientJournal, Place
+from corosyncsim.record.journal import ClientJournal, Place
 from corosyncsim.services.program import Park, Program, ReadEvent, Script, patiently
 from libcpg.messages import ConfigurationChange, Deliver
 from libcpg.session import Event, Session

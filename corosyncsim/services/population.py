@@ -13,10 +13,10 @@ from typing import TYPE_CHECKING, Any, Final
 from coroipc.errors import Interrupted, NotExist, TryAgain
 from coroipc.library import Sleep, call
 from coroipc.map_values import ValueType
-from corosyncsim.history import Message, Process
-from corosyncsim.node import Power, SimulatedNode
-from corosyncsim.ring_user import RingCore
-from corosyncsim.services.journal import Changed, ClientJournal, Heard, Place
+from corosyncsim.model.node import Power, SimulatedNode
+from corosyncsim.model.ring_user import RingCore
+from corosyncsim.record.history import Message, Process
+from corosyncsim.record.journal import Changed, ClientJournal, Heard, Place
 from corosyncsim.services.member import AGAIN, Member
 from corosyncsim.services.options import BATCHES, Options
 from corosyncsim.services.program import Park, Program, ReadEvent, Script, patiently
@@ -47,7 +47,7 @@ TEND_PERIOD: Final = 0.3
 
 
 class Population:
-    """Fills every node with programs until ``stop``; the full stack's counterpart of ``corosyncsim.load.Programs``."""
+    """Fills every node with programs until ``stop``; the full stack's counterpart of ``corosyncsim.model.load.Programs``."""
 
     def __init__(self, cluster: Cluster, options: Options) -> None:
         """Nothing happens before ``start``."""

@@ -13,10 +13,10 @@ from typing import Any, Final, NamedTuple, Protocol
 
 from coroipc.errors import CorosyncError, LibraryError, TryAgain
 from coroipc.library import Call, OneWay, Sleep, Step
-from corosyncsim.history import Process
-from corosyncsim.kernel import Kernel
+from corosyncsim.model.kernel import Kernel
+from corosyncsim.record.history import Process
+from corosyncsim.record.journal import ClientJournal
 from corosyncsim.services.connections import Connection, Peer
-from corosyncsim.services.journal import ClientJournal
 
 CONNECT_AGAIN: Final = 0.1
 """Seconds between two attempts to connect while the daemon serves nobody yet, or is not there."""

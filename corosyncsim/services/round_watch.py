@@ -12,7 +12,7 @@ from typing import Final
 from zlib import crc32
 
 from corosyncd.totem.events import Group, Queue, RingId
-from corosyncsim.services.journal import Early, Journal, Place, Stale
+from corosyncsim.record.journal import Early, Journal, Place, Stale
 
 CPG: Final = 2
 MCAST: Final = CPG << 16 | 3

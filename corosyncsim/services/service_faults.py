@@ -13,8 +13,8 @@ from random import Random
 from typing import TYPE_CHECKING, Final
 
 from corosyncd.icmap.values import uint32
-from corosyncsim.faults import DISTANCES, Fault, Plan
-from corosyncsim.node import Power
+from corosyncsim.injection.faults import DISTANCES, Fault, Plan
+from corosyncsim.model.node import Power
 from corosyncsim.services.options import BATCHES, Options
 from corosyncsim.services.stack import ENGINES, SETTINGS_PREFIX
 
@@ -32,7 +32,7 @@ KILL, KILL_IN_FRAME, KILL_BETWEEN, STALL, PROGRAM_STALL, MACHINE_PAUSE, RELOAD =
 )
 KINDS: Final = (KILL, KILL_IN_FRAME, KILL_BETWEEN, STALL, PROGRAM_STALL, MACHINE_PAUSE, RELOAD)
 OF_LIVES: Final = frozenset(KINDS) - {RELOAD}
-"""See ``corosyncsim.faults``."""
+"""See ``corosyncsim.injection.faults``."""
 NAMES: Final = tuple(engine.description.name for engine in ENGINES)
 WORDS: Final = 12
 """An engine that is killed in a frame works off fewer words than this before."""
@@ -42,7 +42,7 @@ SETTINGS: Final = tuple(SETTINGS_PREFIX + name for name in ("one", "two", "three
 def with_services(plan: Plan, distance: str = "site") -> Plan:
     """The plan with whole nodes: fewer faults of the ring, so that rounds are completed between them, and faults of their own.
 
-    All programs together send no more than nodes at this distance may (``corosyncsim.faults.DISTANCES``).
+    All programs together send no more than nodes at this distance may (``corosyncsim.injection.faults.DISTANCES``).
     """
     random = Random(plan.seed * 2_654_435_761 + 2)
     token = plan.timeouts["token"] / 1000
@@ -87,7 +87,7 @@ class ServiceFaultInjector:
     """What the faults of these kinds do to a run's services."""
 
     def __init__(self, services: Services) -> None:
-        """``by_kind`` is for ``corosyncsim.injector``."""
+        """``by_kind`` is for ``corosyncsim.injection.injector``."""
         self._services = services
         self._reloads = 0
         self.by_kind: dict[str, Callable[[Fault], Callable[[], None] | None]] = {

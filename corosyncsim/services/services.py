@@ -13,11 +13,11 @@ from typing import TYPE_CHECKING, Any, Final
 from corosyncd.engines.engine import Engine
 from corosyncd.icmap import runtime_keys
 from corosyncd.icmap.values import Value, text, uint8, uint32
-from corosyncsim.history import Process
-from corosyncsim.node import Power, SimulatedNode
-from corosyncsim.ring_user import RingCore
+from corosyncsim.model.node import Power, SimulatedNode
+from corosyncsim.model.ring_user import RingCore
+from corosyncsim.record.history import Process
+from corosyncsim.record.journal import ClientJournal, Journal, NodeEvent
 from corosyncsim.services.connections import Peer
-from corosyncsim.services.journal import ClientJournal, Journal, NodeEvent
 from corosyncsim.services.options import Options
 from corosyncsim.services.program import Program, ReadEvent, Script
 from corosyncsim.services.round_watch import RoundWatch

@@ -39,12 +39,12 @@ from corosyncd.link.messages import KeysChanged, QuorumChanged, Stop, ToEngine
 from corosyncd.totem.events import NO_RING, Configuration, ConfigurationKind, Group, Queue, RingId
 from corosyncd.totem.packing import GROUP_HEADERS
 from corosyncd.totem.ring import Ring
-from corosyncsim.history import Process
-from corosyncsim.node import Power, SimulatedNode
-from corosyncsim.ring_user import RingCore
+from corosyncsim.model.node import Power, SimulatedNode
+from corosyncsim.model.ring_user import RingCore
+from corosyncsim.record.history import Process
+from corosyncsim.record.journal import Death, Decided, Departed, GivenUp, Keyed, Reloaded, Synchronised
 from corosyncsim.services.connections import Peer
 from corosyncsim.services.engine_process import EngineProcess
-from corosyncsim.services.journal import Death, Decided, Departed, GivenUp, Keyed, Reloaded, Synchronised
 
 if TYPE_CHECKING:
     from corosyncsim.services.services import Services
@@ -120,7 +120,7 @@ class Port:
 
 
 class Stack:
-    """What uses the ring in one life of a node (``corosyncsim.node.RingUser``)."""
+    """What uses the ring in one life of a node (``corosyncsim.model.node.RingUser``)."""
 
     def __init__(self, services: Services, node: SimulatedNode, core: RingCore) -> None:
         """Nothing runs before ``start``."""
@@ -155,7 +155,7 @@ class Stack:
             parameters.token,
         )
 
-    # What the node's driver calls: see corosyncsim.node.Upper.
+    # What the node's driver calls: see corosyncsim.model.node.Upper.
 
     def start(self, now: float) -> None:
         """Ask for every engine; the ring starts when all are ready."""

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from corosyncd.totem.events import ConfigurationKind
-from corosyncsim import groups
 from corosyncsim.checkers import check_history, group_changes, identity, inclusion, quorum
 from corosyncsim.checkers.quorum import Belief
 from corosyncsim.checkers.violation import Violation
-from corosyncsim.history import History, Installed, Message, Process, Quiet, Ring
+from corosyncsim.record import groups
+from corosyncsim.record.history import History, Installed, Message, Process, Quiet, Ring
 from tests.chaos.workload import Member
 
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from corosyncd.totem.events import RingId
 from corosyncsim.checkers.quorum import Belief
-from corosyncsim.group_views import Address, Changed, DeliveredMessage, GroupEvent, Program, RingChange
+from corosyncsim.record.group_views import Address, Changed, DeliveredMessage, GroupEvent, Program, RingChange
 
 ROUND_REASONS = frozenset({3, 4, 5})
 """Of cpg: node down, node up, process down. A join (1) and a leave (2) never come from a synchronisation."""

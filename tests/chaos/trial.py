@@ -18,8 +18,8 @@ from corosyncd.totem.events import RingId
 from corosynclab import Lab, Node
 from corosyncsim.checkers.quorum import Belief
 from corosyncsim.checkers.violation import Violation
-from corosyncsim.history import Quiet
-from corosyncsim.overlap import longest_overlap
+from corosyncsim.record.history import Quiet
+from corosyncsim.record.overlap import longest_overlap
 from tests.chaos import checks, known_upstream_bugs
 from tests.chaos.injector import Injector
 from tests.chaos.leaks import Ledger, left_in_shared_memory

@@ -19,7 +19,7 @@ from typing import Final
 
 from corosyncd.totem.events import RingId
 from corosynclab import DEADLINE, Node
-from corosyncsim.group_views import Address, Changed, DeliveredMessage, Program, RingChange
+from corosyncsim.record.group_views import Address, Changed, DeliveredMessage, Program, RingChange
 from tests.chaos.transcripts import Transcript, told
 
 KINDS: Final = ("c", "python")

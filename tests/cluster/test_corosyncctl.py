@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from corosyncctl.snapshot import take
+from corosyncctl.cluster.snapshot import take
 from corosyncctl.tool import Failed
 from corosynclab import DEADLINE, Lab, Node, wait_until
 
@@ -158,7 +158,7 @@ def test_a_dry_run_names_why_the_reload_is_refused(cluster: Lab, changes: dict[s
 
 
 def test_a_daemon_that_does_not_answer_is_not_waited_for(cluster: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("corosyncctl.snapshot.ANSWER_SECONDS", 0.5)
+    monkeypatch.setattr("corosyncctl.cluster.snapshot.ANSWER_SECONDS", 0.5)
     monkeypatch.setenv("COROSYNC_INSTANCE", str(cluster[1].instance))
     take()
     cluster[1].signal(signal.SIGSTOP)

@@ -13,7 +13,7 @@ import pytest
 
 import libcpg
 from corosynclab import DEADLINE, Lab, LabError
-from tests.series import series
+from tests.support.series import series
 
 PAGE = (Path(__file__).resolve().parents[2] / "docs/testing_clusters.md").read_text()
 PROMPT = "lab> "

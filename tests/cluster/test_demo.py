@@ -82,7 +82,7 @@ def works_for_nobody(python: Path, environment: Mapping[str, str]) -> bool:
     """Whether an ordinary user can execute this interpreter, read this checkout, and import what the daemon needs."""
     try:
         probe = subprocess.run(
-            [python, "-c", "import demo, corosyncd.daemon.boot, yaml, rich"],
+            [python, "-c", "import demo, corosyncd.daemon.startup.boot, yaml, rich"],
             cwd=CHECKOUT,
             env={**os.environ, **environment},
             stderr=subprocess.DEVNULL,

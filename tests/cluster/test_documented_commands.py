@@ -14,12 +14,12 @@ import pytest
 
 from corosynclab import DEADLINE, Lab
 from libcmap import Cmap, Map
-from tests.series import series
+from tests.support.series import series
 
 ROOT: Final = Path(__file__).parents[2]
 PAGES: Final = ("docs/operating.md", "docs/monitoring.md")
 ELSEWHERE: Final = {
-    "corosyncctl config new": "tests/unit/test_corosyncctl_config.py",
+    "corosyncctl config new": "tests/unit/corosyncctl/test_config.py",
     "corosync-notifyd": "tests/interop/test_notifyd.py",
     "ha_cluster_exporter": "tests/interop/test_exporter.py",
     "curl": "tests/interop/test_exporter.py",

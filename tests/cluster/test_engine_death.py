@@ -18,7 +18,7 @@ from corosynclab import DEADLINE, Lab, Node, wait_until
 from libcfg import Cfg
 from libcpg import ConfigurationChange, Cpg, Deliver
 from libquorum import NodeListNotification, QuorumNotification
-from tests.engine_calls import LIBRARIES, answered
+from tests.support.engine_calls import LIBRARIES, answered
 
 ALL = {1, 2, 3}
 LOAD = 15_000

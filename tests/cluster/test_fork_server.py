@@ -11,11 +11,11 @@ from pathlib import Path
 import pytest
 
 from coroipc import messages
-from corosyncd.daemon.fork_server import Exited, ForkServer, PriorityRefused, Spawned
-from corosyncd.daemon.process import SIGNALS
+from corosyncd.daemon.children.fork_server import Exited, ForkServer, PriorityRefused, Spawned
+from corosyncd.daemon.system.process import SIGNALS
 from corosyncd.link.messages import Hello
 from corosynclab import wait_until
-from tests.unit.scripted_executive import ECHO, LIMIT_SECONDS, Executive, leftovers, reports, running_fork_server
+from tests.support.scripted_executive import ECHO, LIMIT_SECONDS, Executive, leftovers, reports, running_fork_server
 
 ENGINE_MEGABYTES = 25
 """What one engine's process may cost in memory of its own."""

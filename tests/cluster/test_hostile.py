@@ -24,7 +24,7 @@ from libcpg import ConfigurationChange, Cpg, Deliver, Reason
 from libquorum import Quorum
 from libvotequorum import Votequorum
 from tests.data.coroipc_process import RawClient
-from tests.unit.totem_vectors import HEX
+from tests.support.totem_vectors import HEX
 
 ALL = {1, 2, 3}
 NEVER_READS = """

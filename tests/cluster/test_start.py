@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from corosynclab import DEADLINE, Lab, Node, wait_until
-from tests.series import series
+from tests.support.series import series
 
 USAGE, CONFIGURATION, NO_SERVICES, TOTEM, STATE_DIRECTORY = 1, 8, 13, 15, 16
 NO_LOCK, RUNNING, SERVICE, RING_STORE = 17, 18, 20, 21

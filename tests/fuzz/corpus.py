@@ -10,8 +10,8 @@ from corosyncd.totem.effects import EffectQueue
 from corosyncd.totem.events import Group
 from corosyncd.totem.statistics import Statistics
 from corosyncd.totem.wire import ORDINARY, MalformedFrame
-from tests.totem_frames import Mcast, decode
-from tests.unit.pcap import udp_payloads
+from tests.support.pcap import udp_payloads
+from tests.support.totem_frames import Mcast, decode
 
 CAPTURES = Path(__file__).resolve().parent.parent / "data" / "captures"
 EACH = 400

@@ -28,7 +28,7 @@ from corosyncd.icmap.values import text, uint32, uint64
 from corosyncd.link import messages
 from corosyncd.link.frames import Frame
 from corosyncd.totem.events import RingId
-from tests.unit.fake_machine import FakeMachine
+from tests.support.fake_machine import FakeMachine
 
 ENGINES: Final[tuple[type[Engine], ...]] = (
     CmapEngine,

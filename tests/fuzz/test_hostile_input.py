@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from tests.fuzz.run import run, run_one
 from tests.fuzz.target import Finding, Target
 from tests.fuzz.targets import SHARES, TARGETS
-from tests.series import series
+from tests.support.series import series
 
 INPUTS = 50_000
 SEED = 3

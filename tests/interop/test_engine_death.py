@@ -20,9 +20,9 @@ import pytest
 from coroipc.errors import LibraryError, TryAgain
 from corosynclab import DEADLINE, Lab, LabError, Node, wait_until
 from libquorum import NodeListNotification, Quorum, QuorumNotification, Track
-from tests.engine_calls import LIBRARIES, RETURN_SECONDS, answered
 from tests.interop.clients import Clients
 from tests.interop.transcripts import MEMBERS, Member, left_of
+from tests.support.engine_calls import LIBRARIES, RETURN_SECONDS, answered
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(300)]
 

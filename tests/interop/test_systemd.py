@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from corosyncctl.install import items
+from corosyncctl.commands.install import items
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(60)]
 

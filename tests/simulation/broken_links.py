@@ -18,10 +18,10 @@ from random import Random
 from typing import Final
 
 from corosyncd.totem.events import ConfigurationKind
-from corosyncsim import faults
-from corosyncsim.faults import Fault, Load, Plan
-from corosyncsim.history import History, Installed
+from corosyncsim.injection import faults
+from corosyncsim.injection.faults import Fault, Load, Plan
 from corosyncsim.network import Conditions
+from corosyncsim.record.history import History, Installed
 from corosyncsim.run import execute
 
 Pairs = tuple[tuple[int, int], ...]

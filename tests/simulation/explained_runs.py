@@ -10,17 +10,17 @@ from datetime import UTC, datetime, timedelta
 from random import Random
 from typing import Final
 
-from corosyncctl.causes import members_changed
-from corosyncctl.events import Event, event
+from corosyncctl.diagnose.causes import members_changed
+from corosyncctl.diagnose.events import Event, event
 from corosyncd.knet.crypto import Crypto
 from corosyncd.knet.knet import Knet
-from corosyncsim import faults
 from corosyncsim.cluster import Cluster
-from corosyncsim.faults import Fault, Load, Plan
-from corosyncsim.injector import Injector
-from corosyncsim.knet import KnetOptions, crypto
+from corosyncsim.injection import faults
+from corosyncsim.injection.faults import Fault, Load, Plan
+from corosyncsim.injection.injector import Injector
+from corosyncsim.model.knet import KnetOptions, crypto
+from corosyncsim.model.node import Power
 from corosyncsim.network import Conditions
-from corosyncsim.node import Power
 from corosyncsim.services.options import Options
 from corosyncsim.services.population import Population
 from libcfg import messages as cfg

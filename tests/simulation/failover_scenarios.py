@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from corosyncd.totem.events import ConfigurationKind
-from corosyncsim import faults
 from corosyncsim.cluster import Cluster
-from corosyncsim.faults import Fault, Load, Plan
-from corosyncsim.history import Installed
+from corosyncsim.injection import faults
+from corosyncsim.injection.faults import Fault, Load, Plan
 from corosyncsim.network import Conditions
+from corosyncsim.record.history import Installed
 
 NODES = (1, 2, 3)
 IDLE = Load(pause=1e6, burst=1, large=0.0, largest=1000, answers=0.0)

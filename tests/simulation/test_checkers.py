@@ -7,9 +7,9 @@ from collections.abc import Callable
 import pytest
 
 from corosyncd.totem.events import ConfigurationKind
-from corosyncsim import faults
 from corosyncsim.checkers import ABOVE_THE_RING, HISTORY_CHECKERS, Violation, node_lists
-from corosyncsim.history import (
+from corosyncsim.injection import faults
+from corosyncsim.record.history import (
     Delivered,
     Failed,
     History,

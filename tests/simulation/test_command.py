@@ -14,11 +14,11 @@ from pathlib import Path
 import pytest
 
 from corosyncsim.__main__ import EXIT_INTERRUPTED, main
-from corosyncsim.faults import Plan, draw
-from corosyncsim.history import History
+from corosyncsim.injection.faults import Plan, draw
+from corosyncsim.record.history import History
 from corosyncsim.run import Report, execute
 from corosyncsim.summary import Spent, summary
-from tests.series import series
+from tests.support.series import series
 
 SHORT = ["run", "--seeds", "1-4", "--nodes", "3", "--minutes", "0.05"]
 SPOILT = [*SHORT, "--no-shrink", "--defect", "deliver a message twice"]

@@ -13,14 +13,14 @@ from pathlib import Path
 
 import pytest
 
-from corosyncsim import faults
 from corosyncsim.checkers import ABOVE_THE_RING, PROPERTIES, link_loss, node_lists
-from corosyncsim.defects import DEFECTS, Defect
-from corosyncsim.faults import Fault, Load, Plan
+from corosyncsim.injection import faults
+from corosyncsim.injection.defects import DEFECTS, Defect
+from corosyncsim.injection.faults import Fault, Load, Plan
 from corosyncsim.network import Conditions
 from corosyncsim.run import Report, execute
-from tests.series import series
 from tests.simulation.failover_scenarios import suspecting
+from tests.support.series import series
 
 NODES = (1, 2, 3)
 STRUCK = 2

@@ -9,7 +9,7 @@ import pytest
 from corosyncsim.cluster import Cluster
 from corosyncsim.pytest_plugin import MakeCluster
 from docs.example_replica import Ledger
-from tests.series import series
+from tests.support.series import series
 
 NODES = (1, 2, 3)
 

@@ -7,10 +7,10 @@ from typing import Final
 
 import pytest
 
-from corosyncctl.causes import Cause, Confidence, why_left
-from corosyncsim import faults
-from tests.series import series
+from corosyncctl.diagnose.causes import Cause, Confidence, why_left
+from corosyncsim.injection import faults
 from tests.simulation.explained_runs import KILL, OTHER_KEY, run
+from tests.support.series import series
 
 SEEDS: Final = 8
 """Of each cause; 100 have been run, and are worth it after a change of ``causes``."""

@@ -8,15 +8,15 @@ from itertools import pairwise
 import pytest
 
 from corosyncd.totem.ring import Ring
-from corosyncsim import faults
 from corosyncsim.checkers.early_suspicion import Suspicion
 from corosyncsim.cluster import Cluster
-from corosyncsim.faults import Fault, Load
+from corosyncsim.injection import faults
+from corosyncsim.injection.faults import Fault, Load
 from corosyncsim.network import Conditions
-from corosyncsim.overlap import quorum_overlap
+from corosyncsim.record.overlap import quorum_overlap
 from corosyncsim.run import execute
-from tests.series import series
 from tests.simulation.failover_scenarios import BUSY, IDLE, NODES, TOKEN, configurations, formed, plan
+from tests.support.series import series
 
 REPEATS = 20
 P95_SECONDS = 0.5

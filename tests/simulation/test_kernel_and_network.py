@@ -7,14 +7,12 @@ from dataclasses import replace
 import pytest
 
 from corosyncd.totem.events import RingId
-from corosyncsim import faults
 from corosyncsim.cluster import Cluster
-from corosyncsim.faults import KINDS, Fault, draw
-from corosyncsim.history import Message, Process, RingNames
-from corosyncsim.injector import Injector
-from corosyncsim.kernel import Kernel, Stuck
-from corosyncsim.network import WAY_DATAGRAMS_LIMIT, Conditions, Network
-from corosyncsim.payload import (
+from corosyncsim.injection import faults
+from corosyncsim.injection.faults import KINDS, Fault, draw
+from corosyncsim.injection.injector import Injector
+from corosyncsim.model.kernel import Kernel, Stuck
+from corosyncsim.model.payload import (
     EARLY_LIVES,
     LARGEST,
     LATE_MESSAGES_LIMIT,
@@ -24,6 +22,8 @@ from corosyncsim.payload import (
     body,
     identity,
 )
+from corosyncsim.network import WAY_DATAGRAMS_LIMIT, Conditions, Network
+from corosyncsim.record.history import Message, Process, RingNames
 from corosyncsim.run import execute
 
 Arrival = tuple[float, int, bytes, int]

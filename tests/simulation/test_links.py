@@ -5,15 +5,15 @@ from __future__ import annotations
 import pytest
 
 from corosyncd.totem.config import DEFAULTS
-from corosyncsim import faults
 from corosyncsim.checkers import link_loss
-from corosyncsim.faults import Fault, Load, Plan
-from corosyncsim.knet import KnetOptions
-from corosyncsim.link_defects import DEFECTS, spoil
-from corosyncsim.link_faults import SETTLED, draw_with_links
+from corosyncsim.injection import faults
+from corosyncsim.injection.faults import Fault, Load, Plan
+from corosyncsim.injection.link_defects import DEFECTS, spoil
+from corosyncsim.injection.link_faults import SETTLED, draw_with_links
+from corosyncsim.model.knet import KnetOptions
 from corosyncsim.network import Conditions
 from corosyncsim.run import Report, execute
-from tests.series import series
+from tests.support.series import series
 
 NODES = (1, 2, 3)
 STRUCK = 2

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from corosyncsim import faults
-from corosyncsim.faults import Fault, Load, Plan
+from corosyncsim.injection import faults
+from corosyncsim.injection.faults import Fault, Load, Plan
 from corosyncsim.network import Conditions
 from corosyncsim.run import execute
-from tests.series import series
 from tests.simulation.broken_links import GRAPHS as PROMISED
 from tests.simulation.broken_links import promised
+from tests.support.series import series
 
 TIMEOUTS = {"token": 200, "token_coefficient": 1, "join": 50, "consensus": 240, "merge": 200}
 CUT = 40.0

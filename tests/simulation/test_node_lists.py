@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from corosyncsim.faults import draw
-from corosyncsim.node_lists import with_mistakes
+from corosyncsim.injection.faults import draw
+from corosyncsim.injection.node_lists import with_mistakes
 from corosyncsim.run import execute
-from tests.series import series
+from tests.support.series import series
 
 NODES = (3, 7)
 SECONDS = 4.0

@@ -6,10 +6,10 @@ import pytest
 
 from corosyncd.totem.events import ConfigurationKind, RingId
 from corosyncsim.checkers import process_groups
-from corosyncsim.history import Event, Failed, History, Installed, Process, Ring
-from corosyncsim.kernel import Kernel
-from corosyncsim.services.journal import Changed, ClientJournal, Heard, Journal, RingTold, Sent
-from corosyncsim.trace import Trace
+from corosyncsim.model.kernel import Kernel
+from corosyncsim.record.history import Event, Failed, History, Installed, Process, Ring
+from corosyncsim.record.journal import Changed, ClientJournal, Heard, Journal, RingTold, Sent
+from corosyncsim.record.trace import Trace
 from libcpg.messages import Reason
 
 BOTH = ((1, 1000), (2, 1000))

@@ -8,8 +8,8 @@ import pytest
 
 from corosyncd.totem.events import RingId
 from corosyncsim.checkers.ring_rules import REQUESTS_LIMIT, Progress, RingRules
-from corosyncsim.history import Ring
-from corosyncsim.wiretap import NEVER, Frame, Token
+from corosyncsim.record.history import Ring
+from corosyncsim.record.wiretap import NEVER, Frame, Token
 
 RING = Ring(1, 8)
 ID = RingId(1, 8)

@@ -6,7 +6,7 @@ import pytest
 
 from corosyncd.totem.config import derive
 from corosyncsim.scale import Costs, World
-from tests.series import series
+from tests.support.series import series
 
 COSTS = Costs(1.0, 0.05, 0.7, 0.01, 20.0, 4.0, 6.5, 4.3, 2.8, 1.6, 0.3)
 NODES = 8

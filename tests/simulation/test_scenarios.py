@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from corosyncsim.__main__ import main
-from corosyncsim.scenario import KIND_OF_VERB, BadScenario, command, duration, seconds
-from corosyncsim.scenario_runner import perform
-from tests.series import series
+from corosyncsim.scenarios.scenario import KIND_OF_VERB, BadScenario, command, duration, seconds
+from corosyncsim.scenarios.scenario_runner import perform
+from tests.support.series import series
 
 SCENARIOS = sorted((Path(__file__).parent / "scenarios").glob("*.txt"))
 

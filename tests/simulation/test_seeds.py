@@ -9,9 +9,9 @@ import sys
 import pytest
 
 from corosyncsim.__main__ import EXIT_READER_GONE, main
-from corosyncsim.faults import draw
+from corosyncsim.injection.faults import draw
 from corosyncsim.run import execute
-from tests.series import series
+from tests.support.series import series
 
 SEEDS = 50
 BLOCK = 1

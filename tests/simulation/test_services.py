@@ -9,17 +9,17 @@ import sys
 import pytest
 
 from corosyncsim.cluster import Cluster
-from corosyncsim.faults import Load, Plan, draw
+from corosyncsim.injection.faults import Load, Plan, draw
 from corosyncsim.network import Conditions
 from corosyncsim.run import execute
-from corosyncsim.scenario_runner import perform
+from corosyncsim.scenarios.scenario_runner import perform
 from corosyncsim.services.member import Member
 from corosyncsim.services.options import Options
 from corosyncsim.services.population import Population
 from corosyncsim.services.service_faults import with_services
 from corosyncsim.services.stack import Stack
 from libcpg import TotemConfiguration
-from tests.series import series
+from tests.support.series import series
 
 NODES = (3, 5)
 SEEDS = 24

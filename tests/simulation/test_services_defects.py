@@ -9,11 +9,11 @@ import pytest
 
 from corosyncsim.__main__ import main
 from corosyncsim.checkers import ABOVE_THE_RING, PROPERTIES
-from corosyncsim.faults import Fault, Plan, draw
+from corosyncsim.injection.faults import Fault, Plan, draw
 from corosyncsim.run import execute
 from corosyncsim.services.defects import DEFECTS
 from corosyncsim.services.service_faults import MACHINE_PAUSE, with_services
-from tests.series import series
+from tests.support.series import series
 
 SEEDS = {
     "hand messages over before the round is complete": 1,

@@ -6,19 +6,19 @@ from dataclasses import replace
 
 import pytest
 
-from corosyncsim import faults
 from corosyncsim.__main__ import main
-from corosyncsim.defects import DEFECTS
-from corosyncsim.faults import Fault, Load, Plan, draw
+from corosyncsim.injection import faults
+from corosyncsim.injection.defects import DEFECTS
+from corosyncsim.injection.faults import Fault, Load, Plan, draw
 from corosyncsim.network import Conditions
 from corosyncsim.run import execute
-from corosyncsim.scenario import blocks
-from corosyncsim.scenario_runner import perform
+from corosyncsim.scenarios.scenario import blocks
+from corosyncsim.scenarios.scenario_runner import perform
+from corosyncsim.scenarios.shrink import shrink
 from corosyncsim.services import service_faults
 from corosyncsim.services.options import Options
 from corosyncsim.services.service_faults import with_services
-from corosyncsim.shrink import shrink
-from tests.series import series
+from tests.support.series import series
 
 STRUCK = 2
 SHRUNK_COMMANDS = 25

@@ -10,12 +10,13 @@ from typing import Any
 
 import pytest
 
-from corosyncsim import faults, timeline
 from corosyncsim.__main__ import main
-from corosyncsim.defects import DEFECTS
-from corosyncsim.faults import Fault, Load, Plan
-from corosyncsim.history import History, Installed, Process
+from corosyncsim.injection import faults
+from corosyncsim.injection.defects import DEFECTS
+from corosyncsim.injection.faults import Fault, Load, Plan
 from corosyncsim.network import Conditions
+from corosyncsim.record import timeline
+from corosyncsim.record.history import History, Installed, Process
 from corosyncsim.run import execute
 from corosyncsim.services import service_faults
 from corosyncsim.services.options import Options

@@ -11,7 +11,7 @@ from corosyncsim.pytest_plugin import MakeCluster
 from docs.tutorial.replicated import NoMajority, ReplicatedDictionary
 from docs.tutorial.simple import Dictionary
 from libcpg import Event
-from tests.series import series
+from tests.support.series import series
 
 
 def simple(cluster: Cluster, node_id: int) -> Dictionary:

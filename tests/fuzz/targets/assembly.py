@@ -11,7 +11,7 @@ from corosyncd.totem.wire import MCAST, MalformedFrame, Reason
 from tests.fuzz import corpus
 from tests.fuzz.pieces import cut, joined
 from tests.fuzz.target import claim
-from tests.totem_frames import decode_packed
+from tests.support.totem_frames import decode_packed
 
 FRAMES_EACH = 64
 """Most frames that one input is cut into."""

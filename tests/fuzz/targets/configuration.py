@@ -22,7 +22,7 @@ from corosyncd.icmap.config_map import ConfigMap
 from corosyncd.log.settings import from_keys
 from corosyncd.totem.config import derive
 from tests.fuzz.target import claim
-from tests.unit.config_files import MINIMAL
+from tests.support.config_files import MINIMAL
 
 EXAMPLE: Final = Path(__file__).resolve().parents[3] / "etc" / "corosync.yaml.example"
 COROSYNC_CONF: Final = """\

@@ -21,7 +21,7 @@ from tests.fuzz.link_frames import entry, frame_of
 from tests.fuzz.pieces import cut, joined
 from tests.fuzz.target import LARGEST_INPUT, claim
 from tests.fuzz.targets.executive import RING, WORDS_LIMIT, configured_node
-from tests.unit.executive_cluster import ScriptedNode
+from tests.support.executive_cluster import ScriptedNode
 
 IN_A_ROUND, OF_ANOTHER_RING = 1, 2
 """Flags in an input's second byte."""

@@ -9,7 +9,7 @@ from corosyncd.executive import sync_wire
 from corosyncd.totem.events import Configuration, ConfigurationKind, Group, RingId
 from tests.fuzz import corpus
 from tests.fuzz.target import claim
-from tests.unit.executive_cluster import ScriptedCluster, ScriptedNode
+from tests.support.executive_cluster import ScriptedCluster, ScriptedNode
 
 MEMBERS: Final = (1, 2)
 RING: Final = RingId(1, 8)

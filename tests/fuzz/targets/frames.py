@@ -7,7 +7,7 @@ from collections import Counter
 from corosyncd.totem import wire
 from tests.fuzz import corpus
 from tests.fuzz.target import claim
-from tests.totem_frames import Mcast, decode, decode_packed, encode, encode_packed
+from tests.support.totem_frames import Mcast, decode, decode_packed, encode, encode_packed
 
 
 class FramesTarget:

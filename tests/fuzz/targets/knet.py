@@ -17,7 +17,7 @@ from corosyncd.knet.knet import Knet
 from corosyncd.knet.packets import fragments
 from tests.fuzz.pieces import cut, joined
 from tests.fuzz.target import claim
-from tests.unit.knet_network import Network, address, crypto, frame
+from tests.support.knet_network import Network, address, crypto, frame
 
 OWN: Final = 1
 """The node that is fed; 2 and 3 are its hosts, and it knows no node 0."""

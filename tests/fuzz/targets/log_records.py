@@ -10,7 +10,7 @@ from typing import Any, Final, cast
 
 from msgpack import packb
 
-from corosyncd.daemon.log_relay import parse_line
+from corosyncd.daemon.runtime.log_relay import parse_line
 from corosyncd.log.levels import Priority
 from corosyncd.log.records import Record, Where, pack, parse
 from corosyncd.log.settings import Settings

@@ -18,8 +18,8 @@ from corosyncd.totem.ring import Ring, State
 from corosyncd.totem.statistics import COUNTERS
 from tests.fuzz import corpus
 from tests.fuzz.target import claim
-from tests.totem_frames import decode
-from tests.unit.totem_cluster import Cluster
+from tests.support.totem_cluster import Cluster
+from tests.support.totem_frames import decode
 
 OWN: Final = 2
 """The node that is fed; 1 is the representative, 3 the third member."""

@@ -11,7 +11,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from corosyncd.daemon.persistent_counter import StoreError, highest_expected_votes, ring_sequence
+from corosyncd.daemon.children.persistent_counter import StoreError, highest_expected_votes, ring_sequence
 from corosyncd.totem.config import derive
 from corosyncd.totem.events import Multicast, Unicast
 from corosyncd.totem.ring import Ring, State

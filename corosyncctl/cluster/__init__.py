@@ -1,0 +1,1 @@
+"""Readers of cluster state, shared by the commands."""

@@ -1,0 +1,1 @@
+"""Subcommands that inspect, configure and operate a cluster."""

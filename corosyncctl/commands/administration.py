@@ -1,0 +1,169 @@
+"""The commands that change the cluster or wait for it: ``reload``, ``leave``, ``expel``, ``reopen-logs`` and ``wait``."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import sys
+import time
+from typing import Final
+
+from coroipc.errors import Busy, InvalidParameter, LibraryError, TryAgain
+from corosyncctl.cluster.snapshot import Snapshot, take, time_limit
+from corosyncctl.commands.quorum import count
+from corosyncctl.tool import Failed, counted
+from libcfg import Cfg, ShutdownFlag
+
+REFUSED: Final = 1
+RELOAD_SECONDS: Final = 150.0
+"""A reload may wait for the one before it, and each may wait a minute for a name server that does not answer."""
+POLL_SECONDS: Final = 0.2
+"""Between two looks at the cluster: a node that is not up yet has no event to wait for."""
+
+
+def add_reload(parser: argparse.ArgumentParser) -> None:
+    """Declare the arguments of ``reload``."""
+    parser.add_argument(
+        "--dry-run", action="store_true", help="only say what this node's file would change, or why it is refused"
+    )
+    parser.add_argument(
+        "-c", "--config", default="", metavar="FILE", help="for a dry run (default: what a daemon without -c reads)"
+    )
+    parser.add_argument("--json", action="store_true", help="the dry run as one JSON object for programs")
+    parser.set_defaults(run=reload)
+
+
+def reload(options: argparse.Namespace) -> int:
+    """Let every node read its file again; 1 where this node's file is, or would be, refused."""
+    if options.dry_run:
+        from corosyncctl.commands.dry_run import dry_run  # Loads what reads configurations.
+
+        result = dry_run(options.config)
+        print(json.dumps(result.as_json()) if options.json else result.report())
+        return REFUSED if result.refused else 0
+    if options.config or options.json:
+        raise Failed("--config and --json belong to --dry-run; each daemon reads its own file")
+    with time_limit(RELOAD_SECONDS), Cfg() as cfg:
+        try:
+            cfg.reload_configuration()
+        except InvalidParameter:
+            print(
+                "Refused: this node keeps its settings, since its file has errors; corosyncctl reload --dry-run names them.",
+                file=sys.stderr,
+            )
+            return REFUSED
+    print("Every node reads its configuration again. The log of each says what has changed.")
+    return 0
+
+
+def add_leave(parser: argparse.ArgumentParser) -> None:
+    """Declare the arguments of ``leave``."""
+    parser.add_argument("--check", action="store_true", help="only say whether this node may leave")
+    parser.add_argument("--force", action="store_true", help="leave even if the others lose quorum or a program objects")
+    parser.set_defaults(run=leave)
+
+
+def leave(options: argparse.Namespace) -> int:
+    """Stop this node's daemon; 1 where the others would lose their quorum, or a program objects."""
+    snapshot = take()
+    objection = None if options.force else cost(snapshot, snapshot.node)
+    if objection is not None:
+        print(f"Refused: {objection}", file=sys.stderr)
+        return REFUSED
+    if options.check:
+        print(f"This node may leave: {'the others stay' if snapshot.quorate else 'this part of the cluster is not'} quorate.")
+        return 0
+    with Cfg() as cfg:
+        try:
+            cfg.try_shutdown(ShutdownFlag.REGARDLESS if options.force else ShutdownFlag.REQUEST)
+        except Busy:
+            print("Refused: a program on this node objects, for example Pacemaker. Stop it first.", file=sys.stderr)
+            return REFUSED
+    print("This node's daemon stops.")
+    return 0
+
+
+def cost(snapshot: Snapshot, leaver: int) -> str | None:
+    """Why a node should not leave; None where the others stay quorate, or have no quorum to lose."""
+    others = [node for node in snapshot.nodes if node.member and node.id != leaver]
+    if snapshot.votes is None or not snapshot.quorate or not others:
+        return None
+    without = count(snapshot, [node for node in snapshot.nodes if node.id == leaver])
+    if without["quorate"]:
+        return None
+    absent = [node.name for node in snapshot.nodes if not node.member]
+    left = f"{counted(without['votes'], 'vote')} {'is' if without['votes'] == 1 else 'are'} left"
+    who = "this node" if leaver == snapshot.node else without["without"][0]
+    return (
+        f"without {who} {left}, {without['needed']} are needed; the others would stop their services.\n"
+        f"{f'Bring {absent[0]} back first, or do' if absent else 'Do'} it anyway with --force."
+    )
+
+
+def add_expel(parser: argparse.ArgumentParser) -> None:
+    """Declare the arguments of ``expel``."""
+    parser.add_argument("node", help="name or id")
+    parser.add_argument("--reason", default="an administrator ran corosyncctl expel", help="for the log of that node")
+    parser.add_argument("--force", action="store_true", help="even if the others lose quorum")
+    parser.set_defaults(run=expel)
+
+
+def expel(options: argparse.Namespace) -> int:
+    """End the daemon of another node; 1 where the others would lose their quorum."""
+    snapshot = take()
+    (node,) = snapshot.members_named([options.node])
+    if node.id == snapshot.node:
+        raise Failed(f"{node.name} is this node; corosyncctl leave stops it in order")
+    objection = None if options.force else cost(snapshot, node.id)
+    if objection is not None:
+        print(f"Refused: {objection}", file=sys.stderr)
+        return REFUSED
+    with Cfg() as cfg:
+        cfg.kill_node(node.id, options.reason)
+    print(f"{node.name} ends its daemon.")
+    return 0
+
+
+def add_reopen_logs(parser: argparse.ArgumentParser) -> None:
+    """Declare the arguments of ``reopen-logs``."""
+    parser.set_defaults(run=reopen_logs)
+
+
+def reopen_logs(_options: argparse.Namespace) -> int:
+    """Open this node's log files anew."""
+    with Cfg() as cfg:
+        cfg.reopen_log_files()
+    return 0
+
+
+def add_wait(parser: argparse.ArgumentParser) -> None:
+    """Declare the arguments of ``wait``."""
+    parser.add_argument("--quorate", action="store_true", help="until this part of the cluster is quorate")
+    parser.add_argument("--members", nargs="+", default=[], metavar="NODE", help="until these nodes are members; all: every node")
+    parser.add_argument(
+        "--timeout", type=float, default=60.0, metavar="SECONDS", help="give up then, with status 1 (default: 60)"
+    )
+    parser.set_defaults(run=wait)
+
+
+def wait(options: argparse.Namespace) -> int:
+    """Wait until the daemon answers and everything asked for is true; 1 where it is not in time."""
+    deadline = time.monotonic() + options.timeout
+    while True:
+        try:
+            missing = _missing(take(), options)
+        except (LibraryError, TryAgain):
+            missing = "no daemon answers on this host"
+        if missing is None:
+            return 0
+        if time.monotonic() > deadline:
+            raise Failed(f"after {options.timeout:g} s {missing}")
+        time.sleep(POLL_SECONDS)
+
+
+def _missing(snapshot: Snapshot, options: argparse.Namespace) -> str | None:
+    if options.quorate and not snapshot.quorate:
+        return "there is no quorum"
+    wanted = snapshot.nodes if options.members == ["all"] else snapshot.named(options.members)
+    absent = [node.name for node in wanted if not node.member]
+    return f"{' and '.join(absent)} {'is' if len(absent) == 1 else 'are'} missing" if absent else None

@@ -1,0 +1,149 @@
+"""``corosyncctl config``: makes, checks, shows, converts and compares configuration files."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import sys
+from dataclasses import asdict
+from pathlib import Path
+from typing import Any, Final
+
+from corosyncctl.cluster.in_force import in_force, quorum_contradiction
+from corosyncctl.commands import new_cluster
+from corosyncctl.tool import counted
+from corosyncd.config import source
+from corosyncd.config.differences import comparable, differences
+from corosyncd.config.document import read_document
+from corosyncd.config.load import load
+from corosyncd.config.problems import Problem, Problems
+
+BAD: Final = 1
+"""Exit status: a file has errors, files differ, or something was refused."""
+SECRETS: Final = frozenset(("totem.key",))
+
+
+def add_config(parser: argparse.ArgumentParser) -> None:
+    """Declare the arguments of ``config`` and its commands."""
+    commands = parser.add_subparsers(metavar="COMMAND", required=True)
+
+    def add(name: str, run: Any, text: str) -> argparse.ArgumentParser:
+        command = commands.add_parser(name, help=text, description=f"{text[0].upper()}{text[1:]}.")
+        command.set_defaults(run=run)
+        return command
+
+    default = " or ".join(source.DEFAULT_FILES)
+    new = add("new", new_cluster.new, "write a complete configuration of an encrypted cluster, and its key")
+    check = add("check", _check, "name everything that is wrong in a configuration")
+    show = add("show", _show, "print every setting that is in force with a configuration, with the defaults")
+    convert = add("convert", _convert, "turn a corosync.conf into YAML, or YAML into a corosync.conf")
+    diff = add("diff", _diff, "compare configurations, whatever their formats")
+    new_cluster.add_arguments(new)
+    for command in (check, show):
+        command.add_argument("file", nargs="?", default="", help=f"the configuration (default: {default})")
+        command.add_argument("--node", default="", help="check it for this node (name, address or id) and not for this host")
+        command.add_argument("--json", action="store_true", help="one JSON object for programs")
+    check.add_argument("--strict", action="store_true", help="unknown and obsolete keys are errors")
+    convert.add_argument("file", help="the file; its name or content tells the format")
+    convert.add_argument("-o", "--output", metavar="FILE", help="where to write (default: standard output)")
+    convert.add_argument("--force", action="store_true", help="overwrite the output file")
+    diff.add_argument("file", nargs="+", help="the configurations; a single one is compared with this host's")
+    diff.add_argument("--json", action="store_true", help="one JSON object for programs")
+
+
+def _check(options: argparse.Namespace) -> int:
+    loaded = load(options.file, strict=options.strict, hint=options.node)
+    file = source.choose(options.file)[0]
+    errors = loaded.errors
+    if not errors and (contradiction := quorum_contradiction(loaded)):
+        errors = [Problem(file, 0, 0, "quorum", "", "", contradiction, 20)]
+    if options.json:
+        described = {"errors": [asdict(each) for each in errors], "warnings": [asdict(each) for each in loaded.warnings]}
+        print(json.dumps({"schema": 1, "file": file, **described}))
+        return BAD if errors else 0
+    _print_problems(loaded.warnings, " (warning)")
+    _print_problems(errors)
+    if errors:
+        print(f"{counted(len(errors), 'error')}: the daemon would not start, and a reload would be refused")
+        return BAD
+    warned = f", {counted(len(loaded.warnings), 'warning')}" if loaded.warnings else ""
+    print(f"{file} is good: {counted(len(loaded.nodes), 'node')}{warned}")
+    return 0
+
+
+def _show(options: argparse.Namespace) -> int:
+    loaded = load(options.file, hint=options.node)
+    if loaded.errors:
+        _print_problems(loaded.errors, to=sys.stderr)
+        return BAD
+    settings = in_force(loaded)
+    if options.json:
+        values = {name: {"value": value, "written": written} for name, (value, written) in settings.items()}
+        print(json.dumps({"schema": 1, "file": loaded.settings["file"], "settings": values}))
+        return 0
+    width = max(map(len, settings))
+    for name, (value, written) in settings.items():
+        origin = "  (default)" if written is None else f"  ({written} in the file)" if written != value else ""
+        print(f"{name:{width}}  {value}{origin}")
+    return 0
+
+
+def _convert(options: argparse.Namespace) -> int:
+    from corosyncctl.commands.convert import convert
+
+    converted = convert(options.file)
+    if converted.errors:
+        _print_problems(converted.errors, to=sys.stderr)
+        return BAD
+    if options.output is None:
+        sys.stdout.write(converted.text)
+    else:
+        try:
+            with open(options.output, "w" if options.force else "x", errors="surrogateescape") as file:
+                file.write(converted.text)
+        except FileExistsError:
+            print(f"{options.output} exists; add --force to overwrite it", file=sys.stderr)
+            return BAD
+        except OSError as error:
+            print(f"{options.output} cannot be written: {error.strerror}", file=sys.stderr)
+            return BAD
+    for note in converted.notes:
+        print(note, file=sys.stderr)
+    return 0
+
+
+def _diff(options: argparse.Namespace) -> int:
+    files = options.file if len(options.file) > 1 else [source.choose()[0], *options.file]
+    configurations = []
+    for file in files:
+        problems = Problems()
+        tree = source.read(file, problems)
+        if problems.errors:
+            _print_problems(problems.finished()[0], to=sys.stderr)
+            return BAD
+        configurations.append(comparable(read_document(tree, problems)))
+    rows = differences(*configurations)
+    shown = [("differs",) * len(files) if row.key in SECRETS else row.values for row in rows]
+    if options.json:
+        keys = {row.key: list(values) for row, values in zip(rows, shown, strict=True)}
+        print(json.dumps({"schema": 1, "files": files, "differences": keys}))
+    elif not rows:
+        print("the configurations say the same")
+    else:
+        table = [("", *_short(files))]
+        table += [(row.key, *(value or "-" for value in values)) for row, values in zip(rows, shown, strict=True)]
+        widths = [max(len(line[column]) for line in table) for column in range(len(files) + 1)]
+        for line in table:
+            print("  ".join(f"{word:{width}}" for word, width in zip(line, widths, strict=True)).rstrip())
+    return BAD if rows else 0
+
+
+def _short(files: list[str]) -> list[str]:
+    """Names without folders, where they still differ."""
+    names = [Path(file).name for file in files]
+    return names if len(set(names)) == len(names) else files
+
+
+def _print_problems(problems: list[Problem], mark: str = "", to: Any = None) -> None:
+    for problem in problems:
+        print(f"{problem}{mark}", file=to)

@@ -1,0 +1,50 @@
+"""``corosyncctl groups``: the process groups of the cluster and the programs in them."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import re
+from typing import Any
+
+from corosyncctl.cluster.node_list import configured_nodes
+from corosyncctl.tool import counted, escaped
+from libcmap import Cmap, Map
+from libcpg import Cpg
+
+
+def add_groups(parser: argparse.ArgumentParser) -> None:
+    """Declare the arguments of ``groups``."""
+    parser.add_argument("--json", action="store_true", help="one JSON object for programs")
+    parser.set_defaults(run=groups)
+
+
+def groups(options: argparse.Namespace) -> int:
+    """Show every group with its members."""
+    with Cmap() as cmap, Cmap(Map.STATS) as statistics, Cpg() as cpg:
+        names = {node.id: node.name for node in configured_nodes(cmap)}
+        here = cpg.local_nodeid()
+        # The statistics know the programs of this node alone: stats.ipcs.service2.PID.POINTER.procname.
+        programs = {
+            int(match[1]): str(value.value)
+            for key, value in statistics.items("stats.ipcs.")
+            if (match := re.fullmatch(r"stats\.ipcs\.service\d+\.(\d+)\..*\.procname", key))
+        }
+        found: dict[str, list[dict[str, Any]]] = {}
+        for entry in cpg.iterate():
+            program = programs.get(entry.pid) if entry.nodeid == here else None
+            member = {"node": names.get(entry.nodeid) or f"node {entry.nodeid}", "pid": entry.pid, "program": program}
+            found.setdefault(escaped(entry.group), []).append(member)
+    if options.json:
+        print(
+            json.dumps({"schema": 1, "groups": [{"name": name, "members": members} for name, members in sorted(found.items())]})
+        )
+        return 0
+    if not found:
+        print("No program has joined a group.")
+    for name, members in sorted(found.items()):
+        print(f"{name}  {counted(len(members), 'member')}")
+        width = max(len(member["node"]) for member in members)
+        for member in members:
+            print(f"  {member['node']:{width}}  {member['pid']:>8}  {member['program'] or ''}".rstrip())
+    return 0

@@ -1,0 +1,165 @@
+"""``corosyncctl install``: puts the unit, the commands and their manual in place, for the environment that it runs from."""
+
+from __future__ import annotations
+
+import argparse
+import shutil
+import subprocess
+import sys
+from collections.abc import Iterator
+from dataclasses import dataclass
+from functools import cache
+from importlib.resources import files
+from pathlib import Path
+from typing import Final
+
+MARK: Final = "Installed by corosyncctl."
+"""Every file that is put in place has it, so that only those are ever replaced or removed."""
+COMMANDS: Final = {
+    "corosync": "the cluster engine",
+    "corosync-blackbox": "print the flight record of this node",
+    "corosync-cfgtool": "show links, reload the configuration, stop nodes",
+    "corosync-cmapctl": "show and change the configuration map",
+    "corosync-cpgtool": "list process groups and their members",
+    "corosync-keygen": "make the key that encrypts a cluster",
+    "corosync-quorumtool": "show quorum, votes and members, and change votes",
+    "corosyncctl": "look at and operate a cluster",
+    "corosyncd": "the cluster engine",
+}
+"""Each console script with its summary for the manual."""
+
+
+@dataclass(frozen=True, slots=True)
+class Item:
+    """One path to put in place: a file with this content, or a link to this target."""
+
+    path: Path
+    content: str | Path
+
+    def is_ours(self) -> bool:
+        """Whether what is there now was put there by this command."""
+        if self.path.is_symlink():
+            return isinstance(self.content, Path) and self.path.readlink().name == self.content.name
+        return self.path.is_file() and MARK in self.path.read_text(errors="replace")[:200]
+
+    def put(self) -> None:
+        """Write the file or make the link, whatever is there."""
+        self.path.parent.mkdir(parents=True, exist_ok=True)
+        self.path.unlink(missing_ok=True)
+        if isinstance(self.content, Path):
+            self.path.symlink_to(self.content)
+        else:
+            self.path.write_text(self.content)
+            if self.content.startswith("#!"):
+                self.path.chmod(0o755)
+
+
+def add_install(parser: argparse.ArgumentParser) -> None:
+    """Declare the arguments of ``install``."""
+    parser.add_argument("--yes", action="store_true", help="do it without a question")
+    parser.add_argument("--remove", action="store_true", help="remove what was put in place")
+    parser.add_argument("--openrc", action="store_true", help="a script for OpenRC in place of the unit for systemd")
+    parser.add_argument(
+        "--root", type=Path, default=Path("/"), metavar="DIR", help="below this folder, for those who build packages"
+    )
+    parser.set_defaults(run=install)
+
+
+def install(options: argparse.Namespace) -> int:
+    """Show what is to be done, ask, and do it; 1 where the answer is no."""
+    packaging = options.root != Path("/")
+    todo = []
+    for item in items(options.root, openrc=options.openrc):
+        owner = None if packaging else package_of(item.path)
+        if owner is not None:
+            print(f"keep    {item.path}  (it belongs to the package {owner})")
+        elif options.remove:
+            if item.is_ours():
+                print(f"remove  {item.path}")
+                todo.append(item)
+        elif (item.path.exists() or item.path.is_symlink()) and not item.is_ours():
+            print(f"keep    {item.path}  (somebody else made it)")
+        else:
+            print(f"write   {item.path}" if isinstance(item.content, str) else f"link    {item.path} -> {item.content}")
+            todo.append(item)
+    if not todo:
+        print("There is nothing to do.")
+        return 0
+    if not options.yes and input("Go on? [y/N] ").strip().lower() not in ("y", "yes"):
+        return 1
+    for item in todo:
+        if options.remove:
+            item.path.unlink(missing_ok=True)
+        else:
+            item.put()
+    if not packaging:
+        for command in (["systemctl", "daemon-reload"], ["systemd-tmpfiles", "--create", "corosync.conf"]):
+            if shutil.which(command[0]):
+                subprocess.run(command, check=False, stderr=subprocess.DEVNULL)  # there may be no systemd that runs
+    if not options.remove and not packaging:
+        start = "rc-service corosync start" if options.openrc else "systemctl enable --now corosync"
+        print(f"\nNext: write the configuration (corosyncctl config new), copy it with its key to every node, then: {start}")
+    return 0
+
+
+def items(root: Path, *, openrc: bool) -> Iterator[Item]:
+    """Everything that is put in place below ``root``."""
+    prefix = Path(sys.prefix)
+    packaging = root != Path("/")
+    if packaging and prefix.is_relative_to(root.resolve()):
+        prefix = "/" / prefix.relative_to(root.resolve())
+    data = files("corosyncctl") / "data"
+
+    def template(name: str) -> str:
+        return (data / name).read_text().replace("@bin@", str(prefix / "bin"))
+
+    if openrc:
+        yield Item(root / "etc/init.d/corosync", template("openrc"))
+    else:
+        units = "usr/lib/systemd/system" if packaging else "etc/systemd/system"
+        yield Item(root / units / "corosync.service", template("corosync.service"))
+    yield Item(root / "etc/logrotate.d/corosync", template("logrotate"))
+    yield Item(root / ("usr/lib/tmpfiles.d" if packaging else "etc/tmpfiles.d") / "corosync.conf", template("tmpfiles.conf"))
+    for name in COMMANDS:
+        yield Item(root / "usr/sbin" / name, prefix / "bin" / name)
+    yield from _documentation(root)
+
+
+def _documentation(root: Path) -> Iterator[Item]:
+    import shtab
+
+    from corosyncctl.__main__ import parser
+    from corosyncctl.commands.manual import command_page, configuration_page, subcommands
+
+    whole = parser(None)
+    shells = {"bash": "usr/share/bash-completion/completions/corosyncctl", "zsh": "usr/share/zsh/vendor-completions/_corosyncctl"}
+    for shell, path in shells.items():
+        text = shtab.complete(whole, shell)
+        first, _, rest = text.partition("\n")  # zsh wants its #compdef on the first line
+        yield Item(root / path, f"{first}\n# {MARK}\n{rest}")
+    yield Item(root / "usr/share/man/man5/corosync.yaml.5", f'.\\" {MARK}\n{configuration_page()}')
+    yield Item(root / "usr/share/man/man5/corosync.conf.5", f'.\\" {MARK}\n.so man5/corosync.yaml.5\n')
+    for name, summary in COMMANDS.items():
+        more = {command.upper(): each.format_help() for command, each in subcommands(whole)} if name == "corosyncctl" else {}
+        text = command_page(name, summary, _help(name), more)
+        yield Item(root / "usr/share/man/man8" / f"{name}.8", f'.\\" {MARK}\n{text}')
+
+
+@cache
+def _help(command: str) -> str:
+    folder = Path(sys.prefix) / "bin"
+    done = subprocess.run([folder / command, "-h"], capture_output=True, text=True, check=False)
+    return (done.stdout or done.stderr).replace(f"{folder}/", "")  # Some print the name that they were called by.
+
+
+def package_of(path: Path) -> str | None:
+    """The distribution's package that owns a path, or the same page of the manual compressed; None where there is none."""
+    compressed = path.with_name(f"{path.name}.gz")
+    if not path.exists():
+        return package_of(compressed) if compressed.exists() else None
+    for command in (["dpkg-query", "--search"], ["rpm", "--query", "--file"]):
+        if shutil.which(command[0]):
+            # dpkg-query prints the path behind the name.
+            done = subprocess.run([*command, path], capture_output=True, text=True, check=False)
+            return done.stdout.partition(":")[0].strip() if done.returncode == 0 else None
+    return None

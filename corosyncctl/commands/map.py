@@ -1,0 +1,115 @@
+"""``corosyncctl map``: the configuration map and the statistics."""
+
+from __future__ import annotations
+
+import argparse
+import json
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Any, Final
+
+from coroipc.errors import AccessDenied, NotExist
+from corosyncctl.compat.cmapctl import TYPE_NAMES, TYPES, parse_value
+from corosyncctl.tool import Failed, escaped
+from libcmap import Cmap, Map, Track, Value, ValueType
+
+SIGNS: Final = {Track.ADD: "+", Track.MODIFY: "~", Track.DELETE: "-"}
+
+
+def add_map(parser: argparse.ArgumentParser) -> None:
+    """Declare the arguments of ``map``."""
+    parser.add_argument("--json", action="store_true", help="JSON for programs; with watch, one object a line")
+    parser.add_argument("--statistics", action="store_true", help="the statistics in place of the configuration")
+    actions = parser.add_subparsers(metavar="ACTION", required=True)
+    listing = actions.add_parser("list", help="keys that start with a prefix, with their values")
+    listing.add_argument("prefix", nargs="?", default="")
+    listing.set_defaults(run=list_keys)
+    get = actions.add_parser("get", help="the value of a key")
+    get.add_argument("key")
+    get.set_defaults(run=get_key)
+    store = actions.add_parser("set", help="set a key; one that exists keeps its type")
+    store.add_argument("key")
+    store.add_argument("value")
+    store.add_argument("--type", choices=sorted(TYPES), help="type of the value (a new key: u32 for a number, else str)")
+    store.set_defaults(run=set_key)
+    delete = actions.add_parser("delete", help="delete a key")
+    delete.add_argument("key")
+    delete.set_defaults(run=delete_key)
+    watch = actions.add_parser("watch", help="changes of the keys that start with a prefix, until it is interrupted")
+    watch.add_argument("prefix", nargs="?", default="")
+    watch.set_defaults(run=watch_keys)
+
+
+def _connect(options: argparse.Namespace) -> Cmap:
+    return Cmap(Map.STATS if options.statistics else Map.ICMAP)
+
+
+@contextmanager
+def _explained(key: str) -> Iterator[None]:
+    """The daemon's answers about this key, as Failed with what to do."""
+    try:
+        yield
+    except NotExist:
+        raise Failed(f"there is no key {key}; corosyncctl map list shows all") from None
+    except AccessDenied:
+        raise Failed(f"{key} is read-only; the configuration file may have a setting for it") from None
+
+
+def _plain(value: Value) -> Any:
+    return escaped(value.value) if isinstance(value.value, bytes) else value.value
+
+
+def list_keys(options: argparse.Namespace) -> int:
+    """Print the keys with a prefix; 1 where there is none."""
+    with _connect(options) as cmap:
+        found = {key: _plain(value) for key, value in cmap.items(options.prefix)}
+    if options.json:
+        print(json.dumps(found))
+    else:
+        width = max(map(len, found), default=0)
+        for key, value in found.items():
+            print(f"{key:{width}}  {value}")
+    return 0 if found else 1
+
+
+def get_key(options: argparse.Namespace) -> int:
+    """Print a value."""
+    with _connect(options) as cmap, _explained(options.key):
+        value = _plain(cmap.get_typed(options.key))
+    print(json.dumps(value) if options.json else value)
+    return 0
+
+
+def set_key(options: argparse.Namespace) -> int:
+    """Store a value."""
+    with _connect(options) as cmap, _explained(options.key):
+        kind = options.type
+        if kind is None:
+            try:
+                kind = TYPE_NAMES[ValueType(cmap.get_typed(options.key).kind)]
+            except NotExist:
+                kind = "u32" if options.value.isdecimal() else "str"
+        cmap.set(options.key, parse_value(kind, options.value), TYPES[kind])
+    return 0
+
+
+def delete_key(options: argparse.Namespace) -> int:
+    """Delete a key."""
+    with _connect(options) as cmap, _explained(options.key):
+        cmap.delete(options.key)
+    return 0
+
+
+def watch_keys(options: argparse.Namespace) -> int:
+    """Print changes as they come; ends when it is interrupted or the daemon stops."""
+    with _connect(options) as cmap:
+        cmap.track(options.prefix, prefix=True)
+        for change in cmap.events():
+            value = change.new or change.old
+            shown = None if value is None else _plain(value)
+            if options.json:
+                event = Track(change.event).name
+                print(json.dumps({"event": event and event.lower(), "key": change.key, "value": shown}), flush=True)
+            else:
+                print(f"{SIGNS[change.event]} {change.key}  {shown}", flush=True)
+    return 0

@@ -1,0 +1,115 @@
+"""``corosyncctl config new``: a complete configuration of an encrypted cluster, and its key."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import re
+import sys
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from corosyncctl.commands.key import write_key
+from corosyncd.config import source
+from corosyncd.config.resolver import is_numeric
+from corosyncd.knet.key import KEY_FILE
+
+DEFAULT_NAME: Final = "cluster"
+_NAME: Final = re.compile(r"[A-Za-z0-9]([A-Za-z0-9._-]{0,251}[A-Za-z0-9])?")
+
+
+class NewNode(NamedTuple):
+    """A node of the cluster to be made, with its address on each link."""
+
+    name: str
+    addresses: tuple[str, ...]
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    """Declare the arguments."""
+    text = "a node's name and its address, or its addresses on several networks: node1=10.0.0.1,10.1.0.1"
+    parser.add_argument("node", nargs="+", type=_node, metavar="NAME=ADDRESS[,ADDRESS…]", help=text)
+    parser.add_argument("--name", default=DEFAULT_NAME, help=f"the cluster's name (default: {DEFAULT_NAME})")
+    parser.add_argument("-o", "--output", default=source.DEFAULT_FILES[0], metavar="FILE", help="default: %(default)s")
+    parser.add_argument("-k", "--key-file", default=KEY_FILE, metavar="FILE", help="default: %(default)s")
+    parser.add_argument("--force", action="store_true", help="overwrite the configuration; an existing key is always kept")
+
+
+def _node(text: str) -> NewNode:
+    name, _, addresses = text.partition("=")
+    if not _NAME.fullmatch(name):
+        raise argparse.ArgumentTypeError(f"{text!r}: write a host's name and its address, as in node1=10.0.0.1")
+    return NewNode(name, tuple(addresses.split(",")) if addresses else (name,))
+
+
+def new(options: argparse.Namespace) -> int:
+    """Write both files; 1 where something is in the way."""
+    fault = _fault(options.node, options.name)
+    if not fault and os.path.lexists(options.output) and not options.force:
+        fault = f"{options.output} exists; add --force to overwrite it, or name another file with -o"
+    if fault:
+        print(fault, file=sys.stderr)
+        return 1
+    try:
+        key_made = write_key(Path(options.key_file))
+        _write(Path(options.output), configuration(options.node, options.name, options.key_file))
+    except OSError as error:
+        print(f"{error.filename} cannot be written: {error.strerror}", file=sys.stderr)
+        return 1
+    print(f"{options.output}  written: {len(options.node)} node{'s' if len(options.node) > 1 else ''}, encrypted")
+    print(f"{options.key_file}  {'written: keep it secret' if key_made else 'kept: it existed already'}")
+    other = next((file for file in source.DEFAULT_FILES if file != options.output and os.path.exists(file)), "")
+    if other and options.output in source.DEFAULT_FILES:
+        print(f"Remove {other}: a node does not start with two configurations that differ.")
+    print("Copy both files to every node, check them there with 'corosyncctl config check', and start the daemons.")
+    return 0
+
+
+def _fault(nodes: list[NewNode], name: str) -> str:
+    """Why these make no cluster; "" where they do."""
+    if not _NAME.fullmatch(name):
+        return f"{name!r} cannot be a cluster's name; use letters, digits and . _ -"
+    links = len(nodes[0].addresses)
+    seen: set[str] = set()
+    for node in nodes:
+        if len(node.addresses) != links:
+            return f"{node.name} has another number of addresses than {nodes[0].name}; give every node one on each network"
+        for word in {node.name, *node.addresses}:
+            if word in seen:
+                return f"{word} is given to two nodes; give each its own"
+        seen |= {node.name, *node.addresses}
+        for address in node.addresses:
+            if not _NAME.fullmatch(address) and not is_numeric(address):
+                return f"{address!r} is neither an address nor a name"
+    return ""
+
+
+def configuration(nodes: list[NewNode], name: str, key_file: str = KEY_FILE) -> str:
+    """The file's text."""
+    entries = "".join(
+        f"    - name: {node.name}\n      nodeid: {number}\n"
+        + "".join(f"      ring{link}_addr: {_quoted(address)}\n" for link, address in enumerate(node.addresses))
+        for number, node in enumerate(nodes, 1)
+    )
+    return (
+        "# The same file on every node. Written by 'corosyncctl config new'; check changes with 'corosyncctl config check'.\n"
+        f"totem:\n  version: 2\n  cluster_name: {name}\n  transport: knet\n  crypto_cipher: aes256\n  crypto_hash: sha256\n"
+        + (f"  keyfile: {key_file}\n" if key_file != KEY_FILE else "")
+        + f"\nnodelist:\n  node:\n{entries}"
+        "\nquorum:\n  provider: corosync_votequorum\n"
+        + ("  # One of two nodes may go on alone: use it with fencing.\n  two_node: 1\n" if len(nodes) == 2 else "")
+        + "\nlogging:\n  to_syslog: yes\n  to_stderr: no\n"
+    )
+
+
+def _quoted(address: str) -> str:
+    """Of IPv6 the colons would mean something in YAML, where one stands at the end."""
+    return f'"{address}"' if ":" in address else address
+
+
+def _write(path: Path, text: str) -> None:
+    """Whole or not at all."""
+    path.parent.mkdir(parents=True, exist_ok=True)
+    temporary = path.with_name(f".{path.name}.new")
+    temporary.write_text(text)
+    temporary.replace(path)

@@ -1,0 +1,104 @@
+"""``corosyncctl quorum``: the votes, what the loss of nodes would mean, and the votes that the cluster expects."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import time
+from typing import Any, Final
+
+from coroipc.errors import InvalidParameter
+from corosyncctl.cluster.snapshot import Node, Snapshot, take
+from corosyncctl.tool import Failed, counted
+from libvotequorum import Votequorum
+
+ESTIMATES: Final = {
+    "last_man_standing": "with last_man_standing the cluster needs fewer votes some time after a loss",
+    "auto_tie_breaker": "with auto_tie_breaker one half of the cluster may stay quorate",
+    "allow_downscale": "with allow_downscale the cluster needs fewer votes after a node has left in order",
+}
+"""Settings by which a cluster may stay quorate where the plain count says that it does not."""
+DECISION_SECONDS: Final = 2.0
+"""Longest wait for the decision after a changed number: with wait_for_all, enough votes may not be enough."""
+POLL_SECONDS: Final = 0.05
+
+
+def add_quorum(parser: argparse.ArgumentParser) -> None:
+    """Declare the arguments of ``quorum``."""
+    parser.add_argument("action", nargs="?", choices=["expect"], help="expect N: set the votes that the cluster expects")
+    parser.add_argument("votes", nargs="?", type=int, metavar="N")
+    parser.add_argument("--without", nargs="+", default=[], metavar="NODE", help="what the loss of these nodes would mean")
+    parser.add_argument("--json", action="store_true", help="one JSON object for programs")
+    parser.set_defaults(run=quorum)
+
+
+def quorum(options: argparse.Namespace) -> int:
+    """Show the votes, now and without some nodes; 0 where the cluster is, or would stay, quorate, else 2."""
+    if options.action == "expect":
+        if options.votes is None or options.votes < 1:
+            raise Failed("say how many votes the cluster expects, for example: corosyncctl quorum expect 2")
+        with Votequorum() as votequorum:
+            try:
+                votequorum.setexpected(options.votes)
+            except InvalidParameter:
+                present = votequorum.getinfo().total_votes
+                fitting = f"{present} to {2 * present - 1}"
+                raise Failed(
+                    f"{options.votes} does not fit the {counted(present, 'vote')} that are there; expect {fitting}"
+                ) from None
+    snapshot = decided() if options.action == "expect" else take()
+    if snapshot.votes is None:
+        raise Failed("votequorum is not the quorum provider here, so nodes have no votes")
+    cases = [count(snapshot, [])]
+    if options.without:
+        cases.append(count(snapshot, snapshot.members_named(options.without)))
+    if options.json:
+        print(json.dumps({"schema": 1, "cases": cases}))
+    else:
+        show(snapshot, cases)
+    return 0 if cases[-1]["quorate"] else 2
+
+
+def decided() -> Snapshot:
+    """The cluster once quorum has followed the votes: a changed number has to go round the ring first."""
+    deadline = time.monotonic() + DECISION_SECONDS
+    while True:
+        snapshot = take()
+        votes = snapshot.votes
+        if votes is None or snapshot.quorate == (votes.total >= votes.needed) or time.monotonic() > deadline:
+            return snapshot
+        time.sleep(POLL_SECONDS)
+
+
+def count(snapshot: Snapshot, without: list[Node]) -> dict[str, Any]:
+    """The votes without some members, and whether they are enough."""
+    votes = snapshot.votes
+    assert votes is not None
+    lost = {node.id: node for node in without if node.member}
+    left = votes.total - sum(node.votes or 0 for node in lost.values())
+    quorate = snapshot.quorate and left >= votes.needed
+    weights = [node.votes or 0 for node in snapshot.nodes if node.member and node.id not in lost]
+    return {
+        "without": [node.name for node in lost.values()],
+        "votes": left,
+        "needed": votes.needed,
+        "quorate": quorate,
+        "survives_next_loss": quorate and left - max(weights, default=0) >= votes.needed,
+    }
+
+
+def show(snapshot: Snapshot, cases: list[dict[str, Any]]) -> None:
+    """Print a line for each case, and what makes the answer an estimate."""
+    votes = snapshot.votes
+    assert votes is not None
+    titles = ["without " + " and ".join(case["without"]) if case["without"] else "now" for case in cases]
+    for title, case in zip(titles, cases, strict=True):
+        outlook = "" if case["survives_next_loss"] else "; the next loss costs quorum"
+        result = f"quorate{outlook}" if case["quorate"] else "NO QUORUM"
+        numbers = f"{counted(case['votes'], 'vote')} of {votes.expected}, {case['needed']} needed"
+        print(f"{title:{max(map(len, titles))}}  {numbers}   {result}")
+    if votes.device is not None:
+        print(f"The quorum device {votes.device} adds {votes.device_votes} and may decide otherwise after a loss.")
+    for feature in votes.features:
+        if feature in ESTIMATES and len(cases) > 1:
+            print(f"This is an estimate: {ESTIMATES[feature]}.")

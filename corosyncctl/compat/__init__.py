@@ -1,0 +1,1 @@
+"""The ``corosync-*`` commands, with upstream's options, output and exit codes."""

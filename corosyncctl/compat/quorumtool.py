@@ -1,0 +1,302 @@
+"""``corosync-quorumtool``: shows quorum, votes and members, and changes votes.
+
+Source: corosync-quorumtool(8), docs/protocol/tools.md §4.
+"""
+
+from __future__ import annotations
+
+import socket
+import sys
+import time
+from collections.abc import Sequence
+from contextlib import ExitStack
+from functools import cached_property
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from coroipc.errors import CorosyncError, Status
+from corosyncctl.cluster.node_list import node_names, setting
+from corosyncctl.tool import LARGEST_INT, LARGEST_U32, Failed, error_name, failure, parse_options, run, whole_number
+from corosyncd import UPSTREAM_RELEASE
+from libcmap import Cmap
+from libquorum import Provider, Quorum, QuorumNotification, Track
+from libvotequorum import Info, InfoFlag, Votequorum
+
+if TYPE_CHECKING:
+    from libcfg import Cfg
+
+USAGE: Final = """\
+usage:
+{} <options>
+
+  -s             quorum, votes and members (without options, too)
+  -m             the same, now and after every change
+  -l             members only
+  -a             every name or address of each node
+  -i             addresses in place of names
+  -H             node ids in hexadecimal
+  -p             always with the column of the quorum device, for programs
+  -o <a|n|i>     order of the nodes: the daemon's (default), by name, by node id
+  -v <votes>     set the votes of this node (*)
+  -n <nodeid>    with -v: of this node instead
+  -e <expected>  set the votes that the cluster expects (*)
+  -f             end the registration of the quorum device: quorum may be lost (*)
+  -V             print the version
+  -h             print this text
+
+  (*) only where votequorum is the provider
+"""
+NOT_QUORATE: Final = 2
+VOTEQUORUM: Final = "corosync_votequorum"
+FLAGS: Final = {
+    InfoFlag.TWO_NODE: "2Node",
+    InfoFlag.QUORATE: "Quorate",
+    InfoFlag.WAIT_FOR_ALL: "WaitForAll",
+    InfoFlag.LAST_MAN_STANDING: "LastManStanding",
+    InfoFlag.AUTO_TIE_BREAKER: "AutoTieBreaker",
+    InfoFlag.ALLOW_DOWNSCALE: "AllowDownscale",
+    InfoFlag.QDEVICE_REGISTERED: "Qdevice",
+}
+
+
+class Display(NamedTuple):
+    """What the options say about the output."""
+
+    every_address: bool
+    numeric: bool
+    hexadecimal: bool
+    device_column: bool
+    order: str
+    """``a``, ``n`` or ``i``."""
+
+
+class QuorumTool:
+    """One run of the command, connected to the services that it needs."""
+
+    def __init__(self, display: Display, connections: ExitStack) -> None:
+        """Connect; ``connections`` closes everything. Raises Failed."""
+        self._display = display
+        self._connections = connections
+        try:
+            service = "initialize CMAP"
+            self._cmap = connections.enter_context(Cmap())
+            service = "initialize QUORUM"
+            self._quorum = connections.enter_context(Quorum())
+            self.configured = self._quorum.provider != Provider.FREE
+            self._provider = str(setting(self._cmap, "quorum.provider") or "") if self.configured else ""
+            self.votes: Votequorum | None = None
+            if self._provider == VOTEQUORUM:
+                service = "initialise VOTEQUORUM"
+                self.votes = connections.enter_context(Votequorum())
+        except CorosyncError:
+            raise Failed(f"Cannot {service} service") from None
+        self.node_id = int(setting(self._cmap, "runtime.votequorum.this_node_id") or 0) if self.votes else 0
+        self._names = {} if display.numeric else node_names(self._cmap)
+
+    @cached_property
+    def _cfg(self) -> Cfg:
+        """Only addresses need it: loading it and connecting take a tenth of the command's time."""
+        from libcfg import Cfg
+
+        try:
+            return self._connections.enter_context(Cfg())
+        except CorosyncError:
+            raise Failed("Cannot initialise CFG service") from None
+
+    def status(self) -> int:
+        """Print everything once; 0 where this part of the cluster is quorate, else 2."""
+        if not self.configured:  # What upstream says there, by mistake.
+            raise Failed(f"Unable to start votequorum status tracking: {error_name(Status.BAD_HANDLE)}")
+        state = self._state(Track.CURRENT)
+        self._show(state)
+        return 0 if state.quorate else NOT_QUORATE
+
+    def monitor(self) -> int:
+        """Print everything now and after every change, until the daemon ends."""
+        if not self.configured:
+            print("\nQuorum is not configured - cannot monitor", flush=True)
+            return self.status()
+        state = self._state(Track.CHANGES)
+        while True:
+            self._show(state)
+            print(flush=True)
+            state = self._next_state()
+
+    def members(self) -> int:
+        """Print the members only."""
+        self._show_members(self._state(Track.CURRENT).members)
+        return 0
+
+    def _state(self, flags: int) -> QuorumNotification:
+        with failure("Unable to start quorum status tracking:"):
+            self._quorum.trackstart(flags)
+        return self._next_state()
+
+    def _next_state(self) -> QuorumNotification:
+        with failure("Unable to dispatch quorum status:"):
+            return next(event for event in self._quorum.events() if isinstance(event, QuorumNotification))
+
+    def _show(self, state: QuorumNotification) -> None:
+        print("Quorum information\n------------------")
+        print(f"Date:             {time.ctime()}")
+        print(f"Quorum provider:  {self._provider}")
+        print(f"Nodes:            {len(state.members)}")
+        print(f"Node ID:          {f'0x{self.node_id:08x}' if self._display.hexadecimal else self.node_id}")
+        print(f"Ring ID:          {f'{state.ring_nodeid:x}.' if self.votes else ''}{state.ring_sequence:x}")
+        print(f"Quorate:          {'Yes' if state.quorate else 'No'}")
+        if self.votes is None:
+            return
+        with failure("Unable to get node info:"):
+            info = self.votes.getinfo(self.node_id)
+        print("\nVotequorum information\n----------------------")
+        print(f"Expected votes:   {info.expected_votes}")
+        print(f"Highest expected: {info.highest_expected}")
+        print(f"Total votes:      {info.total_votes}")
+        print(f"Quorum:           {info.quorum} {' ' if info.flags & InfoFlag.QUORATE else 'Activity blocked'}")
+        print(f"Flags:            {''.join(f'{word} ' for flag, word in FLAGS.items() if info.flags & flag)}")
+        self._show_members(state.members)
+
+    def _show_members(self, members: tuple[int, ...]) -> None:
+        infos = {node: self._info(node) for node in members} if self.votes else {}
+        registered = any(info.flags & InfoFlag.QDEVICE_REGISTERED for info in infos.values())
+        device = registered or self._display.device_column
+        names = {node: self._name(node) for node in members}
+        nodes = sorted(members) if self._display.order == "i" else list(members)
+        if self._display.order == "n":
+            nodes.sort(key=lambda node: names[node])
+        print("\nMembership information\n----------------------")
+        columns = ["Nodeid", *(["Votes", *(["Qdevice"] if device else [])] if self.votes else [])]
+        print("".join(f"{column:>10} " for column in columns) + "Name")
+        for node in nodes:
+            row = self._id(node)
+            if self.votes:
+                row += f"{infos[node].votes:10} " + (f"{_device_state(infos[node].flags):>10} " if device else "")
+            print(f"{row}{names[node]}{' (local)' if node == self.node_id else ''}")
+        if registered:
+            local = infos.get(self.node_id, Info())
+            votes, name = infos[members[0]].qdevice_votes, infos[members[0]].qdevice_name
+            casts = bool(local.flags & InfoFlag.QDEVICE_CAST_VOTE)
+            print(f"{self._id(0)}{votes if casts else 0:10} {'':11}{name}{'' if casts else f' (votes {votes})'}")
+
+    def _id(self, node: int) -> str:
+        return f"0x{node:08x} " if self._display.hexadecimal else f"{node:10} "
+
+    def _info(self, node: int) -> Info:
+        assert self.votes is not None
+        try:
+            return self.votes.getinfo(node)
+        except CorosyncError:
+            print(f"Unable to get node {node} info")
+            return Info()
+
+    def _name(self, node: int) -> str:
+        """The configured name, or what the first address resolves to; with -a the other addresses, too."""
+        name = self._names.get(node, "")
+        if name and not self._display.every_address:
+            return name
+        try:
+            addresses = self._cfg.node_addresses(node)
+        except CorosyncError as error:
+            print(f"Unable to get node address for nodeid {node}: {error_name(error)}", file=sys.stderr)
+            return ""
+        shown = addresses if self._display.every_address else addresses[:1]
+        return ", ".join([name, *map(self._resolve, shown[1:])] if name else map(self._resolve, shown))
+
+    def _resolve(self, address: str) -> str:
+        try:
+            return socket.getnameinfo((address, 0), socket.NI_NUMERICHOST if self._display.numeric else 0)[0]
+        except OSError:
+            return ""
+
+    def set_votes(self, votes: int, node: int) -> int:
+        """Change the votes of a node."""
+        if self.votes is None:
+            raise Failed("You cannot change node votes, corosync is not using votequorum")
+        with failure(f"Unable to set votes {votes} for nodeid: {node}:"):
+            self.votes.setvotes(votes, node)
+        return 0
+
+    def set_expected(self, votes: int) -> int:
+        """Change the votes that the cluster expects."""
+        if self.votes is None:
+            raise Failed("You cannot change expected votes, corosync is not using votequorum")
+        with failure("Unable to set expected votes:"):
+            self.votes.setexpected(votes)
+        return 0
+
+    def unregister_device(self) -> int:
+        """End the registration of the quorum device, if there is one."""
+        if self.votes is None:
+            raise Failed("You cannot unregister quorum device, corosync is not using votequorum")
+        with failure("Unable to unregister quorum device:"):
+            info = self.votes.getinfo(self.node_id)
+            if info.flags & InfoFlag.QDEVICE_REGISTERED:
+                self.votes.qdevice_unregister(info.qdevice_name)
+        return 0
+
+
+def _device_state(flags: int) -> str:
+    if not flags & InfoFlag.QDEVICE_REGISTERED:
+        return "NR"
+    alive, casts, wins = InfoFlag.QDEVICE_ALIVE, InfoFlag.QDEVICE_CAST_VOTE, InfoFlag.QDEVICE_MASTER_WINS
+    return f"{'A' if flags & alive else 'NA'},{'V' if flags & casts else 'NV'},{'MW' if flags & wins else 'NMW'}"
+
+
+def main(arguments: list[str] | None = None) -> int:
+    """Run the command; 0, 1 for an error, 2 where the status is shown and there is no quorum."""
+    return run(_run, arguments)
+
+
+def _run(arguments: Sequence[str]) -> int:
+    try:
+        options, _ = parse_options(arguments, "VHaslpmfe:v:hin:o:")
+    except Failed:
+        print(USAGE.format(sys.argv[0]))
+        raise
+    action, number, node, order = "-s", 0, None, "a"
+    for option, value in options:
+        match option:
+            case "-h":
+                print(USAGE.format(sys.argv[0]))
+                return 0
+            case "-V":
+                print(f"corosync-quorumtool version: {UPSTREAM_RELEASE}")
+                return 0
+            case "-e":
+                number = _number(value, 1, LARGEST_INT, "New expected votes value was not valid, try a positive number")
+            case "-v":
+                number = _number(value, 0, LARGEST_INT, "New votes value was not valid, try a positive number or zero")
+            case "-n":
+                node = _number(value, 1, LARGEST_U32, "The nodeid was not valid, try a positive number")
+            case "-o":
+                if value not in ("a", "i", "n"):
+                    raise Failed("Invalid ordering option. valid orders are a(address), i(node ID) or n(name)")
+                order = value
+        if option in ("-s", "-m", "-l", "-f", "-e", "-v"):
+            action = option  # The last one counts.
+    given = {option for option, _ in options}
+    display = Display("-a" in given, "-i" in given, "-H" in given, "-p" in given, order)
+    with ExitStack() as connections:
+        tool = QuorumTool(display, connections)
+        match action:
+            case "-l":
+                return tool.members()
+            case "-m":
+                return tool.monitor()
+            case "-v":
+                return tool.set_votes(number, tool.node_id if node is None else node)
+            case "-e":
+                return tool.set_expected(number)
+            case "-f":
+                return tool.unregister_device()
+        return tool.status()
+
+
+def _number(text: str, low: int, high: int, otherwise: str) -> int:
+    number = whole_number(text, low, high)
+    if number is None:
+        raise Failed(otherwise)
+    return number
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,1 @@
+"""Diagnostic subcommands: ``doctor``, ``explain`` and ``events``."""

@@ -1,0 +1,401 @@
+"""Why a node left: flight records in, an explanation out. Nothing here reads a clock or a file, so the simulator can feed it.
+
+What happened is a separation: a ring without the node is formed at a witness, whose record tells since when the node was silent.
+The node's own record tells what became of it: the first thing that it says afterwards is that it stopped, that it did not run,
+that it starts anew, or that it misses the others, too. Only that record makes an explanation certain.
+
+Source of the texts: docs/protocol/configuration.md §18.4; docs/network_trouble.md; docs/failover.md.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime, timedelta
+from enum import Enum
+from statistics import median
+from typing import Final
+
+from corosyncctl.diagnose.events import Event
+
+Records = Mapping[int, list[Event]]
+"""By node id, each in the order of time."""
+
+
+class Cause(Enum):
+    """What made a node leave."""
+
+    STOPPED = "stopped"
+    KILLED = "killed"
+    DAEMON_FAILED = "daemon failed"
+    HOST_FAILED = "host failed"
+    ENDED = "ended"
+    """Stopped, killed or failed: nobody had to wait for the node, so its host lives."""
+    NOT_SCHEDULED = "not scheduled"
+    NETWORK = "network"
+    BROKEN_PAIR = "broken pair"
+    KEY = "other key"
+    """It left for any reason, and cannot come back: its key or cipher is not that of the others."""
+    NODE_LIST = "node list"
+    SILENCE = "silence"
+    """Nothing came from the node any more: its host, power, a cable or a firewall."""
+    UNKNOWN = "unknown"
+
+
+class Confidence(Enum):
+    """How much an explanation can be relied on."""
+
+    CERTAIN = "certain"
+    LIKELY = "likely"
+    UNKNOWN = "unknown"
+
+
+@dataclass(frozen=True, slots=True)
+class Explanation:
+    """Why a node left the others."""
+
+    node: int
+    cause: Cause
+    confidence: Confidence
+    at: datetime | None = None
+    """When the ring without it was formed."""
+    since: datetime | None = None
+    """Its last sign of life before ``at``, where nobody saw it leave."""
+    back: datetime | None = None
+    """When it was a member again."""
+    culprits: tuple[int, ...] = ()
+    """Whom the cause lies with: a pair that does not reach each other, or the node that killed it or was not scheduled."""
+    detail: str = ""
+    """What the record says of it: a reason, how long."""
+    evidence: tuple[tuple[int, Event], ...] = ()
+    """The lines that it rests on, by node, in the order of time."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Separation:
+    """A ring without the node, as one witness saw it."""
+
+    witness: int
+    ring: Event
+    since: datetime
+    """The beginning of the silence."""
+    announced: bool
+    """Whether the node said that it leaves."""
+
+
+MARGIN: Final = timedelta(seconds=1)
+"""How exactly events of two nodes can be compared: the token takes so long on an idle ring."""
+ROUNDS: Final = 3
+"""So many times the length of the separation may pass until nodes know which pair does not reach each other."""
+PAIR: Final = re.compile(r"Nodes (\d+) and (\d+) do not reach each other")
+_RING: Final = re.compile(r"Members(?: joined: (?P<joined>[\d ]+?))?(?: left: (?P<left>[\d ]+))?$")
+_UNANNOUNCED: Final = re.compile(r"Failed to receive the leave message\. failed: ([\d ]+)")
+_SILENCE: Final = re.compile(r"Token has not been received in (\d+) ms|token timed out \((\d+)ms\)")
+_CLOSED: Final = re.compile(r"the host of node (\d+) says that the port of its ring is closed")
+_PAUSE: Final = re.compile(r"for ([\d.]+) ms")
+_TOKEN: Final = re.compile(r"token timeout \((\d+) ms\)|threshold is ([\d.]+) ms")
+_KILL: Final = re.compile(r"Node (\d+) ends the daemon of node (\d+): (.*)")
+_RECOVERY: Final = re.compile(
+    r"resource (\S+) has failed; recovery: (?:reboot|shutdown|watchdog|quit)|no sign of life for the watchdog"
+)
+_UNREADABLE: Final = re.compile(r"packets from node (\d+)\b.* cannot be read: it (?:has another key|encrypts)")
+_ODD_LIST: Final = re.compile(r"Node (\d+) \(this one\) has another node list")
+
+
+def why_left(records: Records, here: int, node: int) -> Explanation:
+    """Why ``node`` left the others for the last time, as far as these records tell; ``here`` is whose view counts first.
+
+    A single record makes nothing certain.
+    """
+    records = aligned(records, here)
+    witnesses = [here, *records] if node != here else [other for other in records if other != here]
+    separation = next(filter(None, (_separation(records, witness, node) for witness in witnesses)), None)
+    found = _by_key(records, separation, node) or (_of(records, separation, node) if separation else _alone(records, node))
+    if separation is not None:
+        ring = (separation.witness, separation.ring)
+        evidence = sorted({*found.evidence, ring}, key=lambda line: line[1].time)
+        found = replace(found, at=separation.ring.time, back=_back(records, separation, node), evidence=tuple(evidence))
+    if found.confidence is Confidence.CERTAIN and (len(records) == 1 or (found.cause is Cause.NETWORK and _lacking(records))):
+        found = replace(found, confidence=Confidence.LIKELY)
+    return found
+
+
+def _lacking(records: Records) -> set[int]:
+    """Members whose records are not there: they may know of a broken pair."""
+    return set[int]().union(*(members_changed(each)[0] for events in records.values() for each in events)) - records.keys()
+
+
+def _of(records: Records, separation: _Separation, node: int) -> Explanation:
+    """The cause of a separation, by the strongest evidence that there is."""
+    found = _pause_of_witness(records, separation, node) or _by_pair(records, separation, node)
+    if found is None and node in records:
+        together = {each.ring for each in records[separation.witness] if each.ring and each.time < separation.ring.time}
+        first = 1 + max((place for place, each in enumerate(records[node]) if each.ring in together), default=-1)
+        found = _by_own_record(records[node], separation, node, first)
+    return found or _by_witnesses(records, separation, node)
+
+
+def _back(records: Records, separation: _Separation, node: int) -> datetime | None:
+    """When the witness had the node in its ring again."""
+    later = (each for each in records[separation.witness] if each.time > separation.ring.time)
+    return next((each.time for each in later if node in members_changed(each)[0]), None)
+
+
+def _by_key(records: Records, separation: _Separation | None, node: int) -> Explanation | None:
+    """The node is away, and the others cannot read what it sends, or it cannot read what they send."""
+    if separation is not None and _back(records, separation, node):
+        return None
+    since = separation.since if separation else datetime.min.replace(tzinfo=UTC)
+    lines: dict[bool, tuple[int, Event]] = {}
+    """The latest of the node itself (True), and of others."""
+    for other, events in records.items():
+        standing = _unreadable(events)
+        if other == node and not _members(events) <= {node}:
+            continue  # It reads others, so the odd one is whom it cannot read.
+        for whom, each in standing.items():
+            if each.time >= since and node in (other, whom):
+                lines[other == node] = (other, each)
+    if not lines:
+        return None
+    return _explained(node, Cause.KEY, Confidence.CERTAIN if len(lines) == 2 else Confidence.LIKELY, lines.values())
+
+
+def _unreadable(events: list[Event]) -> dict[int, Event]:
+    """Whose packets the witness cannot read at the end of its record, with the line that says so."""
+    found: dict[int, Event] = {}
+    for each in events:
+        if each.kind in ("start", "stop", "killed"):
+            found = {}
+        elif match := _UNREADABLE.search(each.text):
+            found[int(match[1])] = each
+        for member in members_changed(each)[0]:
+            found.pop(member, None)
+    return found
+
+
+def _members(events: list[Event]) -> set[int]:
+    """The last ring of a record."""
+    members: set[int] = set()
+    for each in events:
+        joined, left = members_changed(each)
+        members = set() if each.kind == "start" else members - left | joined
+    return members
+
+
+def aligned(records: Records, here: int) -> dict[int, list[Event]]:
+    """All records by the clock of one node: members of a ring see it formed at the same moment."""
+    rings = {each.ring: each.time for each in records.get(here, []) if each.ring}
+    found = {}
+    for node, events in records.items():
+        offsets = [(rings[each.ring] - each.time).total_seconds() for each in events if each.ring in rings]
+        offset = timedelta(seconds=median(offsets)) if offsets else timedelta()
+        found[node] = [each._replace(time=each.time + offset) for each in events]
+    return found
+
+
+def members_changed(ring: Event) -> tuple[set[int], set[int]]:
+    """Who joined and who left with a ring."""
+    match = _RING.search(ring.text)
+    return (_numbers(match["joined"]), _numbers(match["left"])) if match else (set(), set())
+
+
+def _numbers(text: str | None) -> set[int]:
+    return set(map(int, (text or "").split()))
+
+
+def _separation(records: Records, witness: int, node: int) -> _Separation | None:
+    """The last ring of a witness that the node left; None where it was back, and then the witness started and has not met it."""
+    events = records.get(witness, [])
+    met = started = False
+    for place in range(len(events) - 1, -1, -1):
+        ring = events[place]
+        started |= ring.kind == "start" and not met
+        if node in members_changed(ring)[0]:
+            if started:
+                return None
+            met = True
+        if ring.kind == "ring" and node in members_changed(ring)[1]:
+            following = events[place + 1 : place + 3]
+            unannounced = {one for each in following if (match := _UNANNOUNCED.search(each.text)) for one in _numbers(match[1])}
+            others = [record for other, record in records.items() if other != node]
+            since = min((time for record in others for time in _silences(record, ring)), default=ring.time)
+            return _Separation(witness, ring, since, node not in unannounced)
+    return None
+
+
+def _silences(events: list[Event], ring: Event) -> Iterator[datetime]:
+    """When the trouble began that led to a ring, by each sign of it in the record of a member."""
+    place = next((place for place, each in enumerate(events) if each.ring == ring.ring), None)
+    for each in reversed(events[:place] if place is not None else []):
+        if each.kind == "ring":
+            return
+        if match := _SILENCE.search(each.text):
+            yield each.time - timedelta(milliseconds=int(match[1] or match[2]))
+        elif _CLOSED.search(each.text):
+            yield each.time
+
+
+def _pause(each: Event) -> tuple[datetime, float, bool] | None:
+    """When a pause began, its seconds, and whether it was longer than the token timeout; None for another event."""
+    length = _PAUSE.search(each.text) if each.kind == "pause" else None
+    if length is None:
+        return None
+    seconds = float(length[1]) / 1000
+    token = _TOKEN.search(each.text)
+    return each.time - timedelta(seconds=seconds), seconds, token is not None and float(length[1]) > float(token[1] or token[2])
+
+
+def _pause_of_witness(records: Records, separation: _Separation, node: int) -> Explanation | None:
+    """The witness itself did not run, so it was the one that left."""
+    witness, ring = separation.witness, separation.ring
+    for each in records[witness]:
+        pause = _pause(each)
+        if (
+            pause
+            and pause[2]
+            and each.time <= ring.time
+            and (each.time + MARGIN >= separation.since or separation.since == ring.time)  # It cannot tell what it slept through.
+            and each.time + 10 * MARGIN > ring.time
+        ):
+            return _explained(node, Cause.NOT_SCHEDULED, Confidence.CERTAIN, [(witness, each)], (witness,), f"{pause[1]:.1f} s")
+    return None
+
+
+def _by_pair(records: Records, separation: _Separation, node: int) -> Explanation | None:
+    """A third node says that the node and another one do not reach each other."""
+    length = separation.ring.time - separation.since + MARGIN
+    begun, over = separation.since - length, separation.ring.time + ROUNDS * length
+    for other, events in records.items():
+        for each in events:
+            match = PAIR.search(each.text)
+            if match and begun <= each.time <= over:
+                pair = (int(match[1]), int(match[2]))
+                if node in pair:
+                    sure = all(end in records and _ran(records[end], begun, each.time) for end in pair)
+                    confidence = Confidence.CERTAIN if sure else Confidence.LIKELY
+                    return _explained(node, Cause.BROKEN_PAIR, confidence, [(other, each)], pair)
+    return None
+
+
+def _ran(events: Iterable[Event], since: datetime, until: datetime) -> bool:
+    """Whether a node's record shows that it ran all the time."""
+    return not any(each.kind in ("start", "stop", "pause", "killed") and since <= each.time <= until for each in events)
+
+
+def _by_own_record(events: list[Event], separation: _Separation, node: int, first: int) -> Explanation | None:
+    """The first thing that the node says once the others miss it; ``first`` is the place behind the last ring with them."""
+    for place, each in enumerate(events[first:], first):
+        if each.time < separation.since - MARGIN:
+            continue
+        line = [(node, each)]
+        if each.kind == "killed":
+            killer, _, reason = each.detail.partition(" : ")
+            culprits = (int(killer),) if killer.isdecimal() else ()
+            return _explained(node, Cause.KILLED, Confidence.CERTAIN, line, culprits, reason)
+        if each.kind == "stop" or re.search(rf"Node {node} was shut down by|Node was shut down by a signal", each.text):
+            return _explained(node, *_stopped(each), line, (), each.detail)
+        if _RECOVERY.search(each.text):
+            return _explained(node, Cause.HOST_FAILED, Confidence.CERTAIN, line, (), each.text)
+        if pause := _pause(each):
+            if pause[0] <= separation.since + MARGIN and each.time >= separation.ring.time - MARGIN:
+                return _explained(node, Cause.NOT_SCHEDULED, Confidence.CERTAIN, line, (node,), f"{pause[1]:.1f} s")
+            continue
+        if each.kind == "start":
+            before = events[place - 1].boot if place else ""
+            cause = Cause.HOST_FAILED if before != each.boot else Cause.DAEMON_FAILED
+            return _explained(node, cause, Confidence.CERTAIN if before else Confidence.LIKELY, line)
+        if each.kind in ("token late", "token lost") and each.time > separation.since:
+            return _explained(node, Cause.NETWORK, Confidence.CERTAIN, line)
+        if each.kind == "ring" and each.time > separation.ring.time - MARGIN:
+            return _explained(node, Cause.NETWORK, Confidence.LIKELY, line)
+    return None
+
+
+def _stopped(each: Event) -> tuple[Cause, Confidence]:
+    failed = each.kind == "stop" and "with status" in each.text
+    return (Cause.DAEMON_FAILED if failed else Cause.STOPPED), Confidence.CERTAIN
+
+
+def _by_witnesses(records: Records, separation: _Separation, node: int) -> Explanation:
+    """Without the node's own record: what the others say of it."""
+    found: dict[Cause, Explanation] = {}
+    for other, events in records.items():
+        for each in events:
+            if not separation.since - MARGIN <= each.time <= separation.ring.time + MARGIN:
+                continue
+            line = [(other, each)]
+            if (match := _KILL.search(each.text)) and int(match[2]) == node:
+                found[Cause.KILLED] = _explained(node, Cause.KILLED, Confidence.LIKELY, line, (int(match[1]),), match[3])
+            elif f"Node {node} was shut down by" in each.text:
+                found[Cause.STOPPED] = _explained(node, Cause.STOPPED, Confidence.LIKELY, line)
+            elif (match := _CLOSED.search(each.text)) and int(match[1]) == node:
+                found[Cause.DAEMON_FAILED] = _explained(node, Cause.DAEMON_FAILED, Confidence.LIKELY, line)
+    for cause in (Cause.KILLED, Cause.STOPPED, Cause.DAEMON_FAILED):  # The port is closed after the other two as well.
+        if cause in found:
+            return found[cause]
+    if separation.announced:
+        return _explained(node, Cause.STOPPED, Confidence.LIKELY, [])
+    cause = Cause.SILENCE if separation.since < separation.ring.time else Cause.ENDED
+    return _explained(node, cause, Confidence.LIKELY, [])
+
+
+def _alone(records: Records, node: int) -> Explanation:
+    """Nobody else's record is there: the last time that the node's own one shows it without the others, or not running."""
+    events = records.get(node, [])
+    members: set[int] = set()
+    absence: tuple[int, set[int]] | None = None
+    ended = False
+    for place, each in enumerate(events):
+        if each.kind == "start":
+            members = set()
+            absence = (place, set()) if place and not ended else absence
+            ended = False
+        elif each.kind in ("stop", "killed"):
+            absence = absence if ended else (place, set())
+            ended = True
+        elif each.kind == "ring":
+            joined, left = members_changed(each)
+            if left and not members - left - {node}:
+                absence = (place, left)
+            members = members - left | joined
+        elif _ODD_LIST.search(each.text):
+            absence = (place, set())
+    if absence is None:
+        return _unknown(node)
+    place, lost = absence
+    event = events[place]
+    if _ODD_LIST.search(event.text):
+        return _explained(node, Cause.NODE_LIST, Confidence.CERTAIN, [(node, event)])
+    if lost:
+        separation = _Separation(node, event, min(_silences(events, event), default=event.time), announced=False)
+        found = _pause_of_witness({node: events}, separation, node)
+        return found or _explained(node, Cause.NETWORK, Confidence.LIKELY, [(node, event)])
+    alive = events[place - 1].time
+    found = _by_own_record(events, _Separation(node, event, alive, announced=False), node, place) or _unknown(node)
+    return replace(found, since=alive) if event.kind == "start" and found.evidence == ((node, event),) else found
+
+
+def why_down(events: list[Event], node: int, boot: str, now: datetime) -> Explanation | None:
+    """Why a daemon does not run that has not recorded its end; None where it has. ``boot``: the id of the host's present boot."""
+    last = events[-1]
+    if last.kind in ("stop", "killed"):
+        return None
+    cause = Cause.DAEMON_FAILED if last.boot == boot else Cause.HOST_FAILED
+    return Explanation(node, cause, Confidence.CERTAIN, now, since=last.time, evidence=((node, last),))
+
+
+def _unknown(node: int) -> Explanation:
+    return Explanation(node, Cause.UNKNOWN, Confidence.UNKNOWN)
+
+
+def _explained(
+    node: int,
+    cause: Cause,
+    confidence: Confidence,
+    evidence: Collection[tuple[int, Event]],
+    culprits: tuple[int, ...] = (),
+    detail: str = "",
+) -> Explanation:
+    at = max((each.time for _, each in evidence), default=None)
+    return Explanation(node, cause, confidence, at, culprits=culprits, detail=detail, evidence=tuple(evidence))

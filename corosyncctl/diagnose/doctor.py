@@ -1,0 +1,83 @@
+"""``corosyncctl doctor``: looks for what will hurt this cluster, and says what to do about it. It changes nothing."""
+
+from __future__ import annotations
+
+import argparse
+import inspect
+import json
+import textwrap
+from typing import Final
+
+from corosyncctl.cluster.snapshot import SCHEMA
+from corosyncctl.diagnose.facts import Facts, gather
+from corosyncctl.diagnose.rules import RULES, Finding, Severity
+from corosyncctl.tool import UNREACHABLE
+
+WIDTH: Final = 110
+
+
+def add_doctor(parser: argparse.ArgumentParser) -> None:
+    """Declare the arguments of ``doctor``."""
+    parser.add_argument("rule", nargs="?", choices=RULES, metavar="RULE", help=f"explain one rule: {', '.join(RULES)}")
+    parser.add_argument(
+        "-c", "--config", default="", metavar="FILE", help="the configuration (default: what a daemon without -c reads)"
+    )
+    parser.add_argument("--json", action="store_true", help="one JSON object for programs")
+    parser.set_defaults(run=doctor)
+
+
+def doctor(options: argparse.Namespace) -> int:
+    """Show what every rule finds; 0 where all is well, 1 with a warning, 2 with a problem, 3 where no daemon answers."""
+    if options.rule:
+        print(reasoning(options.rule))
+        return 0
+    facts = gather(options.config)
+    found = examine(facts)
+    if options.json:
+        print(json.dumps({"schema": SCHEMA, "findings": [as_json(name, finding) for name, finding in found.items()]}))
+    else:
+        print(report(found))
+    return UNREACHABLE if facts.snapshot is None else max(0, *(finding.severity for finding in found.values()))
+
+
+def examine(facts: Facts) -> dict[str, Finding]:
+    """What every rule finds."""
+    return {name: rule.check(facts) for name, rule in RULES.items()}
+
+
+def as_json(name: str, finding: Finding) -> dict[str, str]:
+    """A finding with what its rule says, for programs."""
+    return {
+        "rule": name,
+        "severity": finding.severity.name.lower(),
+        "measured": finding.measured,
+        "limit": RULES[name].limit,
+        "next_step": finding.next_step,
+        "source": RULES[name].source,
+    }
+
+
+def report(found: dict[str, Finding]) -> str:
+    """A line for each finding with the next step below it, and the sum."""
+    width = max(map(len, found))
+    lines = []
+    for name, finding in found.items():
+        lines.append(f"{finding.severity.name}  {name:{width}}  {finding.measured}")
+        if finding.next_step:
+            lines.append(f"{'':{width + 8}}{finding.next_step}")
+    severities = [finding.severity for finding in found.values()]
+    counts = {severity: severities.count(severity) for severity in Severity}
+    words = [_count(counts[Severity.FAIL], "problem"), _count(counts[Severity.WARN], "warning")]
+    words += [f"{counts[Severity.PASS]} passed"] + [f"{counts[Severity.SKIP]} not checked"] * bool(counts[Severity.SKIP])
+    return "\n".join([*lines, ", ".join(words)])
+
+
+def _count(number: int, word: str) -> str:
+    return f"{number or 'no'} {word}{'' if number == 1 else 's'}"
+
+
+def reasoning(name: str) -> str:
+    """Why a rule is there, its limits, and where they come from."""
+    rule = RULES[name]
+    text = " ".join((inspect.getdoc(rule.check) or "").split())
+    return f"{textwrap.fill(text, WIDTH)}\n\nLimit:   {rule.limit}\nSource:  {rule.source}"

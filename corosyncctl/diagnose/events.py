@@ -1,0 +1,151 @@
+"""``corosyncctl events``: what has happened to this node, from its flight recorder or from a log of Corosync's.
+
+Source of the texts: docs/protocol/configuration.md §18.4; corosyncd's are the same, with the cause behind them.
+"""
+
+import argparse
+import json
+import re
+import time
+from collections.abc import Iterable, Iterator
+from datetime import datetime, timedelta
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from corosyncctl.cluster.flight_record import FILES, read_entry, state_directory
+from corosyncctl.tool import Failed
+
+POLL_SECONDS: Final = 0.5
+KINDS: Final = {
+    "start": r"Corosync Cluster Engine (?:'?[\w.]+'? )?(?:starting up|\(.*started and ready)",
+    "stop": r"Corosync Cluster Engine exiting(?P<detail>.*)",
+    "ring": r"A new membership \((?P<ring>[^)]+)\) was formed\.(?P<detail>.*)",
+    "token lost": r"A processor failed, forming new configuration(?::? (?P<detail>.*))?",
+    "token late": r"Token has not been received in (?P<detail>\d+ ms)",
+    "pause": r"(?:Process pause detected|Corosync main process was not scheduled).* for (?P<detail>[\d.]+ ms)",
+    "no quorum": r"This node is within the non-primary component",
+    "quorate": r"This node is within the primary component",
+    "link down": r"link:? (?:host: \d+ link: )?\d+ .*is down",
+    "link up": r"(?:rx|link):? (?:host: \d+ link: )?\d+ .*is up",
+    "killed": r"Killed by node (?P<detail>.*)",
+    "left": r"Node (?P<detail>\S+ (?:was shut down by|ends the daemon of) .*)",
+    "reload": r"(?:Config reload requested by|Configuration was reloaded:?) ?(?P<detail>.*)",
+}
+"""What a text tells, by its beginning; the first that fits counts. ``detail`` is what to show in place of the whole text."""
+_LOG_LINE: Final = (
+    r"(?P<time>\w{3} [ \d]\d \d\d:\d\d:\d\d(?:\.\d+)?) (?:\S+ corosync\[\d+\]: )?"
+    r"(?P<level>\w*) *\[(?P<subsystem>\w+) *\] (?P<text>.*)"
+)
+"""A line of a log file, or of syslog."""
+
+
+class Event(NamedTuple):
+    """One thing that happened, with local time."""
+
+    time: datetime
+    subsystem: str
+    level: str
+    kind: str
+    text: str
+    """The whole text as it was logged."""
+    detail: str
+    """The part of it that ``kind`` does not say."""
+    ring: str | None = None
+    boot: str = ""
+    """Names the time since the host was started, in the flight recorder only."""
+
+    def is_notable(self) -> bool:
+        """Whether it is of a known kind, or a warning or worse."""
+        return self.kind in KINDS or self.level not in ("notice", "info", "debug")
+
+    def line(self) -> str:
+        """For people."""
+        kind = f"{self.kind} {self.ring}" if self.ring else self.kind
+        return f"{self.time:%m-%d %H:%M:%S}.{self.time.microsecond // 100_000}  {kind:12} {self.detail}".rstrip()
+
+    def as_json(self) -> str:
+        """For programs; ``parse`` reads it."""
+        entry = {"time": self.time.isoformat(), "kind": self.kind, "ring": self.ring, "text": self.text}
+        return json.dumps({**entry, "subsystem": self.subsystem, "level": self.level, "boot": self.boot})
+
+
+def event(moment: datetime, subsystem: str, level: str, text: str, boot: str = "") -> Event:
+    """Classify a text; one that is not known is of the kind of its subsystem."""
+    for kind, pattern in KINDS.items():
+        match = re.match(pattern, text)
+        if match:
+            parts = match.groupdict()
+            detail = text if "detail" not in parts else (parts["detail"] or "").strip(" :")
+            return Event(moment, subsystem, level, kind, text, detail, parts.get("ring"), boot)
+    return Event(moment, subsystem, level, subsystem.lower(), text, text, boot=boot)
+
+
+def parse(lines: Iterable[str]) -> Iterator[Event]:
+    """Events from lines of the flight recorder or of a log file; a line that is neither, or was cut short, is skipped."""
+    for line in lines:
+        if line.startswith("{"):
+            if entry := read_entry(line):
+                yield event(*entry)
+        elif match := re.match(_LOG_LINE, line):
+            form = "%Y %b %d %H:%M:%S.%f" if "." in match["time"] else "%Y %b %d %H:%M:%S"
+            now = datetime.now().astimezone()
+            moment = datetime.strptime(f"{now.year} {match['time']}", form).astimezone()
+            if moment > now + timedelta(days=1):  # A log line has no year.
+                moment = moment.replace(year=now.year - 1)
+            yield event(moment, match["subsystem"], match["level"] or "notice", match["text"])
+
+
+def read(paths: Iterable[Path]) -> list[Event]:
+    """Everything in these logs and flight records, in the order of time. Raises OSError."""
+    lines = [line for path in paths for line in path.read_text(errors="replace").splitlines()]
+    return sorted(parse(lines), key=lambda each: each.time)
+
+
+def recorded(folder: str) -> list[Event]:
+    """Everything that the flight recorder has, in order."""
+    return read(Path(folder).glob(FILES))
+
+
+def since(text: str) -> datetime:
+    """A moment as people write it: ``10:00`` (today), ``2026-12-17 10:00``, or ``30m``, ``2h``, ``1d`` ago."""
+    now = datetime.now().astimezone()
+    age = re.fullmatch(r"(\d+)([smhd])", text)
+    if age:
+        return now - timedelta(seconds=int(age[1]) * {"s": 1, "m": 60, "h": 3600, "d": 86400}[age[2]])
+    try:
+        if re.fullmatch(r"\d\d?:\d\d(:\d\d)?", text):
+            text = f"{now:%Y-%m-%d} {text.zfill(5) if text.count(':') == 1 else text.zfill(8)}"
+        return datetime.fromisoformat(text).astimezone()
+    except ValueError:
+        raise argparse.ArgumentTypeError(f"{text!r} is no time; write 10:00, 2026-12-17 10:00, 30m, 2h or 1d") from None
+
+
+def add_events(parser: argparse.ArgumentParser) -> None:
+    """Declare the arguments of ``events``."""
+    parser.add_argument("files", nargs="*", type=Path, metavar="FILE", help="logs or flight records (default: this node's)")
+    parser.add_argument(
+        "--since", type=since, metavar="TIME", help="only what came later: 10:00, 2026-12-17 10:00, 30m, 2h or 1d"
+    )
+    parser.add_argument("--follow", action="store_true", help="go on with what happens next, until it is interrupted")
+    parser.add_argument("--all", action="store_true", help="everything that was recorded, not only what matters most")
+    parser.add_argument("--json", action="store_true", help="one JSON object a line, of everything")
+    parser.set_defaults(run=events)
+
+
+def events(options: argparse.Namespace) -> int:
+    """Print what has happened; 1 where there is no record."""
+    folder = state_directory()
+    found = read(options.files) if options.files else recorded(folder)
+    if not found and not options.files and not options.follow:
+        raise Failed(f"there is no flight record in {folder}; name a log file of the daemon instead")
+    earliest = options.since
+    while True:
+        for each in found:
+            if (earliest is None or each.time >= earliest) and (options.all or options.json or each.is_notable()):
+                print(each.as_json() if options.json else each.line(), flush=options.follow)
+        if not options.follow:
+            return 0
+        if found:
+            earliest = found[-1].time + timedelta(microseconds=1)
+        time.sleep(POLL_SECONDS)
+        found = recorded(folder)

@@ -1,0 +1,273 @@
+"""What ``corosyncctl doctor`` knows of this host and its daemon, gathered in one place and only by reading.
+
+Sources: proc(5), adjtimex(2), ping(8), firewall-cmd(1), the kernel's Documentation/networking/bonding.rst.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import fcntl
+import os
+import re
+import shutil
+import socket
+import struct
+import subprocess
+import time
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any, Final, NamedTuple
+
+from coroipc.errors import LibraryError
+from corosyncctl.cluster.snapshot import Snapshot, take
+from corosyncd.config import source
+from corosyncd.config.addresses import interface_of
+from corosyncd.config.load import load
+from corosyncd.config.problems import Outcome
+from corosyncd.totem.config import derive
+from libcmap import Cmap, Map, Plain
+
+PINGS: Final = 5
+"""To each address of a node; once more where long datagrams are tried, too."""
+PINGS_AT_ONCE: Final = 64
+"""Processes."""
+PING_SECONDS: Final = 10.0
+"""After which a ping is ended that has not ended by itself."""
+COMMAND_SECONDS: Final = 5.0
+_HEADERS: Final = {4: 28, 6: 48}
+"""Bytes that IP and ICMP add to what ping sends, by version of IP."""
+_GET_FLAGS: Final = 0x8913
+_RUNNING: Final = 0x40
+_TIME_ERROR: Final = 5
+"""What adjtimex(2) returns where nothing keeps the clock right."""
+
+
+class Peer(NamedTuple):
+    """Another node's address and what ping says of it."""
+
+    name: str
+    address: str
+    round_trip: float | None
+    """Seconds, the shortest of some; None where nothing answers, which a firewall may want."""
+    long_passes: bool | None = None
+    """Whether datagrams of ``totem.netmtu`` bytes get there in one piece; None where that does not matter, or is not known."""
+
+
+class Bond(NamedTuple):
+    """Several network cards as one, below an address of the ring."""
+
+    name: str
+    mode: str
+    """In the kernel's words, for example ``IEEE 802.3ad Dynamic link aggregation``."""
+    lacp_rate: str
+    """``slow`` or ``fast``; "" in other modes."""
+
+
+@dataclass(frozen=True, slots=True)
+class Facts:
+    """Everything that the rules look at. The defaults are those of a sound host, so that a test says only what is wrong."""
+
+    snapshot: Snapshot | None = None
+    """None where no daemon answers. ``running`` and ``statistics``, its two maps, are empty then."""
+    running: Mapping[str, Plain] = field(default_factory=dict)
+    statistics: Mapping[str, Plain] = field(default_factory=dict)
+    file: str = source.DEFAULT_FILES[0]
+    written: Mapping[str, Plain] = field(default_factory=dict)
+    """The file's keys, as a daemon would put them into its map."""
+    errors: tuple[str, ...] = ()
+    """Why a daemon would not start with the file, ..."""
+    warnings: tuple[str, ...] = ()
+    """... and what is doubtful in it, but for a lack of encryption."""
+    transport: str = "knet"
+    encrypted: bool = True
+    node_count: int = 3
+    token: float = 3.65
+    consensus: float = 4.38
+    """Seconds, as they are in force; without a daemon, as they would be."""
+    peers: tuple[Peer, ...] | None = ()
+    """None where this host has no ping."""
+    bonds: tuple[Bond, ...] = ()
+    unplugged: tuple[str, ...] = ()
+    """Interfaces of the ring without a carrier."""
+    clock_kept: bool = True
+    """Whether something keeps this host's clock right."""
+    closed_zone: str = ""
+    """The zone of firewalld that the ring's interface is in, and that lets no cluster through."""
+    shared_memory: int = 1 << 30
+    """Free bytes of /dev/shm."""
+    disk: int = 1 << 30
+    """Free bytes where the daemon keeps its state."""
+    fencing_watchdog: bool = False
+    """Whether Proxmox resets this host when its HA services lose quorum."""
+    real_time: bool | None = None
+    """Whether the daemon runs in real time; None where its process is not known."""
+    now: float = 0.0
+    """Seconds since the epoch."""
+
+
+def gather(path: str = "") -> Facts:
+    """Look at this host and ask its daemon. ``path``: the configuration, by default the one that a daemon would read.
+
+    Raises CorosyncError where a daemon is there but cannot be asked.
+    """
+    try:
+        snapshot = take()
+        running, statistics = _map(Map.ICMAP), _map(Map.STATS)
+    except LibraryError:
+        snapshot, running, statistics = None, {}, {}
+    # A daemon that runs knows which node it is.
+    loaded = load(path, hint=str(snapshot.node) if snapshot else "")
+    known: dict[str, Any] = {}
+    if not loaded.errors:
+        settings = loaded.settings
+        times = derive(settings["totem"], settings["node_count"]).published
+        known = {
+            "transport": settings["transport"],
+            "encrypted": settings["knet"] is not None and settings["knet"]["hash"] != "none",
+            "node_count": settings["node_count"],
+            "token": times["token"] / 1000,
+            "consensus": times["consensus"] / 1000,
+            "peers": ping(loaded),
+            "real_time": _real_time(Path(settings["run_dir"])) if snapshot else None,
+        }
+        interfaces = list(_interfaces(loaded))
+        known |= {"bonds": tuple(_bonds(interfaces)), "closed_zone": closed_zone(interfaces, settings["port"])}
+        known |= {"unplugged": tuple(name for name in interfaces if not has_carrier(name)), "disk": _free(settings["state_dir"])}
+    for name in ("token", "consensus"):
+        if isinstance(value := running.get(f"runtime.config.totem.{name}"), int):
+            known[name] = value / 1000
+    return Facts(
+        snapshot=snapshot,
+        running=running,
+        statistics=statistics,
+        file=source.choose(path)[0],
+        written={name: value.python() for name, value in loaded.keys},
+        errors=tuple(map(str, loaded.errors)),
+        warnings=tuple(str(each) for each in loaded.warnings if each.key != "totem.crypto_cipher"),
+        clock_kept=ctypes.CDLL(None).adjtimex(ctypes.create_string_buffer(512)) != _TIME_ERROR,
+        shared_memory=_free("/dev/shm"),
+        fencing_watchdog=Path("/run/watchdog-mux.active").exists(),
+        now=time.time(),
+        **known,
+    )
+
+
+def _map(which: Map) -> dict[str, Plain]:
+    with Cmap(which) as cmap:
+        return {key: value.value for key, value in cmap.items()}
+
+
+def _free(folder: str) -> int:
+    room = os.statvfs(folder)
+    return room.f_bavail * room.f_frsize
+
+
+def _real_time(run_dir: Path) -> bool | None:
+    """Source: docs/protocol/configuration.md §19.4, the pid file."""
+    try:
+        return os.sched_getscheduler(int((run_dir / "corosync.pid").read_text())) in (os.SCHED_RR, os.SCHED_FIFO)
+    except (OSError, ValueError):
+        return None
+
+
+# The network
+
+
+def ping(loaded: Outcome) -> tuple[Peer, ...] | None:
+    """Measure the way to every address of every other node; None without the program."""
+    program = shutil.which("ping")
+    if program is None or loaded.local is None:
+        return None
+    others = [node for node in loaded.nodes if node != loaded.local]
+    targets = [(node.name or f"node {node.node_id}", address) for node in others for address in node.links.values()]
+    if loaded.settings["knet"] is not None:  # knet finds the path MTU itself.
+        return tuple(Peer(*target, time) for target, time in zip(targets, _ping(program, targets, ()), strict=True))
+    room = loaded.settings["totem"].get("netmtu") or 1500
+    size = str(room - _HEADERS[6 if ":" in loaded.local.address else 4])
+    short, long = _ping(program, targets, ()), _ping(program, targets, ("-M", "do", "-s", size))
+    return tuple(
+        Peer(*target, time, None if time is None else whole is not None)
+        for target, time, whole in zip(targets, short, long, strict=True)
+    )
+
+
+def _ping(program: str, targets: list[tuple[str, str]], options: tuple[str, ...]) -> list[float | None]:
+    """The shortest round trip to each target, in seconds; None without an answer."""
+    found = []
+    for start in range(0, len(targets), PINGS_AT_ONCE):
+        command = [program, "-n", "-q", "-c", str(PINGS), "-i", "0.2", "-W", "1", *options]
+        running = [
+            subprocess.Popen([*command, address], stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
+            for _name, address in targets[start : start + PINGS_AT_ONCE]
+        ]
+        found += [_shortest(process) for process in running]
+    return found
+
+
+def _shortest(process: subprocess.Popen[str]) -> float | None:
+    try:
+        output, _ = process.communicate(timeout=PING_SECONDS)
+    except subprocess.TimeoutExpired:
+        process.kill()
+        output, _ = process.communicate()
+    match = re.search(r"= ([\d.]+)/", output)
+    return float(match[1]) / 1000 if match else None
+
+
+def _interfaces(loaded: Outcome) -> Iterator[str]:
+    """The interfaces that have this node's addresses."""
+    for address in loaded.local.links.values() if loaded.local else ():
+        if number := interface_of(address):
+            yield socket.if_indextoname(number)
+
+
+def has_carrier(interface: str) -> bool:
+    """Whether a network card has a link. Source: netdevice(7), SIOCGIFFLAGS."""
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as any_socket:
+        answer = fcntl.ioctl(any_socket, _GET_FLAGS, struct.pack("16sH14x", interface.encode(), 0))
+    return bool(struct.unpack("16sH14x", answer)[1] & _RUNNING)
+
+
+def _bonds(interfaces: Iterable[str]) -> Iterator[Bond]:
+    """The bonds among these interfaces and below them: under a bridge or a VLAN."""
+    waiting, seen = list(interfaces), set[str]()
+    while waiting:
+        name = waiting.pop()
+        if name in seen:
+            continue
+        seen.add(name)
+        waiting += [path.name.removeprefix("lower_") for path in Path("/sys/class/net", name).glob("lower_*")]
+        description = Path("/proc/net/bonding", name)
+        if description.exists():
+            yield read_bond(name, description.read_text())
+
+
+def read_bond(name: str, description: str) -> Bond:
+    """A bond from its file in /proc/net/bonding."""
+    values = {
+        key.strip(): value.strip() for key, colon, value in (line.partition(":") for line in description.splitlines()) if colon
+    }
+    return Bond(name, values.get("Bonding Mode", ""), values.get("LACP rate", ""))
+
+
+def closed_zone(interfaces: Iterable[str], port: int) -> str:
+    """The first of their zones of firewalld that lets neither clusters nor the ring's port through; "" where there is none."""
+    if shutil.which("firewall-cmd") is None or _firewalld("--state") is None:
+        return ""
+    for interface in interfaces:
+        zone = _firewalld(f"--get-zone-of-interface={interface}") or _firewalld("--get-default-zone") or "public"
+        wanted = ("--query-service=high-availability", f"--query-port={port}/udp")
+        trusted = _firewalld(f"--zone={zone}", "--permanent", "--get-target") == "ACCEPT"
+        if not trusted and all(_firewalld(f"--zone={zone}", query) is None for query in wanted):
+            return zone
+    return ""
+
+
+def _firewalld(*words: str) -> str | None:
+    """What the command prints; None where it says no."""
+    try:
+        done = subprocess.run(["firewall-cmd", *words], capture_output=True, text=True, timeout=COMMAND_SECONDS, check=False)
+    except subprocess.TimeoutExpired:
+        return None
+    return done.stdout.strip() if done.returncode == 0 else None

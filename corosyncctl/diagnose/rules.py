@@ -1,0 +1,338 @@
+"""The rules of ``corosyncctl doctor``: each is a function from facts to a finding, and its docstring is the reasoning."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from enum import IntEnum
+from typing import Final, NamedTuple
+
+from corosyncctl.commands.status import verdict
+from corosyncctl.diagnose.facts import Facts
+
+COMPARED: Final = ("totem.", "nodelist.", "quorum.")
+"""Sections of the configuration that a reload or a restart brings into force."""
+TOKEN_AND_CONSENSUS: Final = 30.0
+FENCING_SECONDS: Final = 50.0
+SHORT_TOKEN: Final = 1.0
+CONSENSUS_FACTOR: Final = 1.2
+SLOW_ROUND_TRIP, TOO_SLOW_ROUND_TRIP = 0.005, 0.010
+SMALL_CLUSTER: Final = 3
+DOUBTFUL_BONDS: Final = ("round-robin", "xor", "transmit load balancing", "adaptive load balancing")
+LITTLE_MEMORY, TOO_LITTLE_MEMORY = 64 << 20, 32 << 20
+LITTLE_DISK, TOO_LITTLE_DISK = 16 << 20, 1 << 20
+PAUSES_SECONDS: Final = 86400.0
+LOST_SHARE: Final = 0.01
+ENOUGH_FRAMES: Final = 1000
+"""Sent frames, from which on a share of them says something."""
+
+
+class Severity(IntEnum):
+    """How bad a finding is; from PASS on also the exit status. SKIP: it could not be found out here."""
+
+    SKIP = -1
+    PASS = 0
+    WARN = 1
+    FAIL = 2
+
+
+class Finding(NamedTuple):
+    """What a rule has found."""
+
+    severity: Severity
+    measured: str
+    next_step: str = ""
+
+
+class Rule(NamedTuple):
+    """A rule with its limits and where they come from."""
+
+    check: Callable[[Facts], Finding]
+    limit: str
+    source: str
+
+
+def cluster(facts: Facts) -> Finding:
+    """Programs such as Pacemaker stop their services where there is no quorum.
+
+    A missing node or link is no failure yet, but the next one may be.
+    """
+    snapshot = facts.snapshot
+    if snapshot is None:
+        advice = "Start it: systemctl start corosync. corosyncctl explain says why it ended."
+        return Finding(Severity.FAIL, "no daemon answers on this host", advice)
+    problems = snapshot.problems()
+    if not snapshot.quorate:
+        return Finding(Severity.FAIL, verdict(snapshot), "corosyncctl explain quorum says why, and what brings it back.")
+    if problems:
+        return Finding(Severity.WARN, "; ".join(problems), "corosyncctl explain says why.")
+    return Finding(Severity.PASS, verdict(snapshot))
+
+
+def configuration(facts: Facts) -> Finding:
+    """With an error in the file, the daemon goes on until it is restarted, and then does not come back.
+
+    A setting that was changed in the file and not brought into force surprises at the next restart in the same way.
+    """
+    if facts.errors:
+        more = f" (and {len(facts.errors) - 1} more)" if len(facts.errors) > 1 else ""
+        text = f"{facts.errors[0]}{more}"
+        return Finding(Severity.FAIL, text, "A start or a reload would be refused; corosyncctl config check names everything.")
+    if facts.snapshot is not None:
+        keys = sorted(key for key in facts.written.keys() | facts.running.keys() if key.startswith(COMPARED))
+        for key in keys:
+            running, written = facts.running.get(key), facts.written.get(key)
+            if running != written:
+                text = f"the daemon runs with {key} {_value(running)}, the file has {_value(written)}"
+                return Finding(
+                    Severity.WARN, text, "corosyncctl reload; with --dry-run it says what needs a restart of every node."
+                )
+    if facts.warnings:
+        return Finding(Severity.WARN, facts.warnings[0], "corosyncctl config check names everything.")
+    return Finding(Severity.PASS, f"{facts.file} is good" + (", and in force" if facts.snapshot else ""))
+
+
+def _value(value: object) -> str:
+    return "unset" if value is None else str(value)
+
+
+def timeouts(facts: Facts) -> Finding:
+    """A host that goes down is noticed after the token timeout, and left out after the consensus timeout behind it.
+
+    Until then no message is delivered. Both grow with the number of nodes. Where Proxmox's HA services are active, a watchdog
+    resets every host that is without quorum for 60 s: the whole cluster, if it is still waiting for one lost host.
+    """
+    seconds = facts.token + facts.consensus
+    text = f"a lost host stops the cluster for {seconds:.1f} s"
+    advice = "Lower totem.token, or totem.token_coefficient, which adds to it for each node."
+    if seconds >= FENCING_SECONDS and facts.fencing_watchdog:
+        return Finding(Severity.FAIL, f"{text}; the HA watchdog resets hosts after 60 s", advice)
+    return Finding(Severity.WARN, text, advice) if seconds > TOKEN_AND_CONSENSUS else Finding(Severity.PASS, text)
+
+
+def token(facts: Facts) -> Finding:
+    """A busy host, a snapshot or the migration of a virtual machine holds a daemon up for longer than a short token timeout.
+
+    Then the others go on without it, although nothing has failed. Corosync raised its default from 1 s to 3 s for that reason.
+    """
+    text = f"the token timeout is {facts.token * 1000:.0f} ms"
+    if facts.token >= SHORT_TOKEN:
+        return Finding(Severity.PASS, text)
+    return Finding(Severity.WARN, text, "Raise totem.token, unless these hosts never pause for as long.")
+
+
+def consensus(facts: Facts) -> Finding:
+    """With three nodes and more, nodes must have the time to agree who is left before one of them begins anew.
+
+    With a shorter consensus timeout, memberships change more often than the nodes do.
+    """
+    text = f"the consensus timeout is {facts.consensus / facts.token:.1f} times the token timeout"
+    if facts.node_count < SMALL_CLUSTER or facts.consensus >= CONSENSUS_FACTOR * facts.token - 0.001:
+        return Finding(Severity.PASS, text)
+    return Finding(Severity.WARN, text, "Remove totem.consensus: the default follows the token timeout.")
+
+
+def network(facts: Facts) -> Finding:
+    """The token visits one node after the other, so each message waits for several trips through the network."""
+    if facts.unplugged:
+        text = f"{' and '.join(facts.unplugged)} {'has' if len(facts.unplugged) == 1 else 'have'} no link"
+        return Finding(Severity.FAIL, text, "Check the cable and the switch port.")
+    if not facts.peers:
+        return _without_peers(facts)
+    times = [(peer.round_trip, peer.name) for peer in facts.peers if peer.round_trip is not None]
+    silent = ", ".join(dict.fromkeys(peer.name for peer in facts.peers if peer.round_trip is None))
+    if not times:
+        return Finding(Severity.SKIP, f"no answer to ping from {silent}")
+    seconds, name = max(times)
+    text = f"round trip {seconds * 1000:.2f} ms at most ({name})" + (f"; no answer to ping from {silent}" if silent else "")
+    advice = "Use a network without slow or busy links between the nodes; a cluster does not fit distant sites."
+    if seconds > TOO_SLOW_ROUND_TRIP and facts.node_count > SMALL_CLUSTER:
+        return Finding(Severity.FAIL, text, advice)
+    return Finding(Severity.WARN, text, advice) if seconds > SLOW_ROUND_TRIP else Finding(Severity.PASS, text)
+
+
+def path_mtu(facts: Facts) -> Finding:
+    """With the transports udpu and udp, frames are as long as totem.netmtu.
+
+    Where a switch or a tunnel drops such datagrams, the token passes and the messages do not. knet finds the length itself.
+    """
+    if facts.transport == "knet":
+        return Finding(Severity.PASS, "knet finds it by itself")
+    if not facts.peers:
+        return _without_peers(facts)
+    blocked = [peer.name for peer in facts.peers if peer.long_passes is False]
+    if blocked:
+        advice = "Correct the MTU of the interfaces and switches on the way, or lower totem.netmtu on every node."
+        return Finding(Severity.FAIL, f"datagrams of totem.netmtu bytes do not reach {', '.join(blocked)}", advice)
+    if not any(peer.long_passes for peer in facts.peers):
+        return Finding(Severity.SKIP, "no node answers to ping")
+    return Finding(Severity.PASS, "datagrams of totem.netmtu bytes pass")
+
+
+def _without_peers(facts: Facts) -> Finding:
+    if facts.peers is None:
+        return Finding(Severity.SKIP, "this host has no ping", "Install iputils-ping (or iputils).")
+    return (
+        Finding(Severity.PASS, "there is no other node")
+        if not facts.errors
+        else Finding(Severity.SKIP, "the nodes are not known")
+    )
+
+
+def bonds(facts: Facts) -> Finding:
+    """Several cards as one help only where they notice a dead port before the token timeout ends, and keep frames in order.
+
+    With the LACP rate slow, a dead port is noticed after 90 s. Modes that spread the frames of one connection over several cards
+    bring them out of order, or need the switch to know of it.
+    """
+    for bond in facts.bonds:
+        if bond.lacp_rate == "slow":
+            text = f"{bond.name}: LACP rate is slow: a dead port is noticed after 90 s"
+            return Finding(Severity.WARN, text, "Set the rate to fast on this host and on the switch.")
+        if any(word in bond.mode for word in DOUBTFUL_BONDS):
+            return Finding(Severity.WARN, f"{bond.name}: the mode is {bond.mode}", "Use active-backup or LACP (802.3ad).")
+    names = ", ".join(bond.name for bond in facts.bonds)
+    return Finding(Severity.PASS, f"{names}: a dead port is noticed soon" if names else "the ring uses none")
+
+
+def clock(facts: Facts) -> Finding:
+    """The ring needs no common time. Whoever compares the logs of several nodes does."""
+    if facts.clock_kept:
+        return Finding(Severity.PASS, "it is kept right")
+    return Finding(Severity.WARN, "nothing keeps this host's clock right", "Run chrony or systemd-timesyncd.")
+
+
+def firewall(facts: Facts) -> Finding:
+    """A node that hears nobody, or whom nobody hears, cannot form a ring."""
+    if facts.statistics.get("stats.srp.firewall_enabled_or_nic_failure"):
+        text = "the daemon has tried in vain to form a ring many times"
+        return Finding(
+            Severity.FAIL, text, "Let the ring's UDP port (5405 by default) pass both ways, here and on the other nodes."
+        )
+    if facts.closed_zone:
+        zone = facts.closed_zone
+        advice = f"firewall-cmd --permanent --zone={zone} --add-service=high-availability && firewall-cmd --reload"
+        return Finding(Severity.WARN, f"firewalld's zone {zone} lets no cluster through", advice)
+    return Finding(Severity.PASS, "nothing is known to block the ring")
+
+
+def memory(facts: Facts) -> Finding:
+    """Programs talk to the daemon through /dev/shm, with about 3 MB for a connection. Where it is full, they cannot connect."""
+    text = f"{facts.shared_memory >> 20} MiB of /dev/shm are free"
+    advice = "Remove what fills it, or enlarge it: mount -o remount,size=512M /dev/shm"
+    return _room(facts.shared_memory, LITTLE_MEMORY, TOO_LITTLE_MEMORY, text, advice)
+
+
+def disk(facts: Facts) -> Finding:
+    """The daemon keeps the number of the ring there, and its flight record. Where the disk is full, it does not start again."""
+    text = f"{facts.disk >> 20} MiB are free for the daemon's state"
+    advice = "Make room on the disk of system.state_dir (/var/lib/corosync by default)."
+    return _room(facts.disk, LITTLE_DISK, TOO_LITTLE_DISK, text, advice)
+
+
+def _room(free: int, little: int, too_little: int, text: str, advice: str) -> Finding:
+    if free >= little:
+        return Finding(Severity.PASS, text)
+    return Finding(Severity.FAIL if free < too_little else Severity.WARN, text, advice)
+
+
+def priority(facts: Facts) -> Finding:
+    """On a busy host, other programs keep a daemon waiting that does not run in real time, until the others give it up.
+
+    Corosync always asks for real time, corosyncd with ``system.sched_rr: yes``. By default corosyncd takes it only while the
+    host is overloaded. Control groups of containers, and kernels with RT_GROUP_SCHED, refuse it.
+    """
+    upstream = bool(facts.statistics) and "stats.totem.pauses" not in facts.statistics
+    wanted = facts.written.get("system.sched_rr", "yes" if upstream else "auto") == "yes"
+    if facts.real_time is None:
+        return Finding(Severity.SKIP, "the daemon's process is not known")
+    if wanted and not facts.real_time:
+        advice = "Allow it: kernel.sched_rt_runtime_us, or cpu.rt_runtime_us of the daemon's control group."
+        return Finding(Severity.WARN, "the daemon was refused real time", advice)
+    return Finding(Severity.PASS, "real time" if facts.real_time else "real time when the host is overloaded")
+
+
+def pauses(facts: Facts) -> Finding:
+    """A daemon that does not run for longer than the token timeout has lost its place in the ring when it comes back."""
+    delays = []
+    for key, at in facts.statistics.items():
+        if key.startswith("stats.schedmiss.") and key.endswith(".timestamp") and isinstance(at, int):
+            delay = facts.statistics.get(key.removesuffix("timestamp") + "delay")
+            if facts.now - at / 1000 <= PAUSES_SECONDS and isinstance(delay, (int, float)):
+                delays.append(delay / 1000)
+    if facts.snapshot is None:
+        return Finding(Severity.SKIP, "no daemon answers")
+    if not delays:
+        return Finding(Severity.PASS, "none in the last 24 h")
+    text = f"the daemon was not scheduled {len(delays)} times in 24 h, for {max(delays):.1f} s at most"
+    advice = "Look for snapshots, migrations, swapping or an overloaded host; corosyncctl events says when it was."
+    return Finding(Severity.WARN, text, advice)
+
+
+def losses(facts: Facts) -> Finding:
+    """Frames that are lost on the way are sent again. Many of them slow down the cluster, and can break the ring."""
+    snapshot = facts.snapshot
+    if snapshot is None or snapshot.frames_sent is None or snapshot.frames_resent is None:
+        return Finding(Severity.SKIP, "no daemon answers" if snapshot is None else "the daemon does not count them")
+    text = f"{snapshot.frames_resent:,} of {snapshot.frames_sent:,} frames were sent again"
+    if snapshot.frames_sent < ENOUGH_FRAMES or snapshot.frames_resent <= LOST_SHARE * snapshot.frames_sent:
+        return Finding(Severity.PASS, text)
+    advice = "Look for errors and drops on the interfaces (ip -s link) and in full receive buffers (nstat UdpRcvbufErrors)."
+    return Finding(Severity.WARN, text, advice)
+
+
+def encryption(facts: Facts) -> Finding:
+    """Without encryption, whoever reaches the ring's network can read all messages, and can stop every node with one packet."""
+    if facts.errors:
+        return Finding(Severity.SKIP, "the configuration has errors")
+    if facts.encrypted:
+        return Finding(Severity.PASS, "the ring's packets are encrypted")
+    advice = "Use the transport knet with crypto_cipher and crypto_hash, or a network that nobody else reaches."
+    return Finding(Severity.WARN, f"the ring's packets are not encrypted ({facts.transport})", advice)
+
+
+RULES: Final = {
+    "cluster": Rule(cluster, "quorum; every node and link is there", "votequorum(5)"),
+    "configuration": Rule(configuration, "no error, no warning, and in force", "corosync.conf(5)"),
+    "timeouts": Rule(
+        timeouts,
+        f"warning above {TOKEN_AND_CONSENSUS:.0f} s, failure from {FENCING_SECONDS:.0f} s where Proxmox HA is active",
+        "pve-ha-manager, src/watchdog-mux.c; pve-cluster, debian/changelog 9.1.0",
+    ),
+    "token": Rule(token, f"warning below {SHORT_TOKEN * 1000:.0f} ms", "https://github.com/corosync/corosync/pull/600"),
+    "consensus": Rule(
+        consensus, f"warning below {CONSENSUS_FACTOR} token timeouts with three nodes and more", "corosync.conf(5), consensus"
+    ),
+    "network": Rule(
+        network,
+        f"warning above {SLOW_ROUND_TRIP * 1000:.0f} ms, failure above {TOO_SLOW_ROUND_TRIP * 1000:.0f} ms with more than "
+        f"{SMALL_CLUSTER} nodes",
+        "Proxmox VE Administration Guide, Cluster Manager, Network Requirements",
+    ),
+    "path-mtu": Rule(path_mtu, "datagrams of totem.netmtu bytes pass in one piece", "corosync.conf(5), netmtu"),
+    "bonds": Rule(
+        bonds,
+        "warning for the LACP rate slow and for the modes balance-rr, -xor, -tlb and -alb",
+        "Proxmox VE Administration Guide, Cluster Manager, Corosync Over Bonds",
+    ),
+    "clock": Rule(clock, "the kernel holds it for synchronised", "adjtimex(2)"),
+    "firewall": Rule(
+        firewall,
+        "firewalld has the service high-availability; rings can be formed",
+        "cmap_keys(8), firewall_enabled_or_nic_failure",
+    ),
+    "memory": Rule(
+        memory,
+        f"warning below {LITTLE_MEMORY >> 20} MiB, failure below {TOO_LITTLE_MEMORY >> 20} MiB, which is ten connections",
+        "https://github.com/corosync/corosync/issues/358",
+    ),
+    "disk": Rule(
+        disk,
+        f"warning below {LITTLE_DISK >> 20} MiB, failure below {TOO_LITTLE_DISK >> 20} MiB, which two flight records may take",
+        "corosyncd(8), exit status 21",
+    ),
+    "priority": Rule(priority, "real time where it is asked for", "https://github.com/corosync/corosync/pull/648"),
+    "pauses": Rule(pauses, "none in 24 h", "cmap_keys(8), stats.schedmiss"),
+    "losses": Rule(losses, f"warning above {LOST_SHARE:.0%} of the frames", "cmap_keys(8), stats.srp.mcast_retx"),
+    "encryption": Rule(encryption, "every packet is encrypted", "corosync.conf(5), crypto_cipher"),
+}
+"""Every rule, in the order in which the findings are shown."""

@@ -1,0 +1,1 @@
+"""The executive's child processes: starting them and communicating with them."""

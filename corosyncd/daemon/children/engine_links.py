@@ -1,0 +1,294 @@
+"""The executive's end of every engine: its process (through the fork server), its link, its log lines, its listening socket.
+
+A death is reported once, when the link has been read dry and the process was reaped, so that a restarted engine never meets its
+predecessor.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import signal
+import socket
+from collections import Counter
+from collections.abc import Callable, Iterable, Mapping
+from typing import Any, Final
+
+from corosyncd.daemon.children.engine_specs import EngineSpec
+from corosyncd.daemon.children.fork_server import Exited, ForkServer, NewEngine, PriorityRefused, Spawned, SpawnFailed
+from corosyncd.daemon.runtime.log_relay import log_channel, read_lines
+from corosyncd.daemon.system import process
+from corosyncd.daemon.system.engine_options import EngineOptions
+from corosyncd.link.frame_writer import BacklogFull
+from corosyncd.link.frames import Frame
+from corosyncd.link.link import RING_BYTES, LinkEnd
+from corosyncd.link.loop import PEER_ENDED, LinkLoop
+from corosyncd.link.messages import Refuse, ToEngine
+from corosyncd.log.levels import Logger
+from corosyncd.totem.events import RingId
+
+_BY_FOREIGN_MEMORY: Final = frozenset({signal.SIGBUS, signal.SIGABRT})
+"""Signals by which a program's shared memory can end an engine: a truncated file, or a semaphore at which the C library
+aborts."""
+
+Frames = Callable[[str, list[Frame]], None]
+Death = Callable[[str, str, bool], None]
+"""Name, reason, and whether a client was the cause that is refused from now on."""
+Loss = Callable[[str], None]
+
+
+class _Child:
+    """One process and its link."""
+
+    __slots__ = ("by_client", "end", "exit_reason", "link_gone", "log", "loop", "pid")
+
+    def __init__(self, end: LinkEnd, log: socket.socket) -> None:
+        self.end = end
+        self.log = log
+        self.loop: LinkLoop | None = None
+        self.pid = 0
+        self.link_gone = False
+        self.exit_reason = ""
+        self.by_client = False
+
+
+class EngineLinks:
+    """All engines of a node."""
+
+    def __init__(
+        self,
+        loop: asyncio.AbstractEventLoop,
+        fork_server: ForkServer,
+        specs: Iterable[EngineSpec],
+        listeners: Mapping[str, socket.socket],
+        node_id: int,
+        settings: Mapping[str, Any],
+        log: Logger,
+    ) -> None:
+        """``listeners``: the sockets of engines that serve clients. ``settings`` are the daemon's: the kind of the links, the
+        engines' priority, and the limits of clients."""
+        self._loop = loop
+        self._fork_server = fork_server
+        self._specs = {spec.name: spec for spec in specs}
+        self._listeners = listeners
+        self._node_id = node_id
+        self._settings = settings
+        self._log = log
+        self._children: dict[str, _Child] = {}
+        self._touched: list[_Child] = []
+        self._polled: dict[str, LinkLoop] = {}
+        self._sharing: list[NewEngine] = []
+        """Engines that get one process, in the next turn of the loop."""
+        self._refused_users: dict[int, int] = {}
+        """Refused users: user id to group id. Each has ended an engine through shared memory."""
+
+    def start(self, frames: Frames, death: Death, loss: Loss) -> None:
+        """From now on frames and deaths are reported, and ``loss`` of the fork server: no engine can follow another then."""
+        self._frames = frames
+        self._death = death
+        self._loss = loss
+        self._loop.add_reader(self._fork_server.fileno(), self._on_reports)
+
+    def spawn(self, name: str, saved_state: bytes | None, serves_later: bool) -> None:
+        """Start an engine's process; see SpawnEngine."""
+        spec = self._specs[name]
+        try:
+            end, description, doorbell = LinkEnd.create(name, self._settings["link_semaphores"], spec.ring_bytes)
+        except OSError as error:
+            self._loop.call_soon(self._death, name, f"no link could be made: {error.strerror}", False)
+            return
+        reader, writer = log_channel()
+        child = _Child(end, reader)
+        self._children[name] = child
+        options = EngineOptions(
+            engine=spec.path,
+            node_id=self._node_id,
+            link=description,
+            saved_state=saved_state,
+            serves_later=serves_later,
+            daemon_uid=os.getuid(),
+            refused_users=tuple(self._refused_users),
+            refused_groups=self._refused_groups(),
+            client_queue_limit=self._settings["client_queue_limit"],
+            user_connection_limit=self._settings["user_connection_limit"],
+        )
+        listener = self._listeners.get(name)
+        engine = NewEngine(name, options, (doorbell, writer) if listener is None else (doorbell, writer, listener))
+        if spec.shares_process:
+            if not self._sharing:
+                self._loop.call_soon(self._fork_shared)
+            self._sharing.append(engine)
+        else:
+            self._fork([engine])
+        self._loop.add_reader(reader.fileno(), self._on_log, name, child)
+        child.loop = LinkLoop(
+            self._loop,
+            end,
+            lambda frames: self._frames(name, frames),
+            lambda: None,
+            lambda reason: self._on_link_broken(name, child, reason),
+        )
+
+    def _fork_shared(self) -> None:
+        engines, self._sharing = self._sharing, []
+        self._fork(engines)
+
+    def _fork(self, engines: list[NewEngine]) -> None:
+        """Start one process for these engines."""
+        try:
+            self._fork_server.spawn(engines, realtime=self._settings["sched_rr"] == "yes")
+        except OSError as error:
+            for engine in engines:
+                child = self._children[engine.name]
+                child.link_gone = True
+                child.exit_reason = f"the fork server cannot be reached: {error.strerror}"
+                self._loop.call_soon(self._settle, engine.name, child)
+        for engine in engines:
+            doorbell, log, *_listener = engine.sockets
+            doorbell.close()
+            log.close()
+
+    def kill(self, name: str) -> None:
+        """End an engine's process at once; its death is reported as usual."""
+        child = self._children.get(name)
+        if child is not None and child.pid:
+            try:
+                os.kill(child.pid, signal.SIGKILL)
+            except ProcessLookupError:
+                pass  # it is being reaped, or its end has broken the link
+
+    def cpu_time(self, name: str) -> float | None:
+        """CPU seconds that an engine's process has had, if it is ready to run.
+
+        An engine without a process waits for the fork server, which may still load its modules.
+        """
+        child = self._children.get(name)
+        return process.ran(child.pid or self._fork_server.pid) if child is not None else None
+
+    def send(self, name: str, messages: list[tuple[RingId, ToEngine]]) -> None:
+        """Queue messages for an engine; ``flush`` writes them. Those for a dead one are dropped: it has no reader."""
+        child = self._children.get(name)
+        if child is None or child.link_gone:
+            return
+        writer = child.end.writer
+        try:
+            for ring_id, message in messages:
+                writer.ring_id = ring_id
+                writer.send(message)
+        except (BacklogFull, ValueError) as error:
+            self._log("SERV", "error", f"Engine {name} cannot be told what it must know: {error}")
+            self.kill(name)
+        self._touched.append(child)
+
+    def flush(self) -> None:
+        """Write what was queued since the last flush."""
+        if self._touched:
+            for child in self._touched:
+                if child.loop is not None:
+                    child.loop.flush()
+            self._touched.clear()
+
+    def set_polled(self, polled: bool) -> None:
+        """True: ``poll`` will be called again and again, so that engines with clients' messages need not wake this process."""
+        loops = self._polled
+        if polled:
+            children = self._children.items()
+            loops = {name: child.loop for name, child in children if child.loop and self._specs[name].ring_bytes == RING_BYTES}
+        self._polled = loops if polled else {}
+        for loop in loops.values():
+            loop.set_polled(polled)
+
+    def poll(self) -> list[tuple[str, list[Frame]]]:
+        """What those engines have said without a doorbell."""
+        return [(name, frames) for name, loop in self._polled.items() if (frames := loop.poll())]
+
+    def close(self) -> None:
+        """Let go of every link; the processes end when their doorbells close."""
+        self._loop.remove_reader(self._fork_server.fileno())
+        for name in list(self._children):
+            self._drop(name)
+
+    def _on_log(self, name: str, child: _Child) -> None:
+        lines = read_lines(child.log)
+        if lines is None:
+            self._loop.remove_reader(child.log.fileno())
+            child.log.close()
+            return
+        for level, text in lines:
+            self._log(self._specs[name].subsystem, level, text)
+
+    def _on_reports(self) -> None:
+        for report in self._fork_server.read_reports():
+            if isinstance(report, PriorityRefused):
+                self._log("MAIN", "warning", f"Engines run at ordinary priority: {report.reason}")
+                continue
+            child = self._children.get(report.name)
+            if child is None:
+                continue
+            if isinstance(report, Spawned):
+                child.pid = report.pid
+            elif isinstance(report, SpawnFailed):
+                child.link_gone = True
+                child.exit_reason = report.reason
+                self._settle(report.name, child)
+            elif isinstance(report, Exited) and report.pid == child.pid:
+                child.exit_reason = self._describe(child, report)
+                self._settle(report.name, child)
+        if self._fork_server.closed:
+            self._loop.remove_reader(self._fork_server.fileno())
+            self._loss(self._fork_server.describe_end())
+            for name, child in list(self._children.items()):
+                child.link_gone = True
+                child.exit_reason = child.exit_reason or "the fork server has died"
+                self._settle(name, child)
+
+    def _describe(self, child: _Child, report: Exited) -> str:
+        if report.status >= 0:
+            return f"exit status {report.status}"
+        reason = f"killed by {signal.Signals(-report.status).name}"
+        client = child.end.memory_note.client()
+        if -report.status in _BY_FOREIGN_MEMORY and client is not None:
+            reason += f" while it used the memory of process {client.pid} of user {client.uid}"
+            if client.uid not in (0, os.getuid()):
+                child.by_client = True
+                self._refuse(client.uid, client.gid)
+                reason += ", who may not connect to any engine until this node is started again"
+        return reason
+
+    def _refuse(self, user: int, group: int) -> None:
+        """Running engines are told when the death is reported, later ones by their options."""
+        self._refused_users[user] = group
+        for name, child in self._children.items():
+            self.send(name, [(child.end.writer.ring_id, Refuse(tuple(self._refused_users), self._refused_groups()))])
+
+    def _refused_groups(self) -> tuple[int, ...]:
+        """Groups of which two users are refused.
+
+        Whoever is let in by its group alone may have 65,536 user ids (user_namespaces(7), subuid(5)): the second one ends that.
+        """
+        return tuple(group for group, users in Counter(self._refused_users.values()).items() if users > 1)
+
+    def _on_link_broken(self, name: str, child: _Child, reason: str) -> None:
+        child.link_gone = True
+        if reason != PEER_ENDED:
+            self._log("SERV", "error", f"Engine {name} has broken the protocol of its link: {reason}")
+        self.kill(name)
+        self._settle(name, child)
+
+    def _settle(self, name: str, child: _Child) -> None:
+        if child.link_gone and child.exit_reason and self._children.get(name) is child:
+            self._drop(name)
+            self._death(name, child.exit_reason, child.by_client)
+
+    def _drop(self, name: str) -> None:
+        child = self._children.pop(name)
+        self._touched = [other for other in self._touched if other is not child]
+        self._polled.pop(name, None)
+        if child.loop is not None:
+            child.loop.close()
+        child.end.close()
+        if child.log.fileno() >= 0:
+            self._on_log(name, child)
+            if child.log.fileno() >= 0:
+                self._loop.remove_reader(child.log.fileno())
+                child.log.close()

@@ -1,0 +1,335 @@
+"""The process that forks engines and helpers: it has loaded every engine's modules, so that a fork is quick and shares memory.
+
+The executive forks it first, before it has a loop, sockets or real-time priority, and asks it for processes over a seqpacket
+socket; their descriptors travel with the request. When that socket closes, the server kills its engines, waits for its helpers
+to finish what they were sent, and ends.
+"""
+
+from __future__ import annotations
+
+import gc
+import importlib
+import os
+import select
+import signal
+import socket
+import sys
+import traceback
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import asdict
+from itertools import islice
+from typing import Any, Final, NamedTuple
+
+from msgpack import packb, unpackb
+
+from coroipc.liveness import is_dead
+from coroipc.server import files
+from corosyncd.daemon.system.engine_options import EngineOptions
+from corosyncd.daemon.system.process import die_with_parent, ignore_stop_signals, set_realtime, set_title
+
+EXIT_ENGINE_FAILED: Final = 70
+"""Exit status of an engine's process that ended by an error of its own, after logging it (EX_SOFTWARE)."""
+_REQUEST_LIMIT: Final = 4096
+_REPORT_LIMIT: Final = 4096
+_REPORTS_AT_ONCE: Final = 64
+_DESCRIPTOR_LIMIT: Final = 16
+_LOAD, _HELPER, _ENGINE, _SWEEP = range(4)
+"""Kinds of requests."""
+_SWEEPER_NICENESS: Final = 10
+_SWEEPER_SECONDS: Final = 60.0
+_HOST: Final = "corosyncd.daemon.engine_process.engine_host"
+
+
+class NewEngine(NamedTuple):
+    """An engine that is to be started."""
+
+    name: str
+    options: EngineOptions
+    sockets: tuple[socket.socket, ...]
+    """Its ends of the doorbell and of the log, and the socket at which its clients connect, if it has any."""
+
+
+class Spawned(NamedTuple):
+    """An engine's process runs."""
+
+    name: str
+    pid: int
+
+
+class SpawnFailed(NamedTuple):
+    """No process could be made."""
+
+    name: str
+    reason: str
+
+
+class Exited(NamedTuple):
+    """An engine's process has ended: ``status`` is its exit status, or minus the number of the signal that killed it."""
+
+    name: str
+    pid: int
+    status: int
+
+
+class PriorityRefused(NamedTuple):
+    """Real-time priority is not permitted here: engines run at ordinary priority. Said once."""
+
+    reason: str
+
+
+Report = Spawned | SpawnFailed | Exited | PriorityRefused
+_REPORTS: Final[dict[str, type[Any]]] = {kind.__name__: kind for kind in (Spawned, SpawnFailed, Exited, PriorityRefused)}
+
+
+class ServerGone(ConnectionError):
+    """The fork server has died: ``strerror`` says how."""
+
+
+class ForkServer:
+    """The executive's side. ``fileno`` becomes readable when there are reports; ``closed`` when the server has died."""
+
+    def __init__(self, pid: int, control: socket.socket) -> None:
+        """Use ``start``."""
+        self.pid = pid
+        self.closed = False
+        self._control = control
+        self._status: int | None = None
+
+    @classmethod
+    def start(cls) -> ForkServer:
+        """Fork the server. The caller must still be single-threaded and have no event loop."""
+        own, other = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+        sys.stdout.flush()
+        sys.stderr.flush()
+        parent = os.getpid()
+        pid = os.fork()
+        if pid == 0:
+            status = EXIT_ENGINE_FAILED
+            try:
+                own.close()
+                _Server(other, parent).run()
+                status = 0
+            except BaseException:
+                traceback.print_exc()
+            finally:
+                os._exit(status)
+        other.close()
+        own.setblocking(False)
+        return cls(pid, own)
+
+    def fileno(self) -> int:
+        """The control socket, for the event loop."""
+        return self._control.fileno()
+
+    def load(self, modules: Sequence[str]) -> None:
+        """Import engines' modules: behind what was asked for before, and ahead of the engines. Raises OSError."""
+        self._ask([_LOAD, *modules])
+
+    def run(self, title: str, target: str, *descriptors: int) -> None:
+        """Start a helper: ``module:function``, called with copies of the descriptors. Raises OSError as ``spawn`` does."""
+        self._ask([_HELPER, [title], target], *descriptors)
+
+    def _ask(self, request: list[Any], *descriptors: int) -> None:
+        try:
+            socket.send_fds(self._control, [packb(request)], descriptors)
+        except ConnectionError as error:
+            raise ServerGone(error.errno, self.describe_end()) from error
+
+    def describe_end(self) -> str:
+        """How a server that is gone has ended; its socket stays, for the loop that may still watch it."""
+        status = self._wait()
+        how = f"was killed by {signal.Signals(-status).name}" if status < 0 else f"has ended with exit status {status}"
+        return f"the fork server {how}, and the engines with it"
+
+    def spawn(self, engines: Sequence[NewEngine], realtime: bool = False) -> None:
+        """Ask for one process for these engines; Spawned and at its end Exited follow for each.
+
+        The caller closes its copies of the sockets. ``realtime``: schedule it in real time, one step below the executive. Raises
+        OSError when the server has died or does not read.
+        """
+        descriptor = os.memfd_create("engine options", os.MFD_CLOEXEC)
+        try:
+            with open(descriptor, "wb", closefd=False) as file:
+                file.write(packb([(len(engine.sockets), asdict(engine.options)) for engine in engines]))
+            sockets = [sock.fileno() for engine in engines for sock in engine.sockets]
+            self._ask([_ENGINE, [engine.name for engine in engines], realtime], descriptor, *sockets)
+        finally:
+            os.close(descriptor)
+
+    def read_reports(self) -> list[Report]:
+        """The reports that have arrived; sets ``closed`` when the server has died."""
+        reports: list[Report] = []
+        while len(reports) < _REPORTS_AT_ONCE:
+            try:
+                datagram = self._control.recv(_REPORT_LIMIT)
+            except BlockingIOError:
+                break
+            except OSError:
+                datagram = b""
+            if not datagram:
+                self.closed = True
+                break
+            kind, *fields = unpackb(datagram)
+            reports.append(_REPORTS[kind](*fields))
+        return reports
+
+    def close(self) -> int:
+        """End the server and with it all its engines; waits for it. Its exit status, or minus the killing signal's number.
+
+        A second call returns the same.
+        """
+        self._control.close()
+        return self._wait()
+
+    def _wait(self) -> int:
+        if self._status is None:
+            self._status = os.waitstatus_to_exitcode(os.waitpid(self.pid, 0)[1])
+        return self._status
+
+
+class _Server:
+    """The forked side: a request forks a process, and a dead one is reaped and reported."""
+
+    def __init__(self, control: socket.socket, parent: int) -> None:
+        self._control = control
+        self._parent = parent
+        self._children: dict[int, tuple[int, list[str], int]] = {}
+        """Process descriptor to kind, names and pid."""
+        self._realtime_permitted = True
+        self._poll = select.poll()
+
+    def run(self) -> None:
+        """Serve until the executive closes the control socket."""
+        ignore_stop_signals()
+        die_with_parent(self._parent)
+        set_title("fork server")
+        gc.freeze()
+        self._poll.register(self._control, select.POLLIN)
+        serving = True
+        while serving:
+            for descriptor, _ in self._poll.poll():
+                if descriptor == self._control.fileno():
+                    serving = self._request()
+                else:
+                    self._reap(descriptor)
+        self._end_children()
+
+    def _request(self) -> bool:
+        """Read and serve one request; False when the executive has gone."""
+        try:
+            message, descriptors, _flags, _ = socket.recv_fds(self._control, _REQUEST_LIMIT, _DESCRIPTOR_LIMIT)
+        except ConnectionResetError:
+            return False  # It has closed without reading all reports.
+        if not message:
+            return False
+        kind, *arguments = unpackb(message)
+        if kind == _LOAD:
+            self._load(arguments)
+        else:
+            self._fork(kind, arguments[0], arguments[1], descriptors)
+        return True
+
+    def _load(self, modules: list[str]) -> None:
+        # Not at the top: the executive imports this module, and engines' code has no place there.
+        for module in (_HOST, *modules):
+            with suppress(Exception):  # The engine's own process fails again, and logs it.
+                importlib.import_module(module)
+        gc.freeze()
+
+    def _fork(self, kind: int, names: list[str], detail: Any, descriptors: list[int]) -> None:
+        """``detail``: whether an engine runs in real time, or what a helper runs."""
+        server = os.getpid()
+        try:
+            pid = os.fork()
+        except OSError as error:
+            for name in names:
+                self._report(SpawnFailed(name, str(error)))
+        else:
+            if pid == 0:
+                self._become(kind, names, detail, server, descriptors)
+            descriptor = os.pidfd_open(pid)
+            self._children[descriptor] = (kind, names, pid)
+            self._poll.register(descriptor, select.POLLIN)
+            if kind == _ENGINE:
+                if detail and self._realtime_permitted:
+                    self._raise_priority(pid)
+                for name in names:
+                    self._report(Spawned(name, pid))
+        for descriptor in descriptors:
+            os.close(descriptor)
+
+    def _raise_priority(self, pid: int) -> None:
+        try:
+            set_realtime(pid, below_maximum=1)
+        except ProcessLookupError:
+            pass  # It has ended already, which is reported by itself.
+        except OSError as error:
+            self._realtime_permitted = False
+            self._report(PriorityRefused(str(error)))
+
+    def _become(self, kind: int, names: list[str], detail: Any, server: int, descriptors: list[int]) -> None:
+        """In the child: never returns."""
+        status = EXIT_ENGINE_FAILED
+        try:
+            self._control.close()
+            for descriptor in self._children:
+                os.close(descriptor)
+            set_title(", ".join(names))
+            gc.enable()
+            if kind == _ENGINE:
+                die_with_parent(server)
+                status = _run_engines(descriptors)
+            else:
+                module, _, function = detail.partition(":")
+                getattr(importlib.import_module(module), function)(*descriptors)
+                status = 0
+        except BaseException:
+            traceback.print_exc()
+        finally:
+            os._exit(status)
+
+    def _reap(self, descriptor: int) -> None:
+        kind, names, pid = self._children.pop(descriptor)
+        self._poll.unregister(descriptor)
+        os.close(descriptor)
+        status = os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
+        if kind == _ENGINE:  # The end of a helper is told by its socket.
+            if status:
+                self._fork(_SWEEP, ["sweeper"], f"{__name__}:sweep_connections", [])
+            for name in names:
+                self._report(Exited(name, pid, status))
+
+    def _end_children(self) -> None:
+        for kind, _names, pid in self._children.values():
+            if kind != _HELPER:
+                os.kill(pid, signal.SIGKILL)
+        for _kind, _names, pid in self._children.values():
+            os.waitpid(pid, 0)
+
+    def _report(self, report: Report) -> None:
+        try:
+            self._control.send(packb([type(report).__name__, *report]))
+        except OSError:
+            pass  # The executive has gone: the next poll says so.
+
+
+def sweep_connections() -> None:
+    """Remove the connections' files that killed engines have left.
+
+    Anybody can put so many names into /dev/shm that this takes seconds: it has a process of its own, and nobody waits for it.
+    """
+    os.nice(_SWEEPER_NICENESS)
+    files.sweep(is_dead, seconds=_SWEEPER_SECONDS)
+
+
+def _run_engines(descriptors: list[int]) -> int:
+    """Run engines until their links end: the descriptors are those of ``ForkServer.spawn``. The process's exit status."""
+    memory, *numbers = descriptors
+    with open(memory, "rb") as file:
+        file.seek(0)
+        content = unpackb(file.read(), use_list=False)
+    sockets = (socket.socket(fileno=number) for number in numbers)
+    engines = [(EngineOptions(**options), list(islice(sockets, count))) for count, options in content]
+    status: int = importlib.import_module(_HOST).run_engines(engines)
+    return status

@@ -1,0 +1,138 @@
+"""Numbers that survive a restart: the ring sequence number and, with expected_votes_tracking, the highest expected votes.
+
+Each is a file of a few bytes in the state directory, laid out as upstream's, written by a small process: the executive never
+waits for a disk. It sends each number to the writer, which ends behind the last one; a writer that is killed is replaced.
+Source: docs/protocol/totem.md §4, votequorum(5).
+"""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import os
+import socket
+import struct
+from collections.abc import Callable
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+
+from corosyncd.daemon.children.fork_server import ForkServer
+from corosyncd.daemon.children.helper_process import HelperProcess
+from corosyncd.daemon.system.start_error import StartError
+from corosyncd.log.levels import Logger
+from corosyncd.totem.wire import MAXIMUM_RING_SEQUENCE
+
+_LARGEST_NUMBER = 8
+EXIT_RING_STORE = 21
+"""Exit status of a daemon that cannot store the ring sequence number."""
+
+
+class StoreError(StartError):
+    """The file cannot be read or written; the text names it."""
+
+    def __init__(self, message: str) -> None:
+        """Also raised by a node that runs, which ends then."""
+        super().__init__(message, EXIT_RING_STORE)
+
+
+@dataclass(frozen=True, slots=True)
+class CounterFile:
+    """A number with its file."""
+
+    title: str
+    """In messages, and of the writer's process."""
+    path: Path
+    layout: struct.Struct
+    largest: int
+
+    def read(self) -> int | None:
+        """What is stored, None where the file is missing or short. Raises StoreError."""
+        try:
+            content = self.path.read_bytes() if self.path.exists() else b""
+        except OSError as error:
+            raise self._unusable(error) from error
+        if len(content) != self.layout.size:
+            return None
+        number: int = self.layout.unpack(content)[0]
+        if number > self.largest:
+            text = (
+                f"the {self.title} file {self.path} holds {number}, and no more than {self.largest} is possible: remove the file"
+            )
+            raise StoreError(text)
+        return number
+
+    def load(self) -> int:
+        """What is stored; a missing or short file counts as 0 and is created. Raises StoreError."""
+        number = self.read()
+        if number is not None:
+            return number
+        try:
+            with open(self.path, "wb", opener=partial(os.open, mode=0o600)) as file:
+                file.write(self.layout.pack(0))
+        except OSError as error:
+            raise self._unusable(error) from error
+        return 0
+
+    def _unusable(self, error: OSError) -> StoreError:
+        return StoreError(f"cannot use the {self.title} file {self.path}: {error.strerror}")
+
+
+def ring_sequence(state_directory: Path, node_id: int) -> CounterFile:
+    """The sequence number of the node's last ring."""
+    path = state_directory / f"ringid_{node_id}"
+    return CounterFile("ring id", path, struct.Struct("=Q"), MAXIMUM_RING_SEQUENCE)
+
+
+def highest_expected_votes(state_directory: Path) -> CounterFile:
+    """The most votes that this node ever expected."""
+    return CounterFile("expected votes", state_directory / "ev_tracking", struct.Struct("=I"), (1 << 32) - 1)
+
+
+class PersistentCounter:
+    """Sends numbers to the process that writes them."""
+
+    def __init__(self, stored: CounterFile, fork_server: ForkServer) -> None:
+        """Raises StoreError when the file cannot be used, ServerGone."""
+        self._stored = stored
+        self.number = stored.load()
+        """The newest one."""
+        try:
+            self._file = os.open(stored.path, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600)
+        except OSError as error:
+            raise StoreError(f"cannot write the {stored.title} file {stored.path}: {error.strerror}") from error
+        self.process = HelperProcess(fork_server, stored.title, f"{__name__}:write_numbers", self._file)
+
+    def store(self, number: int) -> None:
+        """Hand over one number. Raises StoreError when the writer is so far behind that the socket's buffer is full."""
+        self.number = number
+        try:
+            self.process.socket.send(self._stored.layout.pack(number))
+        except BlockingIOError as error:
+            raise StoreError(
+                f"the {self._stored.title} cannot be stored: the disk of {self._stored.path} does not keep up"
+            ) from error
+        except OSError:
+            pass  # The writer was killed: the next one gets the newest number.
+
+    def watch(self, loop: asyncio.AbstractEventLoop, log: Logger, failed: Callable[[str], None]) -> None:
+        """Replace a writer that was killed; ``failed`` is told why the file cannot be written any more."""
+        unwritable = f"the {self._stored.title} file {self._stored.path} cannot be written"
+        self.process.watch(loop, log, lambda: self.store(self.number), lambda reason: failed(f"{unwritable}: {reason}"))
+
+    def close(self) -> None:
+        """Let the writer finish, and wait for it."""
+        self.process.close()
+        os.close(self._file)
+
+
+def write_numbers(source: int, file: int) -> None:
+    """The writer: every datagram is the file's new content. It ends with the socket, or says why the file cannot be written."""
+    with socket.socket(fileno=source) as numbers:
+        while content := numbers.recv(_LARGEST_NUMBER):
+            try:
+                if os.pwrite(file, content, 0) != len(content):
+                    raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+            except OSError as error:
+                numbers.send((error.strerror or str(error)).encode())
+                return

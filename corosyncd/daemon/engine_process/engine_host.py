@@ -1,0 +1,182 @@
+"""What is around an engine in its process: its link to the executive, its programs' connections, its timer.
+
+In one turn of the loop everything that has arrived is worked off; then the events for programs are written, and only then the
+link: what the executive is told has happened, the programs can see.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import importlib
+import socket
+import time
+import traceback
+from collections.abc import Sequence
+from typing import Any, Final
+
+from corosyncd.daemon.children.fork_server import EXIT_ENGINE_FAILED
+from corosyncd.daemon.engine_process.ipc_clients import IpcClients
+from corosyncd.daemon.engine_process.machine import LocalMachine
+from corosyncd.daemon.runtime.log_relay import LogWriter
+from corosyncd.daemon.system.engine_options import EngineOptions
+from corosyncd.daemon.system.event_loop import new_event_loop
+from corosyncd.daemon.system.process import ignore_stop_signals
+from corosyncd.engines.clients import Clients
+from corosyncd.engines.engine import Engine
+from corosyncd.engines.host import EngineHost
+from corosyncd.link.frames import Frame
+from corosyncd.link.link import LinkEnd
+from corosyncd.link.loop import LinkLoop
+
+_clock: Final = time.monotonic
+
+
+class NoEngine(Exception):
+    """The configuration names an engine that cannot be loaded; the text is one line for the operator."""
+
+
+def load_engine(path: str) -> type[Engine]:
+    """The class that ``module:Class`` names. Raises NoEngine, and what the module raises."""
+    module, _, name = path.partition(":")
+    try:
+        engine = getattr(importlib.import_module(module), name)
+        if not (isinstance(engine, type) and issubclass(engine, Engine)):
+            raise TypeError(f"{name} is not a service engine")
+    except (ImportError, AttributeError, TypeError) as error:
+        raise NoEngine(f"the engine {path} cannot be loaded ({error}); correct its import, or PYTHONPATH") from error
+    return engine
+
+
+class EngineDriver:
+    """Drives an ``EngineHost``: the only place where an engine meets the clock and descriptors."""
+
+    def __init__(
+        self,
+        loop: asyncio.AbstractEventLoop,
+        options: EngineOptions,
+        doorbell: socket.socket,
+        log: socket.socket,
+        listener: socket.socket | None = None,
+    ) -> None:
+        """Attach to the link and create the engine. Raises OSError, and what the engine's constructor raises."""
+        self.status = 0
+        self._loop = loop
+        self._log = LogWriter(log)
+        self._turn_due = False
+        self._timer: asyncio.TimerHandle | None = None
+        self._timer_at: float | None = None
+        engine = load_engine(options.engine)
+        end = LinkEnd.attach(options.link, doorbell)
+        self._clients = Clients()
+        if listener is not None and engine.description.requests:
+            self._clients = IpcClients(loop, listener, engine.description, options, end.memory_note, self)
+        writer, write = end.writer, self._log.write
+        self.host = EngineHost(engine, options.node_id, options.saved_state, writer, self._clients, write, LocalMachine())
+        self._end = end
+        self._link = LinkLoop(loop, end, self._frames, self.finish_turn, self._link_ended)
+        self.host.write = self._write
+        loop.set_exception_handler(self._loop_failed)
+        self.host_now().hello()
+        self.finish_turn()
+
+    def host_now(self) -> EngineHost:
+        """The host at the present time; the caller ends the turn by ``finish_turn``."""
+        self.host.at(_clock())
+        return self.host
+
+    def begin_turn(self) -> EngineHost:
+        """The host at the present time; the turn ends with this iteration of the loop."""
+        if not self._turn_due:
+            self._turn_due = True
+            self._loop.call_soon(self.finish_turn)
+        return self.host_now()
+
+    def finish_turn(self) -> None:
+        """Write events, then the link, and set the timer."""
+        self._turn_due = False
+        self._write()
+        deadline = self.host.next_timer()
+        if deadline != self._timer_at:
+            self._timer_at = deadline
+            if self._timer is not None:
+                self._timer.cancel()
+            self._timer = None
+            if deadline is not None:
+                delay = max(0.0, deadline - _clock())
+                self._timer = self._loop.call_later(delay, self._timer_expired)
+
+    def _write(self) -> None:
+        self._clients.flush()
+        self._link.flush()
+
+    def close(self) -> None:
+        """Let go of everything: this process's names of sockets and shared memory go too."""
+        if self.status:
+            self._clients.abandon()
+        else:
+            self._clients.close_all()
+        self._link.close()
+        self._end.close()
+
+    def _frames(self, frames: list[Frame]) -> None:
+        host = self.host_now()
+        for frame in frames:
+            host.receive(frame)
+
+    def _timer_expired(self) -> None:
+        self._timer = self._timer_at = None
+        self.host_now().handle_timer()
+        self.finish_turn()
+
+    def _link_ended(self, _reason: str) -> None:
+        """End this process: the executive has closed the link or died."""
+        self._loop.stop()
+
+    def _loop_failed(self, loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
+        """An error outside a program's request: the engine's state can no longer be trusted.
+
+        Where engines share a process, the last one reports it for all; the traceback says whose error it is.
+        """
+        error = context.get("exception")
+        text = "".join(traceback.format_exception(error)) if error is not None else context.get("message", "")
+        self._log.write("crit", f"the engine has failed and ends:\n{text}")
+        self.status = EXIT_ENGINE_FAILED
+        loop.stop()
+
+
+def run_engines(engines: Sequence[tuple[EngineOptions, Sequence[socket.socket]]]) -> int:
+    """Run the engines of this process until the executive closes a link; returns the exit status.
+
+    Each has its options, and the sockets of ``NewEngine``.
+    """
+    ignore_stop_signals()
+    loop = new_event_loop()
+    drivers = []
+    try:
+        for options, (doorbell, log, *listener) in engines:
+            try:
+                drivers.append(EngineDriver(loop, options, doorbell, log, *listener))
+            except NoEngine as error:
+                LogWriter(log).write("crit", str(error))
+                return EXIT_ENGINE_FAILED
+            except Exception:
+                if _has_ended(doorbell):
+                    return 0  # The executive has given up the start, and taken the link's names away.
+                LogWriter(log).write("crit", f"the engine {options.engine} cannot start:\n{traceback.format_exc()}")
+                return EXIT_ENGINE_FAILED
+        loop.run_forever()
+        for driver in drivers:
+            driver.close()
+        return max(driver.status for driver in drivers)
+    finally:
+        loop.close()
+
+
+def _has_ended(doorbell: socket.socket) -> bool:
+    """Whether the other end of a doorbell is closed and nothing is left to read."""
+    try:
+        return not doorbell.recv(1, socket.MSG_PEEK | socket.MSG_DONTWAIT)
+    except BlockingIOError:
+        return False
+    except ConnectionResetError:
+        return True

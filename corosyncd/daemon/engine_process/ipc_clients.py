@@ -1,0 +1,345 @@
+"""An engine's client programs: between the IPC server's connections and the engine's host.
+
+Requests that cannot be served yet are kept in order, and nothing more is read from their client. Events are gathered for a turn
+of the loop and written together, one batch and one wake-up a client.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import os
+import socket
+from collections import deque
+from collections.abc import Sequence
+from typing import Final, Protocol
+
+from coroipc.errors import Status
+from coroipc.map_values import ValueType
+from coroipc.server.backlog import OVERFLOW_LIMIT
+from coroipc.server.client_ring import MemoryNote
+from coroipc.server.connection import Connection
+from coroipc.server.server import USER_CONNECTION_LIMIT, Server
+from coroipc.server.shared_file import SharedFile
+from corosyncd.daemon.system.engine_options import EngineOptions
+from corosyncd.engines.clients import Clients
+from corosyncd.engines.engine import Buffer, Client, Description
+from corosyncd.engines.host import EngineHost
+from corosyncd.icmap.values import Value, number, text
+from corosyncd.log.rate_limit import RateLimit
+
+_STATISTIC_TYPES: Final = {
+    "queueing": ValueType.INT32,
+    "queued": ValueType.UINT32,
+    "sent": ValueType.UINT32,
+    "flow_control": ValueType.UINT32,
+    "procname": ValueType.STRING,
+}
+"""Types of the counters in the stats map (docs/protocol/services.md §6.3); all others are u64."""
+
+
+_ORDERLY_ENDS: Final = frozenset({"the client has gone", "it has disconnected", "the service ends"})
+"""Reasons for a disconnect that are not logged."""
+
+
+class Turns(Protocol):
+    """The engine's driver. A turn is some calls of the engine; at its end, events are written, and then the link."""
+
+    def begin_turn(self) -> EngineHost:
+        """The host at the present time. The turn ends with this iteration of the loop."""
+
+    def host_now(self) -> EngineHost:
+        """The same for a caller that ends the turn itself, which spares the loop an iteration."""
+
+    def finish_turn(self) -> None:
+        """End the turn."""
+
+
+class _ConnectedClient:
+    """One connection, and what waits in either direction."""
+
+    __slots__ = ("admission_flow", "client", "connection", "engine_flow", "events", "waiting")
+
+    def __init__(self, client: Client, connection: Connection) -> None:
+        self.client = client
+        self.connection = connection
+        self.events: list[bytes] = []
+        self.waiting: deque[bytes] = deque()
+        # A connection made while admission is closed starts open, as in upstream: what needs no ring is served at once.
+        self.admission_flow = 0
+        self.engine_flow = 0
+
+    def apply_flow(self) -> None:
+        self.connection.set_flow_control(max(self.admission_flow, self.engine_flow))
+
+
+class IpcClients(Clients):
+    """The handler of the IPC server, and the ``Clients`` of the engine."""
+
+    def __init__(
+        self,
+        loop: asyncio.AbstractEventLoop,
+        listener: socket.socket,
+        description: Description,
+        options: EngineOptions,
+        note: MemoryNote,
+        turns: Turns,
+    ) -> None:
+        """Programs are told to try again until ``accept``; those of a restarted engine wait unanswered in the socket's queue.
+
+        ``note`` names the client whose memory is in use.
+        """
+        self._loop = loop
+        self._description = description
+        self._daemon_uid = options.daemon_uid
+        self._refused_users = frozenset(options.refused_users)
+        self._refused_groups = frozenset(options.refused_groups)
+        self._turns = turns
+        self._accepting = False
+        self._closed: list[Client] | None = None
+        self._connected: dict[int, _ConnectedClient] = {}
+        self._with_events: list[_ConnectedClient] = []
+        self._resume_due = False
+        self._refusals = RateLimit(burst=1, interval=60.0)
+        # Unique among all processes that this engine will have: identifiers travel on the ring.
+        self._identifier_base = os.getpid() << 32
+        self._closed_before = 0
+        self._server = Server(
+            description.name,
+            listener,
+            loop,
+            self,
+            note=note,
+            overflow_limit=options.client_queue_limit or OVERFLOW_LIMIT,
+            user_connection_limit=options.user_connection_limit or USER_CONNECTION_LIMIT,
+        )
+        self._started = not options.serves_later
+        if self._started:
+            self._server.start()
+
+    # What the IPC server tells.
+
+    def authorize(self, pid: int, uid: int, gid: int) -> int:
+        """0, -EAGAIN before the first synchronisation, or -EACCES (docs/protocol/ipc.md §1.6)."""
+        if not self._accepting:
+            return -errno.EAGAIN
+        if self._admits(uid, gid):
+            return 0
+        self._turns.begin_turn().complain("error", uid, "denied", f"Denied connection attempt from {uid}:{gid}")
+        return -errno.EACCES
+
+    def _admits(self, uid: int, gid: int) -> bool:
+        if uid in (0, self._daemon_uid):
+            return True
+        if uid in self._refused_users:
+            return False
+        group = None if gid in self._refused_groups else gid
+        return group == 0 or self._turns.begin_turn().allowed(uid, group)
+
+    def connected(self, connection: Connection) -> None:
+        identifier = self._identifier_base + connection.identifier
+        client = Client(identifier, connection.pid, connection.uid, connection.gid, self._daemon_uid)
+        program = _ConnectedClient(client, connection)
+        connection.state = program
+        self._connected[client.identifier] = program
+        host = self._turns.begin_turn()
+        host.connection_changed(True, self._statistics_of(program))
+        host.connected(client)
+
+    def not_connected(self, client: tuple[int, int, int], reason: str) -> None:
+        """Programs try again without a pause, so that the log gets some of it only."""
+        left_out = self._refusals.admit(reason.partition(",")[0], self._loop.time())
+        if left_out is not None:
+            more = f" ({left_out} more were refused since the last such line)" if left_out else ""
+            text = f"Process {client[0]} of user {client[1]} cannot connect: {reason}{more}"
+            self._turns.begin_turn().log("error", text)
+
+    def budget(self, connection: Connection) -> int:
+        """Room on the ring is judged request by request: what has none waits here."""
+        program = self._program_of(connection)
+        held = program.waiting or program.admission_flow or program.engine_flow == 1
+        return 0 if held else connection.max_message_size
+
+    def requests(self, connection: Connection, requests: list[bytes]) -> None:
+        program = self._program_of(connection)
+        program.waiting.extend(requests)
+        self._serve(program)
+
+    def slow(self, connection: Connection, queued_bytes: int) -> None:
+        who = f"process {connection.pid} ({connection.procname})"
+        text = f"{who} does not read its events: {queued_bytes} bytes wait for it"
+        self._turns.begin_turn().complain("warning", connection.uid, "slow", text)
+
+    def missed(self, connection: Connection, reason: str) -> None:
+        who = f"process {connection.pid} ({connection.procname})"
+        what = f"{who} has missed events: {reason}. It may go on sending; its connection ends when it reads"
+        self._turns.begin_turn().log("warning", what)
+
+    def gone(self, connection: Connection, reason: str) -> None:
+        program = self._program_of(connection)
+        program.events.clear()
+        program.waiting.clear()
+        del self._connected[program.client.identifier]
+        host = self._turns.begin_turn()
+        who = f"process {connection.pid} ({connection.procname}) of user {connection.uid}"
+        text = f"the connection of {who} has ended: {reason}"
+        if reason in _ORDERLY_ENDS:
+            host.log("debug", text)
+        else:
+            host.complain("notice", connection.uid, "ended", text)
+        host.connection_changed(False, self._statistics_of(program))
+        if self._closed is None:
+            host.gone(program.client)
+        else:
+            self._closed.append(program.client)
+
+    def _program_of(self, connection: Connection) -> _ConnectedClient:
+        program = connection.state
+        assert isinstance(program, _ConnectedClient)
+        return program
+
+    def _serve(self, program: _ConnectedClient) -> None:
+        """Hand what waits to the engine, as far as it admits them."""
+        waiting = program.waiting
+        host = self._turns.host_now()
+        client = program.client
+        connection = program.connection
+        before = len(waiting)
+        while waiting and not connection.closed and host.serve(client, waiting[0]):
+            waiting.popleft()
+        if (waiting or program.admission_flow) and len(waiting) < before:
+            # The room on the ring is short, and it had some: the others are first when there is more.
+            self._connected[client.identifier] = self._connected.pop(client.identifier)
+        self._turns.finish_turn()
+
+    def _resume(self) -> None:
+        self._resume_due = False
+        for program in self._connected.values():
+            if program.waiting:
+                # In a turn of its own, as those have whose requests are still to be read.
+                self._loop.call_soon(self._serve_waiting, program)
+            elif not program.admission_flow:
+                program.connection.resume()
+
+    def _serve_waiting(self, program: _ConnectedClient) -> None:
+        if not program.admission_flow:
+            self._serve(program)
+            if not program.waiting:
+                program.connection.resume()
+
+    # What the engine's host says.
+
+    def respond(self, client: Client, response: bytes) -> None:
+        """Events that the engine sent before its answer are visible before it."""
+        program = self._connected.get(client.identifier)
+        if program is not None:
+            if program.events:
+                self._write_events(program)
+            program.connection.respond(response)
+
+    def count_refusal(self, client: Client, status: int) -> None:
+        program = self._connected.get(client.identifier)
+        if program is not None:
+            if status == Status.TRY_AGAIN:
+                program.connection.overload += 1
+            else:
+                program.connection.invalid_request += 1
+
+    def notify(self, client: Client, event: bytes) -> None:
+        program = self._connected.get(client.identifier)
+        if program is not None:
+            if not program.events:
+                self._with_events.append(program)
+            program.events.append(event)
+
+    def notify_in_place(self, client: Client, pieces: Sequence[Buffer]) -> None:
+        program = self._connected.get(client.identifier)
+        if program is not None:
+            self._write_events(program)
+            program.connection.notify_in_place(pieces)
+
+    def disconnect(self, client: Client, reason: str) -> None:
+        program = self._connected.get(client.identifier)
+        if program is not None:
+            program.connection.close(reason)
+
+    def take_file(self, client: Client, path: bytes, prefix: str, size: int) -> SharedFile:
+        return SharedFile.take(path, prefix, size, client.uid)
+
+    def set_flow_control(self, client: Client, value: int) -> None:
+        program = self._connected.get(client.identifier)
+        if program is not None:
+            program.engine_flow = value
+            program.apply_flow()
+            self._schedule_resume()
+
+    def set_admission(self, flow: int) -> None:
+        for program in self._connected.values():
+            if program.admission_flow != flow:
+                program.admission_flow = flow
+                program.apply_flow()
+        if not flow:
+            self._schedule_resume()
+
+    def accept(self, accepting: bool) -> None:
+        self._accepting = accepting
+        if accepting and not self._started:
+            self._started = True
+            self._server.start()
+
+    def refuse(self, users: Sequence[int], groups: Sequence[int]) -> None:
+        self._refused_users = frozenset(users)
+        self._refused_groups = frozenset(groups)
+        for program in list(self._connected.values()):
+            client = program.client
+            if (client.uid in users or client.gid in groups) and not self._admits(client.uid, client.gid):
+                program.connection.close("its user has ended another engine")
+
+    def close_all(self) -> list[Client]:
+        self._closed = []
+        self._server.close("the service ends")
+        return self._closed
+
+    def flush(self) -> None:
+        """Write the events of this turn."""
+        for program in self._with_events:
+            if program.events:
+                self._write_events(program)
+        self._with_events.clear()
+
+    def abandon(self) -> None:
+        """The engine has failed: close the connections without telling it. The door is left to the restarted engine."""
+        self._closed = []
+        for program in list(self._connected.values()):
+            program.connection.close("the engine has failed")
+
+    def statistics(self) -> dict[str, Value]:
+        """Closed connections are counted under the service's own name, since only the executive can add them up."""
+        closed = number(ValueType.UINT64, self._server.closed_count - self._closed_before)
+        values: dict[str, Value] = {f"stats.ipcs.{self._description.name}\0closed": closed}
+        for program in self._connected.values():
+            values |= self._statistics_of(program)
+        return values
+
+    def _statistics_of(self, program: _ConnectedClient) -> dict[str, Value]:
+        connection = program.connection
+        prefix = f"stats.ipcs.service{self._description.service_id}.{connection.pid}.{program.client.identifier:#x}"
+        values: dict[str, Value] = {}
+        for name, counter in connection.statistics().items():
+            kind = _STATISTIC_TYPES.get(name, ValueType.UINT64)
+            values[f"{prefix}.{name}"] = text(str(counter)) if isinstance(counter, str) else number(kind, counter)
+        return values
+
+    def clear_statistics(self) -> None:
+        self._closed_before = self._server.closed_count
+        for program in self._connected.values():
+            program.connection.clear_statistics()
+
+    def _write_events(self, program: _ConnectedClient) -> None:
+        events, program.events = program.events, []
+        program.connection.notify(events)
+
+    def _schedule_resume(self) -> None:
+        if not self._resume_due:
+            self._resume_due = True
+            self._loop.call_soon(self._resume)

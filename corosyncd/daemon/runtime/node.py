@@ -1,0 +1,430 @@
+"""The executive's process: sockets, links and timers around the core, on one asyncio loop.
+
+The driver feeds the ring and the executive, and carries out what comes out: frames to the transport, messages to the links,
+actions to the world. It decides nothing. See docs/design.md "The core has no I/O" and "Life cycle".
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import gc
+import signal
+import traceback
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Any, Final
+
+from corosyncd.daemon.children.engine_links import EngineLinks
+from corosyncd.daemon.children.link_polling import LinkPolling
+from corosyncd.daemon.children.persistent_counter import EXIT_RING_STORE, PersistentCounter, StoreError
+from corosyncd.daemon.runtime.network_monitor import NetworkMonitor
+from corosyncd.daemon.runtime.reload import Reload
+from corosyncd.daemon.runtime.statistics_keys import Delays
+from corosyncd.daemon.runtime.transports import Transport
+from corosyncd.daemon.system import process
+from corosyncd.daemon.system.notify import notify
+from corosyncd.daemon.system.priority import Priority
+from corosyncd.executive import actions
+from corosyncd.executive.executive import Executive
+from corosyncd.link.frames import Frame
+from corosyncd.log.levels import Logger
+from corosyncd.log.rate_limit import RateLimit
+from corosyncd.log.text import one_line
+from corosyncd.totem.events import Configuration, Deliver, Multicast, Notice, StoreRingSequence, Unicast
+from corosyncd.totem.ring import PAUSE_FRACTION, Ring
+
+EXIT_FAILED: Final = 15
+"""After an error of the executive's own."""
+DRY_LIMIT: Final = 64
+"""Reads before an expired timer is looked at even though datagrams keep coming."""
+FEW_FRAMES: Final = 2
+"""Frames of a visit whose deliveries may come before their sending."""
+FULL_COLLECTION: Final = 200
+"""Checks between two collections of the whole young heap; the others collect its youngest generation."""
+TIMER_ROUNDING: Final = 0.0006
+"""Seconds. uvloop rounds to milliseconds: a timer that it rounds down comes early, again and again until its clock has moved."""
+WATCH_PERIODS: Final = 2
+"""Checks of the driver's own scheduling within the shortest pause that it must notice."""
+
+
+@dataclass(slots=True)
+class Parts:
+    """What boot has made for the node."""
+
+    ring: Ring
+    executive: Executive
+    transport: Transport
+    ring_store: PersistentCounter
+    votes_store: PersistentCounter | None
+    """With expected_votes_tracking."""
+    links: EngineLinks
+    priority: Priority
+    log: Logger
+    reload: Reload
+    reopen_logs: Callable[[], None]
+    delays: Delays
+    """Is told when this process was not scheduled."""
+
+
+class Node:
+    """One running node; ``run`` returns the daemon's exit status."""
+
+    def __init__(self, loop: asyncio.AbstractEventLoop, parts: Parts) -> None:
+        """Nothing starts before ``run``."""
+        self._loop = loop
+        self._parts = parts
+        self._ring = parts.ring
+        self._executive = parts.executive
+        self._transport = parts.transport
+        self._timer: asyncio.TimerHandle | None = None
+        self._timer_at = 0.0
+        self._status: int | None = None
+        transport = parts.transport
+        self._network_monitor = NetworkMonitor(
+            parts.ring, transport.counters, lambda: transport.node_ids, transport.port, transport.group
+        )
+        self._polling = LinkPolling(loop, parts.links)
+        self._pause_limit = parts.ring.config.token * PAUSE_FRACTION
+        self._reading = False
+        self._alive_at = loop.time()
+        self._watches = 0
+        self._watch_due = self._alive_at
+        self._soon = False
+        self._signal_lines = RateLimit(burst=1)
+
+    def run(self) -> int:
+        """Start the engines and work until an exit is decided."""
+        loop = self._loop
+        loop.set_exception_handler(self._failed)
+        for number in process.SIGNALS:
+            loop.add_signal_handler(number, self._on_signal, number)
+        # What came during the start waits for the running loop (uvloop hears no signal before it runs).
+        found_mask = signal.pthread_sigmask(signal.SIG_BLOCK, process.SIGNALS)
+        loop.call_soon(signal.pthread_sigmask, signal.SIG_UNBLOCK, process.SIGNALS)
+        self._parts.ring_store.watch(loop, self._parts.log, lambda reason: self._stop(EXIT_RING_STORE, reason))
+        if self._parts.votes_store is not None:
+            self._parts.votes_store.watch(loop, self._parts.log, self._on_votes_store_lost)
+        # Not collected first: a start leaves a few hundred objects of garbage, and looking for them takes 20 ms.
+        gc.freeze()
+        gc.disable()
+        self.start()
+        loop.run_forever()
+        signal.pthread_sigmask(signal.SIG_SETMASK, found_mask)
+        for number in process.SIGNALS:
+            loop.remove_signal_handler(number)
+        return EXIT_FAILED if self._status is None else self._status
+
+    def start(self) -> None:
+        """Ask for the engines; the rest happens on the loop."""
+        self._parts.links.start(self._on_frames, self._on_engine_death, self._on_fork_server_death)
+        now = self._loop.time()
+        self._executive.start(now)
+        self._process_outputs(now)
+        self._watch_due = self._loop.time()
+        self._watch()
+
+    # What comes in.
+
+    def _on_datagrams(self) -> None:
+        now = self._now()
+        statistics = self._ring.statistics
+        tokens = statistics.orf_token_rx
+        heard = self._parts.links.poll() if self._polling.active else []
+        for name, frames in heard:
+            self._receive_frames(name, frames, now)
+        self._receive_datagrams(now)
+        if self._process_ring_outputs(now) or heard or self._executive.watches_ring:
+            self._process_executive(now)
+        else:
+            self._arm(now)  # the token has passed by: the executive has nothing to do
+        if statistics.orf_token_rx != tokens:
+            statistics.token_worked(self._loop.time() - now)
+            self._polling.token_came(soon_again=self._ring.rotating and not self._executive.sync.in_process)
+
+    def _receive_datagrams(self, now: float) -> bool:
+        if not self._reading:
+            return False  # the ring has not begun: what comes before waits in the socket
+        received = self._transport.receive()
+        for content, segment, source in received:
+            self._ring.receive(content, segment, now, source)
+        return bool(received)
+
+    def _on_timer(self) -> None:
+        self._timer = None
+        now = self._now()
+        self._read_dry(now)
+        due = self._ring.next_timer()
+        if due is not None and due <= now:
+            self._ring.handle_timer(now)
+        if self._executive.next_timer() <= now:
+            self._executive.handle_timer(now)
+        if self._transport.next_timer <= now:
+            self._transport.handle_timer(now)
+        self._process_outputs(now)
+
+    def _read_dry(self, now: float) -> None:
+        """Datagrams that wait come before a timer that has expired: they may be the token it misses."""
+        for _ in range(DRY_LIMIT):
+            if not self._receive_datagrams(now):
+                break
+            self._process_outputs(now)
+
+    def _on_refusals(self) -> None:
+        now = self._now()
+        for peer, offender in self._transport.refusals():
+            self._ring.peer_port_refused(peer, offender, now)
+        self._process_outputs(now)
+
+    def _on_soon(self) -> None:
+        self._soon = False
+        now = self._now()
+        self._receive_datagrams(now)
+        self._ring.handle_timer(now)
+        self._process_outputs(now)
+
+    def _on_frames(self, name: str, frames: list[Frame]) -> None:
+        now = self._now()
+        self._receive_frames(name, frames, now)
+        self._process_outputs(now)
+
+    def _receive_frames(self, name: str, frames: list[Frame], now: float) -> None:
+        try:
+            for frame in frames:
+                self._executive.receive(name, frame, now)
+        except ValueError as error:
+            self._parts.log("SERV", "error", f"Engine {name} has broken the protocol of its link: {error}")
+            self._parts.links.kill(name)
+
+    def _on_engine_death(self, name: str, reason: str, by_client: bool) -> None:
+        now = self._now()
+        self._executive.engine_died(name, reason, now, by_client)
+        self._process_outputs(now)
+
+    def _on_signal(self, number: int) -> None:
+        now = self._now()
+        name = signal.Signals(number).name
+        if number in process.STOP_SIGNALS:
+            text = "Node was shut down by a signal"
+            self._executive.shutdown(name, now)
+        elif number == signal.SIGHUP:
+            text = f"{name}: every node is asked to reload its configuration"
+            self._executive.request_reload(now)
+        else:
+            # Support tools ask upstream's daemon for its flight record by SIGUSR2.
+            text = f"{name} has no effect: the flight record is always on the disk"
+        if self._signal_lines.admit(text, now) is not None:
+            self._parts.log("MAIN", "notice", text)
+        self._process_outputs(now)
+
+    def _on_fork_server_death(self, reason: str) -> None:
+        now = self._now()
+        self._executive.shutdown(reason, now, EXIT_FAILED)
+        self._process_outputs(now)
+
+    def _on_votes_store_lost(self, reason: str) -> None:
+        self._parts.votes_store = None
+        self._parts.log("VOTEQ", "error", f"Expected votes are forgotten by a restart: {reason}")
+
+    def _now(self) -> float:
+        now = self._loop.time()
+        gap = now - self._alive_at
+        self._alive_at = now
+        if gap > self._pause_limit and self._reading:
+            self._catch_up(gap, now)
+        return now
+
+    def _catch_up(self, gap: float, now: float) -> None:
+        self._parts.delays.paused(gap)
+        self._ring.resume_after_pause(gap, now, lambda: self._read_dry(now))
+        self._process_outputs(now)
+
+    def _watch(self) -> None:
+        """Keep ``_alive_at`` young on an idle ring, so that only a real pause looks like one; collect garbage between tokens.
+
+        The hot path makes no cycles, so the collector runs here and never in the middle of a visit.
+        """
+        now = self._now()
+        self._parts.priority.timer_came(now - self._watch_due, now)
+        self._network_monitor.check(now)
+        for notice in self._transport.notices():
+            if notice.subject:
+                self._ring.warn(notice.subject, notice.text, now)
+            else:
+                self._parts.log("KNET", notice.level, notice.text)
+        self._process_outputs(now)
+        self._watches += 1
+        gc.collect(2 if self._watches % FULL_COLLECTION == 0 else 1)
+        self._watch_due = now + self._pause_limit / WATCH_PERIODS
+        self._loop.call_at(self._watch_due, self._watch)
+
+    # What goes out.
+
+    def _process_outputs(self, now: float) -> None:
+        """Process all outputs of the ring and the executive."""
+        self._process_ring_outputs(now)
+        self._process_executive(now)
+
+    def _process_ring_outputs(self, now: float) -> bool:
+        """Process the ring's outputs; return whether there were any besides a token."""
+        ring, transport = self._ring, self._transport
+        any_output = False
+        while True:
+            outputs = ring.outputs()
+            if not outputs:
+                return any_output
+            if len(outputs) == 1 and type(outputs[0]) is Unicast:
+                transport.send([], outputs[0].node_id, outputs[0].frame)
+                continue
+            any_output = True
+            if len(outputs) == 2 and type(outputs[0]) is Multicast and len(outputs[0].frames) <= FEW_FRAMES:
+                self._deliver_first(now)
+            frames: list[bytes] = []
+            for output in outputs:
+                kind = type(output)
+                if kind is Multicast:
+                    frames += output.frames  # type: ignore[union-attr]
+                elif kind is Unicast:
+                    transport.send(frames, output.node_id, output.frame)  # type: ignore[union-attr]
+                    frames = []
+                else:
+                    if frames:
+                        transport.send(frames)
+                        frames = []
+                    self._process_ring_event(output, now)
+            if frames:
+                transport.send(frames)
+
+    def _deliver_first(self, now: float) -> None:
+        """Serve this node's own programs before a visit's few frames leave, outside of a synchronisation.
+
+        Sending wakes the next node's process. On a busy host that takes the processor away while a program waits for its message.
+        """
+        if not self._executive.sync.in_process:
+            for output in self._ring.deliveries():
+                self._process_ring_event(output, now)
+            self._run_actions(now)
+
+    def _process_executive(self, now: float) -> None:
+        """Run the executive's actions, and set the timer."""
+        self._executive.ring_advanced(now)
+        self._run_actions(now)
+        self._arm(now)
+
+    def _process_ring_event(self, output: object, now: float) -> None:
+        if isinstance(output, Deliver):
+            self._executive.deliver(output.messages, now)
+        elif isinstance(output, Configuration):
+            self._executive.configuration(output, now)
+            self._network_monitor.configuration(output, now)
+        elif isinstance(output, StoreRingSequence):
+            try:
+                self._parts.ring_store.store(output.sequence)
+            except StoreError as error:
+                self._stop(EXIT_RING_STORE, str(error))
+        elif isinstance(output, Notice):
+            self._parts.log("TOTEM", output.level, output.text)
+
+    def _run_actions(self, now: float) -> None:
+        links = self._parts.links
+        while True:
+            pending = self._executive.actions()
+            for action in pending:
+                self._run_action(action, now)
+            for engine in self._executive.engines.values():
+                if engine.pending_messages:
+                    messages, engine.pending_messages = engine.pending_messages, []
+                    links.send(engine.name, messages)
+            if not pending:
+                break
+        links.flush()
+
+    def _run_action(self, action: actions.Action, now: float) -> None:
+        parts = self._parts
+        match action:
+            case actions.Log(subsystem, level, text):
+                parts.log(subsystem, level, text)
+            case actions.SpawnEngine(name, saved_state, serves_later):
+                parts.links.spawn(name, saved_state, serves_later)
+            case actions.KillEngine(name, reason):
+                parts.log("SERV", "error", f"Engine {name} is ended: {reason}")
+                parts.links.kill(name)
+            case actions.StartRing():
+                self._reading = True
+                self._loop.add_reader(self._transport.fileno(), self._on_datagrams)
+                self._loop.add_reader(self._transport.errors_fileno(), self._on_refusals)
+                self._ring.start(now)
+                self._loop.call_soon(self._on_timer)
+            case actions.Ready():
+                notify("READY=1")
+                parts.priority.node_ready(now)
+            case actions.ReloadConfiguration():
+                parts.reload.start(self._on_configuration_read)
+            case actions.ReopenLogs():
+                parts.reopen_logs()
+            case actions.SettingsChanged(keys):
+                parts.reload.apply_settings(keys)
+                self._pause_limit = self._ring.config.token * PAUSE_FRACTION
+            case actions.StoreExpectedVotes(expected_votes):
+                if parts.votes_store is not None:
+                    with contextlib.suppress(StoreError):
+                        parts.votes_store.store(expected_votes)
+            case actions.Exit(status, reason):
+                notify("STOPPING=1")
+                self._stop(status, reason if status else "")
+
+    def _on_configuration_read(self, status: int) -> None:
+        now = self._now()
+        self._executive.configuration_read(status, now)
+        self._process_outputs(now)
+
+    def _stop(self, status: int, reason: str) -> None:
+        if self._status is not None:
+            return
+        self._status = status
+        if reason:
+            self._parts.log("MAIN", "error", f"Corosync Cluster Engine exiting with status {status}: {one_line(reason)}")
+        else:
+            self._parts.log("MAIN", "notice", "Corosync Cluster Engine exiting normally")
+        # The ring's last output (the leave) is sent by the caller, ``_process_outputs``.
+        self._loop.call_soon(self._finish)
+
+    def _failed(self, loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
+        """An internal error interrupted a step, so this node's state may differ from the others'. Stop at once: the others go on,
+        and the init system starts the daemon again.
+        """
+        error = context.get("exception")
+        if error is None:
+            self._parts.log("MAIN", "error", str(context.get("message")))  # a complaint of the loop's: no step was lost
+            return
+        text = "".join(traceback.format_exception(error))
+        self._parts.log("MAIN", "crit", f"Corosync Cluster Engine has failed and exits with status {EXIT_FAILED}:\n{text}")
+        self._status = EXIT_FAILED
+        loop.stop()
+
+    def _finish(self) -> None:
+        with contextlib.suppress(OSError):
+            frames = [frame for output in self._ring.outputs() if isinstance(output, Multicast) for frame in output.frames]
+            if frames:
+                self._transport.send(frames)
+        self._loop.stop()
+
+    def _arm(self, now: float) -> None:
+        due = self._executive.next_timer()
+        if self._reading:
+            due = min(due, self._transport.next_timer)
+        ring_due = self._ring.next_timer()
+        if ring_due is not None:
+            if ring_due <= now:
+                if not self._soon:
+                    self._soon = True
+                    self._loop.call_soon(self._on_soon)
+                ring_due = None
+            elif ring_due < due:
+                due = ring_due
+        if self._timer is not None:
+            if due >= self._timer_at:
+                return  # a timer that fires early only looks again
+            self._timer.cancel()
+        self._timer_at = due
+        self._timer = self._loop.call_at(due + TIMER_ROUNDING if due > now else due, self._on_timer)

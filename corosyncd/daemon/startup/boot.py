@@ -1,0 +1,214 @@
+"""From a configuration to a running node: folders, lock, processes, sockets, priorities, in the order that failures need.
+
+Whatever fails before the ring starts ends the start (``start_steps``); nothing was sent by then, and every child is gone.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import signal
+import time
+from collections.abc import Mapping
+from contextlib import ExitStack
+from functools import partial
+from pathlib import Path
+from types import FunctionType
+from typing import Final
+
+from coroipc.server.listener import close_listener
+from corosyncd import UPSTREAM_RELEASE
+from corosyncd.config.helper import run_beside
+from corosyncd.config.problems import Outcome
+from corosyncd.daemon.children import persistent_counter
+from corosyncd.daemon.children.engine_links import EngineLinks
+from corosyncd.daemon.children.engine_specs import UPSTREAM_ENGINES, engine_specs, uses_votequorum
+from corosyncd.daemon.children.fork_server import ForkServer, ServerGone
+from corosyncd.daemon.children.helper_process import HelperProcess
+from corosyncd.daemon.children.persistent_counter import PersistentCounter
+from corosyncd.daemon.runtime.node import Node, Parts
+from corosyncd.daemon.runtime.reload import Reload, keys_in_force
+from corosyncd.daemon.runtime.statistics_keys import Delays, link_keys, ring_keys, transport_keys
+from corosyncd.daemon.runtime.transports import NAMES, Transport, key_change, link_statistics, open_transport
+from corosyncd.daemon.startup import background, start_steps
+from corosyncd.daemon.system import process
+from corosyncd.daemon.system.event_loop import new_event_loop
+from corosyncd.daemon.system.pid_lock import PidLock
+from corosyncd.daemon.system.priority import Priority, lock_memory
+from corosyncd.daemon.system.start_error import StartError
+from corosyncd.executive.engine_state import EngineState
+from corosyncd.executive.executive import Executive
+from corosyncd.icmap import runtime_keys
+from corosyncd.icmap.config_map import ConfigMap
+from corosyncd.icmap.rules import EXPECTED_VOTES_BARRIER, VOTEQUORUM_READ_ONLY_KEYS
+from corosyncd.icmap.values import Value, uint32
+from corosyncd.log.levels import Logger
+from corosyncd.log.producer import Channel
+from corosyncd.log.settings import from_keys
+from corosyncd.totem.config import derive
+from corosyncd.totem.ring import Ring
+
+FILE_LIMIT: Final = 65_536
+"""Descriptors that a node's processes may have: three rings and a socket a client, hundreds of clients."""
+
+
+class Boot:
+    """Makes the parts of a node and takes them apart again, in reverse, however far it came."""
+
+    def __init__(self, outcome: Outcome, config_file: str, strict: bool, lock_file: Path | None) -> None:
+        """``outcome`` has no errors; ``config_file`` is "" where the default is meant, which each reload chooses anew."""
+        assert outcome.local is not None
+        self._outcome = outcome
+        self._settings = outcome.settings
+        self._node_id = outcome.local.node_id
+        self._read_again = partial(run_beside, config_file, strict, str(self._node_id))
+        self._pid_file = start_steps.pid_file(outcome.settings, lock_file)
+        self._stack = ExitStack()
+        self._log: Channel | None = None
+
+    def run(self, caller: background.Outcome | None = None) -> int:
+        """Start, work, stop; the exit status. Raises START_FAILURES.
+
+        A ``caller`` that waits is told of the success when nothing of this process can fail any more.
+        """
+        signal.pthread_sigmask(signal.SIG_BLOCK, process.SIGNALS)  # until the node's loop takes them; children inherit it
+        os.umask(os.umask(0o077) | 0o022)  # files are writable for their owner only, unless created otherwise
+        with self._stack:
+            try:
+                try:
+                    node = self._make()
+                except ServerGone as error:
+                    raise StartError(str(error.strerror), start_steps.EXIT_SERVICES) from error
+                if caller is not None:
+                    caller.tell(0)
+                return node.run()
+            except start_steps.START_FAILURES as error:
+                if self._log is not None:
+                    # In the background nobody sees what the caller prints.
+                    reason, status = start_steps.start_failed(error)
+                    self._log.write("MAIN", "error", f"Corosync Cluster Engine exiting with status {status}: {reason}")
+                raise
+
+    def _make(self) -> Node:
+        settings = self._settings
+        start_steps.prepare_folders(settings)
+        lock = PidLock(self._pid_file)
+        self._stack.callback(lock.release)
+        process.raise_descriptor_limit(FILE_LIMIT)
+        process.keep_heap()
+        start_steps.sweep_leftovers()
+        # Before the loop, sockets, real-time priority and locked memory: children should have none of these.
+        fork_server = ForkServer.start()
+        self._stack.callback(fork_server.close)
+        # Before it forks anything, so that its children share them. Engines of the user may fail to load: they follow the log.
+        fork_server.load(["corosyncd.log.sink", *[spec.module for spec in UPSTREAM_ENGINES]])
+        log_process = HelperProcess(fork_server, "log", "corosyncd.log.sink:main")
+        self._stack.callback(log_process.close)
+        log = self._log = self._open_log(log_process)
+        write = log.write
+        write("MAIN", "notice", f"Corosync Cluster Engine {UPSTREAM_RELEASE} starting up")
+        write("MAIN", "info", f"corosyncd runs {'as pure Python' if isinstance(Node.run, FunctionType) else 'compiled'}")
+        write("MAIN", "info", f"The configuration is that of {self._settings['file']}")
+        for warning in self._outcome.warnings:
+            write("MAIN", "warning", str(warning))
+        ring_store = PersistentCounter(persistent_counter.ring_sequence(Path.cwd(), self._node_id), fork_server)
+        self._stack.callback(ring_store.close)
+        votes_store = None
+        if start_steps.tracks_expected_votes(self._outcome):
+            votes_store = PersistentCounter(persistent_counter.highest_expected_votes(Path.cwd()), fork_server)
+            self._stack.callback(votes_store.close)
+        specs = engine_specs(settings)
+        fork_server.load([spec.module for spec in specs])
+        listeners = {}
+        # Now, since a restarted engine inherits its socket: clients queue instead of being refused.
+        for spec in specs:
+            if spec.serves_clients:
+                listeners[spec.name] = start_steps.listen(spec.name, settings)
+                self._stack.callback(close_listener, listeners[spec.name])
+        start_steps.check_shared_memory(specs, settings)
+        addresses = self._outcome.addresses
+        transport = open_transport(self._outcome)
+        self._stack.callback(transport.close)
+        process.set_title("executive", "corosync")  # What scripts and ``pcs cluster kill`` look for.
+        parameters = derive(settings["totem"], settings["node_count"])
+        priority = Priority(settings["sched_rr"], settings["priority"], settings["move_to_root_cgroup"], parameters.token, write)
+        lock_memory(write)
+        loop = new_event_loop()
+        self._stack.callback(_close_loop, loop)
+        log_process.watch(loop, write, lambda: log.reconnect(log_process.socket), lambda _reason: None)
+        links = EngineLinks(loop, fork_server, specs, listeners, self._node_id, settings, write)
+        self._stack.callback(links.close)
+        ring = Ring(self._node_id, parameters, ring_store.number, loop.time())
+        ring.set_nodes(addresses, loop.time())
+        delays = Delays(parameters.token, time.time)
+        space = self._config_map(parameters.published)
+        if votes_store is not None:
+            space.set(EXPECTED_VOTES_BARRIER, uint32(votes_store.number), client=False)
+        executive = Executive(
+            self._node_id,
+            ring,
+            space,
+            [EngineState(spec.name, spec.crash_policy) for spec in specs],
+            addresses,
+            lambda: _own_statistics(ring, transport, delays, loop.time()),
+            parameters.token_retransmit / 4,
+            parameters.token,
+        )
+        executive.supervision.cpu_time = links.cpu_time
+        executive.on_clear("totem", ring.statistics.clear)
+        executive.on_clear("knet", transport.clear)
+        executive.on_clear("schedmiss", delays.clear)
+        change = key_change(self._outcome, transport, loop, ring, executive, write)
+        self._announce(addresses, write)
+        parts = Parts(
+            ring=ring,
+            executive=executive,
+            transport=transport,
+            ring_store=ring_store,
+            votes_store=votes_store,
+            links=links,
+            priority=priority,
+            log=write,
+            reload=Reload(self._outcome, self._read_again, addresses, ring, transport, executive, change, log),
+            reopen_logs=log.reopen,
+            delays=delays,
+        )
+        return Node(loop, parts)
+
+    def _open_log(self, log_process: HelperProcess) -> Channel:
+        settings, complaints = from_keys(self._outcome.keys, self._settings["log_dir"], self._settings["state_dir"])
+        log = Channel(log_process.socket, settings)
+        for complaint in complaints:
+            log.write("MAIN", "warning", complaint)
+        return log
+
+    def _announce(self, addresses: Mapping[int, str], write: Logger) -> None:
+        transport = self._settings["transport"]
+        write("TOTEM", "notice", f"Initializing transport ({NAMES[transport]}).")
+        if transport != "knet":
+            write("TOTEM", "notice", f"The network interface [{addresses[self._node_id]}] is now up.")
+        if transport == "udpu":
+            for address in addresses.values():
+                write("TOTEM", "notice", f"adding new UDPU member {{{address}}}")
+
+    def _config_map(self, published: Mapping[str, int]) -> ConfigMap:
+        space = ConfigMap(VOTEQUORUM_READ_ONLY_KEYS if uses_votequorum(self._settings) else ())
+        for name, value in [*self._outcome.keys, *keys_in_force(self._outcome, published), *runtime_keys.triggers()]:
+            space.set(name, value, client=False)
+        return space
+
+
+def _own_statistics(ring: Ring, transport: Transport, delays: Delays, now: float) -> dict[str, Value]:
+    ring.statistics.refresh(now)
+    links = link_keys(ring.broken_pairs(now)) | link_statistics(transport)
+    return ring_keys(ring.statistics) | links | transport_keys(transport.counters) | delays.keys()
+
+
+def _close_loop(loop: asyncio.AbstractEventLoop) -> None:
+    """End what still runs on it, such as a reload in the middle of a stop."""
+    tasks = asyncio.all_tasks(loop)
+    for task in tasks:
+        task.cancel()
+    if tasks:
+        loop.run_until_complete(asyncio.wait(tasks))
+    loop.close()

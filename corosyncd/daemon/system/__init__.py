@@ -1,0 +1,1 @@
+"""Operating system facilities shared by all of the daemon's processes."""

@@ -1,0 +1,103 @@
+"""The executive's scheduling priority: real time always, never, or only while the host is overloaded.
+
+Upstream runs in real time always. A token visit costs a Python process more of the processor than it costs upstream, and a busy
+ring rotates without a pause: in real time it would take the programs' share on a small host (docs/decisions). So the default,
+``auto``, is ordinary priority until the kernel keeps the executive waiting, and real time for a while after that. The first of
+these delays can last seconds. Hosts are busiest when they start, so the executive also starts in real time, and keeps it for a
+while after the node is ready.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+
+from corosyncd.daemon.system import process
+from corosyncd.log.levels import Logger
+
+URGENT_SECONDS = 60.0
+"""Real time lasts so long behind the last delay."""
+START_SECONDS = 15.0
+"""Real time lasts at least so long after the node is ready."""
+LATE_FRACTION = 0.05
+"""Fraction of the token timeout: a timer that fires so late shows that the host is overloaded."""
+
+
+class Priority:
+    """The executive's scheduling; ``mode`` is the configuration's ``system.sched_rr``: yes, no or auto."""
+
+    def __init__(self, mode: str, nice: str | None, move_to_root_cgroup: str, token_timeout: float, log: Logger) -> None:
+        """``nice`` is ``system.priority``: a nice value, max or min, for what does not run in real time.
+
+        ``move_to_root_cgroup`` is the setting of that name: yes, no, or auto, which moves where real time is not permitted.
+        """
+        self._mode = mode
+        self._may_move = move_to_root_cgroup == "auto"
+        self._late = token_timeout * LATE_FRACTION
+        self._log = log
+        self._until = 0.0
+        self._starting = False
+        if move_to_root_cgroup == "yes":
+            try:
+                process.move_to_root_cgroup()
+            except OSError as error:
+                log("MAIN", "warning", f"This process cannot move to the root control group: {error.strerror}")
+        if mode == "auto":
+            with contextlib.suppress(OSError):  # a warning is due when it is needed
+                self._set_realtime()
+                self._starting = True
+        if mode == "yes":
+            self._raise("real-time priority")
+        elif nice is not None:
+            value = {"max": -20, "min": 19}[nice] if nice in ("max", "min") else int(nice)
+            try:
+                os.setpriority(os.PRIO_PROCESS, 0, value)
+            except OSError as error:
+                self._log("MAIN", "warning", f"Could not set nice value {value}: {error.strerror}")
+
+    def node_ready(self, now: float) -> None:
+        """A synchronisation is complete and clients are served. The first one ends the start."""
+        if self._starting:
+            self._starting = False
+            self._until = max(self._until, now + START_SECONDS)
+
+    def timer_came(self, late: float, now: float) -> None:
+        """A timer that should have fired ``late`` seconds ago."""
+        if self._mode != "auto":
+            return
+        if late > self._late:
+            if not self._starting and now >= self._until and self._raise("real-time priority while the host is overloaded"):
+                text = f"This process was kept waiting for {late * 1000:.0f} ms: running in real time for {URGENT_SECONDS:.0f} s"
+                self._log("MAIN", "warning", text)
+            self._until = now + URGENT_SECONDS
+        elif self._until and not self._starting and now >= self._until:
+            self._until = 0.0
+            os.sched_setscheduler(0, os.SCHED_OTHER, os.sched_param(0))
+
+    def _set_realtime(self) -> None:
+        try:
+            process.set_realtime(0, 0)
+        except OSError:
+            if not self._may_move:
+                raise
+            self._may_move = False
+            process.move_to_root_cgroup()
+            process.set_realtime(0, 0)
+
+    def _raise(self, what: str) -> bool:
+        try:
+            self._set_realtime()
+        except OSError as error:
+            if self._mode == "auto":
+                self._mode = "no"
+            self._log("MAIN", "warning", f"This process may not have {what} ({error.strerror}): a busy host can delay the token")
+            return False
+        return True
+
+
+def lock_memory(log: Logger) -> None:
+    """Keep the executive out of swap; one warning where that is not permitted (containers, ordinary users)."""
+    try:
+        process.lock_memory()
+    except OSError as error:
+        log("MAIN", "warning", f"This process may not lock its memory ({error.strerror}): a swapping host can delay the token")

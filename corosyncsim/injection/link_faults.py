@@ -1,0 +1,73 @@
+"""Chance's part on the links of knet: a run's settings, and which faults of the network strike one link alone."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from random import Random
+from typing import Final
+
+from corosyncd.knet.config import LinkMode
+from corosyncd.totem.config import DEFAULTS
+from corosyncsim.checkers.link_loss import LOSSES
+from corosyncsim.injection import faults
+from corosyncsim.injection.faults import Fault, Plan, draw
+from corosyncsim.model.knet import KnetOptions
+
+LEAST_TOKEN: Final = 1000
+"""Milliseconds: knet refuses a heartbeat that is much shorter than a quarter of it."""
+OF_NETWORKS: Final = frozenset((*LOSSES, faults.BLACK_HOLE, faults.STORM, faults.REJECT))
+"""Kinds that may strike one link alone."""
+ONE_LINK: Final = 0.7
+"""Share of them that do."""
+CALM: Final = 0.5
+"""Share of runs with several links in which nothing happens but that one link after another is lost."""
+LONGEST_DELAY: Final = 0.001
+"""Seconds: the margin of the default timeouts is a few hundredths."""
+CONSENSUS: Final = 1.2
+SETTLED: Final = 13.0
+"""Seconds before the first of these losses, and between two: links are up, and silence is noticed as soon as configured."""
+
+
+def draw_with_links(
+    seed: int, nodes: tuple[int, int], duration: float, distance: str, links: tuple[int, int], *, encrypted: bool
+) -> Plan:
+    """The plan of ``seed`` for a cluster with so many links (fewest, most)."""
+    random = Random(seed * 2_654_435_761 + 4)
+    count = random.randint(*links)
+    options = KnetOptions(
+        links=count,
+        mode=random.choice(tuple(LinkMode)),
+        preferred=random.randrange(count),
+        encrypted=encrypted,
+        knet_mtu=random.choice((0, 0, 0, 1200)),
+        interface_mtu=random.choice((1500, 1500, 9000)),
+    )
+    plan = draw(seed, nodes, duration, distance, LEAST_TOKEN)
+    if count > 1 and random.random() < CALM:
+        token = DEFAULTS["token"] + DEFAULTS["token_coefficient"] * max(0, len(plan.node_ids) - 2)
+        timeouts = {**plan.timeouts, "token": token, "consensus": int(CONSENSUS * token)}
+        conditions = replace(plan.conditions.calm(), delay=min(plan.conditions.delay, LONGEST_DELAY))
+        load = replace(plan.load, pause=max(plan.load.pause, 1.0), burst=min(plan.load.burst, 5))
+        losses = _losses(random, plan, count)
+        return replace(plan, knet=options, timeouts=timeouts, conditions=conditions, load=load, faults=losses)
+    conditions = replace(plan.conditions, replay=random.choice((0.0, 0.0, 0.001, 0.01)))
+    struck = tuple(
+        replace(fault, link=random.randrange(count)) if fault.kind in OF_NETWORKS and random.random() < ONE_LINK else fault
+        for fault in plan.faults
+    )
+    return replace(plan, knet=options, conditions=conditions, faults=struck)
+
+
+def _losses(random: Random, plan: Plan, links: int) -> tuple[Fault, ...]:
+    """One link after the other is cut, between some nodes or all."""
+    losses: list[Fault] = []
+    time = SETTLED
+    while time < plan.duration:
+        kind = random.choice(sorted(LOSSES))
+        pair = kind in (faults.ONE_WAY, faults.NOT_TRANSITIVE)
+        count = 2 if pair else 1 if kind == faults.ISOLATE else random.randint(1, len(plan.node_ids) - 1)
+        length = random.uniform(0.1, 10.0)
+        nodes = tuple(random.sample(plan.node_ids, count))
+        losses.append(Fault(time, kind, length, nodes, link=random.randrange(links)))
+        time += length + SETTLED + random.uniform(0.0, 3.0)
+    return tuple(losses)

@@ -1,0 +1,108 @@
+"""The nodes with wrong node lists in one run: those outside the judged cluster, and what the logs say of all of them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from random import Random
+from typing import TYPE_CHECKING, Final
+
+from corosyncsim.injection.faults import Fault
+from corosyncsim.injection.node_lists import HARMLESS, RELOAD, Listing, Mistake, true_listing
+from corosyncsim.model.bare import Bare
+from corosyncsim.model.node import SimulatedNode
+from corosyncsim.model.ring_user import RingCore
+from corosyncsim.record.history import NodeLists
+from corosyncsim.record.recorder import Recorder
+
+if TYPE_CHECKING:
+    from corosyncsim.cluster import Cluster
+
+PAUSE: Final = 0.1
+"""Seconds between two messages that an odd node sends on whatever ring it has."""
+SIZE: Final = 100
+LATE: Final = 0.3
+"""Of the run: odd nodes start until then, half of them together with the others."""
+PATIENCE: Final = 2.0
+"""Of a token and a consensus timeout together: the longest pause of the nodes that agree."""
+
+
+class OddNodes:
+    """``nodes`` are the hosts that no ring can be formed with from the start. What one with a wrong id does is not judged."""
+
+    def __init__(
+        self, cluster: Cluster, make: Callable[[int, Recorder, Callable[[SimulatedNode, RingCore], Bare]], SimulatedNode]
+    ):
+        """``make`` puts a node together from its host, its recorder and what uses its ring."""
+        plan = cluster.plan
+        cluster.recorder.suspicions.odd_nodes.update(mistake.host for mistake in plan.mistakes)
+        self._cluster = cluster
+        self._bare: dict[int, Bare] = {}
+        self._recorders: dict[int, Recorder] = {}
+        self.nodes: dict[int, SimulatedNode] = {}
+        for mistake in plan.mistakes:
+            if mistake.host not in plan.node_ids:
+                # A node with the right id may be in a ring with others before they find out, and every property holds for it.
+                rightful = mistake.node_id == mistake.host
+                recorder = cluster.recorder if rightful else Recorder(cluster.kernel, cluster.trace, cluster.parameters)
+                self._recorders[mistake.host] = recorder
+                self.nodes[mistake.host] = make(mistake.host, recorder, self._upper)
+
+    def _upper(self, node: SimulatedNode, core: RingCore) -> Bare:
+        bare = Bare(self._recorders[node.node_id], node, core, lambda *_: None, barrier=self._cluster.plan.barrier)
+        self._bare[node.node_id] = bare
+        return bare
+
+    def own_id(self, host: int) -> int:
+        """The node id that a host has by its own file."""
+        return next(mistake.node_id for mistake in self._cluster.plan.mistakes if mistake.host == host)
+
+    def start(self) -> None:
+        """Start them, each at a time of its own."""
+        plan, kernel = self._cluster.plan, self._cluster.kernel
+        random = Random(f"odd nodes of seed {plan.seed}")
+        for host, node in self.nodes.items():
+            kernel.at(random.uniform(0.0, random.choice((0.01, LATE)) * plan.duration), node.start)
+            kernel.at(LATE * plan.duration, self._send, host)
+
+    def _send(self, host: int) -> None:
+        self._bare[host].submit(SIZE)
+        self._cluster.kernel.after(PAUSE, self._send, host)
+
+    def reload(self, fault: Fault) -> Callable[[], None]:
+        """A node of the cluster reads its wrong list; later the true one."""
+        cluster = self._cluster
+        node, patience = cluster.nodes[fault.nodes[0]], cluster.parameters.token
+        node.reload(cluster.plan.mistakes[fault.number].listing, patience)
+        return lambda: node.reload(true_listing(cluster.hosts), patience)
+
+    def expectations(self) -> NodeLists | None:
+        """What the checker of node lists goes by; None where no list is wrong."""
+        cluster, plan = self._cluster, self._cluster.plan
+        if not plan.mistakes:
+            return None
+        reloading = {fault.nodes[0] for fault in plan.faults if fault.kind == RELOAD}
+        patience = PATIENCE * (cluster.parameters.token + cluster.parameters.consensus)
+        lists = NodeLists(frozenset(plan.node_ids) - reloading, plan.duration, patience)
+        notes = [note for history in self._histories() for note in history]
+        for mistake in plan.mistakes:
+            if mistake.kind not in HARMLESS and mistake.host not in reloading and not _named(mistake, notes):
+                lists.unnamed[mistake.host] = str(mistake)
+        return lists
+
+    def _histories(self) -> list[list[str]]:
+        recorders = [self._cluster.recorder, *self._recorders.values()]
+        return [[note.text for note in recorder.history.notes] for recorder in recorders]
+
+
+def listing_at_start(cluster: Cluster, host: int) -> Listing:
+    """What a host's file says when it starts."""
+    plan = cluster.plan
+    reloading = {fault.nodes[0] for fault in plan.faults if fault.kind == RELOAD}
+    wrong = (mistake.listing for mistake in plan.mistakes if mistake.host == host and host not in reloading)
+    return next(wrong, None) or true_listing(cluster.hosts)
+
+
+def _named(mistake: Mistake, notes: list[str]) -> bool:
+    address = f"The host at 10.0.0.{mistake.host} says that it is node {mistake.node_id}, but"
+    odd = f"Node {mistake.node_id} (this one) has another node list than most nodes"
+    return any(address in note or odd in note for note in notes)

@@ -1,0 +1,1 @@
+"""The simulated world: virtual time, nodes and their workload."""

@@ -1,0 +1,446 @@
+"""A simulated node: the protocol core, the disk that survives its crashes, and a driver like the daemon's.
+
+The driver follows the rules of a real one: it reads waiting datagrams dry before it acts on a token or an expired timer, it
+executes the core's outputs in their order, it stores a ring sequence number before anything that came out later is sent, and it
+tells the core when it was not scheduled for long. A crash may fall between any two outputs of one step. What uses the ring
+(``RingUser``) is the bare ring's messages and barriers, or the executive with its engines.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from enum import Enum
+
+from corosyncd.totem.events import (
+    Configuration,
+    ConfigurationKind,
+    Deliver,
+    Multicast,
+    Notice,
+    Output,
+    RingId,
+    StoreRingSequence,
+    Unicast,
+    Withheld,
+)
+from corosyncd.totem.node_list import contradictions
+from corosyncsim.checkers.ring_rules import Progress
+from corosyncsim.injection.node_lists import Listing
+from corosyncsim.model.kernel import Kernel
+from corosyncsim.model.knet import KnetLinks
+from corosyncsim.model.ring_user import RingCore, RingUser
+from corosyncsim.model.socket_buffer import Datagram, SocketBuffer
+from corosyncsim.network import Network
+from corosyncsim.record.history import Process
+from corosyncsim.record.recorder import Recorder
+
+
+class Power(Enum):
+    """Whether the node's process exists and is scheduled."""
+
+    DOWN = "down"
+    UP = "up"
+    PAUSED = "paused"
+
+
+MakeCore = Callable[[int, int, float], RingCore]
+"""Makes a core from node id, stored ring sequence number and the time."""
+MakeRingUser = Callable[["SimulatedNode", RingCore], RingUser]
+"""Makes what uses the ring, at each start of a node."""
+MakeLinks = Callable[["SimulatedNode"], KnetLinks | None]
+"""Makes the links of a node's life; None where the network carries the frames themselves."""
+
+
+class SimulatedNode:
+    """One node of the cluster, over all its lives."""
+
+    def __init__(
+        self,
+        kernel: Kernel,
+        network: Network,
+        recorder: Recorder,
+        node_id: int,
+        make_core: MakeCore,
+        make_upper: MakeRingUser,
+        make_links: MakeLinks,
+        progress: Callable[[RingCore], tuple[RingId, Progress] | None],
+        pause_limit: float,
+        listing: Listing,
+    ) -> None:
+        self.node_id = node_id
+        """The host's number, and the node id that it ought to have."""
+        self.listing = listing
+        """The node list in force."""
+        self._file = listing
+        """What was read last."""
+        self.power = Power.DOWN
+        self.incarnation = 0
+        self.storage_losses = 0
+        self.stored_sequence = 0
+        self.step_cost = 0.0
+        self.core: RingCore | None = None
+        self.upper: RingUser | None = None
+        self.links: KnetLinks | None = None
+        self.configuration: Configuration | None = None
+        self._kernel = kernel
+        self._network = network
+        self._recorder = recorder
+        self._make_core = make_core
+        self._make_upper = make_upper
+        self._make_links = make_links
+        self._progress = progress
+        self._pause_limit = pause_limit
+        self._listening = False
+        self._sockets = SocketBuffer()
+        self._paused_at = 0.0
+        self._fell_asleep = 0.0
+        """The same by the node's own clock."""
+        self._busy_until = 0.0
+        self._serving = False
+        self._armed: float | None = None
+        self.clock_ahead = 0.0
+        self._host_up = True
+        self._rebuilding = 0
+        self._refusals: list[tuple[int, int, int]] = []
+        self._crash_after: int | None = None
+
+    @property
+    def process(self) -> Process:
+        """The present life, or the last one."""
+        return Process(self.node_id, self.incarnation)
+
+    # Faults.
+
+    def start(self) -> None:
+        """Begin a new life with whatever is on the disk; nothing happens if one is under way."""
+        if self.power is not Power.DOWN:
+            return
+        self.incarnation += 1
+        self.power = Power.UP
+        self._host_up = True
+        self._busy_until = 0.0
+        self._recorder.started(self.process, self.storage_losses)
+        self.core = self._make_core(self.node_id, self.stored_sequence, self.now())
+        self.links = self._make_links(self)
+        self.upper = self._make_upper(self, self.core)
+        self.upper.start(self.now())
+        self.step()
+
+    def start_ring(self) -> None:
+        """Begin to look for others; datagrams that came before wait in the socket."""
+        if self.core is not None:
+            self._listening = True
+            self.core.start(self.now())
+            self.wake()
+
+    def crash(self) -> None:
+        """End this life at once: whatever was in memory is gone."""
+        if self.power is not Power.DOWN:
+            self._end("crashes")
+
+    def crash_during_step(self, outputs: int | None) -> None:
+        """End this life after ``outputs`` more outputs of the core, perhaps in the middle of a step; None calls it off."""
+        if self.power is not Power.DOWN:
+            self._crash_after = outputs
+
+    def lose_storage(self) -> None:
+        """The disk of a node that is down comes back empty."""
+        if self.power is Power.DOWN:
+            self.stored_sequence = 0
+            self.storage_losses += 1
+            self._recorder.note(self.process, "has lost its stored ring sequence")
+
+    def host_down(self) -> None:
+        """The whole machine goes: nobody says any more that a port is closed, until the next life."""
+        if self.power is not Power.DOWN:
+            self._end("goes down with its machine", machine=True)
+        self._host_up = False
+
+    def close_socket(self) -> None:
+        """The live process rebuilds its socket: for a moment nobody listens."""
+        self._rebuilding += 1
+
+    def open_socket(self) -> None:
+        """Undo one ``close_socket``."""
+        self._rebuilding -= 1
+
+    def leave(self) -> None:
+        """End this life in order: the others are told."""
+        if self.power is Power.UP and self.upper is not None:
+            self.upper.leave(self.now())
+            self.step()
+
+    def stop(self, how: str) -> None:
+        """End this life, after what the core had to say."""
+        if self.core is not None:
+            self._end(how)
+
+    def pause(self) -> None:
+        """Stop being scheduled; datagrams wait in the sockets as far as they fit."""
+        if self.power is Power.UP:
+            self.power = Power.PAUSED
+            self._paused_at, self._fell_asleep = self._kernel.now, self.now()
+            self._recorder.note(self.process, "pauses")
+
+    def resume(self) -> None:
+        """Be scheduled again."""
+        if self.power is not Power.PAUSED or self.core is None:
+            return
+        self.power = Power.UP
+        self._recorder.resumed(self.process, self._paused_at)
+        self._missed(self.core, self.now() - self._fell_asleep)
+
+    def jump_clock(self, seconds: float) -> None:
+        """This node's clock leaps ahead, as a monotonic clock may after its machine was moved or suspended."""
+        self.clock_ahead += seconds
+        self._recorder.clock_jumped(self.process, self.clock_ahead)
+        self._recorder.note(self.process, f"has a clock that jumps {seconds:.3f} s ahead")
+        if self.power is Power.UP and self.core is not None:
+            self._armed = None
+            self._missed(self.core, seconds)
+
+    def _missed(self, core: RingCore, gap: float) -> None:
+        """By its own clock the node did not run for ``gap`` seconds."""
+        if gap > self._pause_limit and self._listening:
+            self._recorder.caught_up(self.process)
+            core.resume_after_pause(gap, self.now(), self._read_dry)
+            self.step()
+        self._serve()
+        while self._refusals and self.power is Power.UP:
+            self.refused(*self._refusals.pop(0))
+
+    def now(self) -> float:
+        """The time by this node's clock."""
+        return self._kernel.now + self.clock_ahead
+
+    def reload(self, listing: Listing, patience: float) -> None:
+        """Read another node list, as the daemon does; members that it lacks stay for ``patience`` seconds."""
+        if self.core is None:
+            return
+        known = self.listing.addresses()
+        refused = contradictions(known, listing.addresses(), self.core.members)
+        if refused:
+            self._recorder.note(self.process, f"does not take the node list: {refused[0]}")
+            return
+        self._file = listing
+        leaving = {node: self.listing.hosts[node] for node in self.core.members if node in known and node not in listing.hosts}
+        self._take_list(self.incarnation, Listing({**listing.hosts, **leaving}))
+        if leaving:
+            # Whatever was read last by then.
+            self._kernel.after(patience, lambda incarnation: self._take_list(incarnation, self._file), self.incarnation)
+
+    def _take_list(self, incarnation: int, listing: Listing) -> None:
+        if self.core is not None and incarnation == self.incarnation:
+            self.listing = listing
+            self.core.set_nodes(listing.addresses(), self.now())
+            self.step()
+
+    def force_gather(self) -> None:
+        """Form the ring anew, as the executive does when an engine of its comes back."""
+        if self.power is Power.UP and self.core is not None:
+            self.core.force_gather(self.now())
+            self.step()
+
+    def _end(self, how: str, *, machine: bool = False) -> None:
+        self.power = Power.DOWN
+        self.core = None
+        self.links = None
+        self.configuration = None
+        self._crash_after = None
+        self._armed = None
+        self._sockets.clear()
+        self._listening = False
+        upper, self.upper = self.upper, None
+        if upper is not None:
+            upper.end(machine=machine)
+        self._refusals.clear()
+        self._recorder.failed(self.process, how)
+
+    # The driver.
+
+    def port_closed(self) -> bool:
+        """Whether this node's host answers that nobody listens."""
+        return self._host_up and (self.power is Power.DOWN or self._rebuilding > 0)
+
+    def refused(self, peer: int, offender: int, link: int = 0) -> None:
+        """The network brings word that a datagram for ``peer`` was refused."""
+        if self.power is Power.PAUSED:
+            self._refusals.append((peer, offender, link))
+        elif self.core is not None:
+            self._recorder.refused(self.process, peer, offender)
+            if self.links is None:
+                self.core.peer_port_refused(peer, offender, self.now())
+            else:
+                for node in self.links.refused(link, peer, offender):
+                    self.core.peer_port_refused(node, node, self.now())
+            self.step()
+
+    def arrive(self, buffer: bytes, segment_size: int, sender: int, link: int = 0) -> None:
+        """A datagram, or a train of equal ones, reaches this node's socket from the address of a host."""
+        source = self.listing.owner(sender)
+        if self.power is Power.DOWN or source is None:
+            return
+        if self.links is not None:
+            source = sender
+        datagram = Datagram(buffer, segment_size, source, link)
+        if self.power is Power.UP and self._listening and self._kernel.now >= self._busy_until and not self._sockets:
+            self._feed(datagram)
+        elif self._sockets.add(datagram, with_knet=self.links is not None) and self._listening:
+            self.wake()
+
+    def wake(self) -> None:
+        """Something waits to be read."""
+        if self.power is Power.UP and not self._serving:
+            self._serving = True
+            self._kernel.at(self._busy_until, self._serve)
+
+    def _serve(self) -> None:
+        """Read the sockets: everything else before tokens, tokens before timers, as far as the processor allows."""
+        self._serving = False
+        while self.power is Power.UP and self.upper is not None:
+            if self._kernel.now < self._busy_until:
+                self.wake()
+                return
+            if self._sockets and self._listening:
+                self._feed(self._sockets.take())
+            elif self.upper.has_work():
+                self._busy_until = self._kernel.now + self.step_cost
+                self.upper.work(self.now())
+                self.step()
+            else:
+                self._expire()
+                return
+
+    def _read_dry(self) -> None:
+        """Read all that waits in the sockets, at one moment; the processor is busy for as long as it takes."""
+        waiting = len(self._sockets)
+        while self._sockets and self.core is not None:
+            self._feed(self._sockets.take())
+        self._busy_until = self._kernel.now + waiting * self.step_cost
+
+    def _feed(self, datagram: Datagram) -> None:
+        if self.core is None:
+            return
+        buffer, segment_size, source, link = datagram
+        self._busy_until = self._kernel.now + self.step_cost
+        if self.links is None:
+            self._recorder.read(self.process, buffer, segment_size)
+            self.core.receive(buffer, segment_size, self.now(), source)
+            self.step()
+            return
+        frames = self.links.receive(link, buffer, segment_size, source)
+        for frame, node in frames:
+            self._recorder.read(self.process, frame, len(frame))
+            self.core.receive(frame, 0, self.now(), node)
+        if frames:
+            self.step()
+        else:
+            self._arm()
+
+    def _expire(self) -> None:
+        """The timer that was armed comes due, or the node has caught up after being late."""
+        if self.power is not Power.UP or self.core is None or self.upper is None:
+            return
+        now = self._kernel.now
+        if now < self._busy_until or (self._sockets and self._listening) or self.upper.has_work():
+            self.wake()
+            return
+        due, upper_due = self.core.next_timer(), self.upper.next_timer()
+        # Compared as they were armed: a sum of two times may round to just below what it was made from.
+        ring_is_due = due is not None and due - self.clock_ahead <= now
+        upper_is_due = upper_due is not None and upper_due - self.clock_ahead <= now
+        if due is not None and ring_is_due:
+            self.core.handle_timer(max(due, self.now()))
+        if upper_due is not None and upper_is_due:
+            self.upper.handle_timer(max(upper_due, self.now()))
+        if self.links is not None and self._listening and self.links.knet.next_timer - self.clock_ahead <= now:
+            self.links.handle_timer(max(self.links.knet.next_timer, self.now()))
+        if ring_is_due or upper_is_due:
+            self.step()
+        else:
+            self._arm()
+
+    def _timer(self, incarnation: int, armed: float) -> None:
+        if incarnation == self.incarnation and armed == self._armed:
+            self._armed = None
+            self._expire()
+
+    def _arm(self) -> None:
+        """Look at the timers no later than they want; that they have moved on is noticed when they come due."""
+        if self.core is None or self.upper is None:
+            return
+        due, upper_due = self.core.next_timer(), self.upper.next_timer()
+        if due is None or (upper_due is not None and upper_due < due):
+            due = upper_due
+        if self.links is not None and self._listening:
+            if self.links.knet.notices:
+                self._recorder.links_changed(self.process, self.links)
+            if due is None or self.links.knet.next_timer < due:
+                due = self.links.knet.next_timer
+        if due is None:
+            return
+        due -= self.clock_ahead
+        if self._armed is None or due < self._armed:
+            self._armed = max(due, self._kernel.now)
+            self._kernel.at(self._armed, self._timer, self.incarnation, self._armed)
+
+    def step(self) -> None:
+        """Do what the core and its user asked for until they ask for nothing more."""
+        while self.core is not None and self.upper is not None:
+            outputs = self.core.outputs()
+            if not outputs:
+                break
+            complete = False
+            for output in outputs:
+                if self._crash_after is not None:
+                    if self._crash_after == 0:
+                        self._end("crashes in the middle of a step")
+                        return
+                    self._crash_after -= 1
+                if self.links is not None and type(output) not in (Multicast, Unicast):
+                    self.links.flush()
+                complete = self._perform(self.upper, output) or complete
+            if self.links is not None:
+                self.links.flush()
+            if complete:
+                self.core.synchronization_complete()
+                self.upper.synchronising = False
+        if self.core is None or self.upper is None:
+            return
+        progress = self._progress(self.core)
+        if progress is not None:
+            self._recorder.stepped(self.process, *progress)
+        self.upper.advance(self.now())
+        self._arm()
+
+    def _perform(self, upper: RingUser, output: Output) -> bool:
+        """Carry out one output; whether synchronisation is complete with it."""
+        process = self.process
+        match output:
+            case Multicast(frames=frames):
+                self._recorder.multicast(process, frames, upper.synchronising)
+                if self.links is None:
+                    self._network.multicast(self.node_id, frames, self.listing.hosts.values())
+                else:
+                    self.links.multicast(frames)
+            case Withheld(frames=frames):
+                self._recorder.multicast(process, frames, upper.synchronising)
+            case Unicast(node_id=node_id, frame=frame):
+                self._recorder.unicast(process, node_id, frame)
+                if self.links is None:
+                    self._network.unicast(self.node_id, self.listing.hosts.get(node_id, 0), frame)
+                else:
+                    self.links.unicast(node_id, frame)
+            case Deliver(messages=messages):
+                return upper.deliver(messages, self.now())
+            case Configuration():
+                self._recorder.installed(process, output)
+                if output.kind is ConfigurationKind.REGULAR:
+                    self.configuration = output
+                return upper.install(output, self.now())
+            case StoreRingSequence(sequence=sequence):
+                self.stored_sequence = sequence
+                self._recorder.note(process, f"stores ring sequence {sequence:x}")
+            case Notice(level=level, text=text):
+                self._recorder.note(process, f"{level}: {text}")
+        return False

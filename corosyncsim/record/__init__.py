@@ -1,0 +1,1 @@
+"""The record of a run, which the checkers and the timeline read."""

@@ -1,0 +1,1 @@
+"""Scripted scenarios, and shrinking a failed run into one."""

@@ -1,0 +1,284 @@
+"""Rings in memory, joined by a network without delay, on a clock that only moves when nobody has anything to do.
+
+Every node has the least possible executive: it ends a synchronisation round as soon as every member has sent one barrier.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass, field
+
+from corosyncd.totem.config import TotemConfig, derive
+from corosyncd.totem.events import (
+    Configuration,
+    ConfigurationKind,
+    Deliver,
+    Group,
+    Multicast,
+    Notice,
+    Queue,
+    RingId,
+    StoreRingSequence,
+    Unicast,
+)
+from corosyncd.totem.ring import Ring, State
+from corosyncd.totem.wire import FrameType, OrfToken, decode_orf_token
+from tests.support.totem_frames import Mcast, classify, encode
+
+Filter = Callable[[int, int, bytes], bool]
+"""(sender, receiver, frame) → whether the frame arrives."""
+Refuser = Callable[[int, int], int | None]
+"""(sender, receiver) → the node whose host answers that the port is closed, 0 for another host; None where nobody answers."""
+MAXIMUM_STEPS = 200_000
+
+
+@dataclass
+class Node:
+    """A ring with its executive, and the record of what came out."""
+
+    node_id: int
+    ring: Ring
+    cluster: Cluster
+    inbox: deque[tuple[int, bytes]] = field(default_factory=deque)
+    """(host that sent it, frame)."""
+    refusals: deque[tuple[int, int]] = field(default_factory=deque)
+    """(peer, offender) of datagrams that came back."""
+    alive: bool = False
+    synchronized: bool = False
+    stored: int = 0
+    trace: list[Configuration | tuple[int, bytes]] = field(default_factory=list)
+    """Configurations and (originator, body) of the engines' messages, in the order in which they came out."""
+    sent: list[tuple[float, int | None, bytes]] = field(default_factory=list)
+    """(time, receiver or None, frame) of everything sent."""
+    notices: list[Notice] = field(default_factory=list)
+    barriers: set[int] = field(default_factory=set)
+    ring_id: RingId | None = None
+    listed: dict[int, int] = field(default_factory=dict)
+    """This host's node list, node id to host; empty: every host has its number as its node id, and nothing is checked."""
+
+    @property
+    def messages(self) -> list[tuple[int, bytes]]:
+        """Delivered messages only."""
+        return [item for item in self.trace if not isinstance(item, Configuration)]
+
+    @property
+    def configurations(self) -> list[Configuration]:
+        """Installed configurations only."""
+        return [item for item in self.trace if isinstance(item, Configuration)]
+
+    def knows(self, host: int) -> bool:
+        """Whether datagrams go to a host, and are taken from it."""
+        return not self.listed or host in self.listed.values()
+
+    def owner(self, host: int) -> int:
+        """The node that a host is by this node's list."""
+        return next(node for node, where in self.listed.items() if where == host) if self.listed else host
+
+    def send(self, *bodies: bytes, tag: int = 0) -> None:
+        """Submit ordinary messages."""
+        self.ring.submit(Group.ENGINES, bodies, Queue.NORMAL, tag)
+
+    def act(self) -> None:
+        """Carry out the outputs."""
+        for output in self.ring.outputs():
+            match output:
+                case Multicast(frames):
+                    self.sent += [(self.cluster.now, None, frame) for frame in frames]
+                    self.cluster.multicast(self.node_id, frames)
+                case Unicast(node_id, frame):
+                    self.sent.append((self.cluster.now, node_id, frame))
+                    receiver = self.listed.get(node_id, 0) if self.listed else node_id
+                    if receiver:
+                        self.cluster.transmit(self.node_id, receiver, frame)
+                case Deliver(messages):
+                    for originator, group, body in messages:
+                        if group is Group.ENGINES:
+                            self.trace.append((originator, body))
+                        else:
+                            self._barrier(originator, body)
+                case Configuration():
+                    self.trace.append(output)
+                    if output.kind is ConfigurationKind.REGULAR:
+                        self._synchronize(output)
+                case StoreRingSequence(sequence):
+                    self.stored = sequence
+                case Notice():
+                    self.notices.append(output)
+
+    def _synchronize(self, configuration: Configuration) -> None:
+        self.synchronized = False
+        self.barriers = set()
+        self.ring_id = configuration.ring_id
+        body = repr(tuple(configuration.ring_id)).encode()
+        self.ring.submit(Group.SYNC, [body], Queue.SYNC)
+
+    def _barrier(self, originator: int, body: bytes) -> None:
+        if self.ring_id is None or body != repr(tuple(self.ring_id)).encode():
+            return
+        self.barriers.add(originator)
+        if self.barriers == set(self.ring.members):
+            self.synchronized = True
+            self.ring.synchronization_complete()
+
+
+class Cluster:
+    """Nodes 1..n. ``run`` advances the virtual time; ``passes`` may lose frames."""
+
+    def __init__(self, count: int, settings: dict[str, int] | None = None) -> None:
+        self.parameters: TotemConfig = derive(settings or {}, count)
+        self.now = 1000.0
+        self.passes: Filter = lambda sender, receiver, frame: True
+        self.refuses: Refuser = lambda sender, receiver: None
+        self.nodes: dict[int, Node] = {}
+        for node_id in range(1, count + 1):
+            self.nodes[node_id] = Node(node_id, Ring(node_id, self.parameters, 0, self.now), self)
+
+    def __getitem__(self, node_id: int) -> Node:
+        return self.nodes[node_id]
+
+    def start(self, nodes: Iterable[int] = ()) -> None:
+        """Start these nodes, or all."""
+        for node_id in tuple(nodes) or tuple(self.nodes):
+            self.nodes[node_id].alive = True
+            self.nodes[node_id].ring.start(self.now)
+            self.nodes[node_id].act()
+
+    def form(self) -> None:
+        """Start all nodes and wait until they are one synchronised ring."""
+        self.start()
+        self.run_until(lambda: self.formed(tuple(self.nodes)))
+
+    def formed(self, members: Sequence[int]) -> bool:
+        """Whether exactly these are one synchronised ring."""
+        nodes = [self.nodes[node_id] for node_id in members]
+        return len({node.ring.ring_id for node in nodes}) == 1 and all(
+            node.ring.state is State.OPERATIONAL and node.ring.members == tuple(members) and node.synchronized for node in nodes
+        )
+
+    def configure(self, host: int, listed: dict[int, int], node_id: int = 0) -> Node:
+        """A new life of a host with this node list, and another id than its number if ``node_id`` says so. ``start`` follows."""
+        ring = Ring(node_id or host, self.parameters, 0, self.now)
+        self.nodes[host] = Node(host, ring, self, listed=listed)
+        ring.set_nodes(addresses(listed), self.now)
+        return self.nodes[host]
+
+    def reload(self, host: int, listed: dict[int, int]) -> None:
+        """The running node of a host takes another node list."""
+        node = self.nodes[host]
+        node.listed = listed
+        node.ring.set_nodes(addresses(listed), self.now)
+        node.act()
+
+    def kill(self, node_id: int) -> None:
+        """The process ends without a word."""
+        self.nodes[node_id].alive = False
+        self.nodes[node_id].inbox.clear()
+
+    def restart(self, node_id: int, *, remembers: bool = True) -> Node:
+        """A new life of a node, with or without its stored ring sequence number."""
+        stored = self.nodes[node_id].stored if remembers else 0
+        node = Node(node_id, Ring(node_id, self.parameters, stored, self.now), self, alive=True, stored=stored)
+        self.nodes[node_id] = node
+        node.ring.start(self.now)
+        node.act()
+        return node
+
+    def multicast(self, sender: int, frames: Sequence[bytes]) -> None:
+        """One copy for every other node."""
+        for node_id in self.nodes:
+            if node_id != sender and self.nodes[sender].knows(node_id):
+                for frame in frames:
+                    self.transmit(sender, node_id, frame)
+
+    def transmit(self, sender: int, receiver: int, frame: bytes) -> None:
+        """One frame to one node."""
+        assert sender != receiver, "a node's own frames loop inside the core"
+        node = self.nodes[receiver]
+        offender = self.refuses(sender, receiver)
+        if offender is not None:
+            self.nodes[sender].refusals.append((receiver, offender))
+        elif node.alive and node.knows(sender) and self.passes(sender, receiver, frame):
+            node.inbox.append((sender, frame))
+
+    def step(self) -> bool:
+        """Let every node act once at this instant; False when nobody had anything to do."""
+        busy = False
+        for node in list(self.nodes.values()):
+            if not node.alive:
+                continue
+            if node.inbox:
+                busy = True
+                while node.inbox:
+                    host, frame = node.inbox.popleft()
+                    if node.knows(host):  # Not where the list has changed while the frame was on its way.
+                        node.ring.receive(frame, 0, self.now, node.owner(host))
+                node.act()
+            while node.refusals:
+                busy = True
+                node.ring.peer_port_refused(*node.refusals.popleft(), self.now)
+                node.act()
+            deadline = node.ring.next_timer()
+            if deadline is not None and deadline <= self.now:
+                busy = True
+                node.ring.handle_timer(self.now)
+                node.act()
+        return busy
+
+    def run(self, seconds: float) -> None:
+        """Let virtual time pass. A round of steps takes 50 µs, so that a rotating token does not stop the clock."""
+        end = self.now + seconds
+        for _ in range(MAXIMUM_STEPS):
+            if self.step():
+                self.now += 50e-6
+            else:
+                self.now = self._next(end)
+            if self.now >= end:
+                return
+        raise AssertionError("the cluster never comes to rest")
+
+    def run_until(self, condition: Callable[[], bool], seconds: float = 60.0) -> None:
+        """Run until the condition holds; fails when it does not within that virtual time."""
+        end = self.now + seconds
+        for _ in range(MAXIMUM_STEPS):
+            if condition():
+                return
+            if self.step():
+                self.now += 50e-6
+            else:
+                self.now = self._next(end)
+            if self.now >= end:
+                break
+        raise AssertionError(
+            f"not within {seconds} s: {[(n.node_id, n.ring.state, n.ring.members) for n in self.nodes.values()]}"
+        )
+
+    def _next(self, end: float) -> float:
+        deadlines = [node.ring.next_timer() for node in self.nodes.values() if node.alive]
+        return min([end, *(deadline for deadline in deadlines if deadline is not None)])
+
+
+def addresses(listed: dict[int, int]) -> dict[int, str]:
+    """A node list as the ring takes it."""
+    return {node: f"10.0.0.{host}" for node, host in listed.items()}
+
+
+def formed(count: int, settings: dict[str, int] | None = None) -> Cluster:
+    """That many nodes, started and one synchronised ring."""
+    cluster = Cluster(count, settings)
+    cluster.form()
+    return cluster
+
+
+def last_token(cluster: Cluster, receiver: int) -> OrfToken:
+    """The last one that went to a node."""
+    sent = [item for node in cluster.nodes.values() for item in node.sent if item[1] == receiver]
+    tokens = [decode_orf_token(frame) for _, _, frame in sent if classify(frame)[0] is FrameType.ORF_TOKEN]
+    return max(tokens, key=lambda token: token.token_seq)
+
+
+def inject(cluster: Cluster, receiver: int, *frames: OrfToken | Mcast) -> None:
+    """These frames come to one node, from nobody that the cluster knows."""
+    for frame in frames:
+        cluster[receiver].ring.receive(encode(frame), 0, cluster.now)
+    cluster[receiver].act()

@@ -1,0 +1,168 @@
+"""``corosyncctl doctor``: every rule lets a sound host pass, and finds what is wrong with another one."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from corosyncctl.__main__ import main
+from corosyncctl.cluster.snapshot import Link, Node, Snapshot, Votes
+from corosyncctl.diagnose import doctor, facts
+from corosyncctl.diagnose.facts import Bond, Facts, Peer, closed_zone, read_bond
+from corosyncctl.diagnose.rules import RULES, Severity
+from corosyncd.config.problems import Outcome, RingNode
+
+DAY = 86400.0
+NOW = 1_000_000_000.0
+NODES = tuple(Node(number, f"node{number}", True, 1, (Link(0, f"192.0.2.{number}", True),)) for number in (1, 2, 3))
+SNAPSHOT = Snapshot("example", 1, True, 1, 4, Votes(3, 2, 3, None, 0, ()), NODES, 3.65, 100_000, 12)
+ALONE = SNAPSHOT._replace(quorate=False, votes=Votes(1, 2, 3, None, 0, ()), nodes=(NODES[0], NODES[1]._replace(member=False)))
+SOUND = Facts(
+    snapshot=SNAPSHOT,
+    running={"totem.token": 3000, "runtime.config.totem.token": 3650},
+    written={"totem.token": 3000, "system.sched_rr": "yes"},
+    statistics={
+        "stats.totem.pauses": 0,
+        "stats.schedmiss.0.timestamp": int(NOW - 2 * DAY) * 1000,
+        "stats.schedmiss.0.delay": 4000.0,
+    },
+    peers=(Peer("node2", "192.0.2.2", 0.0002), Peer("node3", "192.0.2.3", 0.0003)),
+    bonds=(Bond("bond0", "IEEE 802.3ad Dynamic link aggregation", "fast"), Bond("bond1", "fault-tolerance (active-backup)", "")),
+    real_time=True,
+    now=NOW,
+)
+UDPU = replace(SOUND, transport="udpu", encrypted=False)
+SLOW = (Peer("node2", "192.0.2.2", 0.0002), Peer("node3", "192.0.2.3", 0.012))
+SICK = [
+    ("cluster", replace(SOUND, snapshot=None), Severity.FAIL, "no daemon answers on this host"),
+    ("cluster", replace(SOUND, snapshot=ALONE), Severity.FAIL, "NO QUORUM: 1 vote of 3, 2 needed"),
+    ("cluster", replace(SOUND, snapshot=ALONE._replace(quorate=True)), Severity.WARN, "node2 is no member"),
+    ("configuration", replace(SOUND, errors=("a.yaml:4: totem.token: no", "b")), Severity.FAIL, "totem.token: no (and 1 more)"),
+    ("configuration", replace(SOUND, warnings=("a.yaml:4: totem.tokn: unknown",)), Severity.WARN, "unknown"),
+    (
+        "configuration",
+        replace(SOUND, written={"totem.token": 1000}),
+        Severity.WARN,
+        "runs with totem.token 3000, the file has 1000",
+    ),
+    ("configuration", replace(SOUND, written={}), Severity.WARN, "the daemon runs with totem.token 3000, the file has unset"),
+    ("timeouts", replace(SOUND, token=23.0, consensus=27.6, fencing_watchdog=True), Severity.FAIL, "for 50.6 s; the HA watchdog"),
+    ("timeouts", replace(SOUND, token=23.0, consensus=27.6), Severity.WARN, "stops the cluster for 50.6 s"),
+    ("token", replace(SOUND, token=0.5), Severity.WARN, "the token timeout is 500 ms"),
+    ("consensus", replace(SOUND, consensus=3.65), Severity.WARN, "1.0 times the token timeout"),
+    ("network", replace(SOUND, peers=SLOW, node_count=4), Severity.FAIL, "round trip 12.00 ms at most (node3)"),
+    ("network", replace(SOUND, peers=SLOW), Severity.WARN, "round trip 12.00 ms at most (node3)"),
+    ("network", replace(SOUND, unplugged=("eth0",)), Severity.FAIL, "eth0 has no link"),
+    ("network", replace(SOUND, peers=None), Severity.SKIP, "this host has no ping"),
+    ("network", replace(SOUND, peers=(Peer("node2", "192.0.2.2", None),)), Severity.SKIP, "no answer to ping from node2"),
+    ("path-mtu", replace(UDPU, peers=(Peer("node2", "192.0.2.2", 0.001, False),)), Severity.FAIL, "do not reach node2"),
+    ("bonds", replace(SOUND, bonds=(Bond("bond0", "IEEE 802.3ad", "slow"),)), Severity.WARN, "bond0: LACP rate is slow"),
+    ("bonds", replace(SOUND, bonds=(Bond("bond0", "load balancing (round-robin)", ""),)), Severity.WARN, "round-robin"),
+    ("clock", replace(SOUND, clock_kept=False), Severity.WARN, "nothing keeps this host's clock right"),
+    ("firewall", replace(SOUND, statistics={"stats.srp.firewall_enabled_or_nic_failure": 1}), Severity.FAIL, "in vain"),
+    ("firewall", replace(SOUND, closed_zone="public"), Severity.WARN, "firewalld's zone public"),
+    ("memory", replace(SOUND, shared_memory=31 << 20), Severity.FAIL, "31 MiB"),
+    ("memory", replace(SOUND, shared_memory=63 << 20), Severity.WARN, "63 MiB"),
+    ("disk", replace(SOUND, disk=2 << 20), Severity.WARN, "2 MiB are free"),
+    ("disk", replace(SOUND, disk=0), Severity.FAIL, "0 MiB are free"),
+    ("priority", replace(SOUND, real_time=False), Severity.WARN, "the daemon was refused real time"),
+    ("priority", replace(SOUND, real_time=False, written={}, statistics={"stats.srp.mcast_tx": 1}), Severity.WARN, "refused"),
+    ("pauses", replace(SOUND, now=NOW - 1.5 * DAY), Severity.WARN, "not scheduled 1 times in 24 h, for 4.0 s at most"),
+    ("losses", replace(SOUND, snapshot=SNAPSHOT._replace(frames_resent=1001)), Severity.WARN, "1,001 of 100,000 frames"),
+    ("encryption", UDPU, Severity.WARN, "the ring's packets are not encrypted (udpu)"),
+]
+BOND = """\
+Ethernet Channel Bonding Driver: v5.10.0
+
+Bonding Mode: IEEE 802.3ad Dynamic link aggregation
+MII Status: up
+
+802.3ad info
+LACP rate: slow
+"""
+FIREWALLD = """\
+#!/bin/sh
+case "$*" in
+    --state) ;;
+    --get-zone-of-interface=eth0) echo lan ;;
+    --get-zone-of-interface=*) exit 2 ;;
+    --get-default-zone) echo public ;;
+    "--zone=lan --query-port=5405/udp") ;;
+    *--get-target) echo default ;;
+    *) exit 1 ;;
+esac
+"""
+
+
+@pytest.mark.parametrize("name", RULES)
+def test_a_sound_host_passes_and_each_rule_has_a_host_that_does_not(name: str) -> None:
+    finding = RULES[name].check(SOUND)
+    assert (finding.severity, finding.next_step) == (Severity.PASS, "")
+    assert any(rule == name and severity >= Severity.WARN for rule, _, severity, _ in SICK)
+
+
+@pytest.mark.parametrize(("name", "sick", "severity", "text"), SICK, ids=lambda value: value if isinstance(value, str) else "")
+def test_a_rule_finds_what_is_wrong(name: str, sick: Facts, severity: Severity, text: str) -> None:
+    finding = RULES[name].check(sick)
+    assert finding.severity is severity
+    assert text in finding.measured
+    assert finding.next_step or severity is Severity.SKIP
+
+
+@pytest.mark.parametrize(("found", "status"), [(SOUND, 0), (UDPU, 1), (replace(SOUND, snapshot=ALONE), 2)])
+def test_the_exit_status_is_that_of_the_worst_finding(found: Facts, status: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(doctor, "gather", lambda _path: found)
+    assert main(["doctor"]) == status
+
+
+def test_without_a_daemon_the_host_is_examined_and_the_status_is_3(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setattr(doctor, "gather", lambda _path: replace(UDPU, snapshot=None, running={}, statistics={}))
+    assert main(["doctor", "--json"]) == 3
+    findings = {each["rule"]: each for each in json.loads(capsys.readouterr().out)["findings"]}
+    assert findings["cluster"]["next_step"].startswith("Start it: systemctl start corosync")
+    assert (findings["memory"]["severity"], findings["pauses"]["severity"]) == ("pass", "skip")
+    assert all(each["limit"] and each["source"] for each in findings.values())
+
+
+def test_a_rule_gives_its_reasons(capsys: pytest.CaptureFixture[str]) -> None:
+    assert main(["doctor", "timeouts"]) == 0
+    text = capsys.readouterr().out
+    assert "a watchdog" in text
+    assert "Limit:   warning above 30 s, failure from 50 s where Proxmox HA is active" in text
+
+
+def test_a_bond_is_read_from_the_kernel() -> None:
+    assert read_bond("bond0", BOND) == Bond("bond0", "IEEE 802.3ad Dynamic link aggregation", "slow")
+
+
+def test_firewalld_is_asked_for_the_zone_of_the_rings_interface(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    program = tmp_path / "firewall-cmd"
+    program.write_text(FIREWALLD)
+    program.chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
+    assert closed_zone(["eth0"], 5405) == ""
+    assert closed_zone(["eth0"], 6000) == "lan"
+    assert closed_zone(["eth0", "eth1"], 5405) == "public"
+
+
+def test_ping_gives_the_shortest_round_trip_and_whether_long_datagrams_pass(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    program = tmp_path / "ping"
+    summary = "rtt min/avg/max/mdev = 0.412/0.597/0.800/0.100 ms"
+    program.write_text(f'#!/bin/sh\ncase "$*" in *do*.2|*.3) exit 1 ;; *) echo "{summary}" ;; esac\n')
+    program.chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
+    monkeypatch.setattr(facts, "PINGS_AT_ONCE", 1)
+    nodes = [RingNode(number - 1, number, f"node{number}", {0: f"192.0.2.{number}"}) for number in (1, 2, 3, 4)]
+    loaded = Outcome(local=nodes[0], nodes=nodes, settings={"knet": None, "totem": {}})
+    assert facts.ping(loaded) == (
+        Peer("node2", "192.0.2.2", pytest.approx(0.000412), False),
+        Peer("node3", "192.0.2.3", None, None),
+        Peer("node4", "192.0.2.4", pytest.approx(0.000412), True),
+    )

@@ -1,0 +1,183 @@
+"""How ``corosyncctl explain`` puts a cause into words. Which cause it finds: tests/simulation/test_explained_runs.py."""
+
+from __future__ import annotations
+
+from datetime import datetime, timedelta
+from string import Formatter
+
+import pytest
+
+from corosyncctl.cluster.snapshot import Link, Node, Snapshot
+from corosyncctl.diagnose.causes import Cause, Confidence, Explanation, why_down, why_left
+from corosyncctl.diagnose.events import Event, event, parse
+from corosyncctl.diagnose.explain import WORDS, Case, in_words, links_down, subjects, together, why
+
+BEGINNING = datetime(2026, 3, 1, 10, 0, 0).astimezone()
+NAMES = {1: "node1", 2: "node2", 3: "node3"}
+
+
+def line(seconds: float, text: str, subsystem: str = "TOTEM") -> Event:
+    return event(BEGINNING + timedelta(seconds=seconds), subsystem, "notice", text, "one boot")
+
+
+def test_every_cause_has_words_that_can_be_filled_in() -> None:
+    assert set(WORDS) == set(Cause) - {Cause.UNKNOWN}
+    fields = {name for words in WORDS.values() for text in words for _, name, _, _ in Formatter().parse(text) if name}
+    assert fields == {"culprits", "detail"}
+
+
+def test_a_cause_with_its_confidence_evidence_and_next_step() -> None:
+    records = {
+        1: [
+            line(0, "A new membership (1.9) was formed. Members joined: 1 2 3"),
+            line(9, "Node 3 was shut down by sysadmin", "CFG"),
+        ],
+    }
+    records[1].append(line(9.1, "A new membership (1.d) was formed. Members left: 3"))
+    text = in_words(Case(1, NAMES, None, records), [why_left(records, 1, 3)])
+    assert text == (
+        "node3 left at 2026-03-01 10:00:09: it was stopped in order.\n"
+        "This is likely, not certain: there is no record of node2 and node3 here; add --ssh, or --record node3=FILE.\n"
+        "\n"
+        "node1  03-01 10:00:09.0  left         3 was shut down by sysadmin\n"
+        "node1  03-01 10:00:09.1  ring 1.d     Members left: 3\n"
+        "\n"
+        "Next: when it is to come back, start it there: systemctl start corosync."
+    )
+    asked = in_words(Case(1, NAMES, None, records, asked=True), [why_left(records, 1, 3)])
+    assert "no record of node2 and node3 here; add --record node3=FILE." in asked
+
+
+def test_a_node_that_loses_all_others_at_once_looks_at_itself_first() -> None:
+    records = {
+        1: [line(0, "A new membership (1.9) was formed. Members joined: 1 2 3"), line(8, "Token has not been received in 750 ms")]
+    }
+    records[1] += [
+        line(9, "A new membership (1.d) was formed. Members left: 2 3"),
+        line(9, "Failed to receive the leave message. failed: 2 3"),
+    ]
+    text = in_words(Case(1, NAMES, None, records), [why_left(records, 1, node) for node in (2, 3)])
+    assert text.startswith("node2 and node3 left at ")
+    assert "Next: check the network of node1 itself first" in text
+
+
+def test_an_order_to_end_explains_the_closed_port_that_was_noticed_before_it() -> None:
+    records = {
+        1: [
+            line(0, "A new membership (1.9) was formed. Members joined: 1 2 3"),
+            line(
+                9, "A processor failed, forming new configuration: the host of node 3 says that the port of its ring is closed."
+            ),
+            line(9.1, "Node 2 ends the daemon of node 3: dlm", "CFG"),
+            line(9.1, "A new membership (1.d) was formed. Members left: 3"),
+            line(9.1, "Failed to receive the leave message. failed: 3"),
+        ],
+    }
+    found = why_left(records, 1, 3)
+    assert (found.cause, found.culprits, found.detail) == (Cause.KILLED, (2,), "dlm")
+
+
+def test_a_node_that_did_not_run_for_long_is_the_one_that_left() -> None:
+    pause = "Process pause detected for 39962 ms, flushing membership messages: beyond the token timeout (3650 ms)"
+    back = "A new membership (1.d) was formed. Members joined: 1 2 left: 1 2"
+    records = {3: [line(0, "A new membership (1.9) was formed. Members joined: 1 2 3"), line(40, pause), line(41.3, back)]}
+    found = why_left(records, 3, 1)
+    assert (found.cause, found.culprits) == (Cause.NOT_SCHEDULED, (3,))
+
+
+def test_a_record_without_a_departure_says_so() -> None:
+    records = {1: [line(0, "A new membership (1.9) was formed. Members joined: 1 2 3")]}
+    found = why_left(records, 1, 3)
+    assert found == Explanation(3, Cause.UNKNOWN, Confidence.UNKNOWN)
+    assert in_words(Case(1, NAMES, None, records), [found]).startswith(
+        "node3: no record tells of a departure since the record begins"
+    )
+
+
+START = "Corosync Cluster Engine 3.1.7 starting up"
+ALL = "A new membership (1.9) was formed. Members joined: 1 2 3"
+UNREADABLE = "packets from node {} (10.0.0.1) cannot be read: it has another key, cipher or hash, or does not encrypt"
+
+
+def snapshot(*members: int) -> Snapshot:
+    nodes = tuple(Node(node, name, node in members, 1, ()) for node, name in NAMES.items())
+    return Snapshot("test", 2, True, 1, 9, None, nodes, 1.0, None, None)
+
+
+def test_a_node_that_was_back_is_not_missing_for_the_old_reason() -> None:
+    """Node 2 lost node 3 and had it back; then node 2 was started again, and has not met it."""
+    records = {2: [line(0, ALL), line(9, "A new membership (1.d) was formed. Members left: 3")]}
+    records[2] += [line(12, "A new membership (1.11) was formed. Members joined: 3"), line(20, START)]
+    case = Case(2, NAMES, snapshot(1, 2), records)
+    found = why_left(records, 2, 3)
+    assert found.cause is Cause.UNKNOWN
+    assert in_words(case, [found]).startswith("node3 has not been a member since this node started (2026-03-01 10:00:20).")
+    records[2] += [line(21, UNREADABLE.format(1)), line(22, UNREADABLE.format(3))]
+    others = [why_left(records, 2, node) for node in (1, 3)]
+    assert together(others[0]) == together(others[1])
+    assert in_words(case, others).startswith("node1 and node3 left at 2026-03-01 10:00:21: packets cannot be read, since the key")
+
+
+def test_another_key_explains_nothing_once_both_nodes_were_in_one_ring() -> None:
+    records = {1: [line(0, START), line(1, UNREADABLE.format(2)), line(5, ALL), line(9, "Killed by node 1 : sick", "CFG")]}
+    assert why_left(records, 1, 1).cause is Cause.KILLED
+
+
+def test_a_node_whose_daemon_does_not_run_looks_at_its_own_record() -> None:
+    records = {3: [line(0, START), line(1, ALL)]}
+    assert subjects(Case(3, NAMES, None, records), "") == [3]
+    now = BEGINNING + timedelta(seconds=60)
+    found = why_down(records[3], 3, "one boot", now)
+    assert found is not None
+    assert (found.cause, found.since, found.at) == (Cause.DAEMON_FAILED, records[3][-1].time, now)
+    restarted = why_down(records[3], 3, "another boot", now)
+    assert restarted is not None
+    assert restarted.cause is Cause.HOST_FAILED
+    assert in_words(Case(3, NAMES, None, records), [found]).startswith("node3 left between 2026-03-01 10:00:01 and ")
+    records[3].append(line(2, "Corosync Cluster Engine exiting normally"))
+    assert why_down(records[3], 3, "one boot", now) is None
+
+
+def test_a_node_whose_packets_name_another_id_has_another_node_list() -> None:
+    text = "packets from 10.0.0.3 name node 4, which the node list does not have at that address: compare the node lists"
+    records = {1: [line(0, START), line(1, "A new membership (1.9) was formed. Members joined: 1 2"), line(5, text)]}
+    nodes = tuple(Node(node, name, node != 3, 1, (Link(0, f"10.0.0.{node}", connected=False),)) for node, name in NAMES.items())
+    case = Case(1, NAMES, Snapshot("test", 1, True, 1, 9, None, nodes, 1.0, None, None), records)
+    assert why(case, 3).cause is Cause.NODE_LIST
+    assert why(case, 2).cause is Cause.UNKNOWN
+
+
+def test_a_node_that_was_taken_out_of_the_configuration_is_not_explained() -> None:
+    records = {1: [line(0, ALL), line(9, "A new membership (1.d) was formed. Members left: 3")]}
+    assert subjects(Case(1, NAMES, snapshot(1, 2, 3), records), "") == [3]
+    assert subjects(Case(1, {1: "node1", 2: "node2"}, snapshot(1, 2, 3), records), "") == []
+
+
+def test_a_node_that_crashed_and_runs_again_is_the_one_that_left_last() -> None:
+    records = {3: [line(0, START), line(1, ALL), line(60, START), line(62, ALL.replace("1.9", "1.d"))]}
+    assert subjects(Case(3, NAMES, snapshot(1, 2, 3), records), "") == [3]
+    found = why_left(records, 3, 3)
+    assert (found.cause, found.since, found.at) == (Cause.DAEMON_FAILED, records[3][1].time, records[3][2].time)
+
+
+@pytest.mark.parametrize(
+    ("texts", "expected"),
+    [
+        (["link 1 to node 3 (node3) (10.1.0.3) is down: no answer for 1.8 s"], ["node2 does not reach node3 on link 1 since "]),
+        (["link: host: 3 link: 1 is down"], ["node2 does not reach node3 on link 1 since "]),
+        (["link: host: 3 link: 1 is down", "rx: host: 3 link: 1 is up"], []),
+    ],
+)
+def test_links_between_members_that_are_down(texts: list[str], expected: list[str]) -> None:
+    nodes = tuple(Node(node, name, True, 1, (Link(0, f"10.0.0.{node}", connected=True),)) for node, name in NAMES.items())
+    snapshot = Snapshot("test", 1, True, 1, 9, None, nodes, 1.0, None, None)
+    records = {2: [line(place, text, "KNET") for place, text in enumerate(texts)]}
+    case = Case(1, NAMES, snapshot, records)
+    assert subjects(case, "") == []
+    found = list(links_down(case))
+    assert [text[: len(start)] for text, start in zip(found, expected, strict=True)] == expected
+
+
+def test_events_as_json_are_a_record_again() -> None:
+    events = [line(0, "Corosync Cluster Engine 3.1.7 starting up", "MAIN"), line(1, "Killed by node 1 : sick", "CFG")]
+    assert list(parse(each.as_json() for each in events)) == events

@@ -1,0 +1,75 @@
+"""What ``corosyncctl install`` puts in place, leaves alone, and takes away again."""
+
+from __future__ import annotations
+
+import os
+import sys
+from pathlib import Path
+
+import pytest
+
+from corosyncctl.__main__ import main
+from corosyncctl.commands.install import COMMANDS, Item, package_of
+from corosyncctl.commands.manual import page
+
+
+def test_everything_is_put_in_place_and_removed_again(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    install = ["install", "--root", str(tmp_path), "--yes"]
+    assert main(install) == 0
+    unit = (tmp_path / "usr/lib/systemd/system/corosync.service").read_text()
+    assert f"ExecStart={sys.prefix}/bin/corosyncd -f $COROSYNC_OPTIONS\n" in unit
+    assert {path.name for path in (tmp_path / "usr/sbin").iterdir()} == set(COMMANDS)
+    assert "corosyncctl quorum" in (tmp_path / "usr/share/man/man8/corosyncctl.8").read_text()
+    assert main(install) == 0  # again, over itself
+    assert "keep" not in capsys.readouterr().out
+    assert main([*install, "--remove"]) == 0
+    assert [path for path in tmp_path.rglob("*") if not path.is_dir()] == []
+
+
+def test_what_others_have_made_stays(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    theirs = tmp_path / "usr/sbin/corosync-cfgtool"
+    theirs.parent.mkdir(parents=True)
+    theirs.write_text("#!/bin/sh\n")
+    for remove in ([], ["--remove"]):
+        assert main(["install", "--root", str(tmp_path), "--yes", *remove]) == 0
+    assert theirs.read_text() == "#!/bin/sh\n"
+    assert f"keep    {theirs}  (somebody else made it)" in capsys.readouterr().out
+
+
+def test_nothing_is_done_without_a_yes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("builtins.input", lambda _question: "")
+    assert main(["install", "--root", str(tmp_path)]) == 1
+    assert list(tmp_path.iterdir()) == []
+
+
+def test_a_link_to_an_older_environment_is_replaced(tmp_path: Path) -> None:
+    link = tmp_path / "corosyncctl"
+    link.symlink_to("/opt/old/bin/corosyncctl")
+    item = Item(link, Path("/opt/new/bin/corosyncctl"))
+    assert item.is_ours()
+    item.put()
+    assert link.readlink() == Path("/opt/new/bin/corosyncctl")
+
+
+def test_the_script_for_openrc_can_be_executed(tmp_path: Path) -> None:
+    assert main(["install", "--root", str(tmp_path), "--openrc", "--yes"]) == 0
+    assert os.access(tmp_path / "etc/init.d/corosync", os.X_OK)
+
+
+def test_a_file_that_no_package_owns(tmp_path: Path) -> None:
+    (tmp_path / "mine").touch()
+    assert package_of(tmp_path / "mine") is None
+    assert package_of(tmp_path / "none") is None
+
+
+def test_a_page_that_a_package_has_compressed_belongs_to_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    program = tmp_path / "dpkg-query"
+    program.write_text('#!/bin/sh\necho "corosync: $2"\n')
+    program.chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
+    (tmp_path / "corosync.8.gz").touch()
+    assert package_of(tmp_path / "corosync.8") == "corosync"
+
+
+def test_text_that_roff_would_take_for_a_request_or_an_escape_is_shown_as_it_is() -> None:
+    assert page("x", 8, "does x", {"SYNOPSIS": ".conf\n'a' \\n -h\n"}).endswith(".nf\n\\&.conf\n\\&'a' \\en \\-h\n.fi\n")

@@ -1,0 +1,233 @@
+"""Real rings whose frames are sealed by real links, while the key changes: nobody may become unreadable."""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+import math
+import os
+import random
+from collections.abc import Callable
+from typing import cast
+
+import pytest
+
+from coroipc.layouts import encode
+from corosyncd.daemon.runtime.key_change import Encryption, KeyChange
+from corosyncd.engines.cfg.wire import Function, Reload
+from tests.support import knet_network
+from tests.support.totem_cluster import Cluster
+
+ROUND = 0.0002
+"""Seconds that a frame takes to the next node."""
+
+IN_CLEAR = b"\x01\x00\x00"
+"""How a packet of data begins: version, type, and the upper half of a small host id."""
+
+
+def encryption(name: str) -> Encryption:
+    return Encryption("none", "none", b"") if name == "clear" else Encryption("aes256", "sha256", name.encode().ljust(128, b"."))
+
+
+class Clock:
+    """What KeyChange needs of a loop, on the cluster's time."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self._cluster = cluster
+        self._due: list[tuple[float, int, Callable[[], None]]] = []
+        self._count = itertools.count()
+
+    def time(self) -> float:
+        return self._cluster.now
+
+    def call_later(self, delay: float, call: Callable[..., None], *arguments: object) -> None:
+        self._due.append((self.time() + delay, next(self._count), lambda: call(*arguments)))
+
+    @property
+    def next(self) -> float:
+        return min((at for at, _number, _call in self._due), default=math.inf)
+
+    def run_due(self) -> None:
+        due = sorted(item for item in self._due if item[0] <= self.time())
+        self._due = [item for item in self._due if item[0] > self.time()]
+        for _at, _number, call in due:
+            call()
+
+
+class Member:
+    """A node, and the process that reads its file: ``delay`` tells how long each reading takes."""
+
+    def __init__(self, encrypted: EncryptedCluster, node_id: int) -> None:
+        self.node = encrypted.cluster[node_id]
+        self.knet = encrypted.links.nodes[node_id]
+        self.log: list[str] = []
+        loop = cast(asyncio.AbstractEventLoop, encrypted.clock)
+        self.change = KeyChange(
+            loop, self.node.ring, self.knet, encryption("old"), lambda _who, _level, text: self.log.append(text)
+        )
+        self.file = "old"
+        self.delay: Callable[[], float] = lambda: 0.1
+        self._clock = encrypted.clock
+        self._seen = 0
+        self._wanted = False
+        self._reading = False
+
+    def attend(self) -> None:
+        """Tell the change of what was delivered since the last call."""
+        messages = self.node.messages
+        for source, body in messages[self._seen :]:
+            function = int.from_bytes(body[:2], "little")
+            self.change.delivered(source, function, body)
+            self._wanted |= function == Function.RELOAD_CONFIG
+        self._seen = len(messages)
+        if self._wanted and not self._reading:
+            self._wanted, self._reading = False, True
+            self.change.reading_begins()
+            self._clock.call_later(self.delay(), self._read, self.file)
+
+    def _read(self, content: str) -> None:
+        self._reading = False
+        self.change.file_read(encryption(content))
+        self.node.act()
+
+
+class EncryptedCluster:
+    """Rings whose frames arrive where the receiver's keys open what the sender's seals."""
+
+    def __init__(self, count: int = 3, settings: dict[str, int] | None = None) -> None:
+        self.cluster = Cluster(count, settings)
+        self.clock = Clock(self.cluster)
+        self.links = knet_network.Network(count, keys={node: encryption("old").crypto(os.urandom) for node in self.cluster.nodes})
+        self.links.run(2.0)
+        self.loses: Callable[[], bool] = lambda: False
+        self.cluster.passes = self._passes
+        self.members = {node: Member(self, node) for node in self.cluster.nodes}
+        self.cluster.form()
+
+    def _passes(self, sender: int, receiver: int, frame: bytes) -> bool:
+        if self.loses():
+            return False
+        source = self.links.nodes[sender]
+        source.send([frame])
+        datagrams, source.datagrams = source.datagrams, []
+        received = [
+            self.links.nodes[receiver].receive(packets, knet_network.address(0, sender), self.links.now)
+            for _link, address, packets in datagrams
+            if address == knet_network.address(0, receiver)
+        ]
+        return any(received)
+
+    def write(self, name: str, nodes: tuple[int, ...] = ()) -> None:
+        for node in nodes or self.members:
+            self.members[node].file = name
+
+    def reload(self, node: int = 1) -> None:
+        self.cluster[node].send(encode(Reload(node, 0)))
+
+    def run_until(self, condition: Callable[[], bool], seconds: float = 60.0) -> None:
+        end = self.cluster.now + seconds
+        while not condition():
+            assert self.cluster.now < end, [(member.log, member.node.ring.members) for member in self.members.values()]
+            for member in self.members.values():
+                member.attend()
+            self.clock.run_due()
+            self.cluster.now = self.cluster.now + ROUND if self.cluster.step() else self._next(end)
+
+    def _next(self, end: float) -> float:
+        deadlines = [member.node.ring.next_timer() for member in self.members.values()]
+        return min([end, self.clock.next, *(deadline for deadline in deadlines if deadline is not None)])
+
+    def run(self, seconds: float) -> None:
+        end = self.cluster.now + seconds
+        self.run_until(lambda: self.cluster.now >= end, seconds + 1)
+
+    def speaks(self, name: str) -> bool:
+        """Whether every node seals with that key, and opens nothing else."""
+        probe = encryption(name).crypto(os.urandom)
+        for knet in self.links.nodes.values():
+            knet.send([knet_network.frame(b"probe")])
+            ((_link, _address, packets), *_), knet.datagrams = knet.datagrams, []
+            if not packets[0].startswith(IN_CLEAR) if probe is None else probe.open(packets) == [None]:
+                return False
+        return all(member.change.complete for member in self.members.values())
+
+
+def test_a_ring_changes_its_key_without_a_new_membership() -> None:
+    ring = EncryptedCluster()
+    configurations = len(ring.cluster[1].configurations)
+    for name in ("new", "clear", "another", "old"):
+        ring.write(name)
+        ring.reload()
+        ring.run_until(lambda name=name: ring.speaks(name))  # type: ignore[misc]
+    assert [len(member.node.configurations) for member in ring.members.values()] == [configurations] * 3
+    assert ring.members[2].log == ["the ring's packets are sealed with the new key and settings of encryption"] * 4
+
+
+def test_a_file_that_is_read_late_holds_the_change_up_and_nobody_is_cut_off() -> None:
+    """The token waits for the reader, but not for ever."""
+    ring = EncryptedCluster()
+    installed = len(ring.cluster[1].configurations)
+    ring.members[3].delay = lambda: 10.0
+    ring.write("new")
+    ring.reload()
+    ring.run(5.0)
+    assert not any(member.knet.key for member in ring.members.values())
+    ring.cluster[2].send(b"still with the old key")
+    ring.run(1.0)
+    assert ring.cluster[3].messages[-1] == (2, b"still with the old key")
+    ring.run_until(lambda: ring.speaks("new"))
+    assert len(ring.cluster[1].configurations) == installed
+
+
+def test_a_node_with_another_file_holds_the_change_up_and_the_log_names_it() -> None:
+    ring = EncryptedCluster()
+    installed = len(ring.cluster[1].configurations)
+    ring.write("new", (1, 2))
+    ring.reload()
+    ring.run(20.0)
+    (line,) = ring.members[1].log
+    assert "stays with its old key until all members have read the new one, which node 3 did not" in line
+    assert ring.members[3].log == []
+    ring.write("new", (3,))
+    ring.reload(2)
+    ring.run_until(lambda: ring.speaks("new"))
+    ring.write("a third", (1, 2))
+    ring.reload()
+    ring.run(5.0)
+    ring.write("new", (1, 2))  # The operator thinks better of it.
+    ring.reload()
+    ring.run_until(lambda: ring.speaks("new"))
+    assert len(ring.cluster[1].configurations) == installed
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_changes_in_immediate_succession_end_with_the_last_key_on_one_ring(seed: int) -> None:
+    """Files are written while others are read, so that nodes may have read different ones."""
+    rng = random.Random(seed)
+    ring = EncryptedCluster()
+    installed = len(ring.cluster[1].configurations)
+    for member in ring.members.values():
+        member.delay = lambda: rng.choice((0.001, 0.05, 0.3, 3.0))
+    names = [rng.choice(("old", "new", "a third", "clear")) for _ in range(rng.randint(2, 5))]
+    for name in names:
+        for node in rng.sample((1, 2, 3), 3):
+            ring.write(name, (node,))
+            ring.run(rng.choice((0.0, 0.001, 0.02)))
+        ring.reload(rng.choice((1, 2, 3)))
+        ring.run(rng.choice((0.0, 0.0, 0.001, 0.1, 1.0)))
+    ring.run_until(lambda: ring.speaks(names[-1]))
+    assert len(ring.cluster[1].configurations) == installed
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_a_change_on_a_network_that_loses_frames_ends_on_one_ring(seed: int) -> None:
+    rng = random.Random(seed)
+    ring = EncryptedCluster()
+    ring.loses = lambda: rng.random() < 0.1
+    for member in ring.members.values():
+        member.delay = lambda: rng.choice((0.05, 0.3, 3.0))
+    for name in ("new", "a third"):
+        ring.write(name)
+        ring.reload(rng.choice((1, 2, 3)))
+        ring.run(rng.choice((0.1, 1.0)))
+    ring.run_until(lambda: ring.speaks("a third") and ring.cluster.formed((1, 2, 3)), 300.0)

@@ -1,0 +1,130 @@
+"""The executive's driver: what becomes of the node when a step fails."""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+import math
+import socket
+import time
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from corosyncd.daemon.runtime.node import EXIT_FAILED, FEW_FRAMES, Node
+from corosyncd.totem.config import derive
+from corosyncd.totem.events import Deliver, Multicast, Unicast
+from corosyncd.totem.ring import Ring
+from corosyncd.transport.datagrams import Counters
+
+pytestmark = pytest.mark.pure
+
+
+class FailingExecutive:
+    """Does nothing until its timer comes, and then something that it should not."""
+
+    def __init__(self) -> None:
+        self.engines: dict[str, Any] = {}
+        self.due = time.monotonic()
+        self.failures = 0
+
+    def start(self, now: float) -> None:
+        pass
+
+    def ring_advanced(self, now: float) -> None:
+        pass
+
+    def actions(self) -> list[Any]:
+        return []
+
+    def next_timer(self) -> float:
+        return self.due
+
+    def handle_timer(self, now: float) -> None:
+        self.failures += 1
+        raise RuntimeError("the executive has lost a step")
+
+
+def test_a_step_that_fails_ends_the_node_with_the_reason_in_the_log() -> None:
+    loop = asyncio.new_event_loop()
+    quiet, other_end = socket.socketpair()
+    executive, lines = FailingExecutive(), []
+    silent = SimpleNamespace(
+        counters=SimpleNamespace(foreign_source=0, send_unreachable=0),
+        node_ids={1},
+        port=5405,
+        group="",
+        fileno=quiet.fileno,
+        start=lambda *_: None,
+        watch=lambda *_: None,
+        flush=lambda: None,
+        send=lambda *_: None,
+        timer_came=lambda *_: None,
+        next_timer=math.inf,
+        notices=list,
+    )
+    parts = SimpleNamespace(
+        ring=Ring(1, derive({}, 1), 0, loop.time()),
+        executive=executive,
+        transport=silent,
+        ring_store=silent,
+        votes_store=None,
+        links=silent,
+        priority=silent,
+        log=lambda subsystem, level, text: lines.append((subsystem, level, text)),
+    )
+    loop.call_later(2, loop.stop)
+    loop.call_soon(loop.call_exception_handler, {"message": "a task was destroyed"})
+    try:
+        assert Node(loop, parts).run() == EXIT_FAILED  # type: ignore[arg-type]
+    finally:
+        gc.unfreeze()
+        gc.enable()
+        loop.close()
+        quiet.close()
+        other_end.close()
+    assert executive.failures == 1
+    complaint, (subsystem, level, text) = lines
+    assert complaint == ("MAIN", "error", "a task was destroyed")
+    assert (subsystem, level) == ("MAIN", "crit")
+    assert "the executive has lost a step" in text
+
+
+@pytest.mark.parametrize(
+    ("frames", "in_sync", "order"),
+    [
+        (FEW_FRAMES, False, ["message", "frames"]),
+        (FEW_FRAMES + 1, False, ["frames", "message"]),
+        (FEW_FRAMES, True, ["frames", "message"]),
+    ],
+)
+def test_own_programs_come_before_a_few_frames_but_never_during_a_synchronisation(
+    frames: int, in_sync: bool, order: list[str]
+) -> None:
+    """The message of a visit waits in the ring until it is asked for deliveries, or for more outputs."""
+    seen: list[str] = []
+    visit: list[Any] = [Multicast([b"frame"] * frames), Unicast(2, b"token")]
+    waiting: list[Any] = [Deliver([])]
+
+    def outputs() -> list[Any]:
+        taken = visit[:] or waiting[:]
+        (visit or waiting).clear()
+        return taken
+
+    def deliveries() -> list[Any]:
+        taken = waiting[:]
+        waiting.clear()
+        return taken
+
+    nothing: Any = SimpleNamespace(
+        counters=Counters(), port=5405, group="", flush=lambda: None, send=lambda *_: seen.append("frames")
+    )
+    executive: Any = SimpleNamespace(
+        sync=SimpleNamespace(in_process=in_sync), engines={}, actions=list, deliver=lambda *_: seen.append("message")
+    )
+    ring: Any = SimpleNamespace(node_id=1, outputs=outputs, deliveries=deliveries, config=derive({}, 2))
+    parts: Any = SimpleNamespace(ring=ring, executive=executive, transport=nothing, links=nothing)
+    loop: Any = SimpleNamespace(time=time.monotonic)
+    assert Node(loop, parts)._process_ring_outputs(0.0)
+    assert seen == order

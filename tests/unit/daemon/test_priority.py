@@ -1,0 +1,104 @@
+"""Claims on the executive's priority in the mode ``auto``."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+import pytest
+
+from corosyncd.daemon.system import process
+from corosyncd.daemon.system.priority import START_SECONDS, URGENT_SECONDS, Priority
+
+
+class Scheduler:
+    """What the kernel was told, and what the log was."""
+
+    def __init__(self, monkeypatch: pytest.MonkeyPatch, *, permitted: bool = True) -> None:
+        self.real_time = False
+        self.log: list[str] = []
+        self.permitted = permitted
+        monkeypatch.setattr(process, "set_realtime", self._raise)
+        monkeypatch.setattr(os, "sched_setscheduler", self._lower)
+
+    def _raise(self, pid: int, below_maximum: int) -> None:
+        if not self.permitted:
+            raise PermissionError(1, "Operation not permitted")
+        self.real_time = True
+
+    def _lower(self, pid: int, policy: int, parameters: os.sched_param) -> None:
+        self.real_time = policy != os.SCHED_OTHER
+
+    def priority(self, move_to_root_cgroup: str = "no") -> Priority:
+        return Priority("auto", None, move_to_root_cgroup, 1.0, lambda subsystem, level, text: self.log.append(text))
+
+
+def test_the_executive_runs_in_real_time_until_some_seconds_after_the_node_is_ready(monkeypatch: pytest.MonkeyPatch) -> None:
+    scheduler = Scheduler(monkeypatch)
+    priority = scheduler.priority()
+    priority.timer_came(0.0, 0.0)
+    priority.timer_came(0.0, 200.0)
+    assert scheduler.real_time, "the start takes as long as it takes"
+    priority.node_ready(200.0)
+    priority.node_ready(210.0)
+    priority.timer_came(0.0, 199.9 + START_SECONDS)
+    assert scheduler.real_time
+    priority.timer_came(0.0, 200.0 + START_SECONDS)
+    assert not scheduler.real_time, "a later round of synchronisation is no start"
+    priority.node_ready(300.0)
+    assert not scheduler.real_time
+    assert scheduler.log == []
+
+
+def test_a_delay_during_the_start_counts_as_any_other(monkeypatch: pytest.MonkeyPatch) -> None:
+    scheduler = Scheduler(monkeypatch)
+    priority = scheduler.priority()
+    priority.timer_came(0.06, 100.0)
+    priority.node_ready(101.0)
+    priority.timer_came(0.0, 99.0 + URGENT_SECONDS)
+    assert scheduler.real_time
+    priority.timer_came(0.0, 100.0 + URGENT_SECONDS)
+    assert not scheduler.real_time
+
+
+def test_the_executive_runs_in_real_time_for_a_while_when_it_is_kept_waiting(monkeypatch: pytest.MonkeyPatch) -> None:
+    scheduler = Scheduler(monkeypatch)
+    priority = scheduler.priority()
+    priority.node_ready(100.0)
+    priority.timer_came(0.0, 100.0 + START_SECONDS)
+    assert not scheduler.real_time
+    priority.timer_came(0.06, 200.0)
+    assert scheduler.real_time
+    assert "kept waiting for 60 ms" in scheduler.log[0]
+    priority.timer_came(0.0, 199.0 + URGENT_SECONDS)
+    assert scheduler.real_time
+    priority.timer_came(0.0, 200.0 + URGENT_SECONDS)
+    assert not scheduler.real_time
+
+
+def test_a_process_that_may_not_run_in_real_time_says_so_once_and_only_when_it_is_kept_waiting(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    scheduler = Scheduler(monkeypatch, permitted=False)
+    priority = scheduler.priority()
+    priority.timer_came(0.0, 100.0)
+    assert scheduler.log == []
+    priority.timer_came(0.06, 101.0)
+    priority.timer_came(0.06, 102.0)
+    assert len(scheduler.log) == 1
+    assert "a busy host can delay the token" in scheduler.log[0]
+
+
+@pytest.mark.parametrize(("files", "written"), [(("cpu/cpu.rt_runtime_us", "cpu/tasks"), "cpu/tasks"), ((), "cgroup.procs")])
+def test_where_a_control_group_may_not_run_in_real_time_the_executive_leaves_it(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path, files: tuple[str, ...], written: str
+) -> None:
+    for file in files:
+        (tmp_path / file).parent.mkdir(exist_ok=True)
+        (tmp_path / file).touch()
+    monkeypatch.setattr(process, "CGROUPS", tmp_path)
+    scheduler = Scheduler(monkeypatch, permitted=False)
+    scheduler.priority()
+    assert not (tmp_path / "cgroup.procs").exists()
+    scheduler.priority("auto")
+    assert (tmp_path / written).read_text() == str(os.getpid())

@@ -1,0 +1,28 @@
+"""What the tutorial and the guides to testing show of programs stands in files that other tests run."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+import pytest
+
+CHECKOUT = Path(__file__).resolve().parents[3]
+
+
+def without_indentation(program: str) -> str:
+    return "".join(line.lstrip(" ") for line in program.splitlines(keepends=True))
+
+
+PAGES = "".join((CHECKOUT / "docs" / name).read_text() for name in ("tutorial.md", "testing_clusters.md"))
+BLOCKS = re.findall(r"```python\n(.*?)```", PAGES, re.DOTALL)
+FILES = (
+    *(CHECKOUT / "docs/tutorial").glob("*.py"),
+    CHECKOUT / "tests/simulation/test_tutorial.py",
+    CHECKOUT / "tests/cluster/test_corosynclab.py",
+)
+
+
+@pytest.mark.parametrize("block", BLOCKS)
+def test_the_pages_quote_their_programs(block: str) -> None:
+    assert any(without_indentation(block) in without_indentation(file.read_text()) for file in FILES)

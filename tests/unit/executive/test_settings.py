@@ -1,0 +1,118 @@
+"""What the executive does about the map: keys that it goes by itself, what engines are told, requests to read the file again."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+from coroipc.errors import Status
+from corosyncd.executive.actions import ReloadConfiguration, SettingsChanged
+from corosyncd.executive.config_map_owner import SNAPSHOT_BYTES
+from corosyncd.icmap.changes import KeyOperation
+from corosyncd.icmap.values import text, uint8, uint32
+from corosyncd.link.messages import ChangeKeys, KeysChanged, KeysConfirmed, KeysResult, Reload, Reloaded
+from tests.support.executive_cluster import ScriptedCluster, ScriptedNode, idle_node
+
+
+def answers(node: ScriptedNode, engine: str) -> list[list[Any]]:
+    return node.engines[engine].received(Reloaded)
+
+
+def readings(node: ScriptedNode) -> int:
+    """How often the file was to be read since the last look."""
+    while node.settle():
+        pass
+    count = sum(isinstance(action, ReloadConfiguration) for action in node.actions)
+    node.actions.clear()
+    return count
+
+
+def ask(node: ScriptedNode, engine: str, tokens: Sequence[int]) -> None:
+    for token in tokens:
+        node.send(node.engines[engine], Reload(token))
+
+
+def test_settings_that_change_in_one_turn_are_applied_once_and_come_without_the_rest_of_the_map() -> None:
+    _cluster, node = idle_node()
+    node.actions.clear()
+    node.executive.keys.publish((f"program.{number}", uint8(1)) for number in range(100))
+    node.executive.keys.publish([("totem.token", text("2000"))])
+    for debug in ("on", "off", "on"):
+        node.send(node.engines["cmap"], ChangeKeys(None, [KeyOperation("set", "logging.debug", text(debug))]))
+    changes = [action for action in node.executive.actions() if isinstance(action, SettingsChanged)]
+    assert changes == [SettingsChanged((("totem.token", text("2000")), ("logging.debug", text("on"))))]
+    node.executive.keys.publish([("program.1", uint8(2))])
+    assert not node.executive.actions()
+
+
+def test_requests_to_read_the_file_again_wait_together_and_are_all_answered() -> None:
+    _cluster, node = idle_node()
+    node.actions.clear()
+    ask(node, "cfg", [1])
+    assert readings(node) == 1
+    ask(node, "cfg", range(2, 100))
+    assert readings(node) == 0
+    node.executive.configuration_read(Status.OK, 0.0)
+    assert readings(node) == 1
+    assert answers(node, "cfg") == [Reloaded(1, Status.OK)]
+    node.executive.configuration_read(Status.INVALID_PARAM, 0.0)
+    assert readings(node) == 0
+    assert answers(node, "cfg")[1:] == [Reloaded(token, Status.INVALID_PARAM) for token in range(2, 100)]
+
+
+def test_the_restarted_engine_of_an_engine_gets_no_answer_to_requests_that_are_not_its_own() -> None:
+    _cluster, node = idle_node()
+    node.actions.clear()
+    ask(node, "cfg", [1])
+    assert readings(node) == 1
+    ask(node, "cfg", [2])
+    node.kill(node.engines["cfg"])
+    assert readings(node) == 0
+    ask(node, "cfg", [3])
+    node.executive.configuration_read(Status.OK, 0.0)
+    assert readings(node) == 1
+    node.executive.configuration_read(Status.OK, 0.0)
+    assert readings(node) == 0
+    assert answers(node, "cfg") == [Reloaded(3, Status.OK)]
+
+
+def test_changes_that_wait_for_confirmations_together_are_all_answered() -> None:
+    cluster, node = idle_node()
+    cmap, votequorum = node.engines["cmap"], node.engines["votequorum"]
+    votequorum.silent = {KeysChanged}
+    for token, votes in ((7, 3), (8, 5)):
+        node.send(cmap, ChangeKeys(token, [KeyOperation("set", "quorum.expected_votes", uint32(votes))]))
+    cluster.settle()
+    for confirm in [message.confirm for message in votequorum.received(KeysChanged) if message.confirm]:
+        node.send(votequorum, KeysConfirmed(confirm))
+    cluster.settle()
+    assert cmap.received(KeysResult) == [KeysResult(7, (1,)), KeysResult(8, (1,))]
+
+
+def test_a_restarted_engine_gets_no_answer_to_a_key_change_of_the_process_before() -> None:
+    cluster = ScriptedCluster()
+    node = cluster.nodes[0]
+    cmap, votequorum = node.engines["cmap"], node.engines["votequorum"]
+    votequorum.silent = {KeysChanged}
+    node.send(cmap, ChangeKeys(7, [KeyOperation("set", "quorum.expected_votes", uint32(3))]))
+    cluster.settle()
+    confirm = next(message.confirm for message in votequorum.received(KeysChanged) if message.confirm)
+    node.kill(cmap)
+    cluster.settle()
+    node.send(votequorum, KeysConfirmed(confirm))
+    cluster.settle()
+    assert not cmap.received(KeysResult)
+
+
+def test_an_engine_gets_a_large_map_whole_in_parts_that_its_link_carries() -> None:
+    cluster, node = idle_node()
+    names = {f"large.{number}" for number in range(60)}
+    node.executive.keys.publish([(name, text("x" * 10_000)) for name in names])
+    cmap = node.engines["cmap"]
+    cluster.settle()
+    cmap.heard.clear()
+    node.kill(cmap)
+    cluster.settle()
+    parts = cmap.received(KeysChanged)
+    assert names <= {change.name for _confirm, changes in parts for change in changes}
+    assert all(sum(len(change.new.data) for change in changes) <= SNAPSHOT_BYTES + 10_000 for _confirm, changes in parts)

@@ -1,0 +1,101 @@
+"""The executive: an orderly stop comes to its end, whatever the engines do, and loses no final message."""
+
+from __future__ import annotations
+
+from corosyncd.executive.actions import Exit, KillEngine
+from corosyncd.executive.supervision import STOP_LIMIT
+from corosyncd.link.messages import Multicast, Stop
+from tests.support.executive_cluster import ScriptedCluster, ScriptedNode, idle_node, let_time_pass
+
+TOKEN_TIMEOUT = 3.65
+"""Of the scripted nodes."""
+
+
+def stopping(silent: str) -> tuple[ScriptedCluster, ScriptedNode]:
+    """The node stops, and one engine does not answer."""
+    cluster, node = idle_node()
+    node.engines[silent].silent = {Stop}
+    node.executive.shutdown("a signal", node.now)
+    cluster.settle()
+    return cluster, node
+
+
+def live(cluster: ScriptedCluster, node: ScriptedNode, seconds: float) -> None:
+    let_time_pass(node, seconds)
+    cluster.settle()
+
+
+def killed(node: ScriptedNode) -> list[str]:
+    return [action.name for action in node.actions if isinstance(action, KillEngine)]
+
+
+def test_an_engine_that_does_not_stop_is_killed_and_the_others_are_still_stopped() -> None:
+    cluster, node = stopping("cfg")
+    live(cluster, node, STOP_LIMIT - 0.1)
+    assert killed(node) == []
+    live(cluster, node, 0.5)
+    assert killed(node) == ["cfg"]
+    assert node.engines["quorum"].received(Stop)
+    live(cluster, node, 5.0)
+    assert node.ring.left
+    assert node.exits() == [Exit(0, "a signal")]
+
+
+def test_an_engine_that_dies_while_it_stops_does_not_delay_the_stop() -> None:
+    cluster, node = stopping("cfg")
+    node.kill(node.engines["cfg"])
+    cluster.settle()
+    live(cluster, node, 0.1)
+    assert node.ring.left
+
+
+def test_a_stopping_engine_keeps_its_full_timeout_when_the_executive_was_paused() -> None:
+    cluster, node = stopping("cfg")
+    node.now += 60.0
+    node.executive.handle_timer(node.now)
+    live(cluster, node, 1.0)
+    assert killed(node) == []
+    live(cluster, node, STOP_LIMIT)
+    assert killed(node) == ["cfg"]
+
+
+def test_final_messages_that_the_ring_does_not_take_delay_the_leave_for_a_token_timeout() -> None:
+    cluster, node = idle_node()
+    node.ring.hold_normal = True
+    cpg = node.engines["cpg"]
+    message = cpg.message(1, b"goodbye")
+    node.send(cpg, Multicast(0, [message]))
+    node.executive.shutdown("a signal", node.now)
+    cluster.settle()
+    node.executive.ring_advanced(node.now)
+    live(cluster, node, TOKEN_TIMEOUT - 0.1)
+    assert not node.ring.left
+    live(cluster, node, 0.2)
+    assert node.ring.left
+
+
+def test_a_node_stays_as_long_as_the_ring_takes_its_final_messages() -> None:
+    cluster, node = idle_node()
+    node.ring.hold_normal = True
+    cpg = node.engines["cpg"]
+    node.send(cpg, Multicast(0, [cpg.message(1, b"goodbye") for _ in range(5)]))
+    node.executive.shutdown("a signal", node.now)
+    cluster.settle()
+    while node.ring.waiting:
+        live(cluster, node, TOKEN_TIMEOUT - 0.1)
+        assert not node.ring.left
+        node.ring.waiting.pop(0)
+        node.executive.ring_advanced(node.now)
+    live(cluster, node, 0.0)
+    assert node.ring.left
+
+
+def test_a_node_without_final_messages_leaves_at_once_and_one_that_does_not_stop_stays() -> None:
+    cluster, node = idle_node()
+    node.executive.ring_advanced(node.now)
+    live(cluster, node, 1.0)
+    assert not node.ring.left
+    node.executive.shutdown("a signal", node.now)
+    cluster.settle()
+    live(cluster, node, 0.0)
+    assert node.ring.left

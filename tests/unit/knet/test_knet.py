@@ -1,0 +1,251 @@
+"""The knet core against itself: links, messages, keys, and paths that lose or swallow packets."""
+
+from __future__ import annotations
+
+import random
+
+import pytest
+from cryptography.hazmat.primitives.ciphers import Cipher
+from cryptography.hazmat.primitives.ciphers.algorithms import AES
+from cryptography.hazmat.primitives.ciphers.modes import CBC
+
+from corosyncd.knet.config import LinkMode
+from corosyncd.knet.crypto import BLOCK, Crypto
+from corosyncd.knet.packets import DATA, PacketType, fragments, read_common, read_data
+from tests.support.knet_network import Network, address, crypto, frame
+
+LARGE = frame(random.Random(1).randbytes(65_000))
+
+
+def test_a_header_is_read_as_its_layout_says() -> None:
+    packet = DATA.pack(1, 2, 0x0304, 0x0506, 7, 8, 9, 10, 11)
+    assert read_common(packet) == (2, 0x0304)
+    assert read_data(packet) == (0x0506, 7, 9, 11)
+
+
+def test_each_salt_is_made_of_random_bytes_of_its_own() -> None:
+    key = bytes(range(128))
+    sender = Crypto("aes256", "sha256", key, random.Random(1).randbytes)
+    sealed = [packet for count in (*[1] * 20, 15, 2, 47, 1) for packet in sender.seal([b"same"] * count)]
+    # Salts would differ even without random bytes, but could be predicted. One decryption of all shows what went into them.
+    decrypt = Cipher(AES(key[:32]), CBC(bytes(BLOCK))).decryptor().update
+    assert len({decrypt(packet[: -sender.overhead.digest])[:BLOCK] for packet in sealed}) == len(sealed)
+    assert sender.open(sealed) == [b"same"] * len(sealed)
+
+
+def test_a_link_carries_messages_after_its_third_answered_ping() -> None:
+    network = Network(nodes=3)
+    network.run(0.3)
+    network.nodes[1].send([frame(b"too early")])
+    network.run(0.6)
+    network.nodes[1].send([frame(b"one"), frame(b"two")])
+    network.run(0.1)
+    assert network.frames == {1: [], 2: [frame(b"one"), frame(b"two")], 3: [frame(b"one"), frame(b"two")]}
+
+
+def test_a_token_goes_to_its_target_alone_and_behind_the_frames() -> None:
+    network = Network(nodes=3)
+    network.run(1.0)
+    network.nodes[1].send([frame(b"mcast")], 3, frame(b"token"))
+    network.run(0.1)
+    assert network.frames == {1: [], 2: [frame(b"mcast")], 3: [frame(b"mcast"), frame(b"token", target=3)]}
+
+
+@pytest.mark.parametrize("key", [None, "secret"])
+def test_the_largest_message_arrives_whole_whatever_the_order_of_its_fragments(key: str | None) -> None:
+    network = Network(keys={node: crypto(key) for node in (1, 2)} if key else None)
+    network.run(2.0)
+    network.nodes[1].send([LARGE])
+    (datagrams,) = network.nodes[1].datagrams
+    assert len(datagrams.packets) == (45 if key is None else 47)
+    random.Random(2).shuffle(datagrams.packets)
+    network.run(0.1)
+    assert network.frames[2] == [LARGE]
+
+
+def test_the_path_mtu_is_found_within_a_second_of_the_link() -> None:
+    network = Network()
+    network.run(2.0)
+    assert [link.path.mtu for host in network.nodes[1].hosts.values() for link in host.links.values()] == [1500]
+
+
+@pytest.mark.parametrize("key", [None, "secret"])
+def test_a_path_that_swallows_large_packets_is_used_with_smaller_ones(key: str | None) -> None:
+    network = Network(keys={node: crypto(key) for node in (1, 2)} if key else None)
+    network.lose = lambda link, sender, receiver, packet: len(packet) + 28 > 1200
+    network.run(30.0)
+    network.nodes[1].send([LARGE])
+    assert 1200 - 16 <= max(map(len, network.nodes[1].datagrams[0].packets)) + 28 + 12 <= 1200 + 12
+    network.run(0.1)
+    assert network.frames[2] == [LARGE]
+    narrow = [notice for notice in network.notices[1] if "larger ones are lost on the way" in notice]
+    assert len(narrow) == 1, network.notices[1]
+
+
+def test_a_path_that_becomes_narrower_is_measured_again() -> None:
+    network = Network()
+    network.run(2.0)
+    network.lose = lambda link, sender, receiver, packet: len(packet) + 28 > 900
+    network.run(60.0)
+    network.nodes[1].send([LARGE])
+    network.run(0.1)
+    assert network.frames[2] == [LARGE]
+
+
+@pytest.mark.parametrize("mode", LinkMode)
+def test_a_ring_of_messages_survives_the_loss_of_any_one_link(mode: LinkMode) -> None:
+    for broken in (0, 1):
+        network = Network(links=2, mode=mode)
+        network.run(15.0)  # A new link is tolerated for longer.
+        network.lose = lambda link, sender, receiver, packet, broken=broken: link == broken  # type: ignore[misc]
+        network.run(1.2)
+        sent = [frame(b"%d" % number) for number in range(20)]
+        network.nodes[1].send(sent)
+        network.run(0.1)
+        assert network.frames[2] == sent
+        assert any(f"link {broken} to node 2" in text and "its other links carry on" in text for text in network.notices[1])
+
+
+def test_a_link_that_is_down_delivers_messages_and_comes_up_by_answered_pings_alone() -> None:
+    network = Network(links=2)
+    network.run(15.0)
+    link = network.nodes[2].hosts[1].links[1]
+    # Node 2 gets no answers on link 1 and gives it up, while node 1 goes on to use it.
+    network.lose = lambda number, sender, receiver, packet: number == 1 and receiver == 2 and packet[1] == PacketType.PONG
+    network.run(1.2)
+    assert not link.connected
+    network.nodes[1].send([frame(b"by link 1")])
+    network.run(0.01)
+    assert network.frames[2] == [frame(b"by link 1")]
+    link.pongs = 1  # one answer got through
+    network.nodes[1].send([frame(b"again")])
+    network.run(0.01)
+    assert network.frames[2] == [frame(b"by link 1"), frame(b"again")]
+    assert not link.connected
+
+
+def test_copies_on_several_links_are_delivered_once() -> None:
+    network = Network(links=3, mode=LinkMode.ACTIVE)
+    network.run(2.0)
+    network.nodes[1].send([frame(b"once"), LARGE])
+    assert len(network.nodes[1].datagrams) == 3
+    network.run(0.1)
+    assert network.frames[2] == [frame(b"once"), LARGE]
+
+
+def test_a_node_that_restarts_is_heard_from_its_first_message_on() -> None:
+    network = Network()
+    network.run(2.0)
+    network.nodes[1].send([frame(b"%d" % number) for number in range(5000)])
+    network.run(1.0)
+    network.nodes[1] = type(network.nodes[1])(network.configs[1], network.now)
+    network.run(2.0)
+    network.frames[2].clear()
+    network.nodes[1].send([frame(b"again")])
+    network.run(0.1)
+    assert network.frames[2] == [frame(b"again")]
+
+
+@pytest.mark.extensive
+def test_a_host_that_gets_no_messages_follows_the_counter_over_its_wrap() -> None:
+    network = Network(nodes=3)
+    network.run(2.0)
+    for _ in range(700):
+        network.nodes[1].send([], 2, frame(b"token"))
+        for _ in range(100):
+            network.nodes[1].send([], 2, frame(b"token"))
+        network.run(0.01)
+    network.nodes[1].send([frame(b"to all")])
+    network.run(0.1)
+    assert network.frames[3] == [frame(b"to all")]
+
+
+@pytest.mark.parametrize(
+    ("keys", "complaint"),
+    [
+        ({1: crypto("one"), 2: crypto("two")}, "has another key, cipher or hash, or does not encrypt"),
+        ({1: crypto("one"), 2: crypto("one", "aes128", "sha1")}, "has another key, cipher or hash, or does not encrypt"),
+        ({1: crypto("one")}, "has another key, cipher or hash, or does not encrypt"),
+    ],
+)
+def test_nodes_that_do_not_agree_on_encryption_stay_apart_and_say_why(keys: dict[int, object], complaint: str) -> None:
+    network = Network(keys=keys)  # type: ignore[arg-type]
+    network.run(5.0)
+    network.nodes[1].send([frame(b"x")])
+    network.nodes[2].send([frame(b"x")])
+    network.run(0.1)
+    assert network.frames == {1: [], 2: []}
+    assert any(complaint in text and "node 2 (10.0.0.2)" in text for text in network.notices[1])
+
+
+@pytest.mark.parametrize("key", [None, "secret"])
+def test_a_message_with_a_members_forged_address_is_dropped_on_an_encrypted_ring(key: str | None) -> None:
+    """The first case shows that the message is a good one, and what a ring without encryption lets in."""
+    network = Network(keys={node: crypto(key) for node in (1, 2)} if key else None)
+    network.run(2.0)
+    forged = frame(b"forged")
+    packets = fragments(forged, 1, 1, payload=1000, to_all=True)
+    received = network.nodes[2].receive(packets, address(0, 1), network.now)
+    assert [message for message, _sender in received] == ([] if key else [forged])
+
+
+def test_a_key_is_changed_without_a_lost_message() -> None:
+    network = Network(nodes=3, keys={node: crypto("old") for node in (1, 2, 3)})
+    network.run(2.0)
+    sent = []
+
+    def say(text: str) -> None:
+        message = frame(text.encode())
+        sent.append(message)
+        network.nodes[1].send([message])
+        network.run(0.01)
+
+    for node in network.nodes:
+        assert network.nodes[node].add_key(crypto("new")) == 1
+        say(f"node {node} reads both")
+    for node in network.nodes:
+        network.nodes[node].use_key(1, network.now)
+        say(f"node {node} writes the new one")
+    for node in network.nodes:
+        network.nodes[node].drop_keys()
+        say(f"node {node} has forgotten the old one")
+    assert network.frames[2] == network.frames[3] == sent
+
+
+def test_each_refusal_is_reported_for_a_host_whose_port_is_closed_on_every_link() -> None:
+    network = Network(links=2)
+    network.run(2.0)
+    node = network.nodes[1]
+    node.port_refused(0, "10.0.0.2", network.now)
+    assert node.refused_hosts == []
+    node.port_refused(1, "10.1.0.2", network.now)
+    node.port_refused(1, "10.1.0.2", network.now)
+    assert node.refused_hosts == [2, 2]
+
+
+def test_a_refused_link_goes_down_unless_its_host_answers_after_all() -> None:
+    for answers in (True, False):
+        network = Network()
+        network.run(2.0)
+        network.lose = lambda link, sender, receiver, packet, answers=answers: not answers  # type: ignore[misc]
+        network.nodes[1].port_refused(0, "10.0.0.2", network.now)
+        network.run(0.9)
+        assert any("its port is closed" in text for text in network.notices[1]) is not answers
+
+
+def test_octets_of_any_kind_do_no_harm() -> None:
+    network = Network(keys={1: crypto("key"), 2: crypto("key")})
+    clear = Network()
+    for each in (network, clear):
+        each.run(2.0)
+        rng = random.Random(3)
+        for _ in range(3000):
+            octets = bytearray(rng.randbytes(rng.randint(0, 60)))
+            octets[:4] = bytes((1, rng.choice((0, 0x81, 0x82, 0x83, 0x84, 7)), 0, 2))[: len(octets)]
+            each.nodes[1].receive([bytes(octets)], "10.0.0.2", each.now)
+        each.nodes[1].datagrams.clear()
+        each.run(2.0)
+        each.frames[1].clear()
+        each.nodes[2].send([frame(b"still here")])
+        each.run(0.1)
+        assert each.frames[1] == [frame(b"still here")]

@@ -1,0 +1,309 @@
+"""Links that are not transitive: what counts as a suspicion by timeout, which node is left out for it, and for how long."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+import pytest
+
+from corosyncd.totem.config import derive
+from corosyncd.totem.connectivity import (
+    FIRST_BACKOFF,
+    LONGEST_BACKOFF,
+    MAXIMUM_RECORDS,
+    RETURNS,
+    BrokenPairs,
+    NodePair,
+    Suspicions,
+)
+from corosyncd.totem.wire import MAXIMUM_NODES, FrameType, encode_memb_join, memb_join, memb_leave
+from tests.support.totem_cluster import Cluster
+
+PARAMETERS = derive({}, 3)
+ROW = 10.0
+ALL = (1, 2, 3)
+
+Step = tuple[float, int, tuple[int, ...], tuple[int, ...]]
+"""Seconds, sender, proc list, failed list of a join that node 2 hears."""
+
+
+def told(steps: list[Step], ring_seq: Callable[[int], int] = lambda step: 8) -> list[int]:
+    """What the last of these joins tells node 2."""
+    suspicions = Suspicions(2)
+    suspected: list[int] = []
+    for number, (time, sender, proc, failed) in enumerate(steps):
+        join = memb_join(sender=sender, ring_seq=ring_seq(number), proc=proc, failed=failed)
+        suspected = suspicions.observe(join, PARAMETERS, time)
+    return suspected
+
+
+WAIT = PARAMETERS.consensus
+BOTH_AGREE: list[Step] = [(0.0, 1, ALL, ()), (0.0, 3, ALL, ()), (0.05, 1, ALL, ()), (0.5, 3, ALL, ())]
+
+CASES: dict[str, tuple[list[Step], list[int]]] = {
+    "1 waited for 3, whom this node heard twice": ([*BOTH_AGREE, (WAIT, 1, ALL, (3,))], [3]),
+    "3 waited for 1": ([*BOTH_AGREE, (0.5, 1, ALL, ()), (WAIT, 3, ALL, (1,))], [1]),
+    "3 was heard once only: the network may have lost it": ([*BOTH_AGREE[:3], (WAIT, 1, ALL, (3,))], []),
+    "3 was heard once, as one of all: it waits for the commit token, and 1 has neither": (
+        [(0.0, 1, ALL, ()), (WAIT / 2, 3, ALL, ()), (WAIT, 1, ALL, (3,))],
+        [3],
+    ),
+    "3 was heard once, and 4 did not agree: 3 would have repeated it": (
+        [(0.0, 1, (1, 2, 3, 4), ()), (WAIT / 2, 3, (1, 2, 3, 4), ()), (WAIT, 1, (1, 2, 3, 4), (3,))],
+        [],
+    ),
+    "3 was heard once, as one of all, before 1 began to wait anew": (
+        [(0.0, 1, (1, 2), ()), (WAIT / 4, 3, ALL, ()), (WAIT / 2, 1, ALL, ()), (WAIT, 1, ALL, (3,))],
+        [],
+    ),
+    "3 is dead: nobody hears it": ([(0.0, 1, ALL, ()), (WAIT, 1, ALL, (3,))], []),
+    "3 fell silent long before the wait began": ([*BOTH_AGREE, (2 * WAIT, 1, ALL, (3,))], []),
+    "3 had other sets": (
+        [(0.0, 1, ALL, ()), (0.0, 3, (2, 3), ()), (0.5, 3, (2, 3), ()), (WAIT, 1, ALL, (3,))],
+        [],
+    ),
+    "1 told nothing before: it comes out of an operational ring": ([*BOTH_AGREE[1::2], (0.6, 1, ALL, (3,))], []),
+    "1 suspects this node as well: it hears nobody": ([*BOTH_AGREE, (WAIT, 1, ALL, (2, 3))], []),
+    "1 answers the suspicion of 3": ([*BOTH_AGREE, (WAIT, 3, ALL, (1,)), (WAIT, 1, ALL, (3,))], []),
+    "4 believes 1, a join interval later": (
+        [
+            *((time, sender, (1, 2, 3, 4), ()) for time in (0.0, 0.5) for sender in (1, 3, 4)),
+            (WAIT, 1, (1, 2, 3, 4), (3,)),
+            (WAIT + PARAMETERS.join, 4, (1, 2, 3, 4), (3,)),
+        ],
+        [],
+    ),
+    "4 waited for 3 as 1 did": (
+        [
+            *((time, sender, (1, 2, 3, 4), ()) for time in (0.0, 0.5) for sender in (1, 3, 4)),
+            (WAIT, 1, (1, 2, 3, 4), (3,)),
+            (WAIT + 0.001, 4, (1, 2, 3, 4), (3,)),
+        ],
+        [3],
+    ),
+}
+
+
+@pytest.mark.parametrize("case", CASES)
+def test_suspicions_by_timeout_are_distinguished_from_other_suspicions(case: str) -> None:
+    steps, suspected = CASES[case]
+    assert told(steps) == suspected
+
+
+def test_a_node_that_gets_a_new_suspicion_sends_no_join_for_one_join_interval() -> None:
+    """A second change of sets within a millisecond must not make it speak at once: others would take it for one more reporter."""
+    cluster = Cluster(3)
+    node, join = cluster[2], cluster.parameters.join
+    cluster.start([2])
+    cluster.run(0.01)
+
+    def hears(sender: int, proc: tuple[int, ...], failed: tuple[int, ...] = ()) -> None:
+        node.inbox.append((sender, encode_memb_join(memb_join(sender=sender, ring_seq=8, proc=proc, failed=failed))))
+        cluster.run(0.001)
+
+    def joins_sent() -> list[float]:
+        return [when for when, _, frame in node.sent if frame[3] == FrameType.MEMB_JOIN]
+
+    for _ in range(3):
+        hears(1, ALL)
+        hears(3, ALL)
+        cluster.run(join)
+    before, suspected_at = joins_sent(), cluster.now
+    hears(1, ALL, (3,))
+    hears(4, (4,))
+    cluster.run(join)
+    assert [round(when - suspected_at, 6) for when in joins_sent()[len(before) :]] == [join]
+
+
+def test_a_leave_is_no_suspicion() -> None:
+    suspicions = Suspicions(2)
+    for time, sender, proc, failed in BOTH_AGREE:
+        suspicions.observe(memb_join(sender=sender, ring_seq=8, proc=proc, failed=failed), PARAMETERS, time)
+    assert suspicions.observe(memb_leave(sender=1, ring_seq=8, proc=(2,), failed=(3, 1)), PARAMETERS, WAIT) == []
+
+
+def test_a_ring_that_failed_to_form_begins_the_reporters_wait_anew() -> None:
+    steps = [*BOTH_AGREE, (1.0, 1, ALL, ()), (WAIT, 1, ALL, (3,))]
+    assert told(steps) == [3]
+    assert told(steps, lambda step: 12 if step >= len(BOTH_AGREE) else 8) == []
+
+
+def test_joins_from_before_the_last_configuration_are_forgotten() -> None:
+    suspicions = Suspicions(2)
+    for time, sender, proc, failed in BOTH_AGREE:
+        suspicions.observe(memb_join(sender=sender, ring_seq=8, proc=proc, failed=failed), PARAMETERS, time)
+    suspicions.forget()
+    assert suspicions.observe(memb_join(sender=1, ring_seq=8, proc=ALL, failed=(3,)), PARAMETERS, WAIT) == []
+    assert suspicions.never_heard([1, 3]) == [3]
+
+
+def test_a_node_whose_joins_do_not_name_this_one_has_not_answered() -> None:
+    suspicions = Suspicions(2)
+    suspicions.heard(4)
+    suspicions.observe(memb_join(sender=1, ring_seq=8, proc=(1, 2)), PARAMETERS, 0.0)
+    suspicions.observe(memb_join(sender=3, ring_seq=8, proc=(1, 3)), PARAMETERS, 0.0)
+    assert suspicions.unanswered([1, 3, 4, 5]) == [3, 4]
+
+
+def test_joins_in_the_names_of_endless_nodes_are_forgotten() -> None:
+    suspicions = Suspicions(2)
+    for node in range(10, 10 + 2 * MAXIMUM_NODES):
+        suspicions.observe(memb_join(sender=node, ring_seq=8, proc=ALL), PARAMETERS, 0.0)
+    assert suspicions.never_heard([10, 9 + MAXIMUM_NODES, 10 + MAXIMUM_NODES]) == [10 + MAXIMUM_NODES]
+
+
+def broken(*suspicions: tuple[int, tuple[int, ...]], node: int = 2, rounds: int = 2) -> BrokenPairs:
+    """What a node knows after rounds with these suspicions, one a second, from second 1 on; each ends with its ring alone."""
+    pairs = BrokenPairs(node)
+    for number in range(rounds):
+        for reporter, nodes in suspicions:
+            pairs.suspected(reporter, nodes, ROW, number + 1.0)
+        pairs.installed((node,), number + 1.0)
+    return pairs
+
+
+EXCLUDED_NODES: dict[str, tuple[list[tuple[int, tuple[int, ...]]], set[int]]] = {
+    "one pair: the higher id": ([(1, (3,))], {3}),
+    "one pair, suspected from above": ([(3, (1,))], {3}),
+    "one pair, from both sides": ([(1, (3,)), (3, (1,))], {3}),
+    "pairs that share the lower node": ([(1, (3, 4))], {1}),
+    "pairs that share a node, told by the others first": ([(3, (1,)), (4, (1,)), (1, (3, 4))], {1}),
+    "two pairs that share nothing": ([(1, (3,)), (4, (5,))], {3, 5}),
+}
+
+
+@pytest.mark.parametrize("case", EXCLUDED_NODES)
+def test_the_excluded_node_is_the_end_with_more_broken_pairs_then_the_higher_id(case: str) -> None:
+    suspicions, excluded_nodes = EXCLUDED_NODES[case]
+    assert broken(*suspicions).ignored(3.0) == excluded_nodes
+
+
+def test_a_new_broken_pair_makes_the_ring_choose_anew_for_older_pairs() -> None:
+    pairs = broken((1, (3,)))
+    assert pairs.ignored(3.0) == {3}
+    for second in (3.0, 4.0):
+        pairs.suspected(1, [4], ROW, second)
+        pairs.installed((2,), second)
+    assert pairs.ignored(5.0) == {1}
+    assert {standing.excluded for standing in pairs.standing(5.0)} == {1}
+
+
+def test_one_suspicion_ignores_nobody() -> None:
+    assert broken((1, (3,)), rounds=1).ignored(2.0) == set()
+
+
+def test_two_suspicions_in_one_gather_are_one() -> None:
+    pairs = BrokenPairs(2)
+    assert pairs.suspected(1, [3], ROW, 1.0) == pairs.suspected(3, [1], ROW, 1.5) == {}
+
+
+def test_suspicions_far_apart_are_not_in_a_row() -> None:
+    pairs = broken((1, (3,)), rounds=1)
+    assert not pairs.suspected(1, [3], ROW, 2.0 + ROW)
+    pairs.installed((1, 2), 2.0 + ROW)
+    assert [found.excluded for found in pairs.suspected(1, [3], ROW, 3.0 + ROW).values()] == [3]
+
+
+def test_a_configuration_of_both_ends_forgets_the_pair() -> None:
+    pairs = broken((1, (3,)), rounds=1)
+    pairs.installed((1, 2, 3), 1.5)
+    assert not pairs.suspected(1, [3], ROW, 2.0)
+
+
+def test_one_failed_trial_doubles_the_backoff_up_to_its_limit() -> None:
+    pairs, now, lengths = broken((1, (3,)), rounds=1), 2.0, []
+    for _ in range(7):
+        (found,) = pairs.suspected(1, [3], ROW, now).values()
+        lengths.append(found.backoff)
+        assert 3 in pairs.ignored(now + found.backoff - 0.001)
+        assert 3 not in pairs.ignored(now + found.backoff)
+        pairs.installed((1, 2), now)
+        now += found.backoff + 1.0
+    assert lengths == [FIRST_BACKOFF, 60.0, 120.0, 240.0, 480.0, LONGEST_BACKOFF, LONGEST_BACKOFF]
+
+
+def test_an_excluded_node_that_another_node_asks_for_in_a_later_gather_is_tried_at_once() -> None:
+    pairs = broken((1, (3,)), rounds=1)
+    pairs.suspected(1, [3], ROW, 2.0)
+    assert pairs.named({1, 3}, 2.1) == []
+    pairs.installed((1, 2), 2.2)
+    assert pairs.named({1, 3}, 2.3) == [3]
+    assert 3 not in pairs.ignored(2.3)
+
+
+def excluded_nodes_after(pairs: BrokenPairs, now: float, *asked: bool) -> list[int]:
+    """Who is left out after each failed trial of 1 and 3: somebody asks at once, or the back-off has run."""
+    excluded_nodes = []
+    for soon in asked:
+        pairs.installed((2, 4), now)
+        now += 0.1 if soon else LONGEST_BACKOFF
+        pairs.named(pairs.ignored(now), now)
+        (found,) = pairs.suspected(1, [3], ROW, now).values()
+        excluded_nodes.append(found.excluded)
+    return excluded_nodes
+
+
+def test_when_an_excluded_node_keeps_coming_back_the_other_end_is_excluded_instead() -> None:
+    assert excluded_nodes_after(broken((1, (3,))), 2.0, *[True] * RETURNS) == [3] * (RETURNS - 1) + [1]
+    assert (
+        excluded_nodes_after(broken((1, (3,))), 2.0, *[True] * RETURNS, False, False, True, True) == [3] * (RETURNS - 1) + [1] * 5
+    )
+
+
+def test_a_new_node_brings_an_excluded_node_back_and_no_other_is_excluded_for_it() -> None:
+    asked = [True] * (RETURNS - 1)
+    assert set(excluded_nodes_after(broken((1, (3,))), 2.0, *asked, False, *asked, False)) == {3}
+
+
+def test_nodes_that_left_out_different_ends_agree_in_the_end() -> None:
+    """Each asks for whom the other leaves out."""
+    mine, other = broken((1, (3,))), broken((1, (3,)))
+    mine_excluded_nodes = excluded_nodes_after(mine, 2.0, *[True] * RETURNS)
+    both = list(
+        zip(excluded_nodes_after(mine, 3.0, *[True] * RETURNS), excluded_nodes_after(other, 3.0, *[True] * RETURNS), strict=True)
+    )
+    assert mine_excluded_nodes[-1] == 1
+    assert both == [(1, 3)] * (RETURNS - 1) + [(1, 1)]
+
+
+def test_the_choice_of_the_excluded_node_changes_again_after_twice_as_many_returns() -> None:
+    excluded_nodes = excluded_nodes_after(broken((1, (3,))), 2.0, *[True] * (RETURNS + 2 * RETURNS))
+    assert excluded_nodes == [3] * (RETURNS - 1) + [1] * (2 * RETURNS) + [3]
+
+
+def test_an_exclusion_ends_when_the_other_end_of_the_pair_stays_away() -> None:
+    pairs = broken((1, (3,)))
+    pairs.installed((1, 2), 3.0)
+    assert pairs.release(5.0, 20.0) == []
+    pairs.installed((2,), 20.0)
+    assert pairs.release(5.0, 24.0) == []
+    assert pairs.release(5.0, 25.0) == [3]
+    assert 3 not in pairs.ignored(25.0)
+
+
+def test_a_node_that_is_heard_but_never_answers_is_ignored_until_it_does() -> None:
+    pairs = BrokenPairs(3)
+    assert pairs.unanswered([2], LONGEST_BACKOFF, 1.0) == []
+    pairs.installed((3,), 1.0)
+    assert [(found.excluded, found.backoff) for found in pairs.unanswered([2], LONGEST_BACKOFF, 2.0)] == [(2, FIRST_BACKOFF)]
+    assert 2 in pairs.ignored(3.0)
+    pairs.answered(2, 4.0)
+    assert 2 not in pairs.ignored(4.0)
+
+
+def test_an_end_of_a_pair_names_it_but_leaves_the_decision_to_others() -> None:
+    pairs = BrokenPairs(1)
+    assert not pairs.suspected(1, [3], ROW, 1.0)
+    pairs.installed((1, 2), 1.0)
+    ((ends, found),) = pairs.suspected(1, [3], ROW, 2.0).items()
+    assert (ends, found.excluded) == (NodePair(1, 3), 0)
+    assert pairs.ignored(2.0) == set()
+    pairs.installed((1,), 3.0)
+    assert pairs.release(5.0, 20.0) == []  # It ignored nobody who could come back.
+
+
+def test_more_pairs_than_the_limit_forget_the_oldest() -> None:
+    pairs = BrokenPairs(2)
+    for node in range(3, 3 + 2 * MAXIMUM_RECORDS):
+        pairs.suspected(1, [node], ROW, 1.0)
+    assert len(pairs.pairs) == MAXIMUM_RECORDS
