@@ -1,4 +1,4 @@
-"""The knet transport's part of the configuration: links and their timers, encryption and its key, compression.
+"""The knet transport's part of the configuration: encryption and its key, compression.
 
 Source: corosync.conf(5); docs/protocol/configuration.md §3, §4 and §13, docs/protocol/knet.md §5.1.
 """
@@ -8,14 +8,11 @@ from __future__ import annotations
 import os
 import stat
 from importlib.util import find_spec
-from typing import Any, Final
+from typing import Final
 
 from corosyncd.config.document import Document
 from corosyncd.knet.key import KEY_FILE, LARGEST_KEY, SMALLEST_KEY
 
-DEFAULT_PONG_COUNT: Final = 2
-DEFAULT_PRECISION: Final = 2048
-DEFAULT_PMTUD_INTERVAL: Final = 30
 NODE_ID_LIMIT: Final = 1 << 16
 ENCRYPTION_KEYS: Final = frozenset(("totem.crypto_cipher", "totem.crypto_hash", "totem.secauth"))
 """Without any of them a corosync.conf asks for no encryption, and a YAML file is refused."""
@@ -94,33 +91,3 @@ def _read_key_file(document: Document, path: str) -> bytes | None:
         message = f"the key file {path} is open to others than its owner; make it safe with chmod 0400 {path}, and the key anew"
         document.error("totem.keyfile", message, "0400", found=f"{stat.S_IMODE(mode):04o}", upstream_accepts=True)
     return key
-
-
-def settings(document: Document, links: tuple[int, ...], token_ms: int, ports: dict[int, int]) -> dict[str, Any]:
-    """What the transport is made of, but for the key; times in milliseconds, links with their keys of the interface section."""
-    number, text = document.number, document.text
-    cipher, digest = encryption(document)
-
-    def link_settings(link: int) -> dict[str, int]:
-        prefix = f"totem.interface.{link}."
-        pongs = number(prefix + "knet_pong_count") or DEFAULT_PONG_COUNT
-        return {
-            "mcastport": ports[link],
-            "knet_link_priority": number(prefix + "knet_link_priority", 1),
-            "knet_ping_interval": number(prefix + "knet_ping_interval") or token_ms // (pongs * 2),
-            "knet_ping_timeout": number(prefix + "knet_ping_timeout") or token_ms // pongs,
-            "knet_ping_precision": number(prefix + "knet_ping_precision") or DEFAULT_PRECISION,
-            "knet_pong_count": pongs,
-        }
-
-    return {
-        "links": {link: link_settings(link) for link in links},
-        "mode": text("totem.link_mode", "passive"),
-        "mtu": number("totem.knet_mtu"),
-        "pmtud_interval": number("totem.knet_pmtud_interval") or DEFAULT_PMTUD_INTERVAL,
-        "cipher": cipher,
-        "hash": digest,
-        "compression": text("totem.knet_compression_model", "none"),
-        "compression_threshold": number("totem.knet_compression_threshold"),
-        "compression_level": number("totem.knet_compression_level"),
-    }

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from corosyncd.config import knet, local_node, rules, source, udp
+from corosyncd.config import ineffective, knet, knet_settings, local_node, rules, source, udp
 from corosyncd.config.addresses import interface_addresses, is_elsewhere
 from corosyncd.config.differences import comparable, differences
 from corosyncd.config.document import Document, grant, read_document, read_users
@@ -74,6 +74,9 @@ def load(path: str = "", *, strict: bool = False, hint: str = "", host: HostFact
     key = knet.read_key(document) if knet.used(document) else b""
     port = port_of_link(document, next(iter(local.links))) if local else 0
     multicast = udp.settings(document, local.address, port) if udp.used(document) and local else None
+    settings = _settings(document, state_directory, nodes) | {"port": port, "udp": multicast}
+    if not problems.errors:
+        ineffective.check(document, settings)
     document.values.pop("totem.key", None)  # Programs may read the map.
     errors, warnings = problems.finished()
     return Outcome(
@@ -82,7 +85,7 @@ def load(path: str = "", *, strict: bool = False, hint: str = "", host: HostFact
         errors=errors,
         local=local,
         nodes=nodes,
-        settings=_settings(document, state_directory, nodes) | {"port": port, "udp": multicast},
+        settings=settings,
         knet_key=b"" if errors else key,
     )
 
@@ -131,7 +134,9 @@ def _find_local(document: Document, nodes: list[RingNode], hint: str, host: Host
         position = _find_hinted(document, nodes, hint)
         missing = f'no node has the name, address or node id "{hint}" that says which node is this host'
     else:
-        entries = [(entry.name, entry.addresses[0].text if 0 in entry.addresses else "") for entry in document.nodes]
+        entries = [
+            (entry.name, entry.addresses[min(entry.addresses)].text if entry.addresses else "") for entry in document.nodes
+        ]
         position = local_node.find(entries, host.name(), host.addresses(), resolver)
         missing = f'no node is this host, "{host.name()}": neither its name nor one of its addresses is in the nodelist'
     if position is None:
@@ -219,6 +224,7 @@ def _knet_settings(document: Document, nodes: list[RingNode], node_count: int) -
     """None with another transport."""
     if not knet.used(document) or not nodes or document.problems.errors:
         return None
-    links = tuple(nodes[0].links)
+    ports = {link: port_of_link(document, link) for link in nodes[0].links}
     token = derive(rules.totem_settings(document), node_count).published["token"]
-    return knet.settings(document, links, token, {link: port_of_link(document, link) for link in links})
+    cipher, digest = knet.encryption(document)
+    return knet_settings.derive(document.values, ports, token) | {"cipher": cipher, "hash": digest}

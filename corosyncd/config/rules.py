@@ -146,8 +146,8 @@ def _warn(document: Document) -> None:
     if not low <= seconds <= high:
         message = f"{seconds} is outside {low} to {high} seconds; 6 is used"
         document.warning("resources.watchdog_timeout", message, found=str(seconds))
-    if "nozzle.name" in document.values:
-        document.warning("nozzle.name", "a nozzle device needs the knet transport; the section is ignored")
+    if nozzle := next((key for key in document.values if key.startswith("nozzle.")), None):
+        document.warning(nozzle, "corosyncd does not support nozzle devices; the section is ignored")
     if document.text("logging.to_logfile") in ("yes", "on") and not document.text("logging.logfile"):
         document.warning("logging.to_logfile", "there is no logging.logfile, so nothing is written to a file")
 

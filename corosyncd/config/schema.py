@@ -1,12 +1,13 @@
-"""Every section and key of the configuration file: a table of types, ranges and choices.
+"""Every section and key of the configuration file: types, ranges, and how each setting reloads.
 
-The attributes of a section that are a ``Kind`` are its known keys; ``SECTIONS`` has every section by its name. There are no
+The attributes of a section that are a ``Setting`` are its keys; ``SECTIONS`` has every section by its name. There are no
 defaults: a key that the file lacks is absent from the map, as with upstream. Source: corosync.conf(5),
 docs/protocol/configuration.md §3 to §11.
 """
 
 from __future__ import annotations
 
+import re
 from dataclasses import replace
 from functools import cache
 from typing import ClassVar
@@ -14,6 +15,7 @@ from typing import ClassVar
 from coroipc.map_values import ValueType as T
 from corosyncd import TRANSPORTS
 from corosyncd.config.kinds import Choice, Dscp, Kind, Text, Whole
+from corosyncd.config.setting import Setting, ignored, live, refused, restart
 
 U8 = Whole(T.UINT8)
 U16 = Whole(T.UINT16)
@@ -50,10 +52,16 @@ class Section:
 
     @classmethod
     @cache
+    def settings(cls) -> dict[str, Setting]:
+        """The declaration of every known key."""
+        attributes = (item for base in reversed(cls.__mro__) for item in vars(base).items())
+        return {name.rstrip("_"): setting for name, setting in attributes if isinstance(setting, Setting)}
+
+    @classmethod
+    @cache
     def kinds(cls) -> dict[str, Kind]:
         """The kind of every known key."""
-        inherited = {name: kind for base in cls.__bases__ if issubclass(base, Section) for name, kind in base.kinds().items()}
-        return inherited | {name.rstrip("_"): kind for name, kind in vars(cls).items() if isinstance(kind, Kind)}
+        return {name: setting.kind for name, setting in cls.settings().items()}
 
 
 _OLD = "it belongs to Corosync 1 and 2 and has no effect; remove it"
@@ -74,50 +82,52 @@ class Totem(Section):
         "rrp_autorecovery_check_timeout": _OLD,
     }
 
-    version = Whole(T.UINT32, 2, 2)
-    cluster_name = String
-    cluster_uuid = String
-    config_version = U64
-    transport = Choice(TRANSPORTS)
-    link_mode = Choice(("passive", "active", "rr"))
-    ip_version = Choice(("ipv4", "ipv6", "ipv4-6", "ipv6-4"))
-    ip_dscp = Dscp()
-    netmtu = U32
-    knet_mtu = U32
-    knet_pmtud_interval = U32
-    knet_compression_model = Choice(COMPRESSION_MODELS)
-    knet_compression_threshold = U32
-    knet_compression_level = I32
-    crypto_model = Choice(("nss", "openssl", "gcrypt"))
-    crypto_cipher = Choice(("none", "aes256", "aes192", "aes128"))
-    crypto_hash = Choice(("none", "md5", "sha1", "sha256", "sha384", "sha512"))
-    secauth = OnElseOff
-    keyfile = String
-    key = String
-    clear_node_high_bit = YesElseNo
-    nodeid = U32
-    threads = U32
-    token = Milliseconds
-    token_warning = Whole(T.UINT32, 0, 100)
-    token_coefficient = U32
-    token_retransmit = Milliseconds
-    token_retransmits_before_loss_const = U32
-    hold = Milliseconds
-    join = Milliseconds
-    send_join = Milliseconds
-    consensus = Milliseconds
-    merge = Milliseconds
-    downcheck = Milliseconds
-    fail_recv_const = U32
-    seqno_unchanged_const = U32
-    heartbeat_failures_allowed = U32
-    max_network_delay = Milliseconds
-    window_size = U32
-    max_messages = U32
-    miss_count_const = U32
-    block_unlisted_ips = YesElseNo
-    cancel_token_hold_on_retransmit = YesElseNo
-    fast_failover = YesNo
+    version = refused(Whole(T.UINT32, 2, 2))
+    cluster_name = restart(String)
+    cluster_uuid = live(String)
+    config_version = live(U64)
+    transport = refused(Choice(TRANSPORTS))
+    link_mode = live(Choice(("passive", "active", "rr")), "knet")
+    ip_version = restart(Choice(("ipv4", "ipv6", "ipv4-6", "ipv6-4")))
+    ip_dscp = live(Dscp())
+    netmtu = restart(U32)
+    knet_mtu = live(U32, "knet")
+    knet_pmtud_interval = live(U32, "knet")
+    knet_compression_model = live(Choice(COMPRESSION_MODELS), "knet")
+    knet_compression_threshold = live(U32, "knet")
+    knet_compression_level = live(I32, "knet")
+    crypto_model = ignored(
+        Choice(("nss", "openssl", "gcrypt")), "corosyncd always uses OpenSSL, which interoperates with every model"
+    )
+    crypto_cipher = live(Choice(("none", "aes256", "aes192", "aes128")))
+    crypto_hash = live(Choice(("none", "md5", "sha1", "sha256", "sha384", "sha512")))
+    secauth = live(OnElseOff)
+    keyfile = live(String)
+    key = live(String, "knet")
+    clear_node_high_bit = restart(YesElseNo, "udp", "udpu")
+    nodeid = ignored(U32)
+    threads = ignored(U32)
+    token = live(Milliseconds)
+    token_warning = live(Whole(T.UINT32, 0, 100))
+    token_coefficient = live(U32)
+    token_retransmit = live(Milliseconds)
+    token_retransmits_before_loss_const = live(U32)
+    hold = live(Milliseconds)
+    join = live(Milliseconds)
+    send_join = live(Milliseconds)
+    consensus = live(Milliseconds)
+    merge = live(Milliseconds)
+    downcheck = live(Milliseconds, "udp")
+    fail_recv_const = live(U32)
+    seqno_unchanged_const = live(U32)
+    heartbeat_failures_allowed = live(U32)
+    max_network_delay = live(Milliseconds)
+    window_size = live(U32)
+    max_messages = live(U32)
+    miss_count_const = live(U32)
+    block_unlisted_ips = live(YesElseNo)
+    cancel_token_hold_on_retransmit = live(YesElseNo)
+    fast_failover = live(YesNo)
 
 
 class Interface(Section):
@@ -125,40 +135,43 @@ class Interface(Section):
 
     obsolete: ClassVar[dict[str, str]] = {"ringnumber": "write linknumber"}
 
-    linknumber = U8
-    knet_link_priority = U8
-    knet_ping_interval = Milliseconds
-    knet_ping_timeout = Milliseconds
-    knet_ping_precision = U32
-    knet_pong_count = U32
-    knet_transport = Choice(("udp", "sctp"))
-    mcastport = U16
-    bindnetaddr = String
-    mcastaddr = String
-    broadcast = YesElseNo
-    ttl = U8
+    linknumber = live(U8)
+    knet_link_priority = live(U8, "knet")
+    knet_ping_interval = live(Milliseconds, "knet")
+    knet_ping_timeout = live(Milliseconds, "knet")
+    knet_ping_precision = live(U32, "knet")
+    knet_pong_count = live(U32, "knet")
+    knet_transport = refused(Choice(("udp", "sctp")), "knet")
+    mcastport = restart(U16, note="a link that the reload adds can have any port")
+    bindnetaddr = ignored(String)
+    mcastaddr = restart(String, "udp")
+    broadcast = restart(YesElseNo, "udp")
+    ttl = restart(U8, "udp")
 
 
 class Member(Section):
     """``totem.interface.member``: the node list of old udpu configurations."""
 
-    memberaddr = String
+    memberaddr = ignored(String)
+
+
+_ADDRESS = refused(String, note="nodes and links can be added and removed")
 
 
 class Node(Section):
     """``nodelist.node``: one node of the cluster."""
 
-    ring0_addr = String
-    ring1_addr = String
-    ring2_addr = String
-    ring3_addr = String
-    ring4_addr = String
-    ring5_addr = String
-    ring6_addr = String
-    ring7_addr = String
-    nodeid = U32
-    name = String
-    quorum_votes = U32
+    ring0_addr = _ADDRESS
+    ring1_addr = _ADDRESS
+    ring2_addr = _ADDRESS
+    ring3_addr = _ADDRESS
+    ring4_addr = _ADDRESS
+    ring5_addr = _ADDRESS
+    ring6_addr = _ADDRESS
+    ring7_addr = _ADDRESS
+    nodeid = refused(U32, note="nodes can be added and removed")
+    name = live(String)
+    quorum_votes = live(U32)
 
 
 class Device(Section):
@@ -166,11 +179,11 @@ class Device(Section):
 
     free: ClassVar[bool] = True
 
-    model = String
-    votes = U32
-    timeout = U32
-    sync_timeout = U32
-    master_wins = Flag
+    model = live(String)
+    votes = live(U32)
+    timeout = live(U32)
+    sync_timeout = live(U32)
+    master_wins = live(Flag)
 
 
 QUORUM_PROVIDERS = ("corosync_votequorum",)
@@ -180,18 +193,18 @@ QUORUM_PROVIDERS = ("corosync_votequorum",)
 class Quorum(Section):
     """``quorum``: values that contradict each other are judged by the quorum engine at its start."""
 
-    provider = Choice(QUORUM_PROVIDERS)
-    expected_votes = U32
-    votes = U32
-    two_node = Flag
-    wait_for_all = Flag
-    last_man_standing = Flag
-    last_man_standing_window = U32
-    auto_tie_breaker = Flag
-    auto_tie_breaker_node = String
-    allow_downscale = Flag
-    expected_votes_tracking = Flag
-    leaving_timeout = U32
+    provider = restart(Choice(QUORUM_PROVIDERS))
+    expected_votes = live(U32)
+    votes = ignored(U32, "votes are taken from quorum_votes in the nodelist")
+    two_node = live(Flag)
+    wait_for_all = restart(Flag)
+    last_man_standing = restart(Flag)
+    last_man_standing_window = restart(U32)
+    auto_tie_breaker = restart(Flag)
+    auto_tie_breaker_node = restart(String)
+    allow_downscale = restart(Flag)
+    expected_votes_tracking = restart(Flag)
+    leaving_timeout = ignored(U32, "votequorum does not use it")
 
 
 class Subsystem(Section):
@@ -202,16 +215,16 @@ class Subsystem(Section):
         "syslog_level": "it is an old name; write syslog_priority",
     }
 
-    to_stderr = Switch
-    to_syslog = Switch
-    to_logfile = Switch
-    to_file = Switch
-    logfile = Text(maximum=4000)
-    syslog_facility = Choice(FACILITIES)
-    syslog_priority = Priority
-    syslog_level = Priority
-    logfile_priority = Priority
-    debug = Choice(("on", "off", "trace"), booleans=("on", "off"))
+    to_stderr = live(Switch)
+    to_syslog = live(Switch)
+    to_logfile = live(Switch)
+    to_file = live(Switch)
+    logfile = live(Text(maximum=4000))
+    syslog_facility = live(Choice(FACILITIES))
+    syslog_priority = live(Priority)
+    syslog_level = live(Priority)
+    logfile_priority = live(Priority)
+    debug = live(Choice(("on", "off", "trace"), booleans=("on", "off")))
 
 
 SUBSYSTEM = Text(maximum=63, pattern="[A-Za-z0-9._/-]+", described="a subsystem's name, up to 63 letters")
@@ -220,23 +233,25 @@ SUBSYSTEM = Text(maximum=63, pattern="[A-Za-z0-9._/-]+", described="a subsystem'
 class LoggerSubsystem(Subsystem):
     """``logging.logger_subsys``: one subsystem's own values."""
 
-    subsys = SUBSYSTEM
+    subsys = live(SUBSYSTEM)
+    to_stderr = ignored(Switch, "it can only be set for all subsystems, in the logging section")
+    to_syslog = to_stderr
 
 
 class LoggingDaemon(LoggerSubsystem):
     """``logging.logging_daemon``: an old way to write the same for several daemons."""
 
-    name = String
+    name = live(String)
 
 
 class Logging(Subsystem):
     """``logging``."""
 
-    timestamp = Choice(("on", "off", "hires"), booleans=("on", "off"))
-    fileline = OnOff
-    function_name = OnOff
-    blackbox = OnOff
-    format = Choice(("corosync", "json"))
+    timestamp = live(Choice(("on", "off", "hires"), booleans=("on", "off")))
+    fileline = live(OnOff)
+    function_name = live(OnOff)
+    blackbox = live(OnOff)
+    format = live(Choice(("corosync", "json")))
 
 
 INSTANCE = Text(pattern="[A-Za-z0-9._-]{1,32}", described="1 to 32 letters, digits and . _ -")
@@ -245,61 +260,61 @@ INSTANCE = Text(pattern="[A-Za-z0-9._-]{1,32}", described="1 to 32 letters, digi
 class System(Section):
     """``system``: how the daemon's processes run on this host. From ``instance`` on, the keys are this daemon's own."""
 
-    qb_ipc_type = Choice(("native", "shm", "socket"))
-    sched_rr = Choice(("auto", "yes", "no"), booleans=("yes", "no"))
-    priority = Text(pattern="[+-]?[0-9]{1,4}|max|min", described="a whole number, max or min")
-    move_to_root_cgroup = Choice(("yes", "no", "auto"), booleans=("yes", "no"))
-    allow_knet_handle_fallback = YesNo
-    state_dir = replace(Directory, upstream_checks=False)
-    instance = INSTANCE
-    run_dir = Directory
-    log_dir = Directory
-    socket_dir = Directory
-    link_semaphores = Choice(("posix", "sysv"))
-    client_queue_limit = Whole(T.UINT32, 1 << 20)
-    user_connection_limit = Whole(T.UINT32, 1)
-    protect_settings = YesNo
-    local_node = Text(maximum=255)
-    strict = YesNo
+    qb_ipc_type = ignored(Choice(("native", "shm", "socket")), "clients always connect through shared memory")
+    sched_rr = restart(Choice(("auto", "yes", "no"), booleans=("yes", "no")))
+    priority = restart(Text(pattern="[+-]?[0-9]{1,4}|max|min", described="a whole number, max or min"))
+    move_to_root_cgroup = restart(Choice(("yes", "no", "auto"), booleans=("yes", "no")))
+    allow_knet_handle_fallback = ignored(YesNo, "knet needs no privileges in corosyncd")
+    state_dir = restart(replace(Directory, upstream_checks=False))
+    instance = restart(INSTANCE)
+    run_dir = restart(Directory)
+    log_dir = restart(Directory)
+    socket_dir = restart(Directory)
+    link_semaphores = restart(Choice(("posix", "sysv")))
+    client_queue_limit = restart(Whole(T.UINT32, 1 << 20))
+    user_connection_limit = restart(Whole(T.UINT32, 1))
+    protect_settings = restart(YesNo)
+    local_node = restart(Text(maximum=255))
+    strict = live(YesNo)
 
 
 class MemoryUsed(Section):
     """``resources.system.memory_used``."""
 
-    max = String
-    recovery = String
-    poll_period = U64
+    max = live(String)
+    recovery = live(String)
+    poll_period = live(U64)
 
 
 class Load(Section):
     """``resources.system.load_15min``: the period is a text there, as upstream stores it."""
 
-    max = String
-    recovery = String
-    poll_period = String
+    max = live(String)
+    recovery = live(String)
+    poll_period = live(String)
 
 
 class Resources(Section):
     """``resources``: the watchdog and what it watches."""
 
-    watchdog_device = String
-    watchdog_timeout = U32
+    watchdog_device = restart(String)
+    watchdog_timeout = live(U32)
 
 
 class Nozzle(Section):
     """``nozzle``: a network device through knet."""
 
-    name = String
-    ipaddr = String
-    ipprefix = String
-    macaddr = String
+    name = ignored(String)
+    ipaddr = ignored(String)
+    ipprefix = ignored(String)
+    macaddr = ignored(String)
 
 
 class UidGid(Section):
     """``uidgid``: who may connect."""
 
-    uid = String
-    gid = String
+    uid = live(String)
+    gid = live(String)
 
 
 ENGINE_NAME = Text(pattern="[a-z][a-z0-9_]{0,31}", described="a small letter, then small letters, digits and _")
@@ -309,10 +324,10 @@ ENGINE_CLASS = Text(pattern=r"[A-Za-z_][\w.]{0,200}:[A-Za-z_]\w{0,100}", describ
 class LoadableEngine(Section):
     """One entry of ``engines``: a service engine from a Python module of the user's."""
 
-    name = ENGINE_NAME
-    import_ = ENGINE_CLASS
-    id = Whole(T.UINT8, 8, 63)
-    crash_policy = Choice(("restart", "leave"))
+    name = restart(ENGINE_NAME)
+    import_ = restart(ENGINE_CLASS)
+    id = restart(Whole(T.UINT8, 8, 63))
+    crash_policy = restart(Choice(("restart", "leave")))
 
 
 SECTIONS: dict[str, type[Section]] = {
@@ -348,3 +363,14 @@ WITHOUT_EFFECT = ("service", "aisexec", "amf", "compatibility", "cfg", "pload", 
 def names(section: str) -> list[str]:
     """Every key and subsection of a section."""
     return [*SECTIONS[section].kinds(), *(path.rpartition(".")[2] for path in SECTIONS if path.rpartition(".")[0] == section)]
+
+
+_LIST_ENTRY = re.compile(r"(totem\.interface|nodelist\.node|logging\.logger_subsys|system\.engines)\.[^.]+")
+
+
+def setting_of(key: str) -> Setting | None:
+    """Return the declaration of a key of the map, such as ``nodelist.node.2.name``, or None if it has none."""
+    path, _, name = key.rpartition(".")
+    if entry := _LIST_ENTRY.fullmatch(path):
+        path = entry[1].removeprefix("system.")
+    return SECTIONS[path].settings().get(name) if path in SECTIONS else None

@@ -22,7 +22,7 @@ class Compression:
     """What this node sends with."""
 
     def __init__(self, model: str, threshold: int, level: int) -> None:
-        """``level`` means what the algorithm's library takes it for. Raises ImportError where that is not installed."""
+        """``level`` must be valid for the model; 0 is its default. Raises ImportError if the library is not installed."""
         self._number = NUMBERS[model]
         self._threshold = threshold or DEFAULT_THRESHOLD
         self._pack = _packer(model, level)
@@ -39,15 +39,17 @@ def _packer(model: str, level: int) -> Callable[[bytes], bytes]:
     if model == "zlib":
         import zlib
 
-        return lambda message: zlib.compress(message, level)
+        return lambda message: zlib.compress(message, level or zlib.Z_DEFAULT_COMPRESSION)
     if model == "bzip2":
         import bz2
 
-        return lambda message: bz2.compress(message, min(max(level, 1), 9))
+        return lambda message: bz2.compress(message, level or 1)
     if model == "lzma":
         import lzma
 
-        return lambda message: lzma.compress(message, check=lzma.CHECK_NONE, preset=min(max(level, 0), 9))
+        # A preset's own dictionary would allocate up to 674 MiB for every message.
+        filters = [{"id": lzma.FILTER_LZMA2, "preset": level, "dict_size": LARGEST_MESSAGE}]
+        return lambda message: lzma.compress(message, check=lzma.CHECK_NONE, filters=filters)
     if model in ("lz4", "lz4hc"):
         import lz4.block
 

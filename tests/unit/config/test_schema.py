@@ -65,7 +65,7 @@ nozzle: {name: noz0, ipaddr: 192.168.9.0, ipprefix: 24}
 def test_the_worked_example_gives_the_keys_of_an_upstream_daemon(tmp_path: Path) -> None:
     loaded = load_text(tmp_path, WORKED_EXAMPLE.replace("LOGFILE", f"{tmp_path}/corosync.log"))
     assert loaded.errors == []
-    assert warnings(loaded) == ["43:16: nozzle.name: a nozzle device needs the knet transport; the section is ignored"]
+    assert warnings(loaded) == ["43:16: nozzle.name: corosyncd does not support nozzle devices; the section is ignored"]
     assert dict(loaded.keys) == {
         "totem.version": uint32(2),
         "totem.cluster_name": text("hacluster"),

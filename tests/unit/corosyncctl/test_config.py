@@ -205,7 +205,7 @@ def test_what_cluster_managers_write_has_known_keys_and_survives_yaml_and_back(t
     text = text.replace("LOGFILE", str(tmp_path / "corosync.log"))
     loaded = load_text(tmp_path, text, name="corosync.conf")
     assert errors(loaded) == []
-    assert [warning for warning in warnings(loaded) if "ringnumber" not in warning] == []
+    assert [warning for warning in warnings(loaded) if "ringnumber" not in warning and ".ttl:" not in warning] == []
     there = convert(str(tmp_path / "corosync.conf"))
     assert [note for note in there.notes if "comments" not in note] == []
     assert load_text(tmp_path, there.text).keys == loaded.keys

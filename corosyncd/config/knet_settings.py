@@ -1,0 +1,70 @@
+"""knet's effective settings, derived from the ``totem.`` keys of a file or of the running map.
+
+Corosync accepts values with which no link can work. They are replaced here by usable ones; ``ineffective`` warns about it.
+Source: corosync.conf(5); docs/protocol/configuration.md §3 and §4.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, Final
+
+from corosyncd.icmap.values import Value, integer_of, text_of
+
+DEFAULT_PONG_COUNT: Final = 2
+DEFAULT_PRECISION: Final = 2048
+DEFAULT_PMTUD_INTERVAL: Final = 30
+MINIMUM_MTU: Final = 448
+"""Bytes. A 64 KiB frame must fit into 255 fragments, even with IPv6 and the longest hash."""
+MAXIMUM_MTU: Final = 65535
+MAXIMUM_PONG_COUNT: Final = 20
+MAXIMUM_PING_INTERVAL_MS: Final = 10_000
+"""A link comes up only after ``knet_pong_count`` intervals."""
+PING_TICK_MS: Final = 200
+"""Pings are sent no more often than this, so a link with a shorter timeout would flap."""
+COMPRESSION_LEVELS: Final = {
+    "zlib": range(-1, 10),
+    "lz4": range(65538),
+    "lz4hc": range(13),
+    "lzma": range(10),
+    "bzip2": range(10),
+    "zstd": range(-131072, 23),
+}
+"""Level 0 selects the model's default."""
+_LARGEST: Final = 0xFFFFFFFF
+
+
+def derive(keys: Mapping[str, Value], ports: Mapping[int, int], token_ms: int) -> dict[str, Any]:
+    """Return all settings except encryption, for the links in ``ports`` (link number to port). Link timers are milliseconds."""
+    model = text_of(keys.get("totem.knet_compression_model")) or "none"
+    level = integer_of(keys.get("totem.knet_compression_level"), 0)
+    mtu = _number(keys, "totem.knet_mtu", 0, MAXIMUM_MTU)
+    return {
+        "links": {link: {"mcastport": port} | _link(keys, link, token_ms) for link, port in ports.items()},
+        "mode": text_of(keys.get("totem.link_mode")) or "passive",
+        "mtu": mtu and max(mtu, MINIMUM_MTU),
+        "pmtud_interval": _number(keys, "totem.knet_pmtud_interval", DEFAULT_PMTUD_INTERVAL),
+        "compression": model,
+        "compression_threshold": _number(keys, "totem.knet_compression_threshold", 0),
+        "compression_level": level if level in COMPRESSION_LEVELS.get(model, ()) else 0,
+    }
+
+
+def _link(keys: Mapping[str, Value], link: int, token_ms: int) -> dict[str, int]:
+    prefix = f"totem.interface.{link}.knet_"
+    pongs = _number(keys, prefix + "pong_count", DEFAULT_PONG_COUNT, MAXIMUM_PONG_COUNT)
+    timeout = max(_number(keys, prefix + "ping_timeout", token_ms // pongs), PING_TICK_MS + 50)
+    interval = _number(keys, prefix + "ping_interval", token_ms // (pongs * 2), MAXIMUM_PING_INTERVAL_MS)
+    return {
+        "knet_link_priority": _number(keys, prefix + "link_priority", 1),
+        # Otherwise a healthy link would time out between two pings.
+        "knet_ping_interval": interval if interval < timeout else timeout // 2,
+        "knet_ping_timeout": timeout,
+        "knet_ping_precision": _number(keys, prefix + "ping_precision", DEFAULT_PRECISION),
+        "knet_pong_count": pongs,
+    }
+
+
+def _number(keys: Mapping[str, Value], name: str, default: int, maximum: int = _LARGEST) -> int:
+    """As in Corosync, 0 selects the default. A client may have stored any integer type."""
+    return min(max(integer_of(keys.get(name), 0), 0) or default, maximum)

@@ -1,0 +1,52 @@
+"""The declaration of one setting: its type, how it reloads, and where it has an effect."""
+
+from __future__ import annotations
+
+from enum import Enum
+from typing import NamedTuple
+
+from corosyncd import TRANSPORTS
+from corosyncd.config.kinds import Kind
+
+
+class OnReload(Enum):
+    """What a reload does with a changed value. The values are the manual's terms."""
+
+    LIVE = "applied live"
+    RESTART = "needs a restart"
+    """The old value stays in force and in the map; the rest of the file is applied."""
+    REFUSED = "refused"
+    """The node rejects the whole file."""
+    IGNORED = "no effect"
+    """Accepted for compatibility with Corosync, with a warning."""
+
+
+class Setting(NamedTuple):
+    """A key of a section in ``schema``."""
+
+    kind: Kind
+    on_reload: OnReload
+    transports: tuple[str, ...] = TRANSPORTS
+    """Using the setting with any other transport produces a warning."""
+    note: str = ""
+    """A qualification for the manual; for an ignored setting, the reason."""
+
+
+def live(kind: Kind, *transports: str) -> Setting:
+    """Declare a setting that a reload applies."""
+    return Setting(kind, OnReload.LIVE, transports or TRANSPORTS)
+
+
+def restart(kind: Kind, *transports: str, note: str = "") -> Setting:
+    """Declare a setting that is read only at startup."""
+    return Setting(kind, OnReload.RESTART, transports or TRANSPORTS, note)
+
+
+def refused(kind: Kind, *transports: str, note: str = "") -> Setting:
+    """Declare a setting that must not change under a running daemon."""
+    return Setting(kind, OnReload.REFUSED, transports or TRANSPORTS, note)
+
+
+def ignored(kind: Kind, reason: str = "") -> Setting:
+    """Declare a setting without effect. Omit ``reason`` only if another rule warns about the setting."""
+    return Setting(kind, OnReload.IGNORED, note=reason)
