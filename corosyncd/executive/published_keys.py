@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping
 
 from corosyncd.executive.engine_state import EngineState
 from corosyncd.icmap.runtime_keys import Keys
-from corosyncd.icmap.values import text, uint16, uint32, uint64
+from corosyncd.icmap.values import counter32, text, uint16, uint32, uint64
 
 COUNTER_PERIOD = 1.0
 """Seconds between two publications of the engines' counters, which are never published per message."""
@@ -34,7 +34,7 @@ class Members:
             keys += [
                 # A link-local address stands there without its interface, as with upstream.
                 (f"{prefix}.ip", text(f"r(0) ip({self._addresses.get(node, '').partition('%')[0]}) ")),
-                (f"{prefix}.join_count", uint32(self._join_counts[node])),
+                (f"{prefix}.join_count", counter32(self._join_counts[node])),
                 (f"{prefix}.status", text("joined")),
             ]
         return keys

@@ -72,6 +72,11 @@ def uint32(value: int) -> Value:
     return number(ValueType.UINT32, value)
 
 
+def counter32(value: int) -> Value:
+    """A u32 value that wraps as in C. Use it for anything counted or measured: ``uint32`` raises on overflow."""
+    return number(ValueType.UINT32, value & 0xFFFFFFFF)
+
+
 def uint64(value: int) -> Value:
     """A u64 value."""
     return number(ValueType.UINT64, value)

@@ -18,6 +18,7 @@ from corosyncd.link.frames import (
     FRAME_MESSAGES,
     HEAD,
     HEAD_SIZE,
+    LARGEST_CODED_FRAME,
     LARGEST_FRAME,
     Buffer,
     split,
@@ -25,8 +26,9 @@ from corosyncd.link.frames import (
 from corosyncd.link.messages import Deliver
 from corosyncd.totem.events import NO_RING, RingId
 
-BACKLOG_LIMIT: Final = 128 * 1024 * 1024
-"""More than this is never kept for a peer that does not read."""
+BACKLOG_LIMIT: Final = 256 * 1024 * 1024
+"""More than this is never kept for a peer that does not read. It holds what a throttled ring with the default window delivers
+before a stalled engine reaches its progress limit."""
 
 _pack_entry: Final = ENTRY.pack
 
@@ -98,8 +100,9 @@ class FrameWriter:
     def _begin_entry(self, length: int, kind: int, source: int) -> None:
         """Write an entry's head: into the frame in the making, or into the next one if it does not fit."""
         size = ENTRY_SIZE + length
-        if size + HEAD_SIZE > LARGEST_FRAME:
-            raise ValueError(f"a message of {length} bytes does not fit a frame of at most {LARGEST_FRAME}")
+        largest = LARGEST_CODED_FRAME if kind == CODED else LARGEST_FRAME
+        if size + HEAD_SIZE > largest:
+            raise ValueError(f"a message of {length} bytes does not fit a frame of at most {largest}")
         if self._bytes + self._open_bytes + size > BACKLOG_LIMIT:
             raise BacklogFull(f"{self.backlog_bytes} bytes wait for the other side of the link")
         if self._open_bytes + size > FRAME_BYTES or self._messages >= FRAME_MESSAGES:

@@ -31,6 +31,9 @@ FRAME_MESSAGES: Final = 1024
 """Most messages in one frame, so that one frame is a bounded piece of work for its receiver."""
 LARGEST_FRAME: Final = 1024 * 1024 + 64 * 1024
 """A single entry may be this large, its body included: the largest ring message (1 MiB) and what describes it."""
+LARGEST_CODED_FRAME: Final = 96 * 1024 * 1024
+"""The limit for other messages, which grow with clients, keys and nodes. It fits a reload that changes every key of a full map,
+and the statistics of 100,000 connections."""
 
 PART: Final = b"\xff\xff\xff\xff"
 """In the place of a whole frame's first word."""
@@ -118,7 +121,8 @@ class Joiner:
             raise ValueError("a part of a frame is empty")
         mark, behind = _PART_HEAD.unpack_from(chunk)
         size = len(chunk) - _PART_HEAD.size
-        if mark != PART or (self.missing and size + behind != self.missing) or len(self._parts) + size + behind > LARGEST_FRAME:
+        total = len(self._parts) + size + behind
+        if mark != PART or (self.missing and size + behind != self.missing) or total > LARGEST_CODED_FRAME:
             raise ValueError("a frame's parts do not fit each other")
         self._parts += memoryview(chunk)[_PART_HEAD.size :]
         self.missing = behind

@@ -15,7 +15,6 @@ from collections.abc import Sequence
 from typing import Final, Protocol
 
 from coroipc.errors import Status
-from coroipc.map_values import ValueType
 from coroipc.server.backlog import OVERFLOW_LIMIT
 from coroipc.server.client_ring import MemoryNote
 from coroipc.server.connection import Connection
@@ -25,16 +24,10 @@ from corosyncd.daemon.system.engine_options import EngineOptions
 from corosyncd.engines.clients import Clients
 from corosyncd.engines.engine import Buffer, Client, Description
 from corosyncd.engines.host import EngineHost
-from corosyncd.icmap.values import Value, number, text
+from corosyncd.icmap.values import Value, counter32, int32, text, uint64
 from corosyncd.log.rate_limit import RateLimit
 
-_STATISTIC_TYPES: Final = {
-    "queueing": ValueType.INT32,
-    "queued": ValueType.UINT32,
-    "sent": ValueType.UINT32,
-    "flow_control": ValueType.UINT32,
-    "procname": ValueType.STRING,
-}
+_STATISTIC_TYPES: Final = {"queueing": int32, "queued": counter32, "sent": counter32, "flow_control": counter32}
 """Types of the counters in the stats map (docs/protocol/services.md §6.3); all others are u64."""
 
 
@@ -315,7 +308,7 @@ class IpcClients(Clients):
 
     def statistics(self) -> dict[str, Value]:
         """Closed connections are counted under the service's own name, since only the executive can add them up."""
-        closed = number(ValueType.UINT64, self._server.closed_count - self._closed_before)
+        closed = uint64(self._server.closed_count - self._closed_before)
         values: dict[str, Value] = {f"stats.ipcs.{self._description.name}\0closed": closed}
         for program in self._connected.values():
             values |= self._statistics_of(program)
@@ -326,8 +319,8 @@ class IpcClients(Clients):
         prefix = f"stats.ipcs.service{self._description.service_id}.{connection.pid}.{program.client.identifier:#x}"
         values: dict[str, Value] = {}
         for name, counter in connection.statistics().items():
-            kind = _STATISTIC_TYPES.get(name, ValueType.UINT64)
-            values[f"{prefix}.{name}"] = text(str(counter)) if isinstance(counter, str) else number(kind, counter)
+            typed = _STATISTIC_TYPES.get(name, uint64)
+            values[f"{prefix}.{name}"] = text(counter) if isinstance(counter, str) else typed(counter)
         return values
 
     def clear_statistics(self) -> None:

@@ -11,7 +11,7 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from coroipc.map_values import ValueType
-from corosyncd.icmap.values import Value, number, uint8, uint32, uint64
+from corosyncd.icmap.values import Value, counter32, number, uint8, uint32, uint64
 from corosyncd.totem.connectivity import PairStatus
 from corosyncd.totem.statistics import COUNTERS, OWN_COUNTERS, Statistics
 from corosyncd.totem.wire import Reason
@@ -30,7 +30,7 @@ def ring_keys(statistics: Statistics) -> dict[str, Value]:
     keys: dict[str, Value] = {f"stats.srp.{name}": uint64(getattr(statistics, name)) for name in COUNTERS}
     keys |= {f"stats.totem.{name}": uint64(getattr(statistics, name)) for name in OWN_COUNTERS}
     keys["stats.srp.time_since_token_last_received"] = uint64(statistics.time_since_token_last_received)
-    keys |= {f"stats.srp.{name}": uint32(getattr(statistics, name)) for name in _U32}
+    keys |= {f"stats.srp.{name}": counter32(getattr(statistics, name)) for name in _U32}
     keys["stats.srp.firewall_enabled_or_nic_failure"] = uint8(statistics.firewall_enabled_or_nic_failure)
     # Upstream never updates the first of these two; tools that compare the maps expect both.
     keys["stats.pg.msg_queue_avail"] = uint32(0)
@@ -79,6 +79,6 @@ def link_keys(links: Sequence[PairStatus]) -> dict[str, Value]:
         name = f"stats.totem.silent_node.{link.excluded}" if link.silent else f"stats.totem.broken_pair.{low}-{high}"
         if not link.silent:
             keys[f"{name}.excluded"] = uint32(link.excluded)
-        keys[f"{name}.backoff"] = uint32(link.backoff)
-        keys[f"{name}.left"] = uint32(link.left)
+        keys[f"{name}.backoff"] = counter32(link.backoff)
+        keys[f"{name}.left"] = counter32(link.left)
     return keys

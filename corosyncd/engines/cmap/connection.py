@@ -71,3 +71,6 @@ class Connection:
     """Its request waits for the executive."""
     waiting: deque[tuple[int, bytes]] = field(default_factory=deque)
     gone: bool = False
+    listed: tuple[str, Value] | None = None
+    """The key that an iteration returned last, at ``listed_at``. A client that lists keys reads its value next."""
+    listed_at: float = 0.0

@@ -39,6 +39,10 @@ REQUESTS_WAITING = 32
 """Requests sent ahead of an answer that is still open; libcmap never does that, and a client past this limit is disconnected."""
 REFRESH_SECONDS = 1.5
 """How often trackers of single statistics compare values."""
+LISTED_SECONDS = 1.0
+"""How long the statistic that an iteration has just returned is read from that iteration's snapshot."""
+REUSE_SECONDS_PER_KEY = 50e-6
+"""A snapshot serves reads for a time proportional to its cost, so reading every key takes a constant number of snapshots."""
 GET_ROOM_MAX = 1048576 - 40
 """The largest buffer whose answer, filled up to it, still fits a client's ring."""
 
@@ -81,6 +85,9 @@ class CmapEngine(Engine):
         # Requests that wait for statistics: for the snapshot under way, and for the next one.
         self._asked: list[tuple[Connection, WithStatistics]] = []
         self._asking: list[tuple[Connection, WithStatistics]] = []
+        self._recent: Mapping[str, Value] = {}
+        self._recent_until = 0.0
+        self._cleared_since_asked = False
         self._requests: dict[int, tuple[type[Any], Callable[[Connection, Any], bytes | None]]] = {
             Request.SET: (messages.SetRequest, self._set),
             Request.DELETE: (messages.DeleteRequest, self._delete),
@@ -166,6 +173,7 @@ class CmapEngine(Engine):
     def _request_statistics(self) -> None:
         if self._asking and not self._asked:
             self._asked, self._asking = self._asking, []
+            self._cleared_since_asked = False
             self.host.request_statistics(_ASK)
 
     # Keys.
@@ -175,6 +183,8 @@ class CmapEngine(Engine):
             status, what = rules.cleared_by_set(request.key)
             if status == Status.OK:
                 self.host.clear_statistics(what)
+                self._recent, self._cleared_since_asked = {}, True
+                connection.listed = None
             return status_response(Response.SET, status)
         return self._change(connection, Request.SET, KeyOperation("set", request.key, Value(request.kind, request.value)))
 
@@ -190,6 +200,11 @@ class CmapEngine(Engine):
 
     def _get(self, connection: Connection, request: messages.GetRequest) -> bytes | None:
         if connection.map is Map.STATS:
+            now, listed = self.host.now(), connection.listed
+            if listed is not None and listed[0] == request.key and now < connection.listed_at + LISTED_SECONDS:
+                return _get_response(listed[1], request.room)
+            if now < self._recent_until and request.key in self._recent:
+                return _get_response(self._recent[request.key], request.room)
             self._ask_statistics(connection, lambda snapshot: _get_response(snapshot.values.get(request.key), request.room))
             return None
         return _get_response(self.host.key(request.key), request.room)
@@ -216,7 +231,8 @@ class CmapEngine(Engine):
         iteration = connection.iterations.get(request.handle)
         if iteration is None:
             return encode(messages.IterationNextResponse(), Status.BAD_HANDLE)
-        found = iteration.next()
+        found = connection.listed = iteration.next()
+        connection.listed_at = self.host.now()
         if found is None:
             return encode(messages.IterationNextResponse(), Status.NO_SECTIONS)
         name, value = found
@@ -225,6 +241,7 @@ class CmapEngine(Engine):
     def _iteration_finalize(self, connection: Connection, request: messages.IterationFinalizeRequest) -> bytes:
         known = connection.iterations.pop(request.handle, None) is not None
         if known:
+            connection.listed = None
             self._iterations[connection.map].give_back(connection.client.uid)
         return status_response(Response.ITERATION_FINALIZE, Status.OK if known else Status.BAD_HANDLE)
 
@@ -280,6 +297,8 @@ class CmapEngine(Engine):
             self._compare_statistics(values)
             return
         snapshot = Snapshot(values)
+        if not self._cleared_since_asked:
+            self._recent, self._recent_until = values, self.host.now() + REUSE_SECONDS_PER_KEY * len(values)
         for connection, answer in self._asked:
             if not connection.gone:
                 self._answer(connection, answer(snapshot))

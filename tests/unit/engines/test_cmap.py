@@ -581,3 +581,42 @@ def test_a_change_of_the_map_does_not_reach_trackers_of_statistics(node: Node, o
     observer.track("test.b", Track.MODIFY)
     Program(node).ask(encode(AdjustRequest("test.b", 1)))
     assert observer.events() == []
+
+
+@pytest.fixture
+def reader(node):
+    """A client of the statistics."""
+    client = Program(node)
+    client.ask(encode(SetCurrentMapRequest(Map.STATS)))
+    return client
+
+
+MANY_STATISTICS = {f"stats.test.{number}": uint64(number) for number in range(200)}
+
+
+def needs_snapshot(reader, request):
+    """Send a request, and supply a snapshot if the engine asks for one."""
+    node = reader.node
+    if node.request(reader.client, encode(request)):
+        return False
+    node.engine.statistics(node.host.statistics_requests.pop(), MANY_STATISTICS)
+    assert len(node.host.take_responses(reader.client)) == 1
+    return True
+
+
+def test_listing_statistics_takes_one_snapshot_however_long_it_lasts(node, reader):
+    assert needs_snapshot(reader, IterationRequest(""))
+    for _ in MANY_STATISTICS:
+        key = decode(IterationNextResponse, reader.ask(encode(IterationNextRequest(1)))).key
+        node.host.clock += 0.5
+        assert decode(GetResponse, reader.ask(encode(GetRequest(key, 8)))).value == MANY_STATISTICS[key].data
+    node.host.clock += 1.0
+    assert needs_snapshot(reader, GetRequest(key, 8))
+
+
+def test_reads_share_a_snapshot_until_it_expires_or_is_cleared(node, reader):
+    assert sum(needs_snapshot(reader, GetRequest(key, 8)) for key in MANY_STATISTICS) == 1
+    node.host.clock += 0.1
+    assert needs_snapshot(reader, GetRequest("stats.test.1", 8))
+    assert reader.status(encode(SetRequest("stats.clear.all", ValueType.UINT32, UINT32_9))) == Status.OK
+    assert needs_snapshot(reader, GetRequest("stats.test.1", 8))

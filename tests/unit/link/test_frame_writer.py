@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from corosyncd.link import frame_writer as frame_writer
 from corosyncd.link.codec import TO_ENGINE, TO_EXECUTIVE, Codec
 from corosyncd.link.frame_writer import BacklogFull, FrameWriter
-from corosyncd.link.frames import FRAME_BYTES, FRAME_MESSAGES, LARGEST_FRAME, Frame, decode
+from corosyncd.link.frames import FRAME_BYTES, FRAME_MESSAGES, LARGEST_CODED_FRAME, LARGEST_FRAME, Frame, decode
 from corosyncd.link.messages import ConfigurationChanged, Credit, Deliver, Multicast, SaveState, SyncAbort
 from corosyncd.totem.events import RingId
 
@@ -100,7 +100,7 @@ def test_the_largest_ring_message_travels_alone() -> None:
 
 def test_state_larger_than_a_frame_is_refused() -> None:
     with pytest.raises(ValueError):
-        FrameWriter(TO_EXECUTIVE).send(SaveState(bytes(LARGEST_FRAME)))
+        FrameWriter(TO_EXECUTIVE).send(SaveState(bytes(LARGEST_CODED_FRAME)))
 
 
 def test_a_ring_message_larger_than_a_frame_is_refused() -> None:
