@@ -14,6 +14,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final
 
+from coroipc.server.listener import close_listener
 from corosyncd.daemon.children.engine_specs import EngineSpec
 from corosyncd.daemon.children.fork_server import Exited, ForkServer, NewEngine, PriorityRefused, Spawned, SpawnFailed
 from corosyncd.daemon.runtime.log_relay import log_channel, read_lines
@@ -111,6 +112,7 @@ class EngineLinks:
             refused_groups=self._refused_groups(),
             client_queue_limit=self._settings["client_queue_limit"],
             user_connection_limit=self._settings["user_connection_limit"],
+            run_dir=self._settings.get("run_dir"),
         )
         listener = self._listeners.get(name)
         engine = NewEngine(name, options, (doorbell, writer) if listener is None else (doorbell, writer, listener))
@@ -156,6 +158,11 @@ class EngineLinks:
                 os.kill(child.pid, signal.SIGKILL)
             except ProcessLookupError:
                 pass  # it is being reaped, or its end has broken the link
+
+    def disable(self, name: str) -> None:
+        """Close the socket of an engine that will not be restarted."""
+        if name in self._listeners:
+            close_listener(self._listeners[name])
 
     def cpu_time(self, name: str) -> float | None:
         """CPU seconds that an engine's process has had, if it is ready to run.

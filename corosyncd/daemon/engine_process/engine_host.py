@@ -71,7 +71,9 @@ class EngineDriver:
         if listener is not None and engine.description.requests:
             self._clients = IpcClients(loop, listener, engine.description, options, end.memory_note, self)
         writer, write = end.writer, self._log.write
-        self.host = EngineHost(engine, options.node_id, options.saved_state, writer, self._clients, write, LocalMachine())
+        self.host = EngineHost(
+            engine, options.node_id, options.saved_state, writer, self._clients, write, LocalMachine(options.run_dir)
+        )
         self._end = end
         self._link = LinkLoop(loop, end, self._frames, self.finish_turn, self._link_ended)
         self.host.write = self._write

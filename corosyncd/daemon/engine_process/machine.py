@@ -9,10 +9,12 @@ import ctypes
 import fcntl
 import os
 import struct
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
 from corosyncd.daemon.system.process import check
+from corosyncd.daemon.system.watchdog_marker import WatchdogMarker
 from corosyncd.engines.machine import Machine, Watchdog
 
 _WDIOC_SETTIMEOUT: Final = 0xC0045706
@@ -29,15 +31,23 @@ _libc = ctypes.CDLL(None, use_errno=True)
 class WatchdogDevice:
     """A /dev/watchdog that is open. If this process ends without ``disarm``, the timer runs on."""
 
-    def __init__(self, path: str) -> None:
+    def __init__(self, path: str, marker: WatchdogMarker | None = None) -> None:
         """Opening starts the timer. Raises OSError."""
         self._descriptor = os.open(path, os.O_WRONLY | os.O_CLOEXEC | os.O_NONBLOCK)
+        self._marker = marker
 
     def keep_alive(self) -> None:
         os.write(self._descriptor, _KEEP_ALIVE)
 
     def set_timeout(self, seconds: int) -> int | None:
         """A device that cannot be set keeps its own timeout, and one that is no watchdog has none."""
+        in_force = self._negotiate_timeout(seconds)
+        if self._marker is not None:
+            with suppress(OSError):  # A full file system must not stop the feeding.
+                self._marker.write(in_force or seconds)
+        return in_force
+
+    def _negotiate_timeout(self, seconds: int) -> int | None:
         for request, value in ((_WDIOC_SETTIMEOUT, seconds), (_WDIOC_GETTIMEOUT, 0)):
             try:
                 answer = fcntl.ioctl(self._descriptor, request, _SECONDS.pack(value))
@@ -52,10 +62,15 @@ class WatchdogDevice:
             os.write(self._descriptor, _MAGIC_CLOSE)
         finally:
             os.close(self._descriptor)
+        if self._marker is not None:
+            self._marker.remove()
 
 
 class LocalMachine(Machine):
     """The machine that this process runs on."""
+
+    def __init__(self, run_dir: str | None = None) -> None:
+        self._marker = WatchdogMarker(run_dir) if run_dir else None
 
     def memory_used(self) -> int:
         sizes: dict[str, int] = {}
@@ -71,7 +86,7 @@ class LocalMachine(Machine):
         return os.getloadavg()[2]
 
     def open_watchdog(self, path: str) -> Watchdog:
-        return WatchdogDevice(path)
+        return WatchdogDevice(path, self._marker)
 
     def restart(self) -> None:
         check(_libc.reboot(_RB_AUTOBOOT))

@@ -29,3 +29,5 @@ class EngineOptions:
     """Bytes of events that may wait for one program; None: the IPC server's own limit."""
     user_connection_limit: int | None = None
     """Connections of one user that is not root; None: the IPC server's own limit."""
+    run_dir: str | None = None
+    """Where an armed watchdog is recorded."""

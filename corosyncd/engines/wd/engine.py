@@ -18,6 +18,7 @@ from corosyncd.engines.resources import FAILED, NANOSECONDS, PREFIX, STOPPED, po
 from corosyncd.engines.wd.watchdog_timer import ASK, DEFAULT_TIMEOUT, TIMEOUTS, WatchdogTimer
 from corosyncd.icmap.changes import Track
 from corosyncd.icmap.values import uint32, uint64
+from corosyncd.totem.events import RingId
 
 PERIOD_MS: Final = 6000
 FIRST_CHECK_MS: Final = 6000
@@ -62,7 +63,7 @@ class WdEngine(Engine):
         """``saved_state``: present when the watchdog must reset the host. The device then stays closed: opening it restarts its
         timer."""
         super().__init__(host, saved_state)
-        self._expiring = saved_state is not None
+        self._may_arm = saved_state is None
         self._watchdog = WatchdogTimer(host, DEFAULT_TIMEOUT)
         self._resources: dict[str, Resource] = {}
         self._recoveries: dict[str, Callable[[], None]] = {
@@ -73,17 +74,21 @@ class WdEngine(Engine):
         }
 
     def start(self) -> None:
-        """The device first: from here on the machine is guarded."""
+        """Read the timeout and the configured resources."""
         self._read_timeout()
-        if not self._expiring:
-            self._watchdog.open(self.host.key(DEVICE_KEY))
         for name, _value in list(self.host.keys(PREFIX)):
             match = _RESOURCE.fullmatch(name)
             if match is not None and match[3] == "state":
                 self._add(match[1], match[2])
 
+    def configuration_changed(self, transitional: tuple[int, ...], members: tuple[int, ...], ring_id: RingId) -> None:
+        """Arm the watchdog with the first ring. Any earlier, a configuration that fails at startup would cause a reboot loop."""
+        if self._may_arm:
+            self._may_arm = False
+            self._watchdog.open(self.host.key(DEVICE_KEY))
+
     def stop(self) -> None:
-        """An orderly stop of the node is no reason to reset the machine."""
+        """Disarm the watchdog. The executive stops this engine only in a clean shutdown."""
         self._watchdog.disarm()
 
     def keys_changed(self, changes: list[KeyChange]) -> None:

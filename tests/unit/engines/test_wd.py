@@ -7,6 +7,7 @@ import pytest
 from corosyncd.engines.wd.engine import WdEngine
 from corosyncd.engines.wd.watchdog_timer import ASK
 from corosyncd.icmap.values import Value, text, uint32, uint64
+from corosyncd.totem.events import RingId
 from tests.support.fake_host import FakeHost
 from tests.support.fake_machine import FakeMachine
 
@@ -24,6 +25,7 @@ class Guarded:
         self.host.clock = 100.0
         self.engine = WdEngine(self.host, saved_state)
         self.engine.start()
+        self.engine.configuration_changed((), (1,), RingId(1, 4))
 
     @property
     def signs_of_life(self) -> int:
@@ -130,6 +132,7 @@ def test_the_watchdog_is_fed_in_time_for_a_device_that_keeps_its_own_timeout() -
     machine.watchdog.insists_on = 4
     engine = WdEngine(host)
     engine.start()
+    engine.configuration_changed((), (1,), RingId(1, 4))
     assert host.timers[ASK] == 2.0
     assert ("warning", "The watchdog keeps its timeout of 4 s when 6 s are wanted") in host.lines
 

@@ -1,0 +1,50 @@
+"""A file that exists while the watchdog is armed.
+
+Opening the device restarts its timer, so a daemon that is restarted after a failure would cancel the reset. If it finds this
+file, it waits for the reset instead.
+"""
+
+from __future__ import annotations
+
+import signal
+from pathlib import Path
+from typing import Final
+
+from corosyncd.daemon.system.process import STOP_SIGNALS
+from corosyncd.daemon.system.start_error import StartError
+from corosyncd.log.levels import Logger
+
+TIMEOUTS_TO_WAIT: Final = 2.5
+"""Two-stage devices reset the host only when the timeout has expired twice."""
+_BOOT_ID: Final = Path("/proc/sys/kernel/random/boot_id")
+
+
+class WatchdogMarker:
+    """The file holds the timeout and the boot id, because ``system.run_dir`` may survive a reboot."""
+
+    def __init__(self, run_dir: str) -> None:
+        self._path = Path(run_dir, "corosync.watchdog")
+
+    def write(self, timeout_seconds: int) -> None:
+        """Record that the watchdog is armed. Raises OSError."""
+        new = self._path.with_suffix(".watchdog.new")
+        new.write_text(f"{timeout_seconds} {_BOOT_ID.read_text()}")
+        new.replace(self._path)
+
+    def remove(self) -> None:
+        """Record that no reset is pending. Raises OSError."""
+        self._path.unlink(missing_ok=True)
+
+    def wait_for_reset(self, log: Logger) -> None:
+        """Block until a pending reset is overdue. Stop signals must be blocked; one that arrives raises StartError."""
+        try:
+            timeout, boot_id = self._path.read_text().split()
+            seconds = TIMEOUTS_TO_WAIT * int(timeout)
+        except (OSError, ValueError):
+            return
+        if boot_id == _BOOT_ID.read_text().strip() and seconds > 0:
+            log("WD", "crit", f"The previous daemon failed with the watchdog armed: waiting up to {seconds:.0f} s for the reset")
+            if signal.sigtimedwait(STOP_SIGNALS, seconds) is not None:
+                raise StartError("stopped while waiting for the watchdog to reset this host", 1)
+            log("WD", "error", "The watchdog did not reset this host: check its driver. Startup continues")
+        self.remove()
