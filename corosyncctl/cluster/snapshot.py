@@ -73,6 +73,7 @@ class Snapshot(NamedTuple):
     token_timeout_seconds: float
     frames_sent: int | None
     frames_resent: int | None
+    disabled_engines: tuple[str, ...] = ()
 
     def problems(self) -> list[str]:
         """What an administrator should look at, a sentence each."""
@@ -82,7 +83,7 @@ class Snapshot(NamedTuple):
                 found.append(f"{node.name} is no member")
             elif node.id != self.node:
                 found += [f"link {link.number} to {node.name} is down" for link in node.links if not link.connected]
-        return found
+        return found + [f"engine {name} is disabled after repeated failures" for name in self.disabled_engines]
 
     def find(self, name: str) -> Node | None:
         """The node with this name or id."""
@@ -161,6 +162,7 @@ def _ask() -> Snapshot:
         token = _number(setting(cmap, "runtime.config.totem.token"))
         quorum.trackstart(Track.CURRENT)
         ring = next(event for event in quorum.events() if isinstance(event, QuorumNotification))
+        disabled = tuple(entry.key.split(".")[2] for entry in cmap.iterate("runtime.engines.") if entry.key.endswith(".disabled"))
         local = cfg.local_nodeid()
         infos: dict[int, Info] = {}
         configured = {node.id: (node.name or node.addresses.get(0, ""), node.addresses) for node in configured_nodes(cmap)}
@@ -188,6 +190,7 @@ def _ask() -> Snapshot:
         token_timeout_seconds=token / 1000,
         frames_sent=None if sent is None else _number(sent),
         frames_resent=None if resent is None else _number(resent),
+        disabled_engines=disabled,
     )
 
 

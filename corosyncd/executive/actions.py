@@ -30,6 +30,12 @@ class KillEngine(NamedTuple):
     reason: str
 
 
+class DisableEngine(NamedTuple):
+    """An engine will not be restarted: close its socket, so that clients get an error instead of waiting."""
+
+    name: str
+
+
 @dataclass(frozen=True, slots=True)
 class StartRing:
     """Every engine is ready: the ring may start."""
@@ -81,6 +87,7 @@ class Log(NamedTuple):
 Action = (
     SpawnEngine
     | KillEngine
+    | DisableEngine
     | StartRing
     | Ready
     | Exit

@@ -14,7 +14,7 @@ from corosyncd.totem.events import NO_RING, RingId
 from corosyncd.totem.packing import ROUND_TAG
 
 DEATH_LIMIT: Final = 3
-"""Deaths of one engine within ``DEATH_WINDOW`` (supervision) that end the node, without those that a refused client caused."""
+"""Deaths of one engine within ``DEATH_WINDOW`` (supervision) that disable it or stop the node; refused clients do not count."""
 SYNC_TAG: Final = ROUND_TAG
 """Tags of queued messages: a service id for ordinary ones, this plus the service id for those of a round."""
 BARRIER_TAG: Final = SYNC_TAG + 64
@@ -34,6 +34,8 @@ class Phase(Enum):
     STOPPING = auto()
     STOPPED = auto()
     """It has closed its clients and handed over its last messages."""
+    DISABLED = auto()
+    """It kept failing, and the node continues without it."""
 
 
 @dataclass(slots=True, eq=False)
@@ -127,6 +129,8 @@ class EngineState:
 
     def deliver(self, batch: list[RingMessage], now: float) -> None:
         """Queue deliveries on the engine's link, to be confirmed by ``Consumed``; an absent engine gets them when it is back."""
+        if self.phase is Phase.DISABLED:
+            return
         size = sum(len(body) for _source, _function, body in batch)
         self.outstanding.append((batch, size))
         self.outstanding_bytes += size

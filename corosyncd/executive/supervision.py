@@ -8,29 +8,32 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from corosyncd.executive.actions import Exit, KillEngine, SpawnEngine
+from corosyncd.executive.actions import DisableEngine, Exit, KillEngine, SpawnEngine
 from corosyncd.executive.config_map_owner import ConfigMapOwner
 from corosyncd.executive.engine_round import EngineRound
 from corosyncd.executive.engine_state import DEATH_LIMIT, SYNC_TAG, EngineState, Phase
 from corosyncd.executive.orders import Orders
 from corosyncd.executive.state import ExecutiveState
 from corosyncd.icmap.runtime_keys import engine_deaths
-from corosyncd.icmap.values import uint32
+from corosyncd.icmap.values import counter32, integer_of, text, text_of
 from corosyncd.link.messages import Alive, Deliver, Stop, SyncComplete
 from corosyncd.totem.events import NO_RING
 
-PROGRESS_LIMIT: Final = 1.0
-"""Seconds that an engine with unconfirmed work may make no progress; then it counts as dead."""
+PROGRESS_MARGIN: Final = 1.0
+"""Seconds that an engine may stall beyond the token and consensus timeouts."""
 READY_LIMIT: Final = 5.0
-"""Seconds that a restarted engine may take to be ready while a synchronisation waits for it; CPU starvation does not count."""
+"""Seconds that a restarted engine may take to be ready, or the progress limit if that is longer."""
 DEATH_WINDOW: Final = 60.0
+"""Seconds; longer where DEATH_LIMIT consecutive hangs would not fit."""
 START_LIMIT: Final = 60.0
 """Seconds that the first start of all engines may take, perhaps from a slow disk. Time without a processor does not count."""
-STOP_LIMIT: Final = 2.0
-"""Seconds that one engine may take to close its clients."""
+STOP_LIMIT: Final = 20.0
+"""Seconds that one engine may take to close its clients, or the progress limit if that is shorter. The unit allows 30 s."""
 CHECK_PERIOD: Final = 0.25
 """Seconds between two checks of the engines. A check that is late by as much again shows that this process was not scheduled."""
 EXIT_FATAL: Final = 15
+ESSENTIAL_ENGINES: Final = ("cmap", "cfg", "cpg", "quorum", "votequorum")
+WATCHDOG_ENGINE: Final = "wd"
 
 
 class Supervision:
@@ -77,7 +80,7 @@ class Supervision:
         """Ask for a process, with what the previous process had handed over."""
         first = not engine.deaths_in_all
         engine.phase = Phase.STARTING
-        engine.ready_by = self._state.now + (START_LIMIT if first else READY_LIMIT)
+        engine.ready_by = self._state.now + (START_LIMIT if first else max(READY_LIMIT, self.progress_limit()))
         self._state.act(SpawnEngine(engine.name, engine.saved_state, self._round.has_served))
 
     def ready(self, engine: EngineState) -> None:
@@ -105,14 +108,14 @@ class Supervision:
     # Silence and death.
 
     def died(self, engine: EngineState, reason: str, by_client: bool = False) -> None:
-        """Its process is gone: take back its part of a round, then restart the engine or stop the node.
+        """Its process is gone: take back its part of a round, then restart or disable the engine, or stop the node.
 
         Messages that its clients had sent before still go out.
 
         ``by_client``: a client that is refused from now on has caused it; such a death does not count towards DEATH_LIMIT.
         """
         state = self._state
-        if engine.phase in (Phase.ABSENT, Phase.STOPPED):
+        if engine.phase in (Phase.ABSENT, Phase.STOPPED, Phase.DISABLED):
             return
         was_stopping = engine.phase is Phase.STOPPING
         state.log("SERV", "error", f"Engine {engine.name} has died: {reason}")
@@ -131,13 +134,53 @@ class Supervision:
         if not by_client:
             engine.deaths.append(state.now)
         engine.deaths_in_all += 1
-        self._keys.publish([(engine_deaths(engine.name), uint32(engine.deaths_in_all))])
+        self._keys.publish([(engine_deaths(engine.name), counter32(engine.deaths_in_all))])
+        window = max(DEATH_WINDOW, (DEATH_LIMIT + 1) * self.progress_limit())
         if engine.crash_policy == "leave":
             self.shutdown(f"engine {engine.name} died and its crash policy is to leave", EXIT_FATAL)
-        elif len(engine.deaths) >= DEATH_LIMIT and state.now - engine.deaths[0] < DEATH_WINDOW:
-            self.shutdown(f"engine {engine.name} died {DEATH_LIMIT} times within {DEATH_WINDOW:.0f} s", EXIT_FATAL)
+        elif len(engine.deaths) >= DEATH_LIMIT and state.now - engine.deaths[0] < window:
+            reason = f"engine {engine.name} died {DEATH_LIMIT} times within {window:.0f} s"
+            if self._is_optional(engine):
+                self._disable(engine, reason)
+            else:
+                self.shutdown(reason, EXIT_FATAL)
         else:
             self.spawn(engine)
+
+    def _is_optional(self, engine: EngineState) -> bool:
+        """Whether the node can continue without this engine. Startup needs all of them."""
+        if engine.name in ESSENTIAL_ENGINES or self._state.ring_id == NO_RING:
+            return False
+        return engine.name != WATCHDOG_ENGINE or not any(
+            name.endswith((".watchdog_device", ".recovery")) and text_of(value) not in ("", "off", "none")
+            for name, value in self._keys.space.items("resources.")
+        )
+
+    def _disable(self, engine: EngineState, reason: str) -> None:
+        """Continue like a node that never loaded this engine."""
+        state = self._state
+        engine.reset_link()
+        engine.phase = Phase.DISABLED
+        engine.ready_by = engine.saved_state = None
+        state.log("SERV", "crit", f"Engine {engine.name} is disabled until the daemon is restarted: {reason}")
+        self._keys.publish([(f"runtime.engines.{engine.name}.disabled", text(reason))])
+        state.act(DisableEngine(engine.name))
+        # An open round may be waiting for the engine, and its peers must resynchronise without it.
+        if engine.synchronised or self._round.sync.in_process:
+            engine.synchronised = False
+            state.ring.withdraw(engine.service_id)
+            state.ring.force_gather(state.now)
+
+    def progress_limit(self) -> float:
+        """Seconds that an engine may stall while work waits for it.
+
+        A stalled Corosync daemon remains a member for the token timeout plus the consensus timeout, so a shorter stall must not
+        cost clients their connections. The map holds the timeouts in force, which a reload can change.
+        """
+        space = self._keys.space
+        token = integer_of(space.get("runtime.config.totem.token"), round(self._token_timeout * 1000))
+        consensus = integer_of(space.get("runtime.config.totem.consensus"), token * 6 // 5)
+        return (token + consensus) / 1000 + PROGRESS_MARGIN
 
     # The clock.
 
@@ -172,15 +215,15 @@ class Supervision:
         if self._stopping is not None:
             if now >= self._stop_deadline and self._stopping:
                 engine = self._stopping[0]
-                state.act(KillEngine(engine.name, f"did not stop within {STOP_LIMIT:.0f} s"))
+                state.act(KillEngine(engine.name, "did not stop in time"))
                 self.stopped(engine)
             return
         judged = CHECK_PERIOD if self._away else CHECK_PERIOD + late
         for engine in state.engines.values():
             self._check_engine(engine, now, judged)
-        text, reform = self._round.overdue.check(now)
-        if text:
-            state.log("SYNC", "warning", text)
+        warning, reform = self._round.overdue.check(now)
+        if warning:
+            state.log("SYNC", "warning", warning)
         if reform:
             state.ring.force_gather(now)
 
@@ -198,7 +241,10 @@ class Supervision:
             if now >= engine.ready_by:
                 reason = f"engine {engine.name} was not ready in time"
                 self._state.act(KillEngine(engine.name, reason))
-                self.shutdown(reason, EXIT_FATAL)
+                if self._is_optional(engine):
+                    engine.ready_by = now + READY_LIMIT  # Its death is handled like any other.
+                else:
+                    self.shutdown(reason, EXIT_FATAL)
         elif not engine.running:
             return
         elif engine.waiting_since is None and engine.ping_sent_at is None:
@@ -208,9 +254,10 @@ class Supervision:
                 engine.ping_sent_at = now
         else:
             engine.extend_deadlines(self._cpu_starvation(engine, judged), now)
-            if any(since is not None and now - since > PROGRESS_LIMIT for since in (engine.waiting_since, engine.ping_sent_at)):
+            limit = self.progress_limit()
+            if any(since is not None and now - since > limit for since in (engine.waiting_since, engine.ping_sent_at)):
                 engine.waiting_since = engine.ping_sent_at = None
-                self._state.act(KillEngine(engine.name, f"made no progress for {PROGRESS_LIMIT:.0f} s"))
+                self._state.act(KillEngine(engine.name, f"made no progress for {limit:.1f} s"))
 
     def _cpu_starvation(self, engine: EngineState, judged: float) -> float:
         """Seconds since the last check in which the engine was runnable but got no CPU: it is starved, it does not hang."""
@@ -228,7 +275,9 @@ class Supervision:
         state = self._state
         state.log("SERV", "notice" if status == 0 else "error", f"Unloading all Corosync service engines: {reason}")
         self._exit = Exit(status, reason)
-        self._stopping = sorted(state.running(), key=lambda engine: (-engine.priority, engine.service_id))
+        # Stopping wd disarms the watchdog. After a failure it exits with the executive instead, and the host is reset.
+        engines = [engine for engine in state.running() if status == 0 or engine.name != WATCHDOG_ENGINE]
+        self._stopping = sorted(engines, key=lambda engine: (-engine.priority, engine.service_id))
         self._stop_next()
 
     def stopped(self, engine: EngineState) -> None:
@@ -246,7 +295,7 @@ class Supervision:
         if self._stopping:
             engine = self._stopping[0]
             engine.phase = Phase.STOPPING
-            self._stop_deadline = state.now + STOP_LIMIT
+            self._stop_deadline = state.now + min(STOP_LIMIT, self.progress_limit())
             engine.send(Stop())
         else:
             self._await_final_messages()

@@ -79,7 +79,7 @@ def with_services(plan: Plan, distance: str = "site") -> Plan:
 def _draw(random: Random, kind: str, time: float, node_ids: tuple[int, ...]) -> Fault:
     """``number``: which engine, and for a death in a frame also after how many words."""
     engine = random.randrange(len(NAMES))
-    length = 10 ** random.uniform(-2.5, 0.5)
+    length = 10 ** random.uniform(-2.5, 1.1 if kind == STALL else 0.5)  # Some stalls exceed the progress limit.
     return Fault(time, kind, length, (random.choice(node_ids),), engine + len(NAMES) * random.randrange(WORDS))
 
 

@@ -198,9 +198,24 @@ def test_a_killed_engine_loses_the_last_messages_of_its_programs_only_and_they_l
     served(struck, "cpg")
 
 
-def test_an_engine_that_stands_still_is_killed_by_the_progress_rule_and_replaced(cluster: Lab) -> None:
-    struck = cluster[1]
+def test_an_engine_that_stalls_for_less_than_the_token_timeout_keeps_its_clients(cluster: Lab) -> None:
     with ExitStack() as stack:
+        sender = joined_cpg(stack, cluster[2], b"stall")
+        target = joined_cpg(stack, cluster[1], b"stall")
+        wait_group(target, {1, 2})
+        engine = cluster[1].pid_of("cpg")
+        os.kill(engine, signal.SIGSTOP)
+        mcast(sender, b"delayed")
+        assert target.next_event(2.5) is None
+        os.kill(engine, signal.SIGCONT)
+        assert target.next_event(DEADLINE).data == b"delayed"
+
+
+@pytest.mark.extensive
+def test_an_engine_that_stands_still_is_killed_by_the_progress_rule_and_replaced() -> None:
+    with Lab(3, totem={"token": 1000, "token_coefficient": 0}) as cluster, ExitStack() as stack:
+        cluster.start()
+        struck = cluster[1]
         sender = joined_cpg(stack, cluster[2], b"still")
         target = joined_cpg(stack, struck, b"still")
         wait_group(sender, {1, 2})

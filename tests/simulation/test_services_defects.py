@@ -12,7 +12,7 @@ from corosyncsim.checkers import ABOVE_THE_RING, PROPERTIES
 from corosyncsim.injection.faults import Fault, Plan, draw
 from corosyncsim.run import execute
 from corosyncsim.services.defects import DEFECTS
-from corosyncsim.services.service_faults import MACHINE_PAUSE, with_services
+from corosyncsim.services.service_faults import MACHINE_PAUSE, NAMES, STALL, with_services
 from tests.support.series import series
 
 SEEDS = {
@@ -38,12 +38,16 @@ def scenario(seed: int) -> Plan:
 
 
 def standstill(seed: int) -> Plan:
-    """A busy machine of three stands still three times, longer than its executive waits for an engine."""
+    """A busy machine of three stands still for longer than its executive waits for an engine."""
     plan = scenario(seed)
     assert plan.services is not None
     busy = replace(plan.services, wake_delay=0.005, members=4, groups=1, pause=0.05)
-    pauses = tuple(Fault(time, MACHINE_PAUSE, 2.0, plan.node_ids[1:2]) for time in (2.0, 6.0, 10.0))
-    return replace(plan, services=busy, faults=pauses, duration=13.0)
+    length = 3 * plan.timeouts["token"] / 1000 + 2.0
+    # The stall ensures that deliveries are pending when the pause begins.
+    stall = Fault(3.9, STALL, length + 0.2, plan.node_ids[1:2], NAMES.index("cpg"))
+    return replace(
+        plan, services=busy, faults=(stall, Fault(4.0, MACHINE_PAUSE, length, plan.node_ids[1:2])), duration=length + 5
+    )
 
 
 SCENARIOS = {"time out engines after its own pause": standstill}

@@ -43,6 +43,9 @@ from corosyncd.link.messages import (
 )
 from corosyncd.totem.events import Configuration, ConfigurationKind, Group, Queue, RingId
 
+PROGRESS_LIMIT = 3.65 + 4.38 + 1.0
+"""The token timeout of these nodes, their consensus timeout, and the margin."""
+
 
 class ScriptedRing:
     """What an executive sends, in order; the cluster delivers it."""

@@ -6,7 +6,6 @@ import pytest
 
 from corosyncd.executive.actions import KillEngine, SpawnEngine
 from corosyncd.executive.engine_state import BARRIER_TAG, SYNC_TAG
-from corosyncd.executive.supervision import PROGRESS_LIMIT
 from corosyncd.executive.sync import Phase
 from corosyncd.icmap.values import uint32
 from corosyncd.link.messages import (
@@ -20,7 +19,7 @@ from corosyncd.link.messages import (
     SyncComplete,
     SyncProcess,
 )
-from tests.support.executive_cluster import ScriptedCluster, idle_node, let_time_pass, words
+from tests.support.executive_cluster import PROGRESS_LIMIT, ScriptedCluster, idle_node, let_time_pass, words
 
 
 def test_an_idle_engine_that_dies_comes_back_with_what_it_kept_and_the_ring_is_formed_anew() -> None:

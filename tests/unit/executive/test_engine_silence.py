@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from corosyncd.executive.actions import KillEngine, Ready, SpawnEngine
+import pytest
+
+from corosyncd.executive.actions import DisableEngine, KillEngine, Ready, SpawnEngine
 from corosyncd.executive.supervision import CHECK_PERIOD
 from corosyncd.executive.sync import Phase
 from corosyncd.icmap.changes import KeyOperation
-from corosyncd.icmap.values import uint32
+from corosyncd.icmap.values import text, uint32
 from corosyncd.link.messages import (
     AdmissionClosed,
     Alive,
@@ -25,7 +27,15 @@ from corosyncd.link.messages import (
     SyncProcess,
 )
 from corosyncd.totem.events import Group
-from tests.support.executive_cluster import ScriptedCluster, ScriptedNode, at_the_end_of_a_round, idle_node, let_time_pass
+from tests.support.executive_cluster import (
+    PROGRESS_LIMIT,
+    ScriptedCluster,
+    ScriptedEngine,
+    ScriptedNode,
+    at_the_end_of_a_round,
+    idle_node,
+    let_time_pass,
+)
 
 
 def test_a_silent_engine_is_killed() -> None:
@@ -38,7 +48,7 @@ def test_a_silent_engine_is_killed() -> None:
     cluster.settle()
     assert node.engines["cpg"].alive
     node.engines["cpg"].silent = set()
-    let_time_pass(node, 1.1)
+    let_time_pass(node, PROGRESS_LIMIT)
     cluster.settle()
     assert SpawnEngine("cpg", None) in node.actions[6:]
 
@@ -56,7 +66,7 @@ def test_no_engine_is_late_for_the_absence_of_its_executive() -> None:
     assert killed(node) == []
     let_time_pass(node, 0.3)
     assert killed(node) == []
-    let_time_pass(node, 1.0)
+    let_time_pass(node, PROGRESS_LIMIT)
     assert killed(node) == ["votequorum"]
 
 
@@ -68,7 +78,7 @@ def test_a_starting_engine_keeps_its_full_timeout_when_the_executive_was_paused(
     let_time_pass(node, 1.0)
     node.now += 60.0
     node.executive.handle_timer(node.now)
-    let_time_pass(node, 3.0)
+    let_time_pass(node, PROGRESS_LIMIT - 2)
     assert killed(node) == []
     let_time_pass(node, 2.0)
     assert killed(node) == ["cpg"]
@@ -84,7 +94,7 @@ def test_an_engine_that_starts_slowly_because_it_gets_no_cpu_is_not_given_up() -
     node.kill(node.engines["cpg"])
     cluster.settle()
     node.executive.supervision.cpu_time = lambda _engine: 0.1 * node.now
-    let_time_pass(node, 45.0)
+    let_time_pass(node, 10 * PROGRESS_LIMIT - 5)
     assert killed(node) == []
     let_time_pass(node, 10.0)
     assert killed(node)[:1] == ["cpg"]
@@ -92,7 +102,7 @@ def test_an_engine_that_starts_slowly_because_it_gets_no_cpu_is_not_given_up() -
 
 def test_an_executive_that_is_always_late_still_judges() -> None:
     _, node, _ = at_the_end_of_a_round()
-    for _ in range(8):
+    for _ in range(round(PROGRESS_LIMIT / CHECK_PERIOD) + 4):
         node.now += 2.5 * CHECK_PERIOD
         node.executive.handle_timer(node.now)
     assert killed(node) == ["votequorum"]
@@ -100,7 +110,7 @@ def test_an_executive_that_is_always_late_still_judges() -> None:
 
 def test_an_engine_that_hangs_over_its_activation_is_killed() -> None:
     _, node, _ = at_the_end_of_a_round()
-    let_time_pass(node, 1.6)
+    let_time_pass(node, PROGRESS_LIMIT + 0.6)
     assert killed(node) == ["votequorum"]
 
 
@@ -134,7 +144,7 @@ def test_an_engine_that_hangs_in_its_step_is_killed_and_the_restarted_engine_for
     cluster, node = idle_node()
     begin_a_step(cluster, node)
     node.engines["cpg"].hangs = True
-    live(cluster, node, 1.0)
+    live(cluster, node, PROGRESS_LIMIT)
     assert killed(node) == []
     live(cluster, node, 0.75)
     assert killed(node) == ["cpg"]
@@ -147,7 +157,7 @@ def test_an_engine_whose_step_takes_long_lives_as_long_as_it_answers() -> None:
     live(cluster, node, 60.0)
     assert killed(node) == []
     node.engines["cpg"].hangs = True
-    live(cluster, node, 2.0)
+    live(cluster, node, PROGRESS_LIMIT + 1)
     assert killed(node) == ["cpg"]
 
 
@@ -155,7 +165,7 @@ def test_an_engine_that_does_not_confirm_a_key_change_is_killed_and_the_client_i
     cluster, node = idle_node()
     cmap, wish = node.engines["cmap"], KeyOperation("set", "quorum.expected_votes", uint32(3))
     hangs(cluster, node, "votequorum", lambda: node.send(cmap, ChangeKeys(7, [wish])))
-    live(cluster, node, 2.0)
+    live(cluster, node, PROGRESS_LIMIT + 1)
     assert killed(node) == ["votequorum"]
     assert KeysResult(7, (1,)) in cmap.heard
 
@@ -163,7 +173,7 @@ def test_an_engine_that_does_not_confirm_a_key_change_is_killed_and_the_client_i
 def test_an_engine_that_hangs_over_the_confirmation_of_quorum_is_killed() -> None:
     cluster, node = idle_node()
     hangs(cluster, node, "quorum", lambda: node.send(node.engines["votequorum"], SetQuorate(True, (1,))))
-    live(cluster, node, 2.0)
+    live(cluster, node, PROGRESS_LIMIT + 1)
     assert killed(node) == ["quorum"]
 
 
@@ -171,7 +181,7 @@ def test_votequorum_is_not_timed_out_while_the_quorum_engine_notifies_its_client
     cluster, node, _ = at_the_end_of_a_round()
     node.engines["quorum"].silent = {QuorumChanged}
     node.send(node.engines["votequorum"], SetQuorate(True, (1,)))
-    live(cluster, node, 2.0)
+    live(cluster, node, PROGRESS_LIMIT + 1)
     assert killed(node) == []
 
 
@@ -185,7 +195,7 @@ def test_an_engine_that_admits_no_requests_for_an_older_ring_still_owes_its_answ
     cluster.settle()
     node.send(cpg, AdmissionClosed(), older)
     assert node.executive.sync.phase is Phase.CLOSING_ADMISSION
-    live(cluster, node, 2.0)
+    live(cluster, node, PROGRESS_LIMIT + 1)
     assert killed(node) == ["cpg"]
 
 
@@ -197,7 +207,7 @@ def test_an_engine_that_hangs_while_it_opens_admission_is_killed() -> None:
     cluster.settle()
     assert Ready() not in node.actions
     node.engines["cfg"].hangs = True
-    live(cluster, node, 2.0)
+    live(cluster, node, PROGRESS_LIMIT + 1)
     assert killed(node) == ["cfg"]
     assert Ready() in node.actions
 
@@ -206,7 +216,7 @@ def test_an_engine_that_does_not_send_its_counters_is_killed_and_the_client_is_a
     cluster, node = idle_node()
     cmap = node.engines["cmap"]
     hangs(cluster, node, "cpg", lambda: node.send(cmap, RequestStatistics(3)))
-    live(cluster, node, 2.0)
+    live(cluster, node, PROGRESS_LIMIT + 1)
     assert killed(node) == ["cpg"]
     assert [message[0] for message in cmap.received(Statistics)] == [3]
 
@@ -221,7 +231,7 @@ def test_an_engine_that_hangs_between_its_deliveries_and_the_opening_of_admissio
     cluster.configure()
     cluster.settle()
     node.send(cpg, Consumed(len(message)))
-    live(cluster, node, 2.0)
+    live(cluster, node, PROGRESS_LIMIT + 1)
     assert killed(node) == ["cpg"]
 
 
@@ -232,7 +242,7 @@ def test_an_engine_that_answers_everything_and_never_works_off_a_delivery_is_kil
     cluster.order.append((1, Group.ENGINES, cpg.message(1, b"too hard")))
     cluster.settle()
     cluster.configure([1])  # It closes its admission, hands over its data and activates: all of that is no delivery.
-    live(cluster, node, 1.0)
+    live(cluster, node, PROGRESS_LIMIT)
     assert node.executive.sync.phase is Phase.COMPLETE
     assert killed(node) == []
     live(cluster, node, 0.5)
@@ -248,9 +258,9 @@ def test_an_engine_that_works_off_its_deliveries_slowly_lives() -> None:
         cluster.order.append((1, Group.ENGINES, message))
         cluster.settle()
     for _ in range(8):
-        live(cluster, node, 0.75)
+        live(cluster, node, PROGRESS_LIMIT - 0.25)
         node.send(cpg, Consumed(len(message)))
-    live(cluster, node, 5.0)
+    live(cluster, node, 2 * PROGRESS_LIMIT)
     assert killed(node) == []
 
 
@@ -269,7 +279,7 @@ def test_a_question_is_no_longer_open_when_its_executive_was_away() -> None:
     node.now += 60.0
     node.executive.handle_timer(node.now)  # it was away: what cpg may have said meanwhile has still to be read
     assert killed(node) == []
-    live(cluster, node, 1.5)
+    live(cluster, node, PROGRESS_LIMIT + 0.5)
     assert killed(node) == ["cpg"]
 
 
@@ -278,7 +288,7 @@ def test_time_without_cpu_does_not_count_towards_an_engines_timeout() -> None:
     begin_a_step(cluster, node)
     node.engines["cpg"].hangs = True
     node.executive.supervision.cpu_time = lambda engine: 0.1 * node.now if engine == "cpg" else None
-    live(cluster, node, 7.0)
+    live(cluster, node, 10 * PROGRESS_LIMIT - 3)
     assert killed(node) == []
     live(cluster, node, 4.0)
     assert killed(node) == ["cpg"]
@@ -289,7 +299,7 @@ def test_an_engine_that_gets_no_cpu_keeps_its_full_timeout_when_the_executive_ch
     begin_a_step(cluster, node)
     node.engines["cpg"].hangs = True
     node.executive.supervision.cpu_time = lambda _engine: 0.0
-    for _ in range(40):
+    for _ in range(400):
         node.now += 1.8 * CHECK_PERIOD
         node.executive.handle_timer(node.now)
     assert killed(node) == []
@@ -300,5 +310,55 @@ def test_an_engine_that_has_the_processor_and_does_not_answer_is_killed() -> Non
     begin_a_step(cluster, node)
     node.engines["cpg"].hangs = True
     node.executive.supervision.cpu_time = lambda _engine: node.now
+    live(cluster, node, PROGRESS_LIMIT + 1)
+    assert killed(node) == ["cpg"]
+
+
+def test_the_progress_limit_follows_the_timeouts_in_force():
+    cluster, node = idle_node()
+    node.executive.keys.publish([(f"runtime.config.totem.{name}", uint32(20_000)) for name in ("token", "consensus")])
+    hangs(cluster, node, "cpg", cluster.configure)
+    live(cluster, node, 40.0)
+    assert killed(node) == []
     live(cluster, node, 2.0)
     assert killed(node) == ["cpg"]
+
+
+def node_with(engine):
+    cluster = ScriptedCluster(0)
+    node = ScriptedNode(1, cluster.order, [ScriptedEngine("cpg", 2), engine])
+    cluster.nodes.append(node)
+    node.executive.start(0.0)
+    cluster.settle()
+    cluster.configure()
+    cluster.settle()
+    return cluster, node
+
+
+@pytest.mark.parametrize("slow_start", [False, True])
+@pytest.mark.parametrize("token_ms", [1000, 30_000])
+def test_an_optional_engine_that_keeps_hanging_is_disabled(token_ms, slow_start):
+    engine = ScriptedEngine("loaded", 9)
+    cluster, node = node_with(engine)
+    node.executive.keys.publish([("runtime.config.totem.token", uint32(token_ms))])
+    engine.silent, engine.slow_start = {Deliver}, slow_start
+    for _ in range(5):
+        cluster.order.append((1, Group.ENGINES, engine.message(1, b"too hard")))
+        live(cluster, node, node.executive.supervision.progress_limit() + 1)
+    assert killed(node) == ["loaded"] * 3
+    assert DisableEngine("loaded") in node.actions
+    assert node.executive.engines["loaded"].outstanding_bytes == 0
+    cluster.configure([1])
+    cluster.settle()
+    assert node.executive.sync.phase is Phase.COMPLETE
+    assert node.exits() == []
+
+
+@pytest.mark.parametrize(("device", "statuses"), [("off", []), ("/dev/watchdog", [15])])
+def test_wd_is_optional_only_while_it_guards_nothing(device, statuses):
+    cluster, node = node_with(ScriptedEngine("wd", 7, synchronised=False))
+    node.executive.keys.publish([("resources.watchdog_device", text(device))])
+    for _ in range(3):
+        node.kill(node.engines["wd"])
+        live(cluster, node, 1.0)
+    assert [exit_.status for exit_ in node.exits()] == statuses

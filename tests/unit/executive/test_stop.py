@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 from corosyncd.executive.actions import Exit, KillEngine
-from corosyncd.executive.supervision import STOP_LIMIT
 from corosyncd.link.messages import Multicast, Stop
-from tests.support.executive_cluster import ScriptedCluster, ScriptedNode, idle_node, let_time_pass
+from tests.support.executive_cluster import PROGRESS_LIMIT, ScriptedCluster, ScriptedNode, idle_node, let_time_pass
 
 TOKEN_TIMEOUT = 3.65
 """Of the scripted nodes."""
@@ -31,7 +30,7 @@ def killed(node: ScriptedNode) -> list[str]:
 
 def test_an_engine_that_does_not_stop_is_killed_and_the_others_are_still_stopped() -> None:
     cluster, node = stopping("cfg")
-    live(cluster, node, STOP_LIMIT - 0.1)
+    live(cluster, node, PROGRESS_LIMIT - 0.1)
     assert killed(node) == []
     live(cluster, node, 0.5)
     assert killed(node) == ["cfg"]
@@ -55,7 +54,7 @@ def test_a_stopping_engine_keeps_its_full_timeout_when_the_executive_was_paused(
     node.executive.handle_timer(node.now)
     live(cluster, node, 1.0)
     assert killed(node) == []
-    live(cluster, node, STOP_LIMIT)
+    live(cluster, node, PROGRESS_LIMIT)
     assert killed(node) == ["cfg"]
 
 
