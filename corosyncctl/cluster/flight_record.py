@@ -8,6 +8,7 @@ from datetime import datetime
 from typing import Final, NamedTuple
 
 from coroipc.errors import CorosyncError
+from corosyncd.log.event import NO_FIELDS, RESERVED, Fields
 from libcmap import Cmap
 
 DEFAULT_FOLDER: Final = "/var/lib/corosync"
@@ -22,6 +23,9 @@ class Entry(NamedTuple):
     level: str
     text: str
     boot: str
+    event: str = ""
+    """Empty for free text, and in records written before events had names."""
+    fields: Fields = NO_FIELDS
 
 
 def state_directory() -> str:
@@ -45,11 +49,13 @@ def _configured() -> str:
 
 
 def read_entry(line: str) -> Entry | None:
-    """The entry of a line; None for one that was cut short."""
+    """Parse a line of a flight record or of a JSON log; None if it is truncated."""
     try:
         entry = json.loads(line)
         moment = datetime.fromisoformat(entry["time"]).astimezone()
-        subsystem, level, text = (str(entry[name]) for name in ("subsystem", "level", "text"))
-        return Entry(moment, subsystem, level, text, str(entry.get("boot", "")))
+        names = ("subsystem", "level", "text") if "text" in entry else ("subsystem", "priority", "message")
+        subsystem, level, text = (str(entry[name]) for name in names)
+        fields = {name: value for name, value in entry.items() if name not in RESERVED}
+        return Entry(moment, subsystem, level, text, str(entry.get("boot", "")), str(entry.get("event") or ""), fields)
     except (ValueError, KeyError, TypeError):
         return None

@@ -4,12 +4,11 @@ What happened is a separation: a ring without the node is formed at a witness, w
 The node's own record tells what became of it: the first thing that it says afterwards is that it stopped, that it did not run,
 that it starts anew, or that it misses the others, too. Only that record makes an explanation certain.
 
-Source of the texts: docs/protocol/configuration.md §18.4; docs/network_trouble.md; docs/failover.md.
+The events are those of ``corosyncd.log.catalog``; see also docs/network_trouble.md; docs/failover.md.
 """
 
 from __future__ import annotations
 
-import re
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
@@ -88,19 +87,7 @@ MARGIN: Final = timedelta(seconds=1)
 """How exactly events of two nodes can be compared: the token takes so long on an idle ring."""
 ROUNDS: Final = 3
 """So many times the length of the separation may pass until nodes know which pair does not reach each other."""
-PAIR: Final = re.compile(r"Nodes (\d+) and (\d+) do not reach each other")
-_RING: Final = re.compile(r"Members(?: joined: (?P<joined>[\d ]+?))?(?: left: (?P<left>[\d ]+))?$")
-_UNANNOUNCED: Final = re.compile(r"Failed to receive the leave message\. failed: ([\d ]+)")
-_SILENCE: Final = re.compile(r"Token has not been received in (\d+) ms|token timed out \((\d+)ms\)")
-_CLOSED: Final = re.compile(r"the host of node (\d+) says that the port of its ring is closed")
-_PAUSE: Final = re.compile(r"for ([\d.]+) ms")
-_TOKEN: Final = re.compile(r"token timeout \((\d+) ms\)|threshold is ([\d.]+) ms")
-_KILL: Final = re.compile(r"Node (\d+) ends the daemon of node (\d+): (.*)")
-_RECOVERY: Final = re.compile(
-    r"resource (\S+) has failed; recovery: (?:reboot|shutdown|watchdog|quit)|no sign of life for the watchdog"
-)
-_UNREADABLE: Final = re.compile(r"packets from node (\d+)\b.* cannot be read: it (?:has another key|encrypts)")
-_ODD_LIST: Final = re.compile(r"Node (\d+) \(this one\) has another node list")
+FATAL_RECOVERIES: Final = ("reboot", "shutdown", "watchdog", "quit")
 
 
 def why_left(records: Records, here: int, node: int) -> Explanation:
@@ -167,8 +154,8 @@ def _unreadable(events: list[Event]) -> dict[int, Event]:
     for each in events:
         if each.kind in ("start", "stop", "killed"):
             found = {}
-        elif match := _UNREADABLE.search(each.text):
-            found[int(match[1])] = each
+        elif each.name == "crypto_mismatch":
+            found[each.fields["node"]] = each
         for member in members_changed(each)[0]:
             found.pop(member, None)
     return found
@@ -190,18 +177,13 @@ def aligned(records: Records, here: int) -> dict[int, list[Event]]:
     for node, events in records.items():
         offsets = [(rings[each.ring] - each.time).total_seconds() for each in events if each.ring in rings]
         offset = timedelta(seconds=median(offsets)) if offsets else timedelta()
-        found[node] = [each._replace(time=each.time + offset) for each in events]
+        found[node] = [replace(each, time=each.time + offset) for each in events]
     return found
 
 
 def members_changed(ring: Event) -> tuple[set[int], set[int]]:
     """Who joined and who left with a ring."""
-    match = _RING.search(ring.text)
-    return (_numbers(match["joined"]), _numbers(match["left"])) if match else (set(), set())
-
-
-def _numbers(text: str | None) -> set[int]:
-    return set(map(int, (text or "").split()))
+    return (set(ring.fields["joined"]), set(ring.fields["left"])) if ring.name == "membership_formed" else (set(), set())
 
 
 def _separation(records: Records, witness: int, node: int) -> _Separation | None:
@@ -217,7 +199,7 @@ def _separation(records: Records, witness: int, node: int) -> _Separation | None
             met = True
         if ring.kind == "ring" and node in members_changed(ring)[1]:
             following = events[place + 1 : place + 3]
-            unannounced = {one for each in following if (match := _UNANNOUNCED.search(each.text)) for one in _numbers(match[1])}
+            unannounced = {one for each in following if each.name == "leave_not_received" for one in each.fields["nodes"]}
             others = [record for other, record in records.items() if other != node]
             since = min((time for record in others for time in _silences(record, ring)), default=ring.time)
             return _Separation(witness, ring, since, node not in unannounced)
@@ -230,20 +212,20 @@ def _silences(events: list[Event], ring: Event) -> Iterator[datetime]:
     for each in reversed(events[:place] if place is not None else []):
         if each.kind == "ring":
             return
-        if match := _SILENCE.search(each.text):
-            yield each.time - timedelta(milliseconds=int(match[1] or match[2]))
-        elif _CLOSED.search(each.text):
+        if each.name == "token_late":
+            yield each.time - timedelta(milliseconds=each.fields["silence_ms"])
+        elif each.name == "token_lost" and each.fields["token_ms"]:
+            yield each.time - timedelta(milliseconds=each.fields["token_ms"])
+        elif each.name == "peer_exited":
             yield each.time
 
 
 def _pause(each: Event) -> tuple[datetime, float, bool] | None:
     """When a pause began, its seconds, and whether it was longer than the token timeout; None for another event."""
-    length = _PAUSE.search(each.text) if each.kind == "pause" else None
-    if length is None:
+    if each.name != "process_paused":
         return None
-    seconds = float(length[1]) / 1000
-    token = _TOKEN.search(each.text)
-    return each.time - timedelta(seconds=seconds), seconds, token is not None and float(length[1]) > float(token[1] or token[2])
+    pause_ms = each.fields["pause_ms"]
+    return each.time - timedelta(milliseconds=pause_ms), pause_ms / 1000, 0 < each.fields["token_ms"] < pause_ms
 
 
 def _pause_of_witness(records: Records, separation: _Separation, node: int) -> Explanation | None:
@@ -268,9 +250,8 @@ def _by_pair(records: Records, separation: _Separation, node: int) -> Explanatio
     begun, over = separation.since - length, separation.ring.time + ROUNDS * length
     for other, events in records.items():
         for each in events:
-            match = PAIR.search(each.text)
-            if match and begun <= each.time <= over:
-                pair = (int(match[1]), int(match[2]))
+            if each.name == "pair_unreachable" and begun <= each.time <= over:
+                pair = (each.fields["node"], each.fields["peer"])
                 if node in pair:
                     sure = all(end in records and _ran(records[end], begun, each.time) for end in pair)
                     confidence = Confidence.CERTAIN if sure else Confidence.LIKELY
@@ -289,13 +270,12 @@ def _by_own_record(events: list[Event], separation: _Separation, node: int, firs
         if each.time < separation.since - MARGIN:
             continue
         line = [(node, each)]
-        if each.kind == "killed":
-            killer, _, reason = each.detail.partition(" : ")
-            culprits = (int(killer),) if killer.isdecimal() else ()
-            return _explained(node, Cause.KILLED, Confidence.CERTAIN, line, culprits, reason)
-        if each.kind == "stop" or re.search(rf"Node {node} was shut down by|Node was shut down by a signal", each.text):
+        if each.name == "node_killed":
+            culprits = (each.fields["by"],) if each.fields["by"] else ()
+            return _explained(node, Cause.KILLED, Confidence.CERTAIN, line, culprits, each.fields["reason"])
+        if each.name in ("daemon_exiting", "shutdown_signal") or _is_about(each, "node_shut_down", node):
             return _explained(node, *_stopped(each), line, (), each.detail)
-        if _RECOVERY.search(each.text):
+        if _resets_host(each):
             return _explained(node, Cause.HOST_FAILED, Confidence.CERTAIN, line, (), each.text)
         if pause := _pause(each):
             if pause[0] <= separation.since + MARGIN and each.time >= separation.ring.time - MARGIN:
@@ -312,8 +292,18 @@ def _by_own_record(events: list[Event], separation: _Separation, node: int, firs
     return None
 
 
+def _is_about(each: Event, name: str, node: int) -> bool:
+    return each.name == name and each.fields["node"] == node
+
+
+def _resets_host(each: Event) -> bool:
+    if each.name == "resource_failed":
+        return each.fields["recovery"] in FATAL_RECOVERIES
+    return each.name == "watchdog_keepalive_skipped"
+
+
 def _stopped(each: Event) -> tuple[Cause, Confidence]:
-    failed = each.kind == "stop" and "with status" in each.text
+    failed = each.name == "daemon_exiting" and each.fields["status"]
     return (Cause.DAEMON_FAILED if failed else Cause.STOPPED), Confidence.CERTAIN
 
 
@@ -325,11 +315,13 @@ def _by_witnesses(records: Records, separation: _Separation, node: int) -> Expla
             if not separation.since - MARGIN <= each.time <= separation.ring.time + MARGIN:
                 continue
             line = [(other, each)]
-            if (match := _KILL.search(each.text)) and int(match[2]) == node:
-                found[Cause.KILLED] = _explained(node, Cause.KILLED, Confidence.LIKELY, line, (int(match[1]),), match[3])
-            elif f"Node {node} was shut down by" in each.text:
+            if _is_about(each, "kill_requested", node):
+                found[Cause.KILLED] = _explained(
+                    node, Cause.KILLED, Confidence.LIKELY, line, (each.fields["by"],), each.fields["reason"]
+                )
+            elif _is_about(each, "node_shut_down", node):
                 found[Cause.STOPPED] = _explained(node, Cause.STOPPED, Confidence.LIKELY, line)
-            elif (match := _CLOSED.search(each.text)) and int(match[1]) == node:
+            elif _is_about(each, "peer_exited", node):
                 found[Cause.DAEMON_FAILED] = _explained(node, Cause.DAEMON_FAILED, Confidence.LIKELY, line)
     for cause in (Cause.KILLED, Cause.STOPPED, Cause.DAEMON_FAILED):  # The port is closed after the other two as well.
         if cause in found:
@@ -359,13 +351,13 @@ def _alone(records: Records, node: int) -> Explanation:
             if left and not members - left - {node}:
                 absence = (place, left)
             members = members - left | joined
-        elif _ODD_LIST.search(each.text):
+        elif each.name == "local_node_list_differs":
             absence = (place, set())
     if absence is None:
         return _unknown(node)
     place, lost = absence
     event = events[place]
-    if _ODD_LIST.search(event.text):
+    if event.name == "local_node_list_differs":
         return _explained(node, Cause.NODE_LIST, Confidence.CERTAIN, [(node, event)])
     if lost:
         separation = _Separation(node, event, min(_silences(events, event), default=event.time), announced=False)

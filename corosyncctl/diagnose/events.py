@@ -1,45 +1,54 @@
-"""``corosyncctl events``: what has happened to this node, from its flight recorder or from a log of Corosync's.
-
-Source of the texts: docs/protocol/configuration.md §18.4; corosyncd's are the same, with the cause behind them.
-"""
+"""``corosyncctl events``: what has happened to this node, from its flight recorder or from a log of Corosync's."""
 
 import argparse
 import json
 import re
 import time
 from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final
 
 from corosyncctl.cluster.flight_record import FILES, read_entry, state_directory
+from corosyncctl.diagnose.text_logs import recognise, validated
 from corosyncctl.tool import Failed
+from corosyncd.log.event import NO_FIELDS, Fields
 
 POLL_SECONDS: Final = 0.5
 KINDS: Final = {
-    "start": r"Corosync Cluster Engine (?:'?[\w.]+'? )?(?:starting up|\(.*started and ready)",
-    "stop": r"Corosync Cluster Engine exiting(?P<detail>.*)",
-    "ring": r"A new membership \((?P<ring>[^)]+)\) was formed\.(?P<detail>.*)",
-    "token lost": r"A processor failed, forming new configuration(?::? (?P<detail>.*))?",
-    "token late": r"Token has not been received in (?P<detail>\d+ ms)",
-    "pause": r"(?:Process pause detected|Corosync main process was not scheduled).* for (?P<detail>[\d.]+ ms)",
-    "no quorum": r"This node is within the non-primary component",
-    "quorate": r"This node is within the primary component",
-    "link down": r"link:? (?:host: \d+ link: )?\d+ .*is down",
-    "link up": r"(?:rx|link):? (?:host: \d+ link: )?\d+ .*is up",
-    "killed": r"Killed by node (?P<detail>.*)",
-    "left": r"Node (?P<detail>\S+ (?:was shut down by|ends the daemon of) .*)",
-    "reload": r"(?:Config reload requested by|Configuration was reloaded:?) ?(?P<detail>.*)",
+    "daemon_starting": "start",
+    "daemon_exiting": "stop",
+    "membership_formed": "ring",
+    "token_lost": "token lost",
+    "peer_exited": "token lost",
+    "token_late": "token late",
+    "process_paused": "pause",
+    "quorum_lost": "no quorum",
+    "quorum_gained": "quorate",
+    "link_down": "link down",
+    "link_up": "link up",
+    "node_killed": "killed",
+    "node_shut_down": "left",
+    "kill_requested": "left",
+    "reload_requested": "reload",
+    "config_reloaded": "reload",
 }
-"""What a text tells, by its beginning; the first that fits counts. ``detail`` is what to show in place of the whole text."""
+"""The kind under which an event is listed. Any other event is listed under its subsystem."""
+_IMPLIED: Final = re.compile(
+    r"^(?:Corosync Cluster Engine exiting|A new membership \S+ was formed\.|A processor failed, forming new configuration\.?"
+    r"|Token has not been received in|Killed by node|Node|Config reload requested by|Configuration was reloaded)"
+)
+"""Openings that only repeat the kind, and are omitted from the display."""
 _LOG_LINE: Final = (
-    r"(?P<time>\w{3} [ \d]\d \d\d:\d\d:\d\d(?:\.\d+)?) (?:\S+ corosync\[\d+\]: )?"
-    r"(?P<level>\w*) *\[(?P<subsystem>\w+) *\] (?P<text>.*)"
+    r"(?P<time>\w{3} [ \d]\d \d\d:\d\d:\d\d(?:\.\d+)?) (?:\S+ corosync\[\d+\]: |\[\d+\] \S+ corosync )?"
+    r"(?P<level>\w*) *\[(?P<subsystem>\w+) *\] (?:\w+\.(?:c|py):(?:\S+:)?\d+ )?(?P<text>.*)"
 )
 """A line of a log file, or of syslog."""
 
 
-class Event(NamedTuple):
+@dataclass(frozen=True, slots=True)
+class Event:
     """One thing that happened, with local time."""
 
     time: datetime
@@ -53,10 +62,13 @@ class Event(NamedTuple):
     ring: str | None = None
     boot: str = ""
     """Names the time since the host was started, in the flight recorder only."""
+    name: str = ""
+    """The event name (``corosyncd.log.catalog``); empty for unrecognised text."""
+    fields: Fields = field(default_factory=dict, compare=False)
 
     def is_notable(self) -> bool:
         """Whether it is of a known kind, or a warning or worse."""
-        return self.kind in KINDS or self.level not in ("notice", "info", "debug")
+        return self.name in KINDS or self.level not in ("notice", "info", "debug")
 
     def line(self) -> str:
         """For people."""
@@ -66,18 +78,25 @@ class Event(NamedTuple):
     def as_json(self) -> str:
         """For programs; ``parse`` reads it."""
         entry = {"time": self.time.isoformat(), "kind": self.kind, "ring": self.ring, "text": self.text}
-        return json.dumps({**entry, "subsystem": self.subsystem, "level": self.level, "boot": self.boot})
+        entry |= {"subsystem": self.subsystem, "level": self.level, "boot": self.boot, "event": self.name or None}
+        return json.dumps(entry | {name: value for name, value in self.fields.items() if name not in entry})
 
 
-def event(moment: datetime, subsystem: str, level: str, text: str, boot: str = "") -> Event:
-    """Classify a text; one that is not known is of the kind of its subsystem."""
-    for kind, pattern in KINDS.items():
-        match = re.match(pattern, text)
-        if match:
-            parts = match.groupdict()
-            detail = text if "detail" not in parts else (parts["detail"] or "").strip(" :")
-            return Event(moment, subsystem, level, kind, text, detail, parts.get("ring"), boot)
-    return Event(moment, subsystem, level, subsystem.lower(), text, text, boot=boot)
+def event(
+    moment: datetime, subsystem: str, level: str, text: str, boot: str = "", name: str = "", fields: Fields = NO_FIELDS
+) -> Event:
+    """Classify a log entry by its event name. Only an entry without usable fields is recognised by its text."""
+    known = validated(name, fields) if name else None
+    if known is None:
+        name, known = recognise(text) or ("", {})
+    elif name == "engine_fatal":  # Carries upstream's "Killed by node", whose wording is fixed.
+        name, known = recognise(text) or (name, known)
+    kind = KINDS.get(name, subsystem.lower())
+    detail = _IMPLIED.sub("", text).strip(" :") if name in KINDS else text
+    if name == "process_paused":
+        detail = f"{known['pause_ms']} ms"
+    ring = known["ring"] if name == "membership_formed" else None
+    return Event(moment, subsystem, level, kind, text, detail, ring, boot, name, known)
 
 
 def parse(lines: Iterable[str]) -> Iterator[Event]:

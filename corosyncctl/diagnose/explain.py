@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import argparse
 import json
-import re
 import subprocess
 import sys
 from collections.abc import Iterable, Iterator, Mapping
@@ -31,8 +30,6 @@ OF_THE_NETWORK: Final = (Cause.BROKEN_PAIR, Cause.KEY, Cause.NETWORK, Cause.NODE
 """What ``explain links`` is about."""
 LINKS_NEXT: Final = "Next: check cables, switch ports and firewalls of that network."
 WIDTH: Final = 160
-_FOREIGN: Final = re.compile(r"packets from (\S+) name node \d+, which the node list does not have")
-_LINK: Final = re.compile(r"host: (?P<host>\d+) link: (?P<link>\d+)|link (?P<number>\d+) to node (?P<node>\d+)")
 
 
 class Words(NamedTuple):
@@ -236,7 +233,7 @@ def _foreign(case: Case, node: int) -> Explanation | None:
     nodes = case.snapshot.nodes if case.snapshot else ()
     addresses = {link.address for each in nodes if each.id == node and not each.member for link in each.links}
     for each in reversed(case.records.get(case.here, [])):
-        if (match := _FOREIGN.match(each.text)) and match[1] in addresses:
+        if each.name == "sender_mismatch" and each.fields["address"] in addresses:
             return Explanation(node, Cause.NODE_LIST, Confidence.LIKELY, each.time, evidence=((case.here, each),))
         if each.kind in ("start", "ring"):
             break  # What was said before was of another time.
@@ -333,8 +330,8 @@ def links_down(case: Case) -> Iterator[str]:
     times = {}
     for witness, events in case.records.items():
         for each in events:
-            if (match := _LINK.search(each.text)) and each.kind in ("link down", "link up"):
-                link = (witness, int(match["host"] or match["node"]), int(match["link"] or match["number"]))
+            if each.name in ("link_down", "link_up"):
+                link = (witness, each.fields["node"], each.fields["link"])
                 times[link] = each.time
                 if witness != case.here:
                     (down.add if each.kind == "link down" else down.discard)(link)

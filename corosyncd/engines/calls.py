@@ -14,10 +14,13 @@ from corosyncd.engines.wire import HEADER_SIZE, header
 from corosyncd.icmap.config_map import ConfigMap
 from corosyncd.link import messages
 from corosyncd.link.frame_writer import FrameWriter
-from corosyncd.log.text import one_line
+from corosyncd.log.api import make_logger
 from corosyncd.totem.events import NO_RING, RingId
 
 _NORMAL: Final = MulticastClass.NORMAL
+
+LOG_BURST: Final = 3
+"""Throttled events per subject and minute: clients can cause some events at will."""
 
 
 class Calls:
@@ -52,7 +55,7 @@ class Calls:
         self.send = writer.send
         self._service_id = description.service_id
         self._writer = writer
-        self._log = log
+        self.logger = make_logger(lambda event: log(event.level, event.text), burst=LOG_BURST)
         self._tokens: dict[int, Hashable] = {}
         self._next_token = 1
         self._notify = clients.notify
@@ -150,4 +153,4 @@ class Calls:
         self.send(messages.Fatal(status, reason))
 
     def log(self, level: str, message: str) -> None:
-        self._log(level, one_line(message))
+        self.logger.log(level, "", message=message)

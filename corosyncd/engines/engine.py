@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Hashable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, ClassVar, Protocol
+from typing import TYPE_CHECKING, Any, ClassVar, Protocol
 
 from corosyncd.engines.machine import Machine
 from corosyncd.icmap.changes import KeyChange as KeyChange
@@ -17,6 +17,9 @@ from corosyncd.icmap.values import Value
 from corosyncd.link.messages import MulticastClass as MulticastClass
 from corosyncd.link.messages import Unconfirmed as Unconfirmed
 from corosyncd.totem.events import RingId
+
+if TYPE_CHECKING:
+    from corosyncd.log.api import Logger
 
 Buffer = bytes | bytearray | memoryview
 
@@ -97,6 +100,8 @@ class Host(Protocol):
     """True from ``configuration_changed`` until the round is complete (and before the first one)."""
     machine: Machine
     """Readings and devices of the host that this runs on."""
+    logger: Logger
+    """Logs named events with fields under the engine's subsystem: ``logger.notice("lock_granted", node=2)``."""
 
     def now(self) -> float:
         """Seconds on the monotonic clock, as the host read it for this step."""

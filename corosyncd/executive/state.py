@@ -47,11 +47,14 @@ class ExecutiveState:
 
     def __init__(self, ring: RingPort, engines: Iterable[EngineState]) -> None:
         """``engines`` are in the order of loading."""
+        from corosyncd.log.api import make_logger  # corosyncctl imports this module, and does not require structlog.
+
         self.ring = ring
         self.ring_id: RingId = NO_RING
         self.engines = {engine.name: engine for engine in engines}
         self.now = 0.0
         self.actions: list[Action] = []
+        self.logger = make_logger(lambda event: self.act(Log(*event[:3])))
 
     def running(self) -> list[EngineState]:
         """The engines that take part."""

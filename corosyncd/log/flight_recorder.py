@@ -85,6 +85,7 @@ class FlightRecorder:
             "subsystem": record.subsystem,
             "level": WORDS[record.priority],
             "text": record.text,
+            **record.structured(),
             **({"dropped": record.dropped} if record.dropped else {}),
         }
         return json.dumps(entry, ensure_ascii=False) + "\n"

@@ -87,6 +87,7 @@ def json_renderer(host: str) -> Render:
             "priority": WORDS[record.priority],
             "subsystem": record.subsystem,
             "message": record.text,
+            **record.structured(),
         }
         if record.where:
             event |= record.where._asdict()

@@ -1,19 +1,19 @@
 """The producing side: hands records to the log process over a socket and never waits for it.
 
-A record that the socket has no room for is dropped and counted; the count is logged as soon as there is room again. Nothing heavy
-is imported here: the executive logs through this module.
+A record that the socket has no room for is dropped and counted; the count is logged as soon as there is room again.
 """
 
 from __future__ import annotations
 
 import os
 import socket
-import sys
 import time
 from collections.abc import Callable
 
+from corosyncd.log.api import make_logger
+from corosyncd.log.event import LogEvent
 from corosyncd.log.levels import BY_WORD, Priority
-from corosyncd.log.records import Message, Record, Reopen, Where, pack
+from corosyncd.log.records import Message, Record, Reopen, pack
 from corosyncd.log.settings import Settings
 
 
@@ -28,6 +28,7 @@ class Channel:
         self._pid = os.getpid()
         self._thresholds: dict[str, int] = {}
         self._waiting: list[Message] = []
+        self.logger = make_logger(self._emit, enabled=self.enabled)
         self.dropped = 0
         """Records lost since the last one that told of it."""
         self.apply(settings)
@@ -68,13 +69,22 @@ class Channel:
             self.dropped = 0
         return True
 
+    def enabled(self, subsystem: str, level: str) -> bool:
+        """Return whether any target takes this level from this subsystem."""
+        return BY_WORD[level] <= self._thresholds.get(subsystem, self._base)
+
     def write(self, subsystem: str, level: str, text: str) -> None:
-        """Send one record, if any target takes it; ``level`` is an upstream priority word, any other counts as an error."""
-        priority = BY_WORD.get(level, Priority.ERROR)
-        if priority > self._thresholds.get(subsystem, self._base):
-            return
-        where = _caller() if self._where_wanted else None
-        if not self.flush() or not self._send(Record(self._pid, self._clock(), subsystem, priority, text, where)):
+        """Log free text."""
+        self.logger.log(level, "", subsystem=subsystem, message=text)
+
+    def _emit(self, event: LogEvent) -> None:
+        if not self.enabled(event.subsystem, event.level):
+            return  # Forwarded from the ring or an engine, which do not know the settings.
+        where = event.where if self._where_wanted else None
+        record = Record(
+            self._pid, self._clock(), event.subsystem, BY_WORD[event.level], event.text, where, 0, event.name, event.fields
+        )
+        if not self.flush() or not self._send(record):
             self.dropped += 1
 
     def _send(self, message: Message) -> bool:
@@ -83,11 +93,3 @@ class Channel:
         except OSError:
             return False
         return True
-
-
-def _caller() -> Where:
-    """Where in the program this module was called, for fileline and function_name."""
-    frame = sys._getframe(1)
-    while frame.f_code.co_filename == __file__ and frame.f_back is not None:
-        frame = frame.f_back
-    return Where(os.path.basename(frame.f_code.co_filename), frame.f_code.co_name, frame.f_lineno)

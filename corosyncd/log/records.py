@@ -7,8 +7,11 @@ from typing import Any, NamedTuple
 
 from msgpack import packb, unpackb
 
+from corosyncd.log.event import MAXIMUM_NAME_LENGTH, NO_FIELDS, Fields, serializable
+from corosyncd.log.event import Where as Where
 from corosyncd.log.levels import Priority
 from corosyncd.log.settings import Settings
+from corosyncd.log.text import one_line
 
 MAXIMUM_TEXT = 16 * 1024
 """Characters of a record, a traceback included; longer ones are cut."""
@@ -17,14 +20,6 @@ LATEST_SECONDS = 253_402_300_799
 """The end of the year 9999: later ones have no date."""
 
 _RECORD, _SETTINGS, _REOPEN = 0, 1, 2
-
-
-class Where(NamedTuple):
-    """Where in the program a record was made."""
-
-    file: str
-    function: str
-    line: int
 
 
 class Record(NamedTuple):
@@ -38,6 +33,12 @@ class Record(NamedTuple):
     where: Where | None = None
     dropped: int = 0
     """How many records were lost before this one, which says so; a field of its own in the JSON format."""
+    event: str = ""
+    fields: Fields = NO_FIELDS
+
+    def structured(self) -> dict[str, Any]:
+        """Return the event name and the fields, as the JSON formats add them; nothing for free text."""
+        return {"event": self.event, **self.fields} if self.event else {}
 
 
 class Reopen(NamedTuple):
@@ -50,13 +51,22 @@ Message = Record | Settings | Reopen
 def pack(message: Message) -> bytes:
     """A datagram; too long texts are cut."""
     if isinstance(message, Record):
-        content: list[Any] = [_RECORD, message._replace(text=message.text[:MAXIMUM_TEXT])]
+        text, event = message.text[:MAXIMUM_TEXT], message.event[:MAXIMUM_NAME_LENGTH]
+        content: list[Any] = [_RECORD, message._replace(text=text, event=event, fields=serializable(message.fields))]
     elif isinstance(message, Settings):
         content = [_SETTINGS, asdict(message)]
     else:
         content = [_REOPEN, None]
     packed: bytes = packb(content, unicode_errors="surrogateescape")
     return packed
+
+
+def parse_where(where: Any) -> Where | None:
+    """Return a source location that came from another process. Raises TypeError, ValueError or OverflowError."""
+    if not where:
+        return None
+    file, function, line = where
+    return Where(one_line(str(file))[:MAXIMUM_NAME_LENGTH], one_line(str(function))[:MAXIMUM_NAME_LENGTH], int(line) % 2**32)
 
 
 def parse(datagram: bytes) -> Message:
@@ -67,10 +77,20 @@ def parse(datagram: bytes) -> Message:
             return Reopen()
         if kind == _SETTINGS:
             return Settings.from_document(body)
-        pid, seconds, subsystem, priority, text, where, dropped = body
+        pid, seconds, subsystem, priority, text, where, dropped, event, fields = body
         if not 0 <= seconds <= LATEST_SECONDS:
             raise ValueError(f"not a time: {seconds}")
-        place = Where(*where) if where else None
-        return Record(int(pid), seconds, str(subsystem), Priority(priority), str(text), place, int(dropped))
+        place = parse_where(where)
+        return Record(
+            int(pid),
+            seconds,
+            str(subsystem),
+            Priority(priority),
+            str(text),
+            place,
+            int(dropped),
+            str(event),
+            serializable(fields),
+        )
     except (TypeError, KeyError, AttributeError, OverflowError, RecursionError) as error:
         raise ValueError(f"not a log record: {error}") from error

@@ -14,6 +14,7 @@ from functools import partial
 from corosyncd.log.flight_recorder import FlightRecorder
 from corosyncd.log.layout import Target, renderer
 from corosyncd.log.levels import Priority
+from corosyncd.log.origin import compiled_call_sites
 from corosyncd.log.records import MAXIMUM_DATAGRAM, Record, Reopen, parse
 from corosyncd.log.settings import Settings
 from corosyncd.log.targets import LogFile, Syslog, write_lines
@@ -71,6 +72,8 @@ class Sink:
         """One record to every target that takes it."""
         settings = self._settings
         own = settings.of(record.subsystem)
+        if record.where is None and (settings.fileline or settings.function_name):
+            record = record._replace(where=compiled_call_sites().get(record.event))
         if self._recorder is not None and record.priority <= settings.recorded:
             self._recorder.take(record)
         if record.priority <= own.file_threshold():

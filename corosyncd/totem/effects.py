@@ -9,6 +9,8 @@ from __future__ import annotations
 from collections import deque
 from typing import Final
 
+from corosyncd.log.api import make_logger
+from corosyncd.log.event import LogEvent
 from corosyncd.named_tuples import maker
 from corosyncd.totem.events import Configuration, Deliver, Group, Multicast, Notice, Output, StoreRingSequence, Unicast, Withheld
 
@@ -20,7 +22,7 @@ _deliver: Final = maker(Deliver)
 class EffectQueue:
     """Collects outputs, and the node's own frames on their way back to itself."""
 
-    __slots__ = ("_node_id", "_outputs", "loopback", "messages", "muted")
+    __slots__ = ("_node_id", "_outputs", "logger", "loopback", "messages", "muted")
 
     def __init__(self, node_id: int) -> None:
         self._node_id = node_id
@@ -29,6 +31,7 @@ class EffectQueue:
         """Deliveries of the current configuration, put into ``Deliver`` when the outputs are drained."""
         self.loopback: deque[bytes] = deque()
         """Frames to this node itself; the core receives them in its next step."""
+        self.logger = make_logger(self._log)
         self.muted = False
         """Whether multicasts reach nobody else: this node keeps apart from the others (see ``node_list``)."""
 
@@ -66,7 +69,10 @@ class EffectQueue:
 
     def notice(self, level: str, text: str) -> None:
         """One sentence for the log."""
-        self._outputs.append(Notice(level, text))
+        self._outputs.append(Notice("TOTEM", level, text))
+
+    def _log(self, event: LogEvent) -> None:
+        self._outputs.append(Notice(*event))
 
     @property
     def has_output(self) -> bool:

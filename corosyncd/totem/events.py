@@ -9,6 +9,8 @@ from __future__ import annotations
 from enum import Enum, IntEnum
 from typing import Final, NamedTuple
 
+from corosyncd.log.event import LogEvent
+
 
 class RingId(NamedTuple):
     """Names one configuration: the node id of its representative and a sequence number that only grows."""
@@ -90,11 +92,8 @@ class StoreRingSequence(NamedTuple):
     sequence: int
 
 
-class Notice(NamedTuple):
-    """Something that an operator wants to read: level is an upstream priority word, text one sentence."""
-
-    level: str
-    text: str
+class Notice(LogEvent):
+    """An event for the log."""
 
 
 Output = Multicast | Withheld | Unicast | Deliver | Configuration | StoreRingSequence | Notice

@@ -17,6 +17,8 @@ from corosyncd.engines.engine import Buffer, Client, Engine, KeyChange, KeyOpera
 from corosyncd.engines.machine import Machine
 from corosyncd.icmap.config_map import ConfigMap
 from corosyncd.icmap.values import Value
+from corosyncd.log.api import make_logger
+from corosyncd.log.event import LogEvent
 from corosyncd.totem.events import RingId
 
 
@@ -70,6 +72,8 @@ class FakeHost:
         self.shutdowns: list[str] = []
         self.fatals: list[tuple[int, str]] = []
         self.lines: list[tuple[str, str]] = []
+        self.logged: list[LogEvent] = []
+        self.logger = make_logger(self._record)
         self.shared: dict[bytes, bytearray] = {}
         """What programs have put into files, by path."""
         self.taken: list[FakeFile] = []
@@ -161,7 +165,11 @@ class FakeHost:
         self.fatals.append((status, reason))
 
     def log(self, level: str, message: str) -> None:
-        self.lines.append((level, message))
+        self.logger.log(level, "", message=message)
+
+    def _record(self, event: LogEvent) -> None:
+        self.logged.append(event)
+        self.lines.append((event.level, event.text))
 
     # What a test does with the records.
 

@@ -95,7 +95,8 @@ def test_names_that_are_not_utf8_survive(tmp_path: Path) -> None:
 @pytest.mark.parametrize("module", ["corosyncd.config.helper", "corosyncd.log.producer"])
 def test_long_lived_processes_import_nothing_heavy(module: str) -> None:
     heavy = ("yaml", "rich")
-    code = f"import sys, {module}; sys.exit(any(name in sys.modules for name in {heavy!r}))"
+    code = "from corosyncd.log.preload import preload_structlog; preload_structlog()\n"
+    code += f"import sys, {module}; sys.exit(any(name in sys.modules for name in {heavy!r}))"
     assert subprocess.run([sys.executable, "-c", code], env=helper.environment(), check=False).returncode == 0
 
 

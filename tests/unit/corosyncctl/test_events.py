@@ -33,7 +33,7 @@ TEXTS = {
         "This node is within the non-primary component and will NOT provide any services.",
     ),
     "link: host: 2 link: 1 is down": ("link down", "link: host: 2 link: 1 is down"),
-    "link 1 to node2 (10.0.0.2) is up": ("link up", "link 1 to node2 (10.0.0.2) is up"),
+    "link 1 to node 2 (10.0.0.2) is up": ("link up", "link 1 to node 2 (10.0.0.2) is up"),
     "Killed by node 1 : sick": ("killed", "1 : sick"),
     "Node 2 was shut down by sysadmin": ("left", "2 was shut down by sysadmin"),
     "something else": ("totem", "something else"),

@@ -42,7 +42,7 @@ def test_every_upstream_priority_has_its_word(pair: Pair) -> None:
     trace = Settings(base=SubsystemSettings(debug=Priority.TRACE))
     channel = Channel(pair[0], trace)
     for word in ("emerg", "alert", "crit", "error", "warning", "notice", "info", "debug", "trace"):
-        channel.write("TOTEM", word, word)
+        channel.logger.log(word, "", subsystem="TOTEM", message=word)
     items = received(pair[1])
     assert items[0] == trace
     assert [(item.priority, item.text) for item in items[1:] if isinstance(item, Record)] == [
@@ -57,24 +57,24 @@ def test_what_no_target_takes_is_not_sent(pair: Pair) -> None:
     )
     channel = Channel(pair[0], settings)
     for subsystem in ("TOTEM", "CPG"):
-        channel.write(subsystem, "warning", "w")
-        channel.write(subsystem, "debug", "d")
-        channel.write(subsystem, "trace", "t")
+        channel.logger.log("warning", "", subsystem=subsystem, message="w")
+        channel.logger.log("debug", "", subsystem=subsystem, message="d")
+        channel.logger.log("trace", "", subsystem=subsystem, message="t")
     assert records(pair[1]) == [("TOTEM", 4, "w"), ("TOTEM", 7, "d"), ("CPG", 4, "w")]
 
 
 def test_without_a_target_nothing_is_sent_at_all(pair: Pair) -> None:
     channel = Channel(pair[0], Settings(to_stderr=False, to_syslog=False))
-    channel.write("MAIN", "emerg", "x")
+    channel.logger.log("emerg", "", message="x")
     assert records(pair[1]) == []
 
 
 def test_new_settings_hold_at_once(pair: Pair) -> None:
     channel = Channel(pair[0], Settings())
-    channel.write("QB", "debug", "before")
+    channel.logger.log("debug", "", subsystem="QB", message="before")
     debug = Settings(subsystems={"QB": SubsystemSettings(debug=Priority.DEBUG)})
     channel.apply(debug)
-    channel.write("QB", "debug", "after")
+    channel.logger.log("debug", "", subsystem="QB", message="after")
     items = received(pair[1])
     assert items[:2] == [Settings(), debug]
     assert [item.text for item in items[2:] if isinstance(item, Record)] == ["after"]
@@ -84,13 +84,13 @@ def test_a_full_socket_never_blocks_and_the_lost_records_are_counted_and_told(pa
     channel = Channel(pair[0], Settings())
     sent = 0
     while not channel.dropped:
-        channel.write("MAIN", "info", "x" * 1000)
+        channel.logger.log("info", "", message="x" * 1000)
         sent += 1
     for _ in range(4):
-        channel.write("MAIN", "info", "lost")
+        channel.logger.log("info", "", message="lost")
     assert channel.dropped == 5
     assert len(records(pair[1])) == sent - 1
-    channel.write("MAIN", "info", "again")
+    channel.logger.log("info", "", message="again")
     assert records(pair[1]) == [
         ("MAIN", 4, "5 log records were dropped: the log process did not keep up"),
         ("MAIN", 6, "again"),
@@ -101,7 +101,7 @@ def test_a_full_socket_never_blocks_and_the_lost_records_are_counted_and_told(pa
 def test_settings_and_reopening_wait_for_room_instead_of_being_lost(pair: Pair) -> None:
     channel = Channel(pair[0], Settings())
     while not channel.dropped:
-        channel.write("MAIN", "info", "x" * 1000)
+        channel.logger.log("info", "", message="x" * 1000)
     channel.reopen()
     channel.reopen()
     channel.apply(Settings(timestamp="on"))
@@ -117,16 +117,16 @@ def test_settings_and_reopening_wait_for_room_instead_of_being_lost(pair: Pair) 
 def test_a_log_process_that_is_gone_costs_records_only(pair: Pair) -> None:
     channel = Channel(pair[0], Settings())
     pair[1].close()
-    channel.write("MAIN", "error", "x")
+    channel.logger.log("error", "", message="x")
     channel.reopen()
     assert channel.dropped == 1
 
 
 def test_the_callers_place_travels_only_where_it_is_wanted(pair: Pair) -> None:
     channel = Channel(pair[0], Settings(fileline=True))
-    channel.write("MAIN", "info", "here")
+    channel.logger.log("info", "", message="here")
     channel.apply(Settings())
-    channel.write("MAIN", "info", "here")
+    channel.logger.log("info", "", message="here")
     items = [item for item in received(pair[1]) if isinstance(item, Record)]
     assert items[0].where is not None
     assert items[0].where[:2] == ("test_producer.py", "test_the_callers_place_travels_only_where_it_is_wanted")
@@ -135,7 +135,7 @@ def test_the_callers_place_travels_only_where_it_is_wanted(pair: Pair) -> None:
 
 def test_a_word_that_is_no_priority_counts_as_an_error(pair: Pair) -> None:
     channel = Channel(pair[0], Settings())
-    channel.write("MAIN", "loud", "x")
+    channel.logger.log("loud", "", message="x")
     assert records(pair[1]) == [("MAIN", 3, "x")]
 
 

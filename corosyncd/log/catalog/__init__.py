@@ -1,0 +1,30 @@
+"""Every event that corosyncd logs, with its subsystem and its text.
+
+Event names and fields are stable (docs/api.md). Texts marked as upstream's must not change: monitoring tools match them.
+"""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple
+
+from corosyncd.log.catalog import daemon, engines, knet, totem
+from corosyncd.log.template import Template
+
+
+class Entry(NamedTuple):
+    """``subsystem`` is empty for the events of engines: each engine logs under its own."""
+
+    subsystem: str
+    template: Template
+
+
+SECTIONS: Final = {
+    "MAIN": daemon.MAIN,
+    "SERV": daemon.SERV,
+    "SYNC": daemon.SYNC,
+    "CFG": daemon.CFG,
+    "TOTEM": totem.TOTEM,
+    "KNET": knet.KNET,
+    "": engines.ENGINES,
+}
+CATALOG: Final = {name: Entry(subsystem, text) for subsystem, section in SECTIONS.items() for name, text in section.items()}

@@ -1,0 +1,65 @@
+"""Events of the executive process: startup, shutdown, engine supervision and reloads."""
+
+from typing import Final
+
+from corosyncd.log.template import If, Templates
+
+MAIN: Final[Templates] = {
+    # Upstream's texts, some followed by a reason.
+    "daemon_starting": "Corosync Cluster Engine {version} starting up",
+    "daemon_exiting": ("Corosync Cluster Engine exiting ", If("status", "with status {status}: {reason}", "normally")),
+    "shutdown_signal": "Node was shut down by a signal",
+    "sync_completed": "Completed service synchronization, ready to provide service.",
+    # corosyncd's own.
+    "daemon_crashed": "Corosync Cluster Engine has failed and exits with status {status}",
+    "event_loop_error": "{reason}",
+    "build": ("corosyncd runs ", If("compiled", "compiled", "as pure Python")),
+    "config_loaded": "Using configuration file {path}",
+    "config_warning": "{reason}",
+    "reload_signal": "{signal}: requesting a configuration reload on every node",
+    "signal_ignored": "{signal} has no effect: the flight record is always on disk",
+    "helper_restarted": "The helper process '{helper}' was killed and has been restarted",
+    "expected_votes_not_stored": "Expected votes will not survive a restart: {reason}",
+    "cgroup_move_failed": "Could not move to the root cgroup: {reason}",
+    "nice_failed": "Could not set nice value {nice}: {reason}",
+    "realtime_enabled": "Scheduling delay of {delay_ms:.0f} ms: using real-time priority for {seconds:.0f} s",
+    "realtime_denied": "Could not set {wanted} ({reason}): a busy host can delay the token",
+    "engine_realtime_denied": "Engines run at normal priority: {reason}",
+    "memory_lock_denied": "Could not lock memory ({reason}): swapping can delay the token",
+}
+
+SERV: Final[Templates] = {
+    # Upstream's texts, some followed by a reason.
+    "engine_loaded": "Service engine loaded: {title} [{service}]",
+    "engine_unloaded": "Service engine unloaded: {title}",
+    "engines_unloading": "Unloading all Corosync service engines: {reason}",
+    # corosyncd's own.
+    "engine_load_failed": "{reason}",
+    "engine_fatal": "{reason}",
+    "engine_died": "Engine {engine} has died: {reason}",
+    "engine_killed": "Killing engine {engine}: {reason}",
+    "engine_restarted": "Engine {engine} is back (restart {restarts} since this node started)",
+    "engine_protocol_error": "Engine {engine} violated the link protocol: {reason}",
+    "engine_send_failed": "Cannot send to engine {engine}: {reason}",
+    "sync_interrupted": "An engine died during synchronisation: re-forming the ring",
+    "orders_dropped": (
+        "Administrative requests from {nodes:nodes} were dropped: the ring changed before it could confirm them. "
+        "corosyncd resends such a request; on an upstream node, repeat the command."
+    ),
+}
+
+SYNC: Final[Templates] = {
+    "sync_message_malformed": "dropped a malformed message from node {node}: {reason}",
+    "sync_overdue": (
+        "Synchronisation has waited for {seconds:.1f} s for {step} from {nodes:nodes}; clients are not served until it "
+        "completes. Check the log there for a hung or busy engine.",
+        If("reforming", " Re-forming the ring."),
+    ),
+}
+
+CFG: Final[Templates] = {
+    "config_reloaded": "Configuration was reloaded: {changes}",
+    "config_invalid": "Configuration is not valid: {reason} The current parameters remain in effect.",
+    "reload_failed": "Unable to reload config file: {reason}",
+    "setting_needs_restart": "Modified entry '{key}' in corosync.yaml cannot be changed at run-time",
+}

@@ -1,0 +1,35 @@
+"""Events of the knet transport: links, path MTU and encryption."""
+
+from typing import Final
+
+from corosyncd.log.template import If, Templates
+
+_PEER: Final = If("name", "node {node} ({name}) ({address})", "node {node} ({address})")
+
+KNET: Final[Templates] = {
+    "link_up": ("link {link} to ", _PEER, " is up"),
+    "link_down": (
+        "link {link} to ",
+        _PEER,
+        " is down: {reason}; ",
+        If("reachable", "traffic continues on its other links", "the node is unreachable: check it, its network, and firewalls"),
+    ),
+    "link_mtu": ("link {link} to ", _PEER, " carries IP packets of up to {mtu} bytes"),
+    "link_mtu_low": (
+        "link {link} to ",
+        _PEER,
+        " carries IP packets of up to {mtu} bytes; larger ones are lost. If the network should carry 1500, check the MTU "
+        "of every switch and tunnel",
+    ),
+    "crypto_mismatch": (
+        "packets from ",
+        _PEER,
+        " cannot be read: it ",
+        If("local_encryption", "has a different key, cipher or hash, or does not encrypt", "encrypts, and this node does not"),
+        ". Compare crypto_cipher, crypto_hash and the key file of both nodes",
+    ),
+    "sender_mismatch": (
+        "packets from {address} claim to be from node {node}, which the node list does not have at that address: compare "
+        "the node lists of both nodes"
+    ),
+}
