@@ -96,6 +96,11 @@ def whole_number(text: str, low: int, high: int) -> int | None:
     return number if number is not None and low <= number <= high else None
 
 
+def printable(text: str) -> str:
+    """Escape control characters, so that text from a file or another node cannot drive the terminal."""
+    return "".join(letter if letter.isprintable() else ascii(letter)[1:-1] for letter in text)
+
+
 def counted(number: int, word: str) -> str:
     """``1 vote``, ``2 votes``."""
     return f"{number} {word}{'' if number == 1 else 's'}"

@@ -2,43 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-
 from corosyncd.config.problems import Outcome
-from corosyncd.engines.engine import ConfigurationError
-from corosyncd.engines.votequorum.configuration import Reading, read
-from corosyncd.icmap.values import Value
+from corosyncd.engines.votequorum.configuration import Reading, StaticKeys, conflict, read
 from corosyncd.log.settings import from_keys
 from corosyncd.totem.config import derive
-
-
-class _Keys:
-    """The configuration as the votequorum engine reads it."""
-
-    def __init__(self, loaded: Outcome) -> None:
-        self._values = dict(loaded.keys)
-
-    def key(self, name: str) -> Value | None:
-        return self._values.get(name)
-
-    def keys(self, prefix: str = "") -> Iterator[tuple[str, Value]]:
-        return ((name, value) for name, value in sorted(self._values.items()) if name.startswith(prefix))
 
 
 def _votes(loaded: Outcome) -> Reading | None:
     """What votequorum makes of it; None without that provider. Raises ConfigurationError."""
     if loaded.settings["quorum_provider"] != "corosync_votequorum" or loaded.local is None:
         return None
-    return read(_Keys(loaded), loaded.local.node_id, 0)
+    return read(StaticKeys(dict(loaded.keys)), loaded.local.node_id, 0)
 
 
 def quorum_contradiction(loaded: Outcome) -> str:
     """Why the quorum service would refuse to start; "" where it would not."""
-    try:
-        _votes(loaded)
-    except ConfigurationError as error:
-        return str(error)
-    return ""
+    return conflict(dict(loaded.keys), loaded.local.node_id) if loaded.local else ""
 
 
 def in_force(loaded: Outcome) -> dict[str, tuple[str, str | None]]:
@@ -54,8 +33,11 @@ def in_force(loaded: Outcome) -> dict[str, tuple[str, str | None]]:
     if knet is not None:
         found |= {"totem.link_mode": knet["mode"], "totem.crypto_cipher": knet["cipher"], "totem.crypto_hash": knet["hash"]}
         found["totem.knet_pmtud_interval"] = str(knet["pmtud_interval"])
+        found |= {key: str(knet[name]) for name in ("mtu", "compression_level") if (key := f"totem.knet_{name}") in written}
         for link, values in knet["links"].items():
             found |= {f"totem.interface.{link}.{name}": str(value) for name, value in values.items()}
+    for node in loaded.nodes:
+        found |= {f"nodelist.node.{node.position}.ring{link}_addr": address for link, address in node.links.items()}
     log, _complaints = from_keys(loaded.keys, settings["log_dir"])
     for name in ("to_stderr", "to_syslog"):
         found.setdefault(f"logging.{name}", "yes" if getattr(log, name) else "no")

@@ -8,15 +8,14 @@ import sys
 import time
 from typing import Final
 
-from coroipc.errors import Busy, InvalidParameter, LibraryError, TryAgain
-from corosyncctl.cluster.snapshot import Snapshot, take, time_limit
+from coroipc.errors import Busy, LibraryError, TryAgain
+from corosyncctl.cluster.reload import reload_cluster, table
+from corosyncctl.cluster.snapshot import Snapshot, take
 from corosyncctl.commands.quorum import count
-from corosyncctl.tool import Failed, counted
+from corosyncctl.tool import Failed, counted, printable
 from libcfg import Cfg, ShutdownFlag
 
 REFUSED: Final = 1
-RELOAD_SECONDS: Final = 150.0
-"""A reload may wait for the one before it, and each may wait a minute for a name server that does not answer."""
 POLL_SECONDS: Final = 0.2
 """Between two looks at the cluster: a node that is not up yet has no event to wait for."""
 
@@ -29,30 +28,28 @@ def add_reload(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "-c", "--config", default="", metavar="FILE", help="for a dry run (default: what a daemon without -c reads)"
     )
-    parser.add_argument("--json", action="store_true", help="the dry run as one JSON object for programs")
+    parser.add_argument("--json", action="store_true", help="one JSON object for programs")
     parser.set_defaults(run=reload)
 
 
 def reload(options: argparse.Namespace) -> int:
-    """Let every node read its file again; 1 where this node's file is, or would be, refused."""
+    """Reload every member; return 1 if any refuses its file or does not finish, or if the dry run predicts a refusal."""
     if options.dry_run:
         from corosyncctl.commands.dry_run import dry_run  # Loads what reads configurations.
 
         result = dry_run(options.config)
         print(json.dumps(result.as_json()) if options.json else result.report())
         return REFUSED if result.refused else 0
-    if options.config or options.json:
-        raise Failed("--config and --json belong to --dry-run; each daemon reads its own file")
-    with time_limit(RELOAD_SECONDS), Cfg() as cfg:
-        try:
-            cfg.reload_configuration()
-        except InvalidParameter:
-            print(
-                "Refused: this node keeps its settings, since its file has errors; corosyncctl reload --dry-run names them.",
-                file=sys.stderr,
-            )
-            return REFUSED
-    print("Every node reads its configuration again. The log of each says what has changed.")
+    if options.config:
+        raise Failed("--config belongs to --dry-run; each daemon reads its own file")
+    results = reload_cluster()
+    if options.json:
+        print(json.dumps({"schema": 1, "nodes": [each._asdict() for each in results]}))
+    else:
+        print(table(results), flush=True)
+    if failed := [each for each in results if each.failed]:
+        names = ", ".join(printable(each.name) for each in failed)
+        raise Failed(f"the previous settings are still in force on {names}; run 'corosyncctl reload --dry-run' there", REFUSED)
     return 0
 
 

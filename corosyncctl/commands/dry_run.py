@@ -2,21 +2,34 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+import socket
+from collections.abc import Collection, Iterator, Mapping
+from ipaddress import ip_address
 from typing import Any, Final, NamedTuple
 
 from coroipc.errors import CorosyncError
 from coroipc.map_values import ValueType
-from corosyncctl.cluster.in_force import in_force, quorum_contradiction
+from corosyncctl.cluster.encryption import fingerprint_in_force, fingerprint_of
+from corosyncctl.cluster.node_list import ConfiguredNode, configured_nodes
 from corosyncd.config.load import load
 from corosyncd.config.problems import Outcome
-from corosyncd.executive.reload import FIXED, PRUNED, plan, refusals
-from corosyncd.icmap.values import Value
+from corosyncd.config.resolver import is_numeric
+from corosyncd.config.schema import setting_of
+from corosyncd.config.setting import OnReload
+from corosyncd.engines.votequorum import configuration as votes
+from corosyncd.executive.reload_plan import Links, plan, refusals, transport_of
+from corosyncd.icmap.rules import EXPECTED_VOTES_BARRIER
+from corosyncd.icmap.runtime_keys import RESOLVED
+from corosyncd.icmap.values import Value, integer_of, text_of
+from corosyncd.totem.config import derive
+from corosyncd.transport.datagrams import bind
 from libcfg import Cfg
 from libcmap import Cmap
 from libcmap.values import pack_value
 from libvotequorum import Votequorum
 
+KEY: Final = "encryption key"
+"""Name of the ``Change`` for a key file that is not in force."""
 SECRET: Final = "totem.key"
 """Corosync has the key in its map, where the file has it."""
 _NODE: Final = "nodelist.node."
@@ -45,11 +58,15 @@ class DryRun(NamedTuple):
     after_restart: tuple[Change, ...] = ()
     """These stay as they are until every node was restarted."""
     consequences: tuple[Change, ...] = ()
+    warnings: tuple[str, ...] = ()
+    """Changed settings without effect, and changes that endanger the membership."""
 
     def as_json(self) -> dict[str, Any]:
         """One object for programs."""
-        changes = {name: [change._asdict() for change in getattr(self, name)] for name in self._fields[1:]}
-        return {"schema": 1, "refused": list(self.refused), **changes}
+        changes = {
+            name: [change._asdict() for change in getattr(self, name)] for name in ("at_once", "after_restart", "consequences")
+        }
+        return {"schema": 1, "refused": list(self.refused), **changes, "warnings": list(self.warnings)}
 
     def report(self) -> str:
         """For people."""
@@ -65,45 +82,94 @@ class DryRun(NamedTuple):
         for title, changes in titles.items():
             if changes:
                 lines += [title, *(f"  {change.name:{width}}  {change}" for change in changes)]
+        lines += [f"Warning: {warning}" for warning in self.warnings]
         return "\n".join([*lines, "Nothing was changed." if lines else "A reload would change nothing on this node."])
 
 
 def dry_run(path: str = "") -> DryRun:
     """Compare a file (default: the one that a daemon without ``-c`` reads) with the running daemon. Raises CorosyncError."""
+    with Cfg() as cfg:
+        own = cfg.local_nodeid()
+    return predict(load(path, hint=str(own)))
+
+
+def predict(loaded: Outcome) -> DryRun:
+    """Compare a loaded configuration with the running daemon. Raises CorosyncError."""
     with Cmap() as cmap, Cfg() as cfg:
-        running = {key: value.value for key, value in cmap.items()}
         current = {
             key: Value(value.kind, pack_value(value.value, value.kind) + b"\0" * (value.kind == ValueType.STRING))
             for key, value in cmap.items()
             if key != SECRET
         }
-        loaded = load(path, hint=str(cfg.local_nodeid()))
-        known = dict(_addresses(cfg, running))
-    members = [node for node in known if running.get(f"runtime.members.{node}.status") == "joined"]
-    if refused := refusals(loaded, known, members, str(running.get("totem.transport", "knet"))):
-        return DryRun(refused=tuple(refused))
-
+        known = {node.id: _addresses(cfg, current, node) for node in configured_nodes(cmap)}
+        members = [node for node in known if text_of(current.get(f"runtime.members.{node}.status")) == "joined"]
+        if refused := refusals(loaded, current, known, members) or list(_occupied_ports(loaded, known)):
+            return DryRun(refused=tuple(refused))
+        hazards = list(_hazards(cfg, loaded, members))
     wanted = dict(loaded.keys)
     changes = plan(current, wanted)
-    after = {key: value for key, value in current.items() if key not in changes.removed} | dict(changes.changed)
-    # What the file lacks and only a start could forget, plan leaves alone without a word.
-    fixed = {*changes.refused, *(key for key in current if key in FIXED and key.startswith(PRUNED) and key not in wanted)}
-    now, then = ({key: text for key, text in _texts(keys).items() if key in fixed} for keys in (current, wanted))
+    after = changes.applied_to(current)
+    now, then = ({key: text for key, text in _texts(keys).items() if key in changes.after_restart} for keys in (current, wanted))
+    warnings = [each for each in loaded.warnings if each.key in wanted and wanted[each.key] != current.get(each.key)]
+    live = [change for change in differences(_texts(current), _texts(after)) if _has_effect(change.name, transport_of(current))]
     return DryRun(
-        at_once=tuple(differences(_texts(current), _texts(after))),
+        at_once=(*live, *_key_change(loaded)),
         after_restart=tuple(_compare("", now, then)),
-        consequences=tuple(_consequences(running, loaded)),
+        consequences=(*_timeouts(current, loaded), *_votes(after, loaded, members)),
+        warnings=(*map(str, warnings), *hazards),
     )
 
 
-def _addresses(cfg: Cfg, running: Mapping[str, object]) -> Iterator[tuple[int, str]]:
-    """The address in force of each configured node. A name that was not resolved yet has none."""
-    for key, node in running.items():
-        if key.startswith(_NODE) and key.endswith(".nodeid") and isinstance(node, int):
+def _addresses(cfg: Cfg, current: Mapping[str, Value], node: ConfiguredNode) -> dict[int, str]:
+    """Return a node's numeric addresses in force, by link."""
+    found = {link: text_of(current.get(f"{RESOLVED}{node.id}.ring{link}_addr")) or text for link, text in node.addresses.items()}
+    if all(map(is_numeric, found.values())):
+        return {link: address if "%" in address else str(ip_address(address)) for link, address in found.items()}
+    try:  # Upstream's map does not show what names resolved to.
+        return dict(zip(found, cfg.node_addresses(node.id), strict=True))
+    except (CorosyncError, ValueError):
+        return {}
+
+
+def _occupied_ports(loaded: Outcome, known: Links) -> Iterator[str]:
+    """Try to bind the links that the reload would add."""
+    assert loaded.local is not None
+    present = known.get(loaded.local.node_id)
+    for link, address in loaded.local.links.items():
+        if present and link not in present:
+            port = loaded.settings["knet"]["links"][link]["mcastport"]
             try:
-                yield node, cfg.node_addresses(node)[0]
-            except (CorosyncError, IndexError):
-                continue
+                with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET, socket.SOCK_DGRAM) as sock:
+                    bind(sock, address, port)
+            except PermissionError:
+                continue  # The daemon may have privileges that this user lacks.
+            except OSError as error:
+                yield f"cannot bind UDP {address} port {port} for link {link}: {error.strerror}"
+
+
+def _hazards(cfg: Cfg, loaded: Outcome, members: Collection[int]) -> Iterator[str]:
+    assert loaded.local is not None
+    links = loaded.links
+    for member in members:
+        if member not in links:
+            yield f"node {member} is removed but still running; stop it first, or it continues with the old nodelist"
+        elif member != loaded.local.node_id and loaded.settings["knet"] is not None:
+            connected = {number for number, link in enumerate(cfg.node_status(member).links) if link.connected}
+            if connected and connected.isdisjoint(links[member]):
+                yield f"every connected link to node {member} is removed; add the new link first, and wait until it is up"
+
+
+def _has_effect(key: str, transport: str) -> bool:
+    setting = setting_of(key)
+    if setting is None:
+        return key != votes.CANCEL_WAITING_KEY
+    return setting.on_reload is not OnReload.IGNORED and transport in setting.transports
+
+
+def _key_change(loaded: Outcome) -> Iterator[Change]:
+    running, written = fingerprint_in_force(), fingerprint_of(loaded)
+    if running is not None and running != written:
+        yield Change(KEY, *(f"fingerprint {each:012x}" if each else "" for each in (running, written)))
 
 
 def differences(before: Mapping[str, str], after: Mapping[str, str]) -> list[Change]:
@@ -147,24 +213,25 @@ def _texts(keys: Mapping[str, Value]) -> dict[str, str]:
     return {key: str(value.python()) for key, value in keys.items()}
 
 
-def _consequences(running: Mapping[str, object], loaded: Outcome) -> Iterator[Change]:
-    """What the changes mean for the cluster, as far as it differs from now."""
-    contradiction = quorum_contradiction(loaded)
-    if contradiction:
-        yield Change("quorum", "", f"the present settings stay: {contradiction}")
-        return
-    settings = {key: value for key, (value, _written) in in_force(loaded).items()}
-    names = [f"totem.{name}" for name in ("token", "consensus")]
-    now, then = (
-        sum(int(str(keys.get(prefix + name, 0))) for name in names)
-        for prefix, keys in (("runtime.config.", running), ("", settings))
-    )
+def _timeouts(current: Mapping[str, Value], loaded: Outcome) -> Iterator[Change]:
+    published = derive(loaded.settings["totem"], loaded.settings["node_count"]).published
+    now = sum(integer_of(current.get(f"runtime.config.totem.{name}"), 0) for name in ("token", "consensus"))
+    then = published["token"] + published["consensus"]
     if now != then:
         yield Change("a lost host is found", f"{now / 1000:.1f} s", f"{then / 1000:.1f} s")
-    if running.get("quorum.provider") == "corosync_votequorum" and "quorum.expected_votes" in settings:
-        with Votequorum() as votequorum:
-            needed = votequorum.getinfo().quorum
-        expected = int(settings["quorum.expected_votes"])
-        wanted = 1 if settings["quorum.two_node"] == "1" else expected // 2 + 1
-        if wanted != needed:
-            yield Change("votes needed", str(needed), str(wanted))
+
+
+def _votes(after: Mapping[str, Value], loaded: Outcome, members: Collection[int]) -> Iterator[Change]:
+    """Predict the quorum once all members have applied the file and removed nodes have left."""
+    if "quorum.provider" not in after or loaded.local is None:
+        return
+    barrier = integer_of(after.get(EXPECTED_VOTES_BARRIER), 0)
+    settings = votes.read(votes.StaticKeys(after), loaded.local.node_id, barrier).settings
+    staying = [node for node in loaded.nodes if node.node_id in members]
+    present = sum(integer_of(after.get(f"nodelist.node.{node.position}.quorum_votes"), 1) for node in staying)
+    configured = barrier if settings.rules.expected_votes_tracking and barrier else settings.expected_votes
+    wanted = 1 if settings.rules.two_node else max(configured, present + settings.device_votes) // 2 + 1
+    with Votequorum() as votequorum:
+        needed = votequorum.getinfo().quorum
+    if wanted != needed:
+        yield Change("votes needed", str(needed), str(wanted))

@@ -21,6 +21,7 @@ from typing import Any, Final, NamedTuple
 
 from coroipc.errors import LibraryError
 from corosyncctl.cluster.snapshot import Snapshot, take
+from corosyncctl.commands.dry_run import DryRun, predict
 from corosyncd.config import source
 from corosyncd.config.addresses import interface_of
 from corosyncd.config.load import load
@@ -75,6 +76,8 @@ class Facts:
     file: str = source.DEFAULT_FILES[0]
     written: Mapping[str, Plain] = field(default_factory=dict)
     """The file's keys, as a daemon would put them into its map."""
+    pending: DryRun = field(default_factory=DryRun)
+    """How the file differs from what is in force."""
     errors: tuple[str, ...] = ()
     """Why a daemon would not start with the file, ..."""
     warnings: tuple[str, ...] = ()
@@ -143,6 +146,7 @@ def gather(path: str = "") -> Facts:
         statistics=statistics,
         file=source.choose(path)[0],
         written={name: value.python() for name, value in loaded.keys},
+        pending=predict(loaded) if snapshot else DryRun(),
         errors=tuple(map(str, loaded.errors)),
         warnings=tuple(str(each) for each in loaded.warnings if each.key != "totem.crypto_cipher"),
         clock_kept=ctypes.CDLL(None).adjtimex(ctypes.create_string_buffer(512)) != _TIME_ERROR,

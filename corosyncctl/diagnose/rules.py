@@ -6,11 +6,12 @@ from collections.abc import Callable
 from enum import IntEnum
 from typing import Final, NamedTuple
 
+from corosyncctl.commands.dry_run import KEY
 from corosyncctl.commands.status import verdict
 from corosyncctl.diagnose.facts import Facts
+from corosyncctl.tool import printable
+from corosyncd.icmap.runtime_keys import RELOAD_REPORTS
 
-COMPARED: Final = ("totem.", "nodelist.", "quorum.")
-"""Sections of the configuration that a reload or a restart brings into force."""
 TOKEN_AND_CONSENSUS: Final = 30.0
 FENCING_SECONDS: Final = 50.0
 SHORT_TOKEN: Final = 1.0
@@ -77,22 +78,22 @@ def configuration(facts: Facts) -> Finding:
         more = f" (and {len(facts.errors) - 1} more)" if len(facts.errors) > 1 else ""
         text = f"{facts.errors[0]}{more}"
         return Finding(Severity.FAIL, text, "A start or a reload would be refused; corosyncctl config check names everything.")
-    if facts.snapshot is not None:
-        keys = sorted(key for key in facts.written.keys() | facts.running.keys() if key.startswith(COMPARED))
-        for key in keys:
-            running, written = facts.running.get(key), facts.written.get(key)
-            if running != written:
-                text = f"the daemon runs with {key} {_value(running)}, the file has {_value(written)}"
-                return Finding(
-                    Severity.WARN, text, "corosyncctl reload; with --dry-run it says what needs a restart of every node."
-                )
+    pending = facts.pending
+    if pending.refused:
+        return Finding(Severity.FAIL, f"a reload would be refused: {pending.refused[0]}", "Run corosyncctl reload --dry-run.")
+    for changes, advice in (
+        (pending.after_restart, "A reload does not apply this setting. Restore the old value, or restart every node."),
+        (pending.at_once, "Run corosyncctl reload --dry-run, then corosyncctl reload."),
+    ):
+        for name, running, written in changes:
+            text = f"the daemon runs with {name} {running or 'unset'}, the file has {written or 'unset'}"
+            return Finding(Severity.WARN, printable(text), advice)
+    for node in facts.snapshot.nodes if facts.snapshot else ():
+        if facts.running.get(f"{RELOAD_REPORTS}{node.id}.status") == "refused" and node.member:
+            return Finding(Severity.WARN, f"{printable(node.name)} refused the last reload", "Correct its file, then reload.")
     if facts.warnings:
         return Finding(Severity.WARN, facts.warnings[0], "corosyncctl config check names everything.")
     return Finding(Severity.PASS, f"{facts.file} is good" + (", and in force" if facts.snapshot else ""))
-
-
-def _value(value: object) -> str:
-    return "unset" if value is None else str(value)
 
 
 def timeouts(facts: Facts) -> Finding:
@@ -284,6 +285,9 @@ def encryption(facts: Facts) -> Finding:
     """Without encryption, whoever reaches the ring's network can read all messages, and can stop every node with one packet."""
     if facts.errors:
         return Finding(Severity.SKIP, "the configuration has errors")
+    if any(change.name == KEY for change in facts.pending.at_once):
+        text = "the key file, cipher or hash is not the one in force: this node could not rejoin after a restart"
+        return Finding(Severity.FAIL, text, "Rerun an interrupted 'corosyncctl key rotate --ssh', or run corosyncctl reload.")
     if facts.encrypted:
         return Finding(Severity.PASS, "the ring's packets are encrypted")
     advice = "Use the transport knet with crypto_cipher and crypto_hash, or a network that nobody else reaches."

@@ -213,6 +213,7 @@ def _settings(document: Document, state_directory: str, nodes: list[RingNode]) -
         "quorum_provider": text("quorum.provider"),
         "transport": text("totem.transport", "knet"),
         "ip_version": ip_version(document),
+        "ip_dscp": number("totem.ip_dscp"),
         "totem": rules.totem_settings(document),
         "node_count": node_count,
         "knet": _knet_settings(document, nodes, node_count),

@@ -13,9 +13,9 @@ from corosyncd.config import knet, udp
 from corosyncd.config.document import Document, NodeEntry
 from corosyncd.config.problems import RingNode
 from corosyncd.config.reader import quoted
+from corosyncd.config.schema import DEFAULT_PORT
 from corosyncd.icmap.values import uint32
 
-DEFAULT_PORT = 5405
 HIGH_BIT = 1 << 31
 _RESOLVABLE = "a resolvable address"
 

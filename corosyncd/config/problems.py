@@ -89,6 +89,11 @@ class Outcome:
         return {node.node_id: node.address for node in self.nodes}
 
     @property
+    def links(self) -> dict[int, dict[int, str]]:
+        """Numeric addresses by node id and link number."""
+        return {node.node_id: node.links for node in self.nodes}
+
+    @property
     def exit_status(self) -> int:
         """What the daemon ends with if it cannot go on: that of the first error in the file; 0 without errors."""
         return self.errors[0].status if self.errors else 0

@@ -17,6 +17,9 @@ from corosyncd import TRANSPORTS
 from corosyncd.config.kinds import Choice, Dscp, Kind, Text, Whole
 from corosyncd.config.setting import Setting, ignored, live, refused, restart
 
+DEFAULT_PORT = 5405
+"""Of link 0; each further link takes the next port."""
+
 U8 = Whole(T.UINT8)
 U16 = Whole(T.UINT16)
 I32 = Whole(T.INT32)

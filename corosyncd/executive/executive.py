@@ -72,7 +72,7 @@ class Executive:
             state, self.round, self.keys, self.orders, token_timeout, self._waits_for, self._engine_gone
         )
         self.flow_control = FlowControl(state, self.router, throttle_delay)
-        self._members = published_keys.Members(addresses)
+        self.members = published_keys.Members(addresses)
         self._snapshots = Snapshots(state.running, lambda: totem_statistics() | self.router.statistics())
         self._connections = Connections(lambda: self.engines.get("cmap"))
         self._quorum_handshake = QuorumHandshake()
@@ -102,7 +102,7 @@ class Executive:
         for engine in self.engines.values():
             engine.ring_id = change.ring_id
             engine.sync_data_sent = False
-        self.keys.publish(self._members.joined(change.joined))
+        self.keys.publish(self.members.joined(change.joined))
         self.round.start(change)
 
     def deliver(self, delivered: Sequence[tuple[int, Group, bytes]], now: float) -> None:

@@ -22,6 +22,7 @@ READ_ONLY_PREFIXES = (
     "runtime.services.",
     "runtime.engines.",
     "runtime.config.",
+    "runtime.reload.",
     "runtime.totem.",
     "uidgid.config.",
     "system.",

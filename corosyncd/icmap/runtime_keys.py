@@ -11,10 +11,19 @@ from corosyncd.icmap.values import Value, int32, text, uint8, uint32
 
 Keys = list[tuple[str, Value]]
 
+RELOAD_ERROR = "config.reload_error_message"
+RELOAD_REPORTS = "runtime.reload."
+"""Prefix of ``<nodeid>.status`` and ``<nodeid>.detail``: each member's result of the latest reload."""
+RELOAD_SUMMARY = RELOAD_REPORTS + "summary"
+"""What this node's last successful reload changed."""
+FILE_RESOURCES = "runtime.config.resources"
+"""The ``resources.`` keys that came from the file. A reload may delete only these; the others belong to clients and engines."""
+RESOLVED = "runtime.config.nodelist."
+"""Prefix of ``<nodeid>.ring<link>_addr``: the address in force, if the nodelist gives a host name."""
+
 
 def totem_parameters(parameters: Mapping[str, int]) -> Keys:
-    """``runtime.config.totem.*``: the values in force, under their names in the totem section, and on every transport those of
-    knet, which are its defaults."""
+    """``runtime.config.totem.*``: the values in force, and knet's defaults, which upstream shows with every transport."""
     token = parameters["token"]
     values = {name: uint32(parameters[name]) for name in sorted(parameters)} | {
         "interface.0.knet_ping_interval": uint32(token // 4),

@@ -35,6 +35,15 @@ class Compression:
         return (self._number, packed) if len(packed) < len(message) else (0, message)
 
 
+def is_available(model: str) -> bool:
+    """Return whether the model exists and its library is installed."""
+    try:
+        _packer(model, 0)
+    except ImportError:
+        return False
+    return model in NUMBERS
+
+
 def _packer(model: str, level: int) -> Callable[[bytes], bytes]:
     if model == "zlib":
         import zlib

@@ -45,6 +45,10 @@ class Encryption(NamedTuple):
         settings = f"{self.cipher} {self.digest}".encode()
         return IN_CLEAR if self.digest == "none" else hmac.digest(self.key, settings, "sha256")[: len(IN_CLEAR)]
 
+    def fingerprint(self) -> int:
+        """Return the first 48 bits of the mark, which survive JSON; 0 without encryption."""
+        return 0 if self.digest == "none" else int.from_bytes(self.mark()[:6], "big")
+
 
 class Crypto:
     """One configuration of cipher, hash and key: seals packets, and opens those that others sealed with the same."""
@@ -59,6 +63,7 @@ class Crypto:
         if hash_name == "none":
             raise ValueError("a cipher needs a hash")
         self._new_hmac = _hmacs(key, hash_name)
+        self.fingerprint = Encryption(cipher, hash_name, key).fingerprint()
         self._random = random
         self._unused = b""
         self._encrypt: Callable[[bytes], bytes] | None = None

@@ -123,7 +123,8 @@ class Knet:
                 if link is None or link.address != address:
                     path = PathMtu(40 if ":" in address else 20, self._overhead, config.pmtud_interval, config.mtu, now)
                     link = Link(node_id, number, address, config.links[number], path, now)
-                link.config = config.links[number]
+                link.configure(config.links[number], now)
+                link.path.configure(config.pmtud_interval, config.mtu, now)
                 links[number] = link
             host.set_links(links)
             host.choose_carriers(config.mode)
@@ -153,6 +154,11 @@ class Knet:
     def drop_keys(self) -> None:
         """Open nothing any more that another key than the present one has sealed."""
         self._keys = {self.key: self._crypto}
+
+    @property
+    def fingerprint(self) -> int:
+        """``Encryption.fingerprint`` of the key that seals outgoing packets."""
+        return self._crypto.fingerprint if self._crypto else 0
 
     @property
     def _overhead(self) -> Overhead:

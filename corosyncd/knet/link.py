@@ -56,6 +56,14 @@ class Link:
         """Upstream counts the start as one."""
         self.clear()
 
+    def configure(self, config: LinkConfig, now: float) -> None:
+        """Apply new settings. Silence that the old ping interval explains does not count against a shorter timeout."""
+        if config.ping_timeout < self.config.ping_timeout:
+            self.seen_at = min(now, self.seen_at + self.config.ping_interval)
+        if config != self.config:
+            self.ping_at = now
+        self.config = config
+
     def clear(self) -> None:
         """Begin to count at zero."""
         self._traffic = {f"{way}_{kind}": _Traffic() for way in ("tx", "rx") for kind in KINDS}

@@ -28,7 +28,17 @@ class PathMtu:
         self._interval = interval
         self._fixed = fixed
         self._found = 0
+        self.due: float
         self.restart(overhead, now)
+
+    def configure(self, interval: float, fixed: int, now: float) -> None:
+        """Apply a new discovery interval and fixed MTU."""
+        if interval < self._interval and not fixed:
+            self.due = min(self.due, now + interval)
+        self._interval = interval
+        if fixed != self._fixed:
+            self._fixed = fixed
+            self.restart(self._overhead, now)
 
     def restart(self, overhead: Overhead, now: float) -> None:
         """Forget what was found: until a probe has arrived the smallest MTU is in force."""
@@ -61,7 +71,7 @@ class PathMtu:
 
     def answered(self, size: int, now: float) -> bool:
         """A probe of that size has arrived. True when this ends a search with another result than the one before."""
-        if size != self._size:
+        if size != self._size or self._fixed:
             return False  # An answer that came late: the search has gone on.
         self.mtu = self._arrived = size
         if self._lost - size <= PRECISE:
@@ -78,6 +88,8 @@ class PathMtu:
     def refused(self, largest: int, now: float) -> None:
         """This host or a router takes packets of at most ``largest`` bytes (0: unknown, but the last one was too large)."""
         if self._fixed:
+            # A knet_mtu above the interface's MTU would stall the ring at the first large message.
+            self.mtu = min(self.mtu, max(largest, SMALLEST_PATH + self._headers))
             return
         self._too_large(largest + 1 if largest else self._size)
         self._try(largest or (self._arrived + self._lost) // 2)

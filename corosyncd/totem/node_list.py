@@ -22,13 +22,13 @@ _UNHEARD: Final = -1
 """Stands for all nodes that others ask for and that this node has never heard."""
 
 
-def contradictions(known: Mapping[int, str], wanted: Mapping[int, str], members: Collection[int]) -> list[str]:
+def contradictions(known: Mapping[int, str], wanted: Mapping[int, str], members: Collection[int], link: int = 0) -> list[str]:
     """Why a running node cannot take another node list: no node may get another address, and no member of the ring another id."""
     owners = {address: node for node, address in known.items()}
     found = []
     for node, address in wanted.items():
         if node in known and known[node] != address:
-            found.append(f"new config has different address for link 0 (addr changed from {known[node]} to {address})")
+            found.append(f"new config has different address for link {link} (addr changed from {known[node]} to {address})")
         elif node not in known and owners.get(address) in members and owners[address] not in wanted:
             found.append(f"new config has different nodeid for {address} (nodeid changed from {owners[address]} to {node})")
     return [f"{text}. Internal value was NOT changed." for text in found]

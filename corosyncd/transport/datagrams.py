@@ -195,3 +195,13 @@ def bind(sock: socket.socket, address: str, port: int) -> None:
     level, option = (socket.IPPROTO_IPV6, IPV6_FREEBIND) if sock.family == socket.AF_INET6 else (socket.IPPROTO_IP, IP_FREEBIND)
     sock.setsockopt(level, option, 1)
     sock.bind(socket_address(address, port))
+
+
+def set_traffic_class(sock: socket.socket, traffic_class: int) -> None:
+    """Set the TOS byte (IPv4) or traffic class (IPv6) of outgoing packets, keeping the socket's queueing priority."""
+    if sock.family == socket.AF_INET6:
+        sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_TCLASS, traffic_class)
+        return
+    priority = sock.getsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY)  # IP_TOS overwrites it.
+    sock.setsockopt(socket.IPPROTO_IP, socket.IP_TOS, traffic_class)
+    sock.setsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY, priority)

@@ -33,6 +33,7 @@ from corosyncd.transport.datagrams import (
     bind,
     ends_with_token,
     send_errors,
+    set_traffic_class,
     socket_address,
     trains,
     without_scope,
@@ -90,7 +91,10 @@ class KnetTransport:
 
     def _open(self, link: int, address: str) -> None:
         family = socket.AF_INET6 if ":" in address else socket.AF_INET
-        sock = socket.socket(family, socket.SOCK_DGRAM | socket.SOCK_CLOEXEC | socket.SOCK_NONBLOCK)
+        try:
+            sock = socket.socket(family, socket.SOCK_DGRAM | socket.SOCK_CLOEXEC | socket.SOCK_NONBLOCK)
+        except OSError as error:
+            raise BindError(f"cannot open a socket for UDP {address} on link {link}: {error.strerror}") from error
         self._sockets[link] = sock
         for wanted, forced in ((socket.SO_RCVBUF, SO_RCVBUFFORCE), (socket.SO_SNDBUF, SO_SNDBUFFORCE)):
             try:
@@ -142,6 +146,11 @@ class KnetTransport:
         self._known |= config.hosts
         self._use(config, self.knet.config.hosts.keys() | config.hosts.keys())
 
+    def set_dscp(self, dscp: int) -> None:
+        """Mark the packets of all open links with this code point; 0 restores libknet's marking."""
+        for sock in self._sockets.values():
+            set_traffic_class(sock, dscp << 2 or (LOW_DELAY if sock.family == socket.AF_INET else 0))
+
     def set_members(self, members: Mapping[int, str]) -> None:
         """Have links to these nodes alone, as far as a configuration has named them."""
         self._use(self.knet.config, members)
@@ -165,7 +174,7 @@ class KnetTransport:
     @property
     def port(self) -> int:
         """The first link's UDP port."""
-        return self._ports[min(self._ports)]
+        return self._ports[min(self._sockets)]
 
     @property
     def next_timer(self) -> float:

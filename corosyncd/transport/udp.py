@@ -13,7 +13,15 @@ from collections.abc import Callable, Mapping
 from typing import Final, NamedTuple
 
 from corosyncd.config.addresses import BROADCAST, interface_of, is_elsewhere
-from corosyncd.transport.datagrams import RECEIVE_BATCH, SOCKET_PRIORITY, BindError, Receiver, trains, without_scope
+from corosyncd.transport.datagrams import (
+    RECEIVE_BATCH,
+    SOCKET_PRIORITY,
+    BindError,
+    Receiver,
+    set_traffic_class,
+    trains,
+    without_scope,
+)
 from corosyncd.transport.udpu import UdpuTransport
 
 SOCKET_BUFFER: Final = 1 << 20
@@ -65,6 +73,12 @@ class UdpTransport(UdpuTransport):
             self.close()
             raise
 
+    def set_dscp(self, dscp: int) -> None:
+        """Mark multicasts as well."""
+        super().set_dscp(dscp)
+        if self._group is not None:
+            set_traffic_class(self._group[1], self._traffic_class)
+
     def _open_group(self) -> tuple[Receiver, socket.socket]:
         kind = socket.SOCK_DGRAM | socket.SOCK_CLOEXEC | socket.SOCK_NONBLOCK
         receiver, sender = socket.socket(self._family, kind), socket.socket(self._family, kind)
@@ -76,6 +90,7 @@ class UdpTransport(UdpuTransport):
             receiver.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, SOCKET_BUFFER)
             sender.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, SOCKET_BUFFER)
             sender.setsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY, SOCKET_PRIORITY)
+            set_traffic_class(sender, self._traffic_class)
             if self.config.address != BROADCAST:
                 self._join(receiver, sender)
             receiver.bind(self._address(self.config.address, self.port))

@@ -32,6 +32,7 @@ from corosyncd.transport.datagrams import (
     bind,
     ends_with_token,
     send_errors,
+    set_traffic_class,
     socket_address,
     trains,
     without_scope,
@@ -59,7 +60,8 @@ class UdpuTransport:
         """The ring's UDP port, the same at all nodes."""
         self._source_port = source_port
         self._family = socket.AF_INET6 if ":" in self._own else socket.AF_INET
-        self._block_unlisted = block_unlisted
+        self.block_unlisted = block_unlisted
+        self._traffic_class = 0
         self._largest_segment = ETHERNET_SEGMENT_IPV6 if self._family == socket.AF_INET6 else ETHERNET_SEGMENT
         self._receiver = Receiver(self._open(port), self.counters)
         self._receiver.socket.setsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY, SOCKET_PRIORITY)
@@ -101,6 +103,12 @@ class UdpuTransport:
         self._list(members)
         self._connect()
 
+    def set_dscp(self, dscp: int) -> None:
+        """Mark outgoing packets with this code point."""
+        self._traffic_class = dscp << 2
+        for sock in self._peers.values():
+            set_traffic_class(sock, self._traffic_class)
+
     def _list(self, members: Mapping[int, str]) -> None:
         """Whom datagrams may come from, and whose host an address is; 0 for one that several nodes share."""
         packed = {peer: socket.inet_pton(self._family, without_scope(address)) for peer, address in members.items()}
@@ -122,6 +130,7 @@ class UdpuTransport:
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, SOCKET_BUFFER)
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, SOCKET_BUFFER)
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, shared and port > 0)
+            set_traffic_class(sock, self._traffic_class)
             bind(sock, self._own, port)
         except OSError as error:
             sock.close()
@@ -205,7 +214,7 @@ class UdpuTransport:
             if not address:
                 continue
             source = self._sources.get(address)
-            if source is None and self._block_unlisted:
+            if source is None and self.block_unlisted:
                 self.counters.foreign_source += 1
                 self.counters.foreign_address = address
                 continue

@@ -1,4 +1,4 @@
-"""``stats.knet.*``: what the links of this node have counted, as typed values.
+"""knet's keys: the counters under ``stats.knet.``, and the settings in force under ``runtime.config.totem.``.
 
 Source: docs/protocol/knet.md §8.2 and §8.3. Loaded by nodes of knet only.
 """
@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from corosyncd.icmap.values import Value, uint8, uint32, uint64
-from corosyncd.knet.config import LinkConfig
+from corosyncd.icmap.values import Value, int32, text, uint8, uint32, uint64
+from corosyncd.knet.config import KnetConfig, LinkConfig
 from corosyncd.knet.knet import Knet
 from corosyncd.knet.link import KINDS, Link
 from corosyncd.knet.packets import LARGEST_PACKET, Overhead
@@ -35,7 +35,7 @@ def knet_keys(knet: Knet) -> dict[str, Value]:
     handle = dict.fromkeys((*_HANDLE, *(f"{timed}_time_{what}" for timed in _TIMED for what in ("ave", "max"))), 0)
     handle |= {f"{timed}_time_min": _NEVER for timed in _TIMED}
     handle |= {"tx_crypt_packets": knet.sealed_packets, "rx_crypt_packets": knet.opened_packets}
-    handle["key_number"] = knet.key
+    handle |= {"key_number": knet.key, "key_fingerprint": knet.fingerprint}
     return keys | {f"stats.knet.handle.{name}": uint64(value) for name, value in handle.items()}
 
 
@@ -59,3 +59,18 @@ def _link_keys(prefix: str, link: Link) -> dict[str, Value]:
     keys = {prefix + "enabled": uint8(1), prefix + "connected": uint8(link.connected)}
     keys |= {prefix + name: uint64(value) for name, value in u64.items()}
     return keys | {prefix + name: uint32(value) for name, value in u32.items()}
+
+
+def settings_keys(config: KnetConfig) -> dict[str, Value]:
+    """Return the ``runtime.config.totem.`` keys of the running knet."""
+    keys = {
+        "knet_compression_level": int32(config.compression_level),
+        "knet_compression_model": text(config.compression),
+        "knet_compression_threshold": uint32(config.compression_threshold),
+        "knet_mtu": uint32(config.mtu),
+        "knet_pmtud_interval": uint32(round(config.pmtud_interval)),
+    }
+    for number, link in config.links.items():
+        keys[f"interface.{number}.knet_ping_interval"] = uint32(round(link.ping_interval * 1000))
+        keys[f"interface.{number}.knet_ping_timeout"] = uint32(round(link.ping_timeout * 1000))
+    return {f"runtime.config.totem.{name}": value for name, value in keys.items()}

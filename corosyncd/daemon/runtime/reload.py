@@ -3,17 +3,19 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Callable, Coroutine, Iterable, Sequence
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, Final
 
 from coroipc.errors import Status
 from corosyncd.config.problems import Outcome
-from corosyncd.daemon.runtime.transports import Transport, encryption, reconfigure
+from corosyncd.config.schema import setting_of
+from corosyncd.daemon.runtime import transports
+from corosyncd.daemon.runtime.transports import Transport, encryption
 from corosyncd.executive.executive import Executive
-from corosyncd.executive.reload import refusals
+from corosyncd.executive.reload_plan import refusals
 from corosyncd.icmap import runtime_keys
-from corosyncd.icmap.values import Value
+from corosyncd.icmap.values import Value, text, text_of
 from corosyncd.log.producer import Channel
 from corosyncd.log.settings import from_keys
 from corosyncd.totem.config import DEFAULTS, derive
@@ -24,13 +26,23 @@ if TYPE_CHECKING:
     from corosyncd.daemon.runtime.key_change import KeyChange
 
 _TOTEM_SETTINGS: Final = frozenset((*DEFAULTS, "token_retransmit", "hold", "consensus"))
+_RELOADED_SETTINGS: Final = ("totem", "knet", "node_count", "ip_dscp")
+"""The other entries of ``Outcome.settings`` keep their values from startup."""
 _FLAGS: Final = {"yes": 1, "no": 0}
 
 
-def keys_in_force(outcome: Outcome, published: Mapping[str, int]) -> runtime_keys.Keys:
-    """The keys that show the ring's parameters in force (``TotemConfig.published``)."""
-    parameters = {**published, "block_unlisted_ips": outcome.settings["totem"]["block_unlisted_ips"]}
-    return runtime_keys.totem_parameters(parameters)
+def _file_keys(outcome: Outcome) -> dict[str, Value]:
+    """Return the keys that record what host names resolved to, and which resources the file configured."""
+    written = dict(outcome.keys)
+    keys = {
+        f"{runtime_keys.RESOLVED}{node.node_id}.ring{link}_addr": text(address)
+        for node in outcome.nodes
+        for link, address in node.links.items()
+        if text_of(written.get(f"nodelist.node.{node.position}.ring{link}_addr")) != address
+    }
+    if resources := [name for name in written if name.startswith("resources.") and setting_of(name)]:
+        keys[runtime_keys.FILE_RESOURCES] = text(" ".join(resources))
+    return keys
 
 
 def totem_settings(keys: Iterable[tuple[str, Value]]) -> dict[str, int]:
@@ -84,12 +96,20 @@ class Reload:
             self.log.write("MAIN", "warning", complaint)
         try:
             parameters = derive(totem_settings(keys), self.outcome.settings["node_count"])
+            transports.apply_settings(self.transport, self.outcome, dict(keys), parameters.published)
         except ValueError as error:
             self.log.write("CFG", "error", f"Configuration is not valid: {error} The parameters in force stay.")
             return
         self.ring.set_parameters(parameters)
         self.executive.flow_control.throttle_delay = parameters.token_retransmit / 4
-        self.executive.keys.publish(keys_in_force(self.outcome, parameters.published))
+        self.publish()
+
+    def publish(self) -> None:
+        """Update ``runtime.config.`` and the members' addresses from the running ring and transport."""
+        owner = self.executive.keys
+        keys = transports.settings_in_force(self.transport, self.ring.config.published) | _file_keys(self.outcome)
+        owner.remove([name for name, _ in owner.space.items("runtime.config.") if name not in keys])
+        owner.publish(keys.items())
 
     def _done(self, task: asyncio.Task[None]) -> None:
         self._tasks.discard(task)
@@ -106,18 +126,23 @@ class Reload:
                 self.key_change.file_read(None if problems else encryption(outcome))
             for problem in problems:
                 self.log.write("CFG", "error", f"Unable to reload config file: {problem}")
+            if problems:
+                self.executive.reloads.refuse(problems)
             answer(Status.INVALID_PARAM if problems else Status.OK)
 
     def _take(self, outcome: Outcome) -> list[str]:
         """Take a configuration over; return what is against it."""
-        if problems := refusals(outcome, self.addresses, self.ring.members, self.outcome.settings["transport"]):
+        if problems := refusals(outcome, dict(self.executive.keys.space.items()), self.outcome.links, self.ring.members):
             return problems
         try:
-            reconfigure(self.transport, outcome)
+            transports.set_links(self.transport, outcome)
             self._take_nodes(outcome.addresses)
         except BindError as error:
             return [str(error)]
-        self.outcome = outcome
+        for warning in outcome.warnings:
+            self.log.write("CFG", "warning", str(warning))
+        reloaded = {name: outcome.settings[name] for name in _RELOADED_SETTINGS}
+        self.outcome = replace(outcome, settings=self.outcome.settings | reloaded)
         self.executive.apply_configuration(outcome.keys, asyncio.get_running_loop().time())
         return []
 

@@ -5,11 +5,15 @@ from __future__ import annotations
 import asyncio
 import os
 import time
+from collections.abc import Mapping
+from dataclasses import replace
 from typing import TYPE_CHECKING, TypeAlias
 
+from corosyncd.config import knet_settings
 from corosyncd.config.problems import Outcome
 from corosyncd.executive.executive import Executive
-from corosyncd.icmap.values import Value
+from corosyncd.icmap import runtime_keys
+from corosyncd.icmap.values import Value, integer_of, text_of
 from corosyncd.log.levels import Logger
 from corosyncd.totem.ring import Ring
 from corosyncd.transport.udp import MulticastConfig, UdpTransport
@@ -31,6 +35,12 @@ Transport: TypeAlias = "UdpuTransport | KnetTransport"
 
 def open_transport(outcome: Outcome) -> Transport:
     """Open and bind the sockets. Raises BindError."""
+    transport = _open(outcome)
+    transport.set_dscp(outcome.settings["ip_dscp"])
+    return transport
+
+
+def _open(outcome: Outcome) -> Transport:
     assert outcome.local is not None
     node_id, members, settings = outcome.local.node_id, outcome.addresses, outcome.settings
     block_unlisted = bool(settings["totem"]["block_unlisted_ips"])
@@ -45,12 +55,43 @@ def open_transport(outcome: Outcome) -> Transport:
     return KnetTransport(knet_config(outcome), crypto, *own_links(outcome), time.monotonic)
 
 
-def reconfigure(transport: Transport, outcome: Outcome) -> None:
-    """Take over what a reload changes about links, besides the nodes. Raises BindError."""
-    if isinstance(transport, UdpTransport):
-        transport.config = transport.config._replace(interface_check=outcome.settings["udp"]["interface_check"])
-    elif outcome.settings["knet"] is not None and not isinstance(transport, UdpuTransport):
+def set_links(transport: Transport, outcome: Outcome) -> None:
+    """Open the links that a reload adds, and close those that it removes. Raises BindError, and then changes nothing."""
+    if not isinstance(transport, UdpuTransport):
         transport.configure(knet_config(outcome), *own_links(outcome))
+
+
+def apply_settings(transport: Transport, outcome: Outcome, keys: Mapping[str, Value], ring_settings: Mapping[str, int]) -> None:
+    """Apply the live ``totem.`` keys of the map to the links of ``outcome``. ``ring_settings`` is ``TotemConfig.published``.
+
+    Raises ValueError, and then changes nothing, if a client has stored a link mode or compression model that is not available.
+    """
+    block_unlisted = text_of(keys.get("totem.block_unlisted_ips")) != "no"
+    if isinstance(transport, UdpuTransport):
+        transport.block_unlisted = block_unlisted
+        if isinstance(transport, UdpTransport):
+            transport.config = transport.config._replace(interface_check=ring_settings["downcheck"] / 1000)
+    else:
+        from corosyncd.knet.compression import is_available
+
+        addresses, ports = own_links(outcome)
+        knet = knet_settings.derive(keys, ports, ring_settings["token"])
+        if not is_available(knet["compression"]):
+            raise ValueError(f"The compression model {knet['compression']!r} is not available.")
+        config = knet_config(replace(outcome, settings=outcome.settings | {"knet": knet}))
+        transport.configure(replace(config, block_unlisted=block_unlisted), addresses, ports)
+    transport.set_dscp(integer_of(keys.get("totem.ip_dscp"), 0))
+
+
+def settings_in_force(transport: Transport, ring_settings: Mapping[str, int]) -> dict[str, Value]:
+    """Return the ``runtime.config.totem.`` keys of the running ring and transport."""
+    if isinstance(transport, UdpuTransport):
+        return dict(runtime_keys.totem_parameters({**ring_settings, "block_unlisted_ips": transport.block_unlisted}))
+    from corosyncd.daemon.runtime.knet_keys import settings_keys
+
+    config = transport.knet.config
+    common = runtime_keys.totem_parameters({**ring_settings, "block_unlisted_ips": config.block_unlisted})
+    return {name: value for name, value in common if ".knet_" not in name} | settings_keys(config)
 
 
 def link_statistics(transport: Transport) -> dict[str, Value]:

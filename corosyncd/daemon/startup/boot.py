@@ -27,7 +27,7 @@ from corosyncd.daemon.children.fork_server import ForkServer, ServerGone
 from corosyncd.daemon.children.helper_process import HelperProcess
 from corosyncd.daemon.children.persistent_counter import PersistentCounter
 from corosyncd.daemon.runtime.node import Node, Parts
-from corosyncd.daemon.runtime.reload import Reload, keys_in_force
+from corosyncd.daemon.runtime.reload import Reload
 from corosyncd.daemon.runtime.statistics_keys import Delays, link_keys, ring_keys, transport_keys
 from corosyncd.daemon.runtime.transports import NAMES, Transport, key_change, link_statistics, open_transport
 from corosyncd.daemon.startup import background, start_steps
@@ -141,7 +141,7 @@ class Boot:
         ring = Ring(self._node_id, parameters, ring_store.number, loop.time())
         ring.set_nodes(addresses, loop.time())
         delays = Delays(parameters.token, time.time)
-        space = self._config_map(parameters.published)
+        space = self._config_map()
         if votes_store is not None:
             space.set(EXPECTED_VOTES_BARRIER, uint32(votes_store.number), client=False)
         executive = Executive(
@@ -173,6 +173,7 @@ class Boot:
             reopen_logs=log.reopen,
             delays=delays,
         )
+        parts.reload.publish()
         return Node(loop, parts)
 
     def _open_log(self, log_process: HelperProcess) -> Channel:
@@ -191,9 +192,9 @@ class Boot:
             for address in addresses.values():
                 write("TOTEM", "notice", f"adding new UDPU member {{{address}}}")
 
-    def _config_map(self, published: Mapping[str, int]) -> ConfigMap:
+    def _config_map(self) -> ConfigMap:
         space = ConfigMap(VOTEQUORUM_READ_ONLY_KEYS if uses_votequorum(self._settings) else ())
-        for name, value in [*self._outcome.keys, *keys_in_force(self._outcome, published), *runtime_keys.triggers()]:
+        for name, value in [*self._outcome.keys, *runtime_keys.triggers()]:
             space.set(name, value, client=False)
         return space
 

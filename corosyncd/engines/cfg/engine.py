@@ -10,13 +10,14 @@ from dataclasses import dataclass
 from typing import Any, ClassVar
 
 from coroipc.errors import Status
-from coroipc.layouts import decode, encode, status_response
+from coroipc.layouts import decode, encode, layout, status_response
 from corosyncd.engines import wire
 from corosyncd.engines.cfg import nodes
+from corosyncd.engines.cfg.reload_reports import ReloadReports
 from corosyncd.engines.cfg.shutdown import DEFAULT_TIMEOUT_MS, Vote
-from corosyncd.engines.cfg.wire import SERVICE_ID, CryptoPhase, Function, KillNode, Reload
+from corosyncd.engines.cfg.wire import SERVICE_ID, CryptoPhase, Function, KillNode, Reload, ReloadReport
 from corosyncd.engines.engine import Client, Description, Engine, Host, KeyChange, Unconfirmed
-from corosyncd.icmap.runtime_keys import engine_deaths
+from corosyncd.icmap.runtime_keys import RELOAD_ERROR, RELOAD_REPORTS, RESOLVED, engine_deaths
 from corosyncd.icmap.values import Value, integer_of
 from libcfg import messages
 from libcfg.messages import NODE_STATUS_VERSION, Interface, Request, Response, ShutdownFlag
@@ -57,7 +58,7 @@ class CfgEngine(Engine):
             set(Request) - {Request.GET_NODE_ADDRS, Request.LOCAL_GET, Request.REOPEN_LOG_FILES, Request.NODE_STATUS_GET}
         ),
         orders={Function.KILL_NODE: Unconfirmed.REPEATED_TO_MEMBER, Function.SHUTDOWN: Unconfirmed.REPEATED},
-        tracked=("cfg.", "nodelist.", "runtime.members.", "totem.", CPG_DEATHS),
+        tracked=("cfg.", "nodelist.", "runtime.members.", "totem.", CPG_DEATHS, RELOAD_ERROR, RELOAD_REPORTS, RESOLVED),
     )
 
     def __init__(self, host: Host, saved_state: bytes | None = None) -> None:
@@ -65,6 +66,7 @@ class CfgEngine(Engine):
         super().__init__(host, saved_state)
         self._connections: dict[Client, Connection] = {}
         self._vote: Vote | None = None
+        self._reports = ReloadReports(host)
         self._reload_sent_for: list[Connection] = []
         """Requesters of a reload whose message was not delivered yet; they share it."""
         self._requests: dict[int, tuple[type[Any], Callable[[Connection, Any], bytes | None]]] = {
@@ -101,6 +103,7 @@ class CfgEngine(Engine):
         Pacemaker's master has no other sign that its daemons, which end for want of cpg, can be started again: where a signal
         interrupts its one attempt to connect to cpg, it waits for this connection to end and come back, as with upstream daemons.
         """
+        self._reports.keys_changed(changes)
         if any(change.name == CPG_DEATHS for change in changes):
             for connection in list(self._connections.values()):
                 if connection.tracks:
@@ -197,17 +200,20 @@ class CfgEngine(Engine):
     def _multicast_reload(self, connection: int) -> None:
         self.host.multicast_raw(encode(Reload(self.host.node_id, connection)))
 
-    def _reload_delivered(self, source: int) -> None:
+    def _reload_delivered(self, source: int, reload: Reload) -> None:
         self.host.log("notice", f"Config reload requested by node {source}")
         requesters: tuple[Connection, ...] = ()
         if source == self.host.node_id:
             requesters, self._reload_sent_for = tuple(self._reload_sent_for), []
-        self.host.reload_configuration(requesters)
+        self._reports.begin(reload)
+        self.host.reload_configuration((reload, requesters))
 
     def reloaded(self, token: Hashable, status: int) -> None:
         """This node has read its configuration again."""
         assert isinstance(token, tuple)
-        for connection in token:
+        reload, requesters = token
+        self._reports.finish(reload, status)
+        for connection in requesters:
             self._answer(connection, status_response(Response.RELOAD_CONFIG, status))
 
     def _reopen_log_files(self, connection: Connection, request: messages.ReopenLogFilesRequest) -> bytes:
@@ -306,10 +312,12 @@ class CfgEngine(Engine):
             if source == self.host.node_id:
                 self.host.shutdown_request("shut down by sysadmin")
         elif function == Function.RELOAD_CONFIG:
-            wire.decode(Reload, message)
-            self._reload_delivered(source)
+            self._reload_delivered(source, wire.decode(Reload, message))
         elif function == Function.CRYPTO_RECONFIG:
             # A node acts on its own phases alone. This engine sends none, so every phase is another node's.
             wire.decode(CryptoPhase, message)
-        elif function != Function.RING_REENABLE:
+        elif function == Function.RING_REENABLE:
+            if len(message) >= layout(ReloadReport).size:  # The obsolete message is shorter.
+                self._reports.delivered(source, wire.decode(ReloadReport, message))
+        else:
             raise ValueError(f"unknown cfg function {function}")

@@ -1,7 +1,7 @@
 """What the map says about the cluster's nodes and the links to them.
 
-Addresses come from ``runtime.members.<id>.ip``, where the ring put the resolved ones, or else from the node list, as far as it
-holds addresses and not host names. Sources: docs/protocol/services.md §6.4, docs/protocol/tools.md §3.
+Addresses come from ``runtime.members.<id>.ip``, where the ring put the resolved ones, or else from the node list.
+Sources: docs/protocol/services.md §6.4, docs/protocol/tools.md §3.
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ import re
 from collections.abc import Mapping
 
 from corosyncd.engines.engine import Host
+from corosyncd.icmap.runtime_keys import RESOLVED
 from corosyncd.icmap.values import Value, integer_of, text_of
 from libcfg.messages import LINK_SLOTS, LinkStatus, NodeStatus
 
@@ -52,7 +53,8 @@ def link_addresses(host: Host, node_id: int) -> dict[int, str]:
     position = positions(host).get(node_id)
     if position is not None:
         for link in range(LINK_SLOTS):
-            address = text_of(host.key(f"nodelist.node.{position}.ring{link}_addr"))
+            name = f"ring{link}_addr"
+            address = text_of(host.key(f"{RESOLVED}{node_id}.{name}") or host.key(f"nodelist.node.{position}.{name}"))
             if link not in found and _is_address(address):
                 found[link] = address
     return dict(sorted(found.items()))

@@ -9,13 +9,15 @@ from coroipc.layouts import U32, U64, Field, Rest, decode_text, encode_text, mes
 from corosyncd.engines import wire
 
 SERVICE_ID = 1
+MAXIMUM_DETAIL = 1100
+"""Bytes of text in a ``ReloadReport``."""
 
 
 class Function(IntEnum):
     """Ring message functions of the service."""
 
     RING_REENABLE = 0
-    """Never sent since one ring is all there is; ignored."""
+    """Obsolete. Corosync 3 ignores it silently, so it can carry a ``ReloadReport`` through a mixed ring."""
     KILL_NODE = 1
     SHUTDOWN = 2
     RELOAD_CONFIG = 3
@@ -58,3 +60,22 @@ class CryptoPhase(NamedTuple):
     phase: U32
     mark: Rest = b""
     """Tells the key from others. Upstream nodes send none, and do not mind it."""
+
+
+class ReloadState(IntEnum):
+    """A node's progress with a reload."""
+
+    READING = 1
+    APPLIED = 2
+    REFUSED = 3
+
+
+@message(wire.MESSAGE, SERVICE_ID << 16 | Function.RING_REENABLE, "cfg reload report")
+class ReloadReport(NamedTuple):
+    """The sender's progress with the ``Reload`` that has this node id and connection. Only corosyncd sends it."""
+
+    node_id: U32
+    connection: U64
+    state: Annotated[ReloadState, Field("I4x", None, ReloadState)]
+    detail: Rest = b""
+    """What changed, or why the file was refused."""

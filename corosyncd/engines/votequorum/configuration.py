@@ -7,7 +7,7 @@ Source: votequorum(5), docs/protocol/services.md §4.6, docs/protocol/configurat
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Protocol
 from zlib import crc32
@@ -36,6 +36,19 @@ class Keys(Protocol):
 
     def keys(self, prefix: str = "") -> Iterator[tuple[str, Value]]:
         """All keys below a prefix, in byte order."""
+
+
+@dataclass(frozen=True, slots=True)
+class StaticKeys:
+    """``Keys`` for judging a configuration outside the engine."""
+
+    values: Mapping[str, Value]
+
+    def key(self, name: str) -> Value | None:
+        return self.values.get(name)
+
+    def keys(self, prefix: str = "") -> Iterator[tuple[str, Value]]:
+        return iter(sorted(item for item in self.values.items() if item[0].startswith(prefix)))
 
 
 @dataclass(frozen=True, slots=True)
@@ -300,3 +313,18 @@ def read(
     """Read the configuration; ``previous`` is given at run time. Raises Conflict with upstream's text."""
     reader = _Reader(keys, own_id, previous, device_registered)
     return Reading(reader.read(tracking_barrier), tuple(reader.notices))
+
+
+def conflict(values: Mapping[str, Value], own_id: int) -> str:
+    """Return why votequorum would refuse to start with these keys, or "" if it would start or is not configured."""
+    try:
+        if "quorum.provider" in values:
+            read(StaticKeys(values), own_id, 0)
+    except Conflict as error:
+        return str(error)
+    return ""
+
+
+def listed_nodes(keys: Keys) -> set[int]:
+    """Return the node ids in the nodelist."""
+    return {integer_of(value, 0) for name, value in keys.keys(_NODE_PREFIX) if name.endswith(".nodeid")}

@@ -42,6 +42,7 @@ class SavedState:
     settings: Settings
     device_name: str = ""
     window_open: bool = False
+    removed: tuple[int, ...] = ()
 
     def encode(self) -> bytes:
         """As a blob."""
@@ -64,7 +65,7 @@ class SavedState:
             "rules": _rules(settings["rules"]),
             "initial_tie_breaker": TieBreaker(settings["initial_tie_breaker"]),
         }
-        return cls(Votes(**votes), Settings(**settings), state["device_name"], state["window_open"])
+        return cls(Votes(**votes), Settings(**settings), state["device_name"], state["window_open"], tuple(state["removed"]))
 
 
 def _rules(fields: dict[str, Any]) -> Rules:
@@ -126,6 +127,7 @@ class VoteQuorumEngine(Engine):
 
     def _assemble(self, state: SavedState) -> None:
         self._vote_count = VoteCount(self.host, state.votes, state.settings, self._notifier)
+        self._vote_count.removed = state.removed
         self._device = Device(self.host, self._vote_count, state.device_name)
         self._library = Library(self.host, self._vote_count, self._device, self._notifier)
 
@@ -241,7 +243,7 @@ class VoteQuorumEngine(Engine):
             return
         self._log(reading.notices)
         self._reread = True
-        vote_count.apply(reading.settings)
+        vote_count.apply(reading.settings, configuration.listed_nodes(self.host))
 
     def _log(self, notices: tuple[tuple[str, str], ...]) -> None:
         for level, text in notices:
@@ -255,7 +257,7 @@ class VoteQuorumEngine(Engine):
         self._shown |= changed
         if changed:
             self.host.change_keys([KeyOperation("set", name, value, permission=False) for name, value in changed.items()])
-        state = SavedState(vote_count.votes, vote_count.settings, self._device.name, vote_count.window_open)
+        state = SavedState(vote_count.votes, vote_count.settings, self._device.name, vote_count.window_open, vote_count.removed)
         if state != self._last_saved:
             self._last_saved = state
             self.host.save_state(state.encode())

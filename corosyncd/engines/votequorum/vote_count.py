@@ -8,6 +8,7 @@ Source: docs/protocol/services.md §4.3 to §4.5 and §4.8; docs/design.md "A ro
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from dataclasses import replace
 from typing import Final
 
@@ -123,6 +124,8 @@ class VoteCount:
         self.settings = settings
         self.window_open = False
         """The last_man_standing window runs: at its end the present nodes become what is expected."""
+        self.removed: tuple[int, ...] = ()
+        """Members that a reload took out of the nodelist. Their votes keep expected votes up until they have left the ring."""
         self._host = host
         self._notifier = notifier
         self._logged_waiting: tuple[int, int] | None = None
@@ -264,11 +267,19 @@ class VoteCount:
 
     def activate(self) -> None:
         """Every member's votes of this round are here: decide and publish."""
+        remaining = tuple(node for node in self.removed if node in self.votes.members)
+        if remaining != self.removed:
+            self.removed = remaining
+            # Locally first, so that the smaller cluster does not lose quorum while the message is on its way.
+            self._reconfigure_expected(self.settings.expected_votes)
+            order = wire.Reconfigure(self.votes.own_id, self.settings.expected_votes, wire.Parameter.EXPECTED_VOTES)
+            self.send(order, MulticastClass.NORMAL)
         self.recalculate()
         self._notifier.activate(self.votes)
 
-    def apply(self, settings: Settings) -> None:
-        """A changed configuration; our part of it goes to the others."""
+    def apply(self, settings: Settings, listed: Collection[int]) -> None:
+        """A changed configuration, whose nodelist has the nodes ``listed``; our part of it goes to the others."""
+        self.removed = tuple(node for node in self.votes.members if listed and node not in listed)
         before = self.votes.us
         old, self.settings = self.settings, settings
         rules = self.votes.rules
@@ -287,7 +298,8 @@ class VoteCount:
         self.send_device_info()
         if us.votes != before.votes:
             self.send(wire.Reconfigure(us.node_id, us.votes, wire.Parameter.NODE_VOTES))
-        if us.expected_votes != before.expected_votes:
+        # If votes move to a node that reloads earlier, the sum is briefly too high and raises expected votes everywhere.
+        if us.expected_votes != before.expected_votes or us.votes < before.votes:
             self.send(wire.Reconfigure(us.node_id, us.expected_votes, wire.Parameter.EXPECTED_VOTES))
 
     # Deciding ---------------------------------------------------------------------------------------------------------------

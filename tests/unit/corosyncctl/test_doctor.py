@@ -10,6 +10,7 @@ import pytest
 
 from corosyncctl.__main__ import main
 from corosyncctl.cluster.snapshot import Link, Node, Snapshot, Votes
+from corosyncctl.commands.dry_run import KEY, Change, DryRun
 from corosyncctl.diagnose import doctor, facts
 from corosyncctl.diagnose.facts import Bond, Facts, Peer, closed_zone, read_bond
 from corosyncctl.diagnose.rules import RULES, Severity
@@ -44,11 +45,18 @@ SICK = [
     ("configuration", replace(SOUND, warnings=("a.yaml:4: totem.tokn: unknown",)), Severity.WARN, "unknown"),
     (
         "configuration",
-        replace(SOUND, written={"totem.token": 1000}),
+        replace(SOUND, pending=DryRun(at_once=(Change("totem.token", "3000", "1000"),))),
         Severity.WARN,
         "runs with totem.token 3000, the file has 1000",
     ),
-    ("configuration", replace(SOUND, written={}), Severity.WARN, "the daemon runs with totem.token 3000, the file has unset"),
+    (
+        "configuration",
+        replace(SOUND, pending=DryRun(after_restart=(Change("totem.netmtu", "900", ""),))),
+        Severity.WARN,
+        "has unset",
+    ),
+    ("configuration", replace(SOUND, pending=DryRun(refused=("address",))), Severity.FAIL, "would be refused: address"),
+    ("encryption", replace(SOUND, pending=DryRun(at_once=(Change(KEY, "a", "b"),))), Severity.FAIL, "not the one in force"),
     ("timeouts", replace(SOUND, token=23.0, consensus=27.6, fencing_watchdog=True), Severity.FAIL, "for 50.6 s; the HA watchdog"),
     ("timeouts", replace(SOUND, token=23.0, consensus=27.6), Severity.WARN, "stops the cluster for 50.6 s"),
     ("token", replace(SOUND, token=0.5), Severity.WARN, "the token timeout is 500 ms"),

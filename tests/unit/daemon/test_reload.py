@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
@@ -11,6 +12,7 @@ from coroipc.errors import Status
 from corosyncd.config.problems import Outcome, RingNode
 from corosyncd.daemon.runtime.reload import Reload
 from corosyncd.icmap.values import Value, text
+from corosyncd.transport.udpu import UdpuTransport
 
 
 def test_of_two_reloads_the_later_one_stands() -> None:
@@ -19,7 +21,10 @@ def test_of_two_reloads_the_later_one_stands() -> None:
 
     def outcome(version: str) -> Outcome:
         return Outcome(
-            keys=[("totem.comment", text(version))], local=node, nodes=[node], settings={"knet": None, "transport": "udpu"}
+            keys=[("totem.comment", text(version))],
+            local=node,
+            nodes=[node],
+            settings={"knet": None, "transport": "udpu", "totem": {}, "node_count": 1, "ip_dscp": 0},
         )
 
     taken: list[str] = []
@@ -38,8 +43,8 @@ def test_of_two_reloads_the_later_one_stands() -> None:
     def take(keys: list[tuple[str, Value]], now: float) -> None:
         taken.append(str(keys[0][1].python()))
 
-    executive = SimpleNamespace(apply_configuration=take)
-    transport = SimpleNamespace(set_members=lambda members: None)
+    executive = SimpleNamespace(apply_configuration=take, keys=SimpleNamespace(space={"totem.transport": text("udpu")}))
+    transport = Mock(UdpuTransport)
     ring = SimpleNamespace(set_nodes=lambda nodes, now: None, members=(1,))
     reload = Reload(outcome("start"), read, {1: "127.0.0.1"}, ring, transport, executive, None, None)  # type: ignore[arg-type]
 
@@ -83,7 +88,8 @@ def test_a_refused_file_changes_nothing_not_even_the_key(transport: str, address
     for_key: list[object] = []
     key_change = SimpleNamespace(reading_begins=lambda: None, file_read=for_key.append)
     ring = SimpleNamespace(members=(1,))
-    reload = Reload(outcome("knet", "127.0.0.1", b""), read, {1: "127.0.0.1"}, ring, None, None, key_change, log)  # type: ignore[arg-type]
+    executive = Mock(keys=SimpleNamespace(space={}))
+    reload = Reload(outcome("knet", "127.0.0.1", b""), read, {1: "127.0.0.1"}, ring, None, executive, key_change, log)  # type: ignore[arg-type]
 
     async def answer() -> int:
         status = asyncio.get_running_loop().create_future()
