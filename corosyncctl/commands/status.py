@@ -56,7 +56,9 @@ def show(snapshot: Snapshot) -> None:
         print(line if present or not coloured else RED.format(line))
     if snapshot.frames_sent is not None and snapshot.frames_resent is not None:
         print(f"\nFrames sent again: {snapshot.frames_resent:,} of {snapshot.frames_sent:,}.")
-    if snapshot.problems():
+    for name in snapshot.disabled_engines:
+        print(f"\nThe engine {name} is disabled after repeated failures. Check the log, then restart the daemon.")
+    if len(snapshot.problems()) > len(snapshot.disabled_engines):
         print("\ncorosyncctl explain says why.")
     if not snapshot.quorate:
         print(f"\n{way_back(snapshot)}")
