@@ -1,5 +1,7 @@
 """The cluster engine: a daemon whose parts are processes, and whose protocol core has no I/O in it."""
 
+from corosyncd import moved  # noqa: F401 - registers the former module paths
+
 UPSTREAM_RELEASE = "3.1.7"
 """The release of Corosync whose formats, commands and behaviour this project has. Tools look at the first dotted number."""
 VERSION = "0.1.0"

@@ -1,1 +1,22 @@
 """The simulator: the real protocol core on virtual time, under faults, watched by property checkers."""
+
+from importlib import import_module
+from typing import TYPE_CHECKING, Final
+
+from corosyncd import moved  # noqa: F401 - registers the former module paths
+
+if TYPE_CHECKING:
+    from corosyncsim.cluster import Cluster
+    from corosyncsim.network import Conditions
+    from corosyncsim.pytest_plugin import MakeCluster
+    from corosyncsim.services.member import Member
+
+__all__ = ["Cluster", "Conditions", "MakeCluster", "Member"]
+_MODULES: Final = {"Cluster": "cluster", "Conditions": "network", "MakeCluster": "pytest_plugin", "Member": "services.member"}
+
+
+def __getattr__(name: str) -> object:
+    """Import on first use: pytest loads this package for its plugin, even where the daemon's dependencies are missing."""
+    if name not in _MODULES:
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+    return getattr(import_module(f"{__name__}.{_MODULES[name]}"), name)

@@ -1,0 +1,67 @@
+"""Keeps the former paths of moved modules working, for ``import``, ``python -m`` and installed console scripts.
+
+The finder comes last on ``sys.meta_path``, so Python consults it only for a module that it has not found.
+"""
+
+from __future__ import annotations
+
+import sys
+from importlib import import_module
+from importlib.machinery import ModuleSpec
+from types import CodeType, ModuleType
+
+_MOVES = (
+    # Former package, current package, modules.
+    ("corosyncctl", "corosyncctl.cluster", "flight_record in_force node_list snapshot"),
+    (
+        "corosyncctl",
+        "corosyncctl.commands",
+        "administration config convert dry_run groups install key manual map new_cluster quorum status",
+    ),
+    ("corosyncctl", "corosyncctl.compat", "blackbox cfgtool cmapctl cpgtool keygen quorumtool"),
+    ("corosyncctl", "corosyncctl.diagnose", "causes doctor events explain facts rules"),
+    (
+        "corosyncd.daemon",
+        "corosyncd.daemon.children",
+        "engine_links engine_specs fork_server helper_process link_polling persistent_counter",
+    ),
+    ("corosyncd.daemon", "corosyncd.daemon.engine_process", "engine_host ipc_clients machine"),
+    (
+        "corosyncd.daemon",
+        "corosyncd.daemon.runtime",
+        "key_change knet_keys log_relay network_monitor node reload statistics_keys transports",
+    ),
+    ("corosyncd.daemon", "corosyncd.daemon.startup", "background boot command options preflight start_steps"),
+    ("corosyncd.daemon", "corosyncd.daemon.system", "engine_options event_loop notify pid_lock priority process start_error"),
+    ("corosyncd.keyspace", "corosyncd.icmap", "changes values"),
+    ("corosyncsim", "corosyncsim.injection", "defects faults injector link_defects link_faults mutations node_lists odd_nodes"),
+    ("corosyncsim", "corosyncsim.model", "bare kernel knet load node payload ring_user socket_buffer"),
+    ("corosyncsim", "corosyncsim.record", "group_views groups history overlap recorder timeline trace wiretap"),
+    ("corosyncsim", "corosyncsim.scenarios", "scenario scenario_programs scenario_runner shrink"),
+    ("corosyncsim.services", "corosyncsim.record", "journal"),
+)
+MOVED = {f"{old}.{name}": f"{new}.{name}" for old, new, names in _MOVES for name in names.split()}
+_REMOVED_PACKAGES = ("corosyncd.keyspace",)
+
+
+class MovedModules:
+    """Finder and loader. It does not derive from ``importlib.abc``, which is slow to import."""
+
+    def find_spec(self, name: str, path: object = None, target: object = None) -> ModuleSpec | None:
+        if name in _REMOVED_PACKAGES:
+            return ModuleSpec(name, None, is_package=True)
+        return ModuleSpec(name, self, origin=name) if name in MOVED else None  # type: ignore[arg-type]
+
+    def create_module(self, spec: ModuleSpec) -> None:
+        """Use the default, which ``exec_module`` replaces."""
+
+    def exec_module(self, module: ModuleType) -> None:
+        """Make both paths refer to one module object, so that classes are identical and patches apply to both."""
+        sys.modules[module.__name__] = import_module(MOVED[module.__name__])
+
+    def get_code(self, name: str) -> CodeType:
+        """Return what ``python -m`` executes."""
+        return compile(f"import runpy; runpy.run_module({MOVED[name]!r}, run_name='__main__', alter_sys=True)", name, "exec")
+
+
+sys.meta_path.append(MovedModules())

@@ -1,0 +1,35 @@
+"""Modules remain available at their former paths."""
+
+import subprocess
+import sys
+from importlib import import_module
+
+import pytest
+
+from corosyncd.moved import MOVED
+
+
+def test_both_paths_are_one_module():
+    for old, new in MOVED.items():
+        assert import_module(old) is import_module(new)
+        assert import_module(old).__spec__.name == new
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        ["-m", "corosyncctl.cfgtool"],
+        ["-c", "import sys; from corosyncctl.cfgtool import main; sys.exit(main())"],
+        ["-c", "import sys; from corosyncctl import cfgtool; sys.exit(cfgtool.main())"],
+    ],
+    ids=["python -m", "console script", "from package"],
+)
+def test_former_command_gets_its_arguments_and_sets_its_exit_code(command):
+    done = subprocess.run([sys.executable, *command, "-Z"], capture_output=True, text=True, check=False)
+    assert done.returncode == 1
+    assert done.stderr.endswith("invalid option -- 'Z'\n")
+
+
+def test_unknown_module_is_still_not_found():
+    with pytest.raises(ModuleNotFoundError):
+        import_module("corosyncctl.nonexistent")
