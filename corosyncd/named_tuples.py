@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable
 from types import MethodType
 from typing import Any, TypeVar
@@ -10,5 +11,8 @@ Named = TypeVar("Named", bound=tuple[Any, ...])
 
 
 def maker(kind: type[Named]) -> Callable[[tuple[Any, ...]], Named]:
-    """What makes a ``kind`` of a tuple of all its fields, as ``kind._make`` does. It does not count them."""
-    return MethodType(tuple.__new__, kind)
+    """Return ``kind._make``, which checks the number of fields; in a compiled build, a faster equivalent that does not."""
+    if "corosyncd__mypyc" in sys.modules:  # The library that every compiled module loads first (group_name in setup.py).
+        return MethodType(tuple.__new__, kind)
+    make: Callable[[tuple[Any, ...]], Named] = kind._make  # type: ignore[attr-defined]
+    return make
