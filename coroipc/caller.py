@@ -10,6 +10,7 @@ from __future__ import annotations
 import select
 import threading
 import time
+from importlib import import_module
 from typing import Self, Unpack
 
 from coroipc.channel import HARD_STOP, SOFT_STOP, Channel
@@ -182,3 +183,10 @@ class BlockingCaller:
             channel.check_alive()
             if left == 0.0:
                 raise TimedOut(self.service)
+
+
+def __getattr__(name: str) -> object:
+    """Provide ``AsyncCaller`` at its former path, without making blocking clients import asyncio."""
+    if name != "AsyncCaller":
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+    return import_module("coroipc.async_caller").AsyncCaller

@@ -8,10 +8,7 @@ from __future__ import annotations
 import struct
 from typing import ClassVar
 
-from coroipc.errors import Status
-from coroipc.layouts import status_response
-from corosyncd.engines.engine import Client, Description, Engine, Host
-from corosyncd.engines.wire import HEADER_SIZE
+from corosyncd.engines.api import HEADER_SIZE, Client, Description, Engine, Host, Status, status_response
 
 SAY = 0
 """The one library request, and the one ring message: both have this number."""
@@ -54,7 +51,7 @@ class Example(Engine):
         """The same lines in the same order on every node. A message cut short raises struct.error: it is counted and dropped."""
         (caller,) = _CALLER.unpack_from(message, HEADER_SIZE)
         line = message[HEADER_SIZE + _CALLER.size :].decode("utf-8", "replace")
-        self.host.log("notice", f"node {source}: {line}")
+        self.host.logger.notice("line_delivered", node=source, message=f"node {source}: {line}")
         client = self._callers.pop(caller, None) if source == self.host.node_id else None
         if client is not None:
             self.host.respond(client, status_response(SAY))

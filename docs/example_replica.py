@@ -9,8 +9,7 @@ from __future__ import annotations
 import json
 from typing import Protocol
 
-from libcpg.messages import ConfigurationChange, Deliver, TotemConfiguration
-from libcpg.session import Event
+from libcpg import ConfigurationChange, Deliver, Event, TotemConfiguration
 
 GROUP = "ledger"
 Place = tuple[int, int]

@@ -8,6 +8,28 @@ with Cfg() as cfg:
 
 from typing import TYPE_CHECKING
 
+from coroipc.errors import (
+    AccessDenied,
+    BadHandle,
+    Busy,
+    CorosyncError,
+    Exist,
+    FailedOperation,
+    InvalidParameter,
+    LibraryError,
+    MessageError,
+    NoMemory,
+    NoResources,
+    NoSections,
+    NoSpace,
+    NotExist,
+    NotSupported,
+    SecurityError,
+    Status,
+    TimedOut,
+    TooBig,
+    TryAgain,
+)
 from coroipc.library import on_demand
 from libcfg.api import Cfg
 from libcfg.messages import Interface, LinkStatus, NodeStatus, ShutdownFlag, ShutdownRequested
@@ -18,11 +40,31 @@ else:
     __getattr__ = on_demand(__name__, "AsyncCfg")
 
 __all__ = [
+    "AccessDenied",
     "AsyncCfg",
+    "BadHandle",
+    "Busy",
     "Cfg",
+    "CorosyncError",
+    "Exist",
+    "FailedOperation",
     "Interface",
+    "InvalidParameter",
+    "LibraryError",
     "LinkStatus",
+    "MessageError",
+    "NoMemory",
+    "NoResources",
+    "NoSections",
+    "NoSpace",
     "NodeStatus",
+    "NotExist",
+    "NotSupported",
+    "SecurityError",
     "ShutdownFlag",
     "ShutdownRequested",
+    "Status",
+    "TimedOut",
+    "TooBig",
+    "TryAgain",
 ]

@@ -7,7 +7,7 @@ import struct
 from enum import IntEnum
 from typing import Annotated, Final, NamedTuple, Self
 
-from coroipc.errors import InvalidParameter, MessageError
+from coroipc.errors import InvalidParameter, MessageError, Status
 from coroipc.layouts import (
     REQUEST,
     RESPONSE,
@@ -20,12 +20,15 @@ from coroipc.layouts import (
     PackedFlag,
     PackedU8,
     PackedU32,
+    decode,
     decode_event_of,
     decode_text,
+    encode,
     encode_text,
     message,
     number_of_elements,
 )
+from coroipc.messages import status_of
 
 LINK_SLOTS: Final = 8
 """Links in a node status, always all of them (CFG_MAX_LINKS)."""
@@ -285,6 +288,15 @@ class NodeStatus(NamedTuple):
     links: Annotated[tuple[LinkStatus, ...], Field("2x4160s", _pack_links, _unpack_links)] = (LinkStatus(),) * LINK_SLOTS
     version: Annotated[int, Field("I", None, _unpack_version)] = NODE_STATUS_VERSION
 
+    def encode(self, status: int = Status.OK) -> bytes:
+        """Return the IPC message."""
+        return encode(self, status)
+
+    @classmethod
+    def decode(cls, message: Buffer) -> "NodeStatus":
+        """Parse an IPC message. Raises MessageError."""
+        return decode(cls, message)
+
 
 @message(RESPONSE, Response.NODE_STATUS_GET, "corosync_cfg_node_status_get", size=32)
 class NodeStatusError(NamedTuple):
@@ -308,9 +320,20 @@ class ShutdownRequested(NamedTuple):
     """Somebody wants this node to stop; answer with replyto_shutdown. ``flags`` are those of the request."""
 
     flags: U32
+    status: Annotated[int, Field("", lambda status: (), lambda: Status.OK)] = Status.OK
+    """From the header. TIMEOUT means that the vote has ended without this client's reply."""
+
+    def encode(self) -> bytes:
+        """Return the IPC message."""
+        return encode(self, self.status)
+
+    @classmethod
+    def decode(cls, message: Buffer) -> "ShutdownRequested":
+        """Parse an IPC message. Raises MessageError."""
+        return decode(cls, message)._replace(status=status_of(bytes(message)))
 
 
 def decode_event(octets: Buffer) -> ShutdownRequested:
     """One event of the event ring; MessageError where the id is unknown or the message short."""
     event: ShutdownRequested = decode_event_of((ShutdownRequested,), octets)
-    return event
+    return event._replace(status=status_of(bytes(octets)))

@@ -9,6 +9,27 @@ with Cmap() as cmap:
 
 from typing import TYPE_CHECKING
 
+from coroipc.errors import (
+    AccessDenied,
+    BadHandle,
+    Busy,
+    CorosyncError,
+    InvalidParameter,
+    LibraryError,
+    MessageError,
+    NameTooLong,
+    NoMemory,
+    NoResources,
+    NoSections,
+    NoSpace,
+    NotExist,
+    NotSupported,
+    SecurityError,
+    Status,
+    TimedOut,
+    TooBig,
+    TryAgain,
+)
 from coroipc.library import on_demand
 from coroipc.map_values import ValueType
 from libcmap.api import Cmap
@@ -22,14 +43,33 @@ else:
     __getattr__ = on_demand(__name__, "AsyncCmap")
 
 __all__ = [
+    "AccessDenied",
     "AsyncCmap",
+    "BadHandle",
+    "Busy",
     "Cmap",
+    "CorosyncError",
+    "InvalidParameter",
     "IterationNextResponse",
     "KeyChange",
+    "LibraryError",
     "Map",
+    "MessageError",
+    "NameTooLong",
+    "NoMemory",
+    "NoResources",
+    "NoSections",
+    "NoSpace",
+    "NotExist",
+    "NotSupported",
     "Plain",
+    "SecurityError",
+    "Status",
+    "TimedOut",
+    "TooBig",
     "Track",
     "Tracker",
+    "TryAgain",
     "Value",
     "ValueType",
 ]

@@ -7,7 +7,7 @@ import struct
 from enum import IntEnum
 from typing import Annotated, Final, NamedTuple
 
-from coroipc.errors import InvalidParameter, NameTooLong
+from coroipc.errors import InvalidParameter, NameTooLong, Status
 from coroipc.layouts import (
     I32,
     REQUEST,
@@ -18,8 +18,10 @@ from coroipc.layouts import (
     Field,
     ListField,
     Rest,
+    decode,
     decode_event_of,
     decode_text,
+    encode,
     encode_text,
     message,
     number_of_elements,
@@ -162,6 +164,15 @@ class IterationNextResponse(NamedTuple):
     key: Key = ""
     length: U64 = 0
     kind: U8 = 0
+
+    def encode(self, status: int = Status.OK) -> bytes:
+        """Return the IPC message."""
+        return encode(self, status)
+
+    @classmethod
+    def decode(cls, message: Buffer) -> "IterationNextResponse":
+        """Parse an IPC message. Raises MessageError."""
+        return decode(cls, message)
 
 
 @message(REQUEST, Request.ITERATION_FINALIZE, "cmap_iter_finalize")

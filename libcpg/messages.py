@@ -6,7 +6,7 @@ Source: cpg_overview(8), docs/protocol/client-api.md §3.1, §3.2 and §11.
 from enum import IntEnum
 from typing import Annotated, Final, NamedTuple
 
-from coroipc.errors import MessageError, NameTooLong
+from coroipc.errors import MessageError, NameTooLong, Status
 from coroipc.layouts import (
     REQUEST,
     RESPONSE,
@@ -17,7 +17,9 @@ from coroipc.layouts import (
     Field,
     PackedU32,
     PackedWords,
+    decode,
     decode_event_of,
+    encode,
     message,
     records,
 )
@@ -248,6 +250,15 @@ class IterationNextResponse(NamedTuple):
     nodeid: PackedU32 = 0
     pid: PackedU32 = 0
 
+    def encode(self, status: int = Status.OK) -> bytes:
+        """Return the IPC message."""
+        return encode(self, status)
+
+    @classmethod
+    def decode(cls, message: Buffer) -> "IterationNextResponse":
+        """Parse an IPC message. Raises MessageError."""
+        return decode(cls, message)
+
 
 @message(REQUEST, Request.ITERATION_FINALIZE, "cpg_iteration_finalize")
 class IterationFinalizeRequest(NamedTuple):
@@ -270,6 +281,15 @@ class ConfigurationChange(NamedTuple):
     left: Addresses
     joined: Addresses
 
+    def encode(self) -> bytes:
+        """Return the IPC message."""
+        return encode(self)
+
+    @classmethod
+    def decode(cls, message: Buffer) -> "ConfigurationChange":
+        """Parse an IPC message. Raises MessageError."""
+        return decode(cls, message)
+
 
 @message(RESPONSE, Response.DELIVER, "cpg deliver event", order=("group", "data", "nodeid", "pid"))
 class Deliver(NamedTuple):
@@ -280,6 +300,15 @@ class Deliver(NamedTuple):
     pid: U32
     data: Data
 
+    def encode(self) -> bytes:
+        """Return the IPC message."""
+        return encode(self)
+
+    @classmethod
+    def decode(cls, message: Buffer) -> "Deliver":
+        """Parse an IPC message. Raises MessageError."""
+        return decode(cls, message)
+
 
 @message(RESPONSE, Response.TOTEM_CONFIGURATION, "cpg totem confchg event", size=48)
 class TotemConfiguration(NamedTuple):
@@ -288,6 +317,15 @@ class TotemConfiguration(NamedTuple):
     ring_nodeid: U32
     ring_sequence: U64
     members: PackedWords
+
+    def encode(self) -> bytes:
+        """Return the IPC message."""
+        return encode(self)
+
+    @classmethod
+    def decode(cls, message: Buffer) -> "TotemConfiguration":
+        """Parse an IPC message. Raises MessageError."""
+        return decode(cls, message)
 
 
 @message(

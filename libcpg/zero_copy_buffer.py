@@ -37,7 +37,7 @@ class ZeroCopyBuffer:
 
     def __init__(self, size: int) -> None:
         """Use ``zero_copy_allocate`` of a connection. Raises CorosyncError by errno: NoSpace where /dev/shm is full."""
-        self.file_size = DATA_OFFSET + size
+        self._file_size = DATA_OFFSET + size
         try:
             self.path, descriptor = _make_file()
             try:
@@ -54,6 +54,11 @@ class ZeroCopyBuffer:
         """The message's place, writable."""
         SIZE.pack_into(self._memory, 0, self.file_size)
         self._freed = False
+
+    @property
+    def file_size(self) -> int:
+        """The size of the shared file in bytes, including its header."""
+        return self._file_size
 
     @property
     def address(self) -> int:

@@ -9,6 +9,25 @@ with Quorum() as quorum:
 
 from typing import TYPE_CHECKING
 
+from coroipc.errors import (
+    AccessDenied,
+    BadHandle,
+    CorosyncError,
+    Exist,
+    InvalidParameter,
+    LibraryError,
+    MessageError,
+    NoMemory,
+    NoResources,
+    NoSections,
+    NoSpace,
+    NotSupported,
+    SecurityError,
+    Status,
+    TimedOut,
+    TooBig,
+    TryAgain,
+)
 from coroipc.library import on_demand
 from libquorum.api import Quorum
 from libquorum.messages import (
@@ -27,13 +46,30 @@ else:
     __getattr__ = on_demand(__name__, "AsyncQuorum")
 
 __all__ = [
+    "AccessDenied",
     "AsyncQuorum",
+    "BadHandle",
+    "CorosyncError",
     "Event",
+    "Exist",
+    "InvalidParameter",
+    "LibraryError",
+    "MessageError",
     "Model",
+    "NoMemory",
+    "NoResources",
+    "NoSections",
+    "NoSpace",
     "NodeListNotification",
+    "NotSupported",
     "Provider",
     "Quorum",
     "QuorumNotification",
     "QuorumNotificationV0",
+    "SecurityError",
+    "Status",
+    "TimedOut",
+    "TooBig",
     "Track",
+    "TryAgain",
 ]

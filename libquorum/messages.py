@@ -6,7 +6,20 @@ Source: quorum_overview(3), docs/protocol/client-api.md §4 and §11.
 from enum import IntEnum, IntFlag
 from typing import NamedTuple
 
-from coroipc.layouts import REQUEST, RESPONSE, U32, U64, Buffer, Flag, PackedWords, Words, decode_event_of, message
+from coroipc.layouts import (
+    REQUEST,
+    RESPONSE,
+    U32,
+    U64,
+    Buffer,
+    Flag,
+    PackedWords,
+    Words,
+    decode,
+    decode_event_of,
+    encode,
+    message,
+)
 
 
 class Request(IntEnum):
@@ -112,6 +125,15 @@ class QuorumNotificationV0(NamedTuple):
     ring_sequence: U64
     members: PackedWords
 
+    def encode(self) -> bytes:
+        """Return the IPC message."""
+        return encode(self)
+
+    @classmethod
+    def decode(cls, message: Buffer) -> "QuorumNotificationV0":
+        """Parse an IPC message. Raises MessageError."""
+        return decode(cls, message)
+
 
 @message(RESPONSE, Response.NOTIFICATION_V1, "quorum notification", size=56)
 class QuorumNotification(NamedTuple):
@@ -121,6 +143,15 @@ class QuorumNotification(NamedTuple):
     ring_nodeid: U32
     ring_sequence: U64
     members: PackedWords
+
+    def encode(self) -> bytes:
+        """Return the IPC message."""
+        return encode(self)
+
+    @classmethod
+    def decode(cls, message: Buffer) -> "QuorumNotification":
+        """Parse an IPC message. Raises MessageError."""
+        return decode(cls, message)
 
 
 @message(RESPONSE, Response.NODELIST, "quorum nodelist", size=64)
@@ -132,6 +163,15 @@ class NodeListNotification(NamedTuple):
     members: Words
     joined: Words
     left: PackedWords
+
+    def encode(self) -> bytes:
+        """Return the IPC message."""
+        return encode(self)
+
+    @classmethod
+    def decode(cls, message: Buffer) -> "NodeListNotification":
+        """Parse an IPC message. Raises MessageError."""
+        return decode(cls, message)
 
 
 Event = QuorumNotificationV0 | QuorumNotification | NodeListNotification

@@ -8,6 +8,25 @@ with supervised(1000, Policy.RESTART) as sam:   # The supervisor stays in this l
 def main(sam: Sam) -> None: ...
 """
 
+from coroipc.errors import (
+    AccessDenied,
+    BadHandle,
+    Busy,
+    CorosyncError,
+    InvalidParameter,
+    LibraryError,
+    MessageError,
+    NoMemory,
+    NoResources,
+    NoSections,
+    NoSpace,
+    NotSupported,
+    SecurityError,
+    Status,
+    TimedOut,
+    TooBig,
+    TryAgain,
+)
 from libsam.api import Sam
 from libsam.health import HealthCheck
 from libsam.policy import DATA_LIMIT, INTERVAL_LIMIT_MS, Policy
@@ -17,9 +36,26 @@ from libsam.states import State
 __all__ = [
     "DATA_LIMIT",
     "INTERVAL_LIMIT_MS",
+    "AccessDenied",
+    "BadHandle",
+    "Busy",
+    "CorosyncError",
     "HealthCheck",
+    "InvalidParameter",
+    "LibraryError",
+    "MessageError",
+    "NoMemory",
+    "NoResources",
+    "NoSections",
+    "NoSpace",
+    "NotSupported",
     "Policy",
     "Sam",
+    "SecurityError",
     "State",
+    "Status",
+    "TimedOut",
+    "TooBig",
+    "TryAgain",
     "supervised",
 ]

@@ -7,6 +7,27 @@ with Votequorum() as votequorum:
 
 from typing import TYPE_CHECKING
 
+from coroipc.errors import (
+    AccessDenied,
+    BadHandle,
+    CorosyncError,
+    Exist,
+    InvalidParameter,
+    LibraryError,
+    MessageError,
+    NameNotFound,
+    NoMemory,
+    NoResources,
+    NoSections,
+    NoSpace,
+    NotExist,
+    NotSupported,
+    SecurityError,
+    Status,
+    TimedOut,
+    TooBig,
+    TryAgain,
+)
 from coroipc.library import on_demand
 from libvotequorum.api import Votequorum
 from libvotequorum.messages import (
@@ -27,15 +48,34 @@ else:
     __getattr__ = on_demand(__name__, "AsyncVotequorum")
 
 __all__ = [
+    "AccessDenied",
     "AsyncVotequorum",
+    "BadHandle",
+    "CorosyncError",
     "Event",
+    "Exist",
     "ExpectedVotesNotification",
     "Info",
     "InfoFlag",
+    "InvalidParameter",
+    "LibraryError",
+    "MessageError",
+    "NameNotFound",
+    "NoMemory",
+    "NoResources",
+    "NoSections",
+    "NoSpace",
     "Node",
     "NodeListNotification",
     "NodeState",
+    "NotExist",
+    "NotSupported",
     "QuorumNotification",
+    "SecurityError",
+    "Status",
+    "TimedOut",
+    "TooBig",
     "Track",
+    "TryAgain",
     "Votequorum",
 ]

@@ -40,12 +40,14 @@ class Votequorum(BlockingLibrary[Event]):
         """
         self._run(call(messages.SetexpectedRequest(expected_votes)))
 
-    def setvotes(self, votes: int, nodeid: int) -> None:
-        """Change the votes of a node; 0 is the quorum device.
+    def setvotes(self, votes: int, nodeid: int | None = None) -> None:
+        """Change the votes of a node, by default the local one; 0 is the quorum device.
 
         C: votequorum_setvotes. Raises NameNotFound (unknown node), InvalidParameter (no possible quorum), NoResources,
         LibraryError.
         """
+        if nodeid is None:
+            nodeid = self.getinfo().nodeid
         self._run(call(messages.SetvotesRequest(votes, nodeid)))
 
     def trackstart(self, context: int = 0, flags: int = Track.CHANGES) -> None:

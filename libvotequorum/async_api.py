@@ -26,8 +26,10 @@ class AsyncVotequorum(AsyncLibrary[Event]):
         """``Votequorum.setexpected`` for asyncio."""
         await self._run(call(messages.SetexpectedRequest(expected_votes)))
 
-    async def setvotes(self, votes: int, nodeid: int) -> None:
+    async def setvotes(self, votes: int, nodeid: int | None = None) -> None:
         """``Votequorum.setvotes`` for asyncio."""
+        if nodeid is None:
+            nodeid = (await self.getinfo()).nodeid
         await self._run(call(messages.SetvotesRequest(votes, nodeid)))
 
     async def trackstart(self, context: int = 0, flags: int = Track.CHANGES) -> None:

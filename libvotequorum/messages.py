@@ -6,7 +6,7 @@ Source: votequorum_overview(3), docs/protocol/client-api.md §5 and §11.
 from enum import IntEnum, IntFlag
 from typing import Annotated, Final, NamedTuple
 
-from coroipc.errors import InvalidParameter
+from coroipc.errors import InvalidParameter, Status
 from coroipc.layouts import (
     REQUEST,
     RESPONSE,
@@ -17,8 +17,10 @@ from coroipc.layouts import (
     Flag,
     PackedU32,
     Words,
+    decode,
     decode_event_of,
     decode_text,
+    encode,
     encode_text,
     message,
     records,
@@ -192,6 +194,15 @@ class Info(NamedTuple):
     qdevice_votes: PackedU32 = 0
     qdevice_name: Annotated[str, Field("255s5x", _cut_name, decode_text)] = ""
 
+    def encode(self, status: int = Status.OK) -> bytes:
+        """Return the IPC message."""
+        return encode(self, status)
+
+    @classmethod
+    def decode(cls, message: Buffer) -> "Info":
+        """Parse an IPC message. Raises MessageError."""
+        return decode(cls, message)
+
 
 class Node(NamedTuple):
     """One entry of a quorum notification: ``state`` is a NodeState; nodeid 0 is a registered quorum device."""
@@ -208,6 +219,15 @@ class QuorumNotification(NamedTuple):
     quorate: Flag
     nodes: Annotated[tuple[Node, ...], records(Node, "=II")]
 
+    def encode(self) -> bytes:
+        """Return the IPC message."""
+        return encode(self)
+
+    @classmethod
+    def decode(cls, message: Buffer) -> "QuorumNotification":
+        """Parse an IPC message. Raises MessageError."""
+        return decode(cls, message)
+
 
 @message(RESPONSE, Response.EXPECTED_VOTES, "votequorum expected votes event")
 class ExpectedVotesNotification(NamedTuple):
@@ -215,6 +235,15 @@ class ExpectedVotesNotification(NamedTuple):
 
     context: U64
     expected_votes: U32
+
+    def encode(self) -> bytes:
+        """Return the IPC message."""
+        return encode(self)
+
+    @classmethod
+    def decode(cls, message: Buffer) -> "ExpectedVotesNotification":
+        """Parse an IPC message. Raises MessageError."""
+        return decode(cls, message)
 
 
 @message(RESPONSE, Response.NODELIST, "votequorum nodelist event")
@@ -225,6 +254,15 @@ class NodeListNotification(NamedTuple):
     ring_nodeid: U32
     ring_sequence: U64
     members: Words
+
+    def encode(self) -> bytes:
+        """Return the IPC message."""
+        return encode(self)
+
+    @classmethod
+    def decode(cls, message: Buffer) -> "NodeListNotification":
+        """Parse an IPC message. Raises MessageError."""
+        return decode(cls, message)
 
 
 Event = QuorumNotification | ExpectedVotesNotification | NodeListNotification

@@ -58,6 +58,23 @@ class Description:
     confirms_lazily: bool = False
     """Deliveries that follow each other closely are confirmed together. Only for an engine that takes no harm if, after a
     restart, it gets messages again that its previous process had handled."""
+    unanswered: frozenset[int] = frozenset()
+    """Deprecated name of ``one_way``."""
+    open_during_sync: bool = False
+    """Deprecated name of ``serves_during_sync``."""
+
+    def __post_init__(self) -> None:
+        # Convert to the exact declared types, which a compiled host enforces.
+        converted = {
+            "flow_controlled": frozenset(self.flow_controlled),
+            "one_way": frozenset({*self.one_way, *self.unanswered}),
+            "tracked": (self.tracked,) if isinstance(self.tracked, str) else tuple(self.tracked),
+            "synchronised": bool(self.synchronised),
+            "serves_during_sync": bool(self.serves_during_sync or self.open_during_sync),
+            "confirms_lazily": bool(self.confirms_lazily),
+        }
+        for name, value in converted.items():
+            object.__setattr__(self, name, value)
 
 
 class Client:
@@ -199,8 +216,8 @@ class Engine:
 
     description: ClassVar[Description]
 
-    def __init__(self, host: Host, saved_state: bytes | None = None) -> None:
-        """``saved_state`` is the blob that the previous process had handed over, None at the node's start."""
+    def __init__(self, host: Host, saved_state: bytes | None = None, *, kept: bytes | None = None) -> None:
+        """``saved_state`` (formerly ``kept``) is the blob that the previous process had handed over, None at the node's start."""
         self.host = host
 
     def start(self) -> None:
@@ -211,6 +228,10 @@ class Engine:
 
     def sync_process(self) -> bool:
         """Send this engine's sync data. False: not done yet, ``host.sync_process_done()`` will say so."""
+        return self.sync_step()
+
+    def sync_step(self) -> bool:
+        """Deprecated name of ``sync_process``."""
         return True
 
     def sync_activate(self) -> bool:

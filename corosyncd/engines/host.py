@@ -18,6 +18,7 @@ from corosyncd.engines.calls import Calls
 from corosyncd.engines.clients import Clients
 from corosyncd.engines.decode_errors import DecodeErrors
 from corosyncd.engines.engine import Client, ConfigurationError, Engine, KeyChange
+from corosyncd.engines.loadable_host import host_for
 from corosyncd.engines.machine import Machine
 from corosyncd.icmap.values import Value, uint8, uint64
 from corosyncd.link import messages
@@ -74,7 +75,7 @@ class EngineHost:
         self._unconfirmed = 0
         """Bytes of deliveries that are handled, and of which the executive has not heard that."""
         self._next_confirmation = 0.0
-        self._engine = engine(self.calls, saved_state)
+        self._engine = engine(host_for(engine, self.calls), saved_state)
 
     def at(self, now: float) -> None:
         """The time (monotonic seconds) of what is called next."""
@@ -206,11 +207,11 @@ class EngineHost:
                 self._send(messages.AdmissionClosed())
             case messages.SyncProcess():
                 calls.step_open = True
-                if engine.sync_process():
+                if _is_done(engine.sync_process):
                     calls.sync_process_done()
             case messages.SyncActivate():
                 calls.activation_open = True
-                if engine.sync_activate():
+                if _is_done(engine.sync_activate):
                     calls.sync_activated()
             case messages.SyncAbort():
                 calls.step_open = calls.activation_open = False
@@ -301,3 +302,8 @@ class EngineHost:
     def _statistics(self) -> dict[str, Value]:
         rejected = {f"stats.services.{self.description.name}.rejected_sync_messages": self.calls.rejected_sync_messages}
         return {name: uint64(count) for name, count in (rejected | self.decode_errors.keys()).items()}
+
+
+def _is_done(step: Callable[[], object]) -> bool:
+    """Run a step. Compiled, a direct call would reject a loadable engine's result unless it is exactly a bool."""
+    return bool(step())

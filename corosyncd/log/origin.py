@@ -15,7 +15,15 @@ from corosyncd.log.event import Where
 from corosyncd.log.levels import WORDS
 
 _METHODS: Final = frozenset({"log", *WORDS})
-_WRAPPERS: Final = frozenset({"structlog._base", "corosyncd.log.api", "corosyncd.log.processors", "corosyncd.engines.calls"})
+_WRAPPERS: Final = frozenset(
+    {
+        "structlog._base",
+        "corosyncd.log.api",
+        "corosyncd.log.processors",
+        "corosyncd.engines.calls",
+        "corosyncd.engines.loadable_host",
+    }
+)
 
 
 def caller(event: str) -> Where | None:

@@ -13,8 +13,8 @@ import yaml
 from coroipc.errors import Status
 from coroipc.layouts import status_response
 from coroipc.messages import status_of
+from corosyncd.engines.testing import Cluster
 from docs.example_engine import LINE_LIMIT, SAY, Example
-from tests.support.fake_host import Cluster
 
 PAGE = Path(__file__).parents[3] / "docs" / "loadable_engine.md"
 

@@ -180,3 +180,10 @@ def test_the_base_classes_are_what_the_libraries_share() -> None:
     for _, blocking, asynchronous in LIBRARIES:
         assert issubclass(blocking, BlockingLibrary)
         assert issubclass(asynchronous, AsyncLibrary)
+
+
+def test_setvotes_defaults_to_the_local_node(daemon: Daemon) -> None:
+    sent = []
+    daemon.answer = lambda request: sent.append(request) or libvotequorum.Info(nodeid=7).encode()
+    libvotequorum.Votequorum().setvotes(2)
+    assert sent[-1] == encode(libvotequorum.messages.SetvotesRequest(2, 7))

@@ -45,6 +45,7 @@ OTHERS: dict[Any, st.SearchStrategy[Any]] = {
 
 
 NARROWER: dict[type, dict[str, st.SearchStrategy[Any]]] = {
+    cfg.ShutdownRequested: {"status": st.just(1)},  # Travels in the header.
     cfg.NodeStatus: {"version": st.just(cfg.NODE_STATUS_VERSION)},
     zero_copy.AllocateRequest: {"path": st.binary(max_size=100).filter(lambda path: b"\0" not in path)},
 }
@@ -57,6 +58,7 @@ def fields(kind: type[Any]) -> dict[str, st.SearchStrategy[Any]]:
     return {
         name: NUMBERS[re.sub("[0-9x]", "", field.format)] if base is int else OTHERS[base]
         for name, (base, field) in hints.items()
+        if name not in NARROWER.get(kind, {})
     } | NARROWER.get(kind, {})
 
 

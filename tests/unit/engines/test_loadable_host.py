@@ -1,0 +1,58 @@
+"""A loadable engine behaves the same in the pure and the compiled build, and under the API's former names."""
+
+from array import array
+
+import pytest
+
+from corosyncd.engines.api import HEADER_SIZE, Description, Engine, MulticastClass
+from corosyncd.engines.testing import Cluster, Node
+
+
+class Former(Engine):
+    description = Description("former", 8, "former", "", 1, 1, {0}, unanswered={0}, open_during_sync=1, tracked=["a."])
+
+    def __init__(self, host, kept=None):
+        super().__init__(host, kept=kept)
+
+    def sync_step(self):
+        self.host.keep(b"%d" % self.host.room())
+        self.host.sync_step_done()
+        return True
+
+
+def test_former_names_reach_the_current_ones():
+    host = Cluster(Former, [1])[1].host
+    assert (host.saved_state, host.said) == (b"%d" % host.free_room, ["sync_process_done"])
+    assert Former.description.one_way == {0}
+    assert Former.description.serves_during_sync is True
+
+
+def test_description_holds_the_declared_types():
+    assert (type(Former.description.flow_controlled), Former.description.tracked) == (frozenset, ("a.",))
+
+
+def test_arguments_arrive_with_the_declared_types():
+    node = Node(Former, 1)
+    host = node.engine.host
+    host.save_state(blob=bytearray(b"state"))
+    host.respond(node.connect(), memoryview(b"reply"))
+    host.multicast(0, [array("H", [257])], int(MulticastClass.SYNC))
+    host.set_quorate(1, [1], (1, 10))
+    assert repr((node.host.saved_state, node.host.responses[0][1])) == "(b'state', b'reply')"
+    ((kind, message),) = node.host.multicasts
+    assert kind is MulticastClass.SYNC
+    assert message[HEADER_SIZE:] == b"\1\1"
+    assert list(map(str, node.host.quorate[0])) == ["True", "(1,)", "1.a"]
+
+
+@pytest.mark.parametrize("arguments", [(5,), ("text",), (b"", b""), ()])
+def test_wrong_arguments_raise_type_error(arguments):
+    with pytest.raises(TypeError):
+        Node(Former, 1).engine.host.save_state(*arguments)
+
+
+def test_attributes_follow_the_host():
+    node = Node(Former, 1)
+    assert node.engine.host.in_sync
+    node.host.in_sync = False
+    assert not node.engine.host.in_sync

@@ -1,0 +1,98 @@
+"""Pins the API that docs/api.md declares stable. After an addition, run this file as a script to update the list."""
+
+import inspect
+from enum import Enum
+from importlib import import_module
+from pathlib import Path
+
+import pytest
+
+import libcfg
+import libcpg
+import libquorum
+import libvotequorum
+from coroipc import errors
+from corosyncd.log.catalog import CATALOG
+
+ROOT = Path(__file__).parents[3]
+PINNED = ROOT / "tests/data/public_api.txt"
+LIBRARIES = ["libcfg", "libcmap", "libcpg", "libquorum", "libsam", "libvotequorum"]
+MODULES = [*LIBRARIES, "corosyncd.engines.api", "corosyncd.engines.testing", "corosynclab", "corosyncsim"]
+NAMES_ONLY = ("corosynclab", "corosyncsim")
+"""Only the documented methods of their classes are stable, and the tests of those pages run them."""
+
+
+def parameters(function):
+    if not inspect.isfunction(function):
+        return ""
+    listed = [
+        each.replace(annotation=each.empty, default=each.empty if each.default is each.empty else ...)
+        for each in inspect.signature(function).parameters.values()
+        if each.name not in ("self", "cls", "_cls")
+    ]
+    return str(inspect.Signature(listed)).replace("Ellipsis", "...")
+
+
+def members(kind):
+    if issubclass(kind, Enum):
+        yield f": {' '.join(f'{name}={member.value}' for name, member in kind.__members__.items())}"
+        return
+    yield "" if getattr(kind, "_is_protocol", False) else parameters(kind.__init__) or parameters(kind.__new__)
+    own = {name for base in kind.__mro__ if base.__module__.startswith(("coro", "lib")) for name in vars(base)}
+    for name in own - set(getattr(kind, "__match_args__", ())):
+        if not name.startswith("_"):
+            member = getattr(kind, name)
+            yield f".{name}{parameters(getattr(member, '__func__', member))}"
+
+
+def public_api():
+    yield from (f"event {name}" for name in CATALOG)
+    for module in MODULES:
+        for name in import_module(module).__all__:
+            value = getattr(import_module(module), name)
+            if module in NAMES_ONLY or value is getattr(errors, name, None):
+                yield f"{module}.{name}"
+            else:
+                yield from (
+                    f"{module}.{name}{rest}" for rest in (members(value) if inspect.isclass(value) else [parameters(value)])
+                )
+
+
+def test_no_pinned_name_or_signature_has_changed():
+    assert set(PINNED.read_text().splitlines()) - set(public_api()) == set()
+
+
+def test_every_public_module_is_documented():
+    page = (ROOT / "docs/api.md").read_text()
+    assert [module for module in MODULES if f"`{module}`" not in page] == []
+
+
+@pytest.mark.parametrize("library", LIBRARIES)
+def test_library_exports_the_exceptions_that_it_documents_or_raises(library):
+    source = "".join(path.read_text() for path in (ROOT / library).glob("*.py"))
+    used = {kind.__name__ for kind in errors.CorosyncError.__subclasses__() if f" {kind.__name__}" in source}
+    for name in used | {"CorosyncError", "TryAgain"}:
+        assert getattr(import_module(library), name) is getattr(errors, name)
+
+
+@pytest.mark.parametrize(
+    "event",
+    [
+        libcpg.Deliver(b"group", 1, 2, b"data"),
+        libcpg.TotemConfiguration(1, 8, (1, 2)),
+        libquorum.QuorumNotification(True, 1, 8, (1, 2)),
+        libvotequorum.ExpectedVotesNotification(7, 3),
+        libcfg.ShutdownRequested(1, errors.Status.TIMEOUT),
+    ],
+)
+def test_events_encode_and_decode(event):
+    assert type(event).decode(event.encode()) == event
+    assert import_module(type(event).__module__).decode_event(event.encode()) == event
+
+
+def test_async_caller_keeps_its_former_path():
+    assert import_module("coroipc.caller").AsyncCaller is import_module("coroipc.async_caller").AsyncCaller
+
+
+if __name__ == "__main__":
+    PINNED.write_text("".join(f"{line}\n" for line in sorted(public_api())))
