@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from corosyncd.icmap.values import Value, int32, text, uint8, uint32, uint64
+from corosyncd.icmap.values import Value, counter32, int32, text, uint8, uint32, uint64
 from corosyncd.knet.config import KnetConfig, LinkConfig
 from corosyncd.knet.knet import Knet
 from corosyncd.knet.link import KINDS, Link
@@ -58,7 +58,7 @@ def _link_keys(prefix: str, link: Link) -> dict[str, Value]:
     }
     keys = {prefix + "enabled": uint8(1), prefix + "connected": uint8(link.connected)}
     keys |= {prefix + name: uint64(value) for name, value in u64.items()}
-    return keys | {prefix + name: uint32(value) for name, value in u32.items()}
+    return keys | {prefix + name: counter32(value) for name, value in u32.items()}
 
 
 def settings_keys(config: KnetConfig) -> dict[str, Value]:

@@ -32,6 +32,7 @@ NOT_CHECKED: Final = (STOPPED, "waiting for quorum")
 long."""
 DISABLED: Final = "disabled"
 
+_ARMED: Final = b"armed"
 _RESOURCE = re.compile(r"resources\.([^.]+)\.([^.]+)\.([^.]+)")
 _TYPES_AT_RUN_TIME: Final = ("process", "system")
 """Resources of other types are found at the start only, as in upstream."""
@@ -60,10 +61,11 @@ class WdEngine(Engine):
     )
 
     def __init__(self, host: Host, saved_state: bytes | None = None) -> None:
-        """``saved_state``: present when the watchdog must reset the host. The device then stays closed: opening it restarts its
-        timer."""
+        """``saved_state``: whether the watchdog was armed, or must reset the host. In that case the device stays closed: opening
+        it restarts its timer."""
         super().__init__(host, saved_state)
         self._may_arm = saved_state is None
+        self._was_armed = saved_state == _ARMED
         self._watchdog = WatchdogTimer(host, DEFAULT_TIMEOUT)
         self._resources: dict[str, Resource] = {}
         self._recoveries: dict[str, Callable[[], None]] = {
@@ -76,6 +78,8 @@ class WdEngine(Engine):
     def start(self) -> None:
         """Read the timeout and the configured resources."""
         self._read_timeout()
+        if self._was_armed:
+            self._watchdog.open(self.host.key(DEVICE_KEY))
         for name, _value in list(self.host.keys(PREFIX)):
             match = _RESOURCE.fullmatch(name)
             if match is not None and match[3] == "state":
@@ -85,6 +89,7 @@ class WdEngine(Engine):
         """Arm the watchdog with the first ring. Any earlier, a configuration that fails at startup would cause a reboot loop."""
         if self._may_arm:
             self._may_arm = False
+            self.host.save_state(_ARMED)
             self._watchdog.open(self.host.key(DEVICE_KEY))
 
     def stop(self) -> None:

@@ -267,3 +267,11 @@ def test_resources_of_other_types_are_found_at_the_start_only() -> None:
     guarded.set("resources.disk.b.recovery", text("none"))
     guarded.set("resources.disk.b.state", text("running"))
     assert "resources.disk.b." not in guarded.host.timers
+
+
+@pytest.mark.parametrize(("saved_state", "opened"), [(None, []), (b"armed", ["/dev/watchdog"])])
+def test_only_a_restarted_engine_opens_the_device_before_it_has_a_ring(saved_state, opened):
+    host = FakeHost(keys=DEVICE)
+    host.machine = FakeMachine()
+    WdEngine(host, saved_state).start()
+    assert host.machine.opened == opened
