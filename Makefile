@@ -5,7 +5,9 @@ BIN    := $(VENV)/bin
 STAMP  := $(VENV)/.installed
 COMPILED := build/compiled
 
-MINUTES ?= 30
+MINUTES ?=
+BUILD   ?=
+CLUSTER ?= tests/cluster
 NODES   ?= 5
 TRANSPORT ?= knet
 UPSTREAM ?= 0
@@ -18,7 +20,7 @@ SECONDS ?= 1800
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help setup demo lab test extensive pythons compiled lint types imports check interop packages chaos fuzz mutate bench failover deb wheel format clean
+.PHONY: help setup demo lab test extensive pythons compiled lint types imports check interop packages chaos soak fuzz mutate bench failover deb wheel format clean
 
 help:  ## this list
 	@grep -hE '^[a-z]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /\t/' | expand -t 12
@@ -42,12 +44,12 @@ test: $(STAMP)  ## the tests for every day, of every kind but interop; needs no 
 
 extensive: $(STAMP)  ## the tests that make test leaves out because they take long
 	$(BIN)/python -m pytest -m extensive --numprocesses 3 tests/unit tests/simulation tests/fuzz
-	$(BIN)/python -m pytest -m extensive --numprocesses 4 --dist loadfile tests/cluster
+	$(if $(CLUSTER),$(BIN)/python -m pytest -m extensive --numprocesses 4 --dist loadfile $(CLUSTER))
 
-pythons: $(STAMP)  ## the unit tests on the other supported versions of Python that this machine has
+pythons: $(STAMP)  ## the unit tests on the other supported versions of Python, which must be installed
 	.ci/pythons $(VENV)
 
-compiled: $(COMPILED)  ## the hot modules as C do what the pure ones do: same simulated runs, same unit tests
+compiled: $(COMPILED)  ## the hot modules as C do what the pure ones do: same simulated runs, same unit and cluster tests
 	.ci/compiled $(VENV) $(COMPILED)
 
 # What it holds is imported only by those who name this folder.
@@ -75,7 +77,10 @@ packages: $(STAMP)  ## the package for Debian on booted machines of each release
 	$(BIN)/python -m pytest tests/interop/test_package.py
 
 chaos: $(STAMP)  ## real daemons under random faults, judged by checkers: MINUTES=30 NODES=5 UPSTREAM=0 TRANSPORT=knet SEED=; needs what interop needs
-	$(BIN)/python -m tests.chaos --minutes $(MINUTES) --corosyncd $(NODES) --upstream $(UPSTREAM) --transport $(TRANSPORT) $(if $(SEED),--seed $(SEED))
+	$(BIN)/python -m tests.chaos --minutes $(or $(MINUTES),30) --corosyncd $(NODES) --upstream $(UPSTREAM) --transport $(TRANSPORT) $(if $(SEED),--seed $(SEED))
+
+soak: $(STAMP)  ## five encrypted nodes under load, packet loss and kills: MINUTES=60 SEED=1 BUILD= (e.g. build/compiled); needs what interop needs
+	$(BIN)/python -m tests.chaos.soak --minutes $(or $(MINUTES),60) --seed $(or $(SEED),1) $(if $(BUILD),--build $(BUILD))
 
 fuzz: $(STAMP)  ## hostile input for everything that decodes: INPUTS=200000 SEED=1; coverage-guided as well where atheris is installed
 	$(BIN)/python -m tests.fuzz --inputs $(INPUTS) --seed $(or $(SEED),1)

@@ -26,17 +26,26 @@ SHOWN_LIMIT = 8
 def main() -> int:
     """Run the trial and print what it found."""
     options = _options()
+    plan = Plan(options.seed, options.minutes, options.corosyncd, options.upstream, options.transport)
+    again = (
+        f"python -m tests.chaos --seed {plan.seed} --corosyncd {plan.corosyncd} --upstream {plan.upstream} "
+        f"--transport {plan.transport} --minutes {plan.minutes:g}"
+    )
+    return run(Trial, plan, options.results, again)
+
+
+def run(kind: type[Trial], plan: Plan, results: Path, again: str) -> int:
+    """Run a trial, print its outcome and return the exit status. ``again`` is the command that repeats it."""
     missing = missing_requirements()
     if missing:
         print(f"chaos: needs {'; '.join(missing)}", file=sys.stderr)
         return EXIT_MISSING
     signal.signal(signal.SIGTERM, _terminated)  # As an exception, so that everything is removed.
-    plan = Plan(options.seed, options.minutes, options.corosyncd, options.upstream, options.transport)
-    results = _unused(options.results / f"seed-{plan.seed}")
+    results = _unused(results / f"seed-{plan.seed}")
     nodes = f"{plan.corosyncd} corosyncd nodes, {plan.upstream} upstream nodes"
     print(f"seed {plan.seed}: {nodes}, {plan.transport}, {plan.minutes:g} minutes", flush=True)
     try:
-        outcome = Trial(plan, results, lambda text: print(text, flush=True)).run()
+        outcome = kind(plan, results, lambda text: print(text, flush=True)).run()
     except LabError as error:
         print(f"chaos: {error}", file=sys.stderr)
         return EXIT_VIOLATED
@@ -48,17 +57,13 @@ def main() -> int:
     for text in outcome.violations[:SHOWN_LIMIT]:
         print(f"violated: {text}")
     print(*outcome.excerpts, sep="\n")
-    again = (
-        f"python -m tests.chaos --seed {plan.seed} --corosyncd {plan.corosyncd} --upstream {plan.upstream} "
-        f"--transport {plan.transport} --minutes {plan.minutes:g}"
-    )
     print(f"{len(outcome.violations)} violations; seed {plan.seed}: {again}\nhistories, faults and logs: {results}")
     return EXIT_VIOLATED
 
 
 def _options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="chaos", description="Rings of real daemons under random faults.")
-    parser.add_argument("--minutes", type=float, default=30.0, help="how long (30)")
+    parser.add_argument("--minutes", type=float, default=30.0, help="duration of the random faults (30)")
     parser.add_argument("--seed", type=int, default=None, help="of the faults and the load (default: drawn, and printed)")
     parser.add_argument("--corosyncd", type=int, default=5, help="corosyncd nodes (5)")
     parser.add_argument("--upstream", type=int, default=0, help="upstream nodes (0)")
@@ -90,6 +95,9 @@ def _show(outcome: Outcome) -> None:
     messages = f"messages sent {outcome.sent}, delivered {outcome.delivered}"
     print(f"programs: {outcome.programs}; {messages}; membership changes told {outcome.changes}")
     print(f"rings: {outcome.rings}; longest time in which two nodes believed in quorum apart: {outcome.overlap_seconds:.2f} s")
+    print(f"replies that reported quorum, each checked against the majority: {outcome.quorate_replies}")
+    if outcome.cycles:
+        print(f"knet sequence cycles by node: {', '.join(f'{cycles:.1f}' for cycles in outcome.cycles)}")
     if outcome.gave_up:
         print(f"nodes that ended after repeated deaths of their engines: {outcome.gave_up}")
     print(f"largest growth of a process: {outcome.growth}")

@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from typing import Final
 
-from corosyncd.totem.events import ConfigurationKind
+from corosyncd.totem.events import ConfigurationKind, RingId
 from corosyncsim.checkers import check_history, group_changes, identity, inclusion, quorum
 from corosyncsim.checkers.quorum import Belief
 from corosyncsim.checkers.violation import Violation
 from corosyncsim.record import groups
 from corosyncsim.record.history import History, Installed, Message, Process, Quiet, Ring
 from tests.chaos.workload import Member
+
+STALE_QUORUM_SECONDS: Final = 1.0
 
 
 def of_programs(members: Sequence[Member], quiet: Quiet) -> Iterator[Violation]:
@@ -50,3 +53,20 @@ def of_nodes(beliefs: Sequence[Belief], votes: int) -> Iterator[Violation]:
             last = ring
     yield from identity.check(history)
     yield from inclusion.check(history)
+
+
+def stale_quorum(node: int, replies: Sequence[tuple[float, RingId]], beliefs: Sequence[Belief]) -> Iterator[str]:
+    """An excluded node must stop reporting quorum at most STALE_QUORUM_SECONDS after the majority continues without it.
+
+    ``replies`` are the node's "quorate" replies in order, each with the time of the request and the node's ring. A delayed
+    watcher can only shorten the measured overlap. This holds for plain majority quorum, not for ``two_node`` and the like.
+    """
+    last_asked = {ring: asked for asked, ring in replies}
+    majorities = [belief for belief in beliefs if belief.quorate and node not in belief.members]
+    for ring, asked in last_asked.items():
+        continued = min((belief.begins for belief in majorities if belief.ring_id.sequence > ring.sequence), default=asked)
+        if asked - continued > STALE_QUORUM_SECONDS:
+            yield (
+                f"node {node} still reported quorum on ring {ring} {asked - continued:.2f} s after the majority had continued "
+                f"without it ({continued:.1f} s into the trial)"
+            )

@@ -9,6 +9,7 @@ import signal
 import time
 from collections import Counter
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Final
 
 from corosynclab import DEADLINE, Lab
@@ -41,7 +42,7 @@ class Injector:
         self._rules: dict[int, dict[int, Callable[[], None]]] = {}
         self._parted = False
         self._unplugged: set[int] = set()
-        self._struck: dict[int, float] = {}
+        self.struck: dict[int, float] = {}
         """When an engine of a node was last struck."""
         self.done: Counter[Kind] = Counter()
         self.left_out: Counter[Kind] = Counter()
@@ -135,7 +136,7 @@ class Injector:
             return  # Its start is scheduled.
         if (
             number in self._corosyncd
-            and self.now - self._struck.get(number, -DEATHS_SECONDS) < DEATHS_SECONDS
+            and self.now - self.struck.get(number, -DEATHS_SECONDS) < DEATHS_SECONDS
             and status == GAVE_UP
         ):
             self.gave_up += 1
@@ -215,14 +216,14 @@ class Injector:
         pid = self._process(fault, str(fault.detail))
         if pid is None:
             return False
-        self._struck[fault.nodes[0]] = self.now
+        self.struck[fault.nodes[0]] = self.now
         return _signal(pid, signal.SIGKILL)
 
     def _pause_engine(self, fault: Fault) -> bool:
         pid = self._process(fault, str(fault.detail))
         if pid is None:
             return False
-        self._struck[fault.nodes[0]] = self.now
+        self.struck[fault.nodes[0]] = self.now
         self._later(fault.seconds, lambda: self._continue(pid))
         return _signal(pid, signal.SIGSTOP)
 
@@ -233,7 +234,7 @@ class Injector:
         pid = self._process(fault, "fork server")
         if pid is None:
             return False
-        self._struck[fault.nodes[0]] = self.now
+        self.struck[fault.nodes[0]] = self.now
         return _signal(pid, signal.SIGKILL)
 
     def _partition(self, fault: Fault) -> bool:
@@ -280,9 +281,19 @@ class Injector:
         self._rule(deaf, fault.seconds, lambda: self._lab[deaf].faults.block(unheard, reject=True))
         return True
 
+    def _isolate(self, fault: Fault) -> bool:
+        (number,) = fault.nodes
+        others = [other for other in self._lab.nodes if other != number]
+        reject = fault.kind is Kind.REJECT_ALL
+        if fault.kind is not Kind.CUT_OUTBOUND:
+            self._rule(number, fault.seconds, partial(self._lab[number].faults.block, *others, reject=reject))
+        if fault.kind is not Kind.CUT_INBOUND:
+            self._rule(number, fault.seconds, self._lab[number].faults.mute)
+        return True
+
     def _lose(self, fault: Fault) -> bool:
         for number in fault.nodes:
-            self._rule(number, fault.seconds, lambda number=number: self._lab[number].faults.drop(int(fault.detail), fault.link))  # type: ignore[misc]
+            self._rule(number, fault.seconds, partial(self._lab[number].faults.drop, float(fault.detail), fault.link))
         return True
 
     def _rule(self, number: int, seconds: float, rule: Callable[[], None]) -> None:
@@ -340,6 +351,9 @@ class Injector:
         Kind.ONE_WAY: _one_way,
         Kind.NOT_TRANSITIVE: _not_transitive,
         Kind.REJECT: _reject,
+        Kind.REJECT_ALL: _isolate,
+        Kind.CUT_INBOUND: _isolate,
+        Kind.CUT_OUTBOUND: _isolate,
         Kind.LOSS: _lose,
         Kind.CUT_LINK: _lose,
         Kind.LOSSY_LINK: _lose,

@@ -17,7 +17,7 @@ from corosynclab.processes import shared_files
 
 DESCRIPTORS_GROWTH: Final = 4
 MEMORY_GROWTH_KIB: Final = 8 << 10
-"""Proportional set size of one process. Python's allocator keeps what a busy moment needed; a leak goes on growing past it."""
+"""Anonymous memory of one process. Python's allocator keeps what a busy moment needed; a leak goes on growing past it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,13 +73,23 @@ class Ledger:
         return f"{memory} KiB and {descriptors} descriptors ({title} of node {number})"
 
 
+def anonymous_kib(node: Node) -> int:
+    """The anonymous memory of a node's processes."""
+    total = 0
+    for pid in node.processes():
+        with contextlib.suppress(OSError):
+            total += _holding(pid).memory_kib
+    return total
+
+
 def _started(pid: int) -> int:
     return int(Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()[19])
 
 
 def _holding(pid: int) -> Holding:
-    rollup = Path(f"/proc/{pid}/smaps_rollup").read_text()
-    memory = next(int(line.split()[1]) for line in rollup.splitlines() if line.startswith("Pss:"))
+    # Unlike PSS, anonymous memory does not change when unrelated processes map the same libraries.
+    lines = Path(f"/proc/{pid}/status").read_text().splitlines()
+    memory = sum(int(line.split()[1]) for line in lines if line.startswith("RssAnon:"))
     return Holding(len(list(Path(f"/proc/{pid}/fd").iterdir())), memory)
 
 

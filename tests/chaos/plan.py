@@ -27,6 +27,9 @@ class Kind(StrEnum):
     ONE_WAY = "one-way cut"
     NOT_TRANSITIVE = "cut between two nodes"
     REJECT = "rejecting firewall"
+    REJECT_ALL = "isolated by a rejecting firewall"
+    CUT_INBOUND = "inbound traffic cut"
+    CUT_OUTBOUND = "outbound traffic cut"
     LOSS = "loss"
     CUT_LINK = "link cut"
     LOSSY_LINK = "link with loss"
@@ -47,6 +50,9 @@ WEIGHTS: Final = {
     Kind.ONE_WAY: 2,
     Kind.NOT_TRANSITIVE: 2,
     Kind.REJECT: 2,
+    Kind.REJECT_ALL: 2,
+    Kind.CUT_INBOUND: 1,
+    Kind.CUT_OUTBOUND: 1,
     Kind.LOSS: 4,
     Kind.KILL_PROGRAM: 5,
     Kind.PAUSE_PROGRAM: 3,
@@ -63,12 +69,15 @@ DURATIONS: Final = {
     Kind.KILL_NODE: (0.2, 8.0),
     Kind.RESTART_NODE: (0.0, 4.0),
     Kind.PAUSE_NODE: (0.05, 6.0),
-    Kind.PAUSE_ENGINE: (0.05, 3.0),
+    Kind.PAUSE_ENGINE: (0.05, 6.0),
     Kind.PARTITION: (0.5, 15.0),
     Kind.UNPLUG: (0.2, 10.0),
     Kind.ONE_WAY: (0.5, 8.0),
     Kind.NOT_TRANSITIVE: (0.5, 8.0),
     Kind.REJECT: (0.5, 6.0),
+    Kind.REJECT_ALL: (0.2, 8.0),
+    Kind.CUT_INBOUND: (0.5, 8.0),
+    Kind.CUT_OUTBOUND: (0.5, 8.0),
     Kind.LOSS: (1.0, 12.0),
     Kind.CUT_LINK: (0.5, 15.0),
     Kind.LOSSY_LINK: (1.0, 15.0),
@@ -81,6 +90,10 @@ MEAN_GAP_SECONDS: Final = 2.5
 """Between the beginnings of two faults."""
 FAULTS_LIMIT: Final = 1000
 """A round draws no more."""
+ISOLATIONS: Final = (Kind.REJECT_ALL, Kind.PAUSE_NODE, Kind.CUT_INBOUND, Kind.CUT_OUTBOUND)
+ISOLATION_SECONDS: Final = 4.5
+"""Long enough for the majority to continue and for a stale quorum to show."""
+ISOLATION_PERIOD: Final = 7.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,7 +104,7 @@ class Fault:
     kind: Kind
     nodes: tuple[int, ...]
     seconds: float
-    detail: int | str = 0
+    detail: float | str = 0
     link: int | None = None
     """The only one that it strikes; None: all."""
 
@@ -100,6 +113,15 @@ class Fault:
         until = f" for {self.seconds:.2f} s" if self.seconds else ""
         link = "" if self.link is None else f" on link {self.link}"
         return f"{self.kind}{detail}{link} at {', '.join(map(str, self.nodes))}{until}"
+
+
+def isolations(seed: int, nodes: Sequence[int]) -> list[Fault]:
+    """Every way to exclude a live node, one at a time. A short run of random faults could miss them."""
+    random = Random(f"{seed}/isolations")
+    return [
+        Fault((index + 1) * ISOLATION_PERIOD - ISOLATION_SECONDS, kind, (random.choice(nodes),), ISOLATION_SECONDS)
+        for index, kind in enumerate(ISOLATIONS)
+    ]
 
 
 def draw(

@@ -7,24 +7,27 @@ import subprocess
 import sys
 import time
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, closing
 from dataclasses import dataclass, field
 from itertools import islice
 from pathlib import Path
 from random import Random
-from typing import Final
+from typing import ClassVar, Final
 
 from corosyncd.totem.events import RingId
 from corosynclab import Lab, Node
+from corosynclab.node import PACKAGES
 from corosyncsim.checkers.quorum import Belief
 from corosyncsim.checkers.violation import Violation
 from corosyncsim.record.history import Quiet
 from corosyncsim.record.overlap import longest_overlap
 from tests.chaos import checks, known_upstream_bugs
 from tests.chaos.injector import Injector
+from tests.chaos.knet_cycles import CycleCounter
 from tests.chaos.leaks import Ledger, left_in_shared_memory
-from tests.chaos.plan import Kind, draw
-from tests.chaos.transcripts import Transcript, around, beliefs
+from tests.chaos.plan import ISOLATION_PERIOD, Fault, Kind, draw, isolations
+from tests.chaos.transcripts import Transcript, around, beliefs, ring_id
 from tests.chaos.workload import KINDS, Member, Workload
 from tests.interop.transcripts import compile_participant
 
@@ -46,6 +49,11 @@ CLEAN_UP_SECONDS: Final = 30.0
 """For engines to remove the files of programs that have ended."""
 STEP_SECONDS: Final = 0.02
 EXCERPT_LINES: Final = 12
+SMALL_NETMTU: Final = 1600
+"""A full frame takes two knet fragments, so a cycle of fragmented messages takes 100 MB instead of 4 GB."""
+CYCLE_LOSS_SECONDS: Final = 4.0
+CYCLE_LIMIT_SECONDS: Final = 900.0
+AGED_RING_SEQUENCE: Final = (1 << 32) - 24
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,6 +65,20 @@ class Plan:
     corosyncd: int
     upstream: int
     transport: str
+    packages: Path = PACKAGES
+    """The build that the nodes run. Only this checkout's starts with aged counters."""
+
+
+@dataclass(frozen=True, slots=True)
+class Round:
+    """The faults and the load of one round."""
+
+    seconds: float
+    faults: Sequence[Fault] = ()
+    floods: Callable[[int], bool] = lambda _node: False
+    """Whether a node's C client should now send as fast as it can."""
+    is_done: Callable[[float], bool] = lambda _elapsed: False
+    """Whether the round can end early."""
 
 
 @dataclass(slots=True)
@@ -72,6 +94,8 @@ class Outcome:
     changes: int = 0
     rings: int = 0
     gave_up: int = 0
+    quorate_replies: int = 0
+    cycles: list[float] = field(default_factory=list)
     overlap_seconds: float = 0.0
     excused: Counter[str] = field(default_factory=Counter)
     violations: list[str] = field(default_factory=list)
@@ -88,18 +112,26 @@ class Watcher:
         self.node = node
         self._transcript = Transcript(path)
         self._lines: list[list[str]] = []
+        self.quorate_replies: list[tuple[float, RingId]] = []
+        """When it asked, and its ring after the reply. The trial removes those it has checked."""
         with path.open("w") as output:
             command = (sys.executable, "-m", "tests.chaos.watcher")
             self.process = node.popen(*command, stdout=output, stderr=subprocess.STDOUT)
 
     def beliefs(self, origin: float, now: float) -> list[Belief]:
         """Everything that it was told."""
-        self._lines += self._transcript.more()
+        for words in self._transcript.more():
+            if words[1] == "quorate":
+                self.quorate_replies.append((float(words[0]), ring_id(words[2])))
+            else:
+                self._lines.append(words)
         return beliefs(self.node.number, self._lines, origin, now)
 
 
 class Trial:
     """One lab, from its building to its end."""
+
+    client_kinds: ClassVar[tuple[str, ...]] = KINDS
 
     def __init__(self, plan: Plan, results: Path, say: Callable[[str], None]) -> None:
         """``results``: the folder that is made for histories and logs where something was violated."""
@@ -109,22 +141,31 @@ class Trial:
         self.outcome = Outcome()
         self._ledger = Ledger()
         self._servers: set[int] = set()
+        self._cycles: dict[int, CycleCounter] = {}
+        self._struck: set[int] = set()
+        """Nodes whose engines a fault has killed or paused."""
 
     def run(self) -> Outcome:
         """Raises LabError where the lab cannot be built."""
-        ends = time.monotonic() + self._plan.minutes * 60
-        nodes = self._plan.corosyncd + self._plan.upstream
-        totem, links = TOTEM[self._plan.transport], LINKS[self._plan.transport]
-        with Lab(nodes, namespaces=True, links=links, upstream=self._upstream, totem=totem) as lab:
+        plan = self._plan
+        nodes, links = plan.corosyncd + plan.upstream, LINKS[plan.transport]
+        lab = Lab(nodes, namespaces=True, links=links, upstream=self._upstream, packages=plan.packages, totem=self._totem())
+        with ExitStack() as stack:
+            stack.callback(lambda: self.outcome.violations.extend(lab.close()))
+            for node in lab:
+                self._prepare(node)
+                if plan.transport == "knet":
+                    self._cycles[node.number] = stack.enter_context(closing(CycleCounter(node)))
             lab.start()
             participant = compile_participant(lab.folder)
             watchers = [Watcher(node, lab.folder / f"watcher-{node.number}") for node in lab.nodes.values()]
             self._origin = time.monotonic()
-            while not self.outcome.violations and (self.outcome.rounds < 2 or time.monotonic() < ends):
-                number = self.outcome.rounds
-                seconds = WARM_UP_SECONDS if number == 0 else min(ROUND_SECONDS, max(WARM_UP_SECONDS, ends - time.monotonic()))
-                self._round(lab, number, seconds, participant, watchers)
+            for number, planned in enumerate(self._rounds(lab)):
+                self._round(lab, number, planned, participant, watchers)
                 self.outcome.rounds += 1
+                if self.outcome.violations:
+                    break
+            self.outcome.cycles = [counter.cycles for counter in self._cycles.values()]
             if not self.outcome.violations:
                 self._stop(lab)
             self.outcome.growth = self._ledger.largest_growth()
@@ -132,19 +173,65 @@ class Trial:
                 shutil.copytree(lab.folder, self._results, ignore=shutil.ignore_patterns("run"), dirs_exist_ok=True)
         return self.outcome
 
-    def _round(self, lab: Lab, number: int, seconds: float, participant: Path, watchers: Sequence[Watcher]) -> None:
+    def _totem(self) -> dict[str, object]:
+        small_frames = self._plan.transport == "knet" and self._plan.seed % 2 == 0
+        return TOTEM[self._plan.transport] | ({"netmtu": SMALL_NETMTU} if small_frames else {})
+
+    def _prepare(self, node: Node) -> None:
+        # Otherwise veth passes a whole GSO batch as one packet, and loss never hits a single fragment.
+        node.run("ip", "link", "set", "eth0", "gso_max_segs", "1")
+        (node.state / f"ringid_{node.number}").write_bytes(AGED_RING_SEQUENCE.to_bytes(8, sys.byteorder))
+        if not node.upstream and self._plan.packages == PACKAGES:
+            command = [sys.executable, "-m", "tests.chaos.aged_daemon", "-c", str(node.file)]
+            node.command = lambda *options: [*command, *options]  # type: ignore[method-assign]
+
+    def _rounds(self, lab: Lab) -> Iterator[Round]:
+        """Each round is run and checked before the next one is requested."""
+        plan = self._plan
+        yield Round(WARM_UP_SECONDS)
+        faults = isolations(plan.seed, self._corosyncd or self._upstream)
+        yield Round(len(faults) * ISOLATION_PERIOD, faults)
+        if self._cycles:
+            yield from self._cycle_after_loss(lab)
+        for number, seconds in enumerate(self._round_lengths(), 1):
+            yield Round(seconds, draw(plan.seed, number, self._corosyncd, self._upstream, seconds, LINKS[plan.transport]))
+
+    def _round_lengths(self) -> Iterator[float]:
+        ends = time.monotonic() + self._plan.minutes * 60
+        while (left := ends - time.monotonic()) > 0:
+            yield min(ROUND_SECONDS, max(WARM_UP_SECONDS, left))
+
+    def _cycle_after_loss(self, lab: Lab) -> Iterator[Round]:
+        """Lose packets, then continue without faults until node 1 has reused every knet sequence number."""
+        counter = self._cycles[1]
+        target = counter.cycles + 1
+
+        def is_done(elapsed: float) -> bool:
+            nonlocal target
+            if elapsed < CYCLE_LOSS_SECONDS + 1:
+                target = counter.cycles + 1
+            return counter.cycles >= target
+
+        # With large frames it is mostly tokens that advance the sequence, and a flood would slow them down.
+        flooding = {1} if "netmtu" in self._totem() else set()
+        loss = Fault(0.0, Kind.LOSS, tuple(lab.nodes), CYCLE_LOSS_SECONDS, 10)
+        yield Round(CYCLE_LIMIT_SECONDS, [loss], lambda node: node in flooding, is_done)
+        if counter.cycles < target:
+            self.outcome.violations.append(f"node 1 did not complete a knet sequence cycle in {CYCLE_LIMIT_SECONDS:.0f} s")
+
+    def _round(self, lab: Lab, number: int, planned: Round, participant: Path, watchers: Sequence[Watcher]) -> None:
         folder = lab.folder / f"round-{number}"
         folder.mkdir()
         origin = time.monotonic()
         random = Random(f"{self._plan.seed}/{number}/load")
-        workload = Workload(list(lab.nodes.values()), f"chaos-{number}", participant, folder, random, origin)
+        workload = Workload(list(lab), f"chaos-{number}", participant, folder, random, origin, self.client_kinds)
         injector = Injector(lab, self._corosyncd, workload, origin)
-        if number > 0:
-            injector.schedule(
-                draw(self._plan.seed, number, self._corosyncd, self._upstream, seconds, LINKS[self._plan.transport])
-            )
-        while injector.now < seconds:
+        injector.schedule(planned.faults)
+        while injector.now < planned.seconds and not planned.is_done(injector.now):
             injector.step()
+            for counter in self._cycles.values():
+                counter.sample()
+            workload.flooding = set(filter(planned.floods, lab.nodes))
             workload.attend(time.monotonic(), sending=True)
             time.sleep(STEP_SECONDS)
         injector.note("quiet")
@@ -214,7 +301,7 @@ class Trial:
             apart.append(f"rings {sorted((number, tuple(sorted(members))) for (_, members), number in views.items())}")
         live = workload.live()
         everybody = frozenset(member.program.address for member in live)
-        if len(live) != len(watchers) * len(KINDS):
+        if len(live) != len(watchers) * len(self.client_kinds):
             apart.append(f"{len(live)} programs live")
         for member in live:
             if member.members != everybody:
@@ -229,6 +316,18 @@ class Trial:
         self.outcome.overlap_seconds = longest_overlap(told)
         self.outcome.rings = len({belief.ring_id for belief in told})
         found = [*injector.complaints, *workload.complaints()]
+        self._struck |= injector.struck.keys()
+        for watcher in watchers:
+            node = watcher.node
+            replies = [(asked - self._origin, ring) for asked, ring in watcher.quorate_replies]
+            watcher.quorate_replies.clear()
+            if not node.upstream:
+                self.outcome.quorate_replies += len(replies)
+                found += checks.stale_quorum(node.number, replies, told)
+                if "stats.ipcs.service" not in node.run("corosync-cmapctl", "-m", "stats", check=False).stdout:
+                    found.append(f"the statistics of node {node.number} cannot be listed")
+                if node.number not in self._struck and node.logged("has died"):
+                    found.append(f"an engine of node {node.number} died without an injected fault")
         for violation in checks.of_programs(workload.all, quiet):
             self._enter(number, violation, workload.all)
         for violation in checks.of_nodes(told, self._plan.corosyncd + self._plan.upstream):

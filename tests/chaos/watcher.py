@@ -1,18 +1,25 @@
 """Writes down what a node's quorum service tells its programs: ``python -m tests.chaos.watcher``, inside the node.
 
 A line a word: the seconds of the monotonic clock, then ``quorum yes|no NODE.SEQUENCE MEMBER ...``, or ``lost`` when there is no
-daemon to ask. It connects again as long as it lives.
+daemon to ask. It connects again as long as it lives. It also polls for quorum, and records each positive reply as
+``quorate NODE.SEQUENCE`` with the time of the request.
 """
 
 from __future__ import annotations
 
+import select
 import sys
+import threading
 import time
+from contextlib import suppress
 
 from coroipc.errors import CorosyncError, TryAgain
+from libcmap import Cmap, Map
 from libquorum import Quorum, QuorumNotification, Track
 
 RECONNECT_SECONDS = 0.1
+POLL_SECONDS = 0.1
+STATISTICS_SECONDS = 3.0
 
 
 def write(text: str) -> None:
@@ -25,15 +32,33 @@ def watch() -> None:
     """One connection, until it fails."""
     with Quorum() as quorum:
         quorum.trackstart(Track.CURRENT | Track.CHANGES)
+        ring, quorate, asked = "", False, 0.0
         while True:
-            event = quorum.next_event()
-            if isinstance(event, QuorumNotification):
-                words = "yes" if event.quorate else "no", f"{event.ring_nodeid}.{event.ring_sequence}", *map(str, event.members)
-                write(" ".join(("quorum", *words)))
+            # Notifications first: the reply may already belong to a new ring.
+            while (event := quorum.next_event(0.0)) is not None:
+                if isinstance(event, QuorumNotification):
+                    ring = f"{event.ring_nodeid}.{event.ring_sequence}"
+                    write(" ".join(("quorum", "yes" if event.quorate else "no", ring, *map(str, event.members))))
+            if quorate and ring:
+                print(f"{asked:.9f} quorate {ring}", flush=True)
+            quorate = False
+            if not select.select([quorum.fileno()], [], [], POLL_SECONDS)[0]:
+                asked = time.monotonic()
+                with suppress(TryAgain):
+                    quorate = quorum.getquorate()
+
+
+def read_statistics() -> None:
+    """Make every process of the daemon report its counters, as monitoring does. The trial notices if one fails."""
+    while True:
+        with suppress(CorosyncError), Cmap(Map.STATS) as statistics:
+            statistics.get("stats.ipcs.global.active")
+        time.sleep(STATISTICS_SECONDS)
 
 
 def main() -> None:
     """Watch for ever."""
+    threading.Thread(target=read_statistics, daemon=True).start()
     while True:
         try:
             watch()

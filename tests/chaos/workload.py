@@ -12,7 +12,7 @@ import signal
 import subprocess
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from random import Random
 from typing import Final
@@ -30,6 +30,8 @@ SIZES: Final = ((8, 200), (8, 200), (8, 200), (1000, 4000), (20_000, 60_000))
 BATCH: Final = (1, 20)
 LARGE_BATCH: Final = 3
 """Messages of a batch whose sizes are the last line's."""
+FLOOD: Final = (8, 60_000)
+"""Number and size of the messages in a batch of a flooding client."""
 PAUSE_SECONDS: Final = (0.0, 0.6)
 RESTART_SECONDS: Final = 0.5
 """From a program's end until the next takes its place."""
@@ -112,17 +114,22 @@ class Member:
 class Workload:
     """The programs of a round."""
 
-    def __init__(self, nodes: list[Node], group: str, participant: Path, folder: Path, random: Random, origin: float) -> None:
+    def __init__(
+        self, nodes: list[Node], group: str, participant: Path, folder: Path, random: Random, origin: float, kinds: Sequence[str]
+    ) -> None:
         """Nothing runs before ``attend``."""
         self._nodes, self._group, self._participant, self._folder = nodes, group, participant, folder
         self._random, self.origin = random, origin
+        self._kinds = kinds
+        self.flooding: set[int] = set()
+        """Nodes whose C client sends without pauses."""
         self.all: list[Member] = []
         self.current: dict[tuple[int, str], Member] = {}
 
     def attend(self, now: float, sending: bool) -> None:
         """Read what all have written, replace who has ended, and give the next batch to who waits for one."""
         for node in self._nodes:
-            for kind in KINDS:
+            for kind in self._kinds:
                 member = self.current.get((node.number, kind))
                 if member is not None:
                     self._attend_one(member, now, sending)
@@ -145,7 +152,11 @@ class Workload:
         member.read(self.origin)
         if ended:
             self._note_end(member, now)
-        elif sending and not member.expected_end and member.members and member.own_delivered and now >= member.ready_at:
+        elif not sending or member.expected_end or not member.members or not member.own_delivered:
+            return
+        elif member.kind == "c" and member.node.number in self.flooding:
+            member.send(*FLOOD)
+        elif now >= member.ready_at:
             sizes = self._random.choice(SIZES)
             count = self._random.randint(*BATCH) if sizes is not SIZES[-1] else self._random.randint(1, LARGE_BATCH)
             member.send(count, self._random.randint(*sizes))

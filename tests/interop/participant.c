@@ -24,9 +24,9 @@
 #include <time.h>
 #include <unistd.h>
 
-enum { LARGEST = 60000, BATCH = 32, LOST = 3 };
+enum { LARGEST = 60000, BATCH = 32, LOST = 3, PERIOD = 65521 };
 
-static unsigned char content[LARGEST];
+static unsigned char content[LARGEST], noise[PERIOD + LARGEST];
 static uint64_t number, left_to_send;
 static size_t size = 8;
 static int timed;
@@ -48,9 +48,10 @@ static void lost(cs_error_t error)
 	exit(LOST);
 }
 
-static unsigned char pattern(uint64_t of)
+/* The bytes depend on both the number and the offset, so that a stale or misplaced fragment is detected. */
+static const unsigned char *pattern(uint64_t of)
 {
-	return (unsigned char)(of * 7 + 3);
+	return noise + of % PERIOD * 7919 % PERIOD;
 }
 
 static void deliver(cpg_handle_t handle, const struct cpg_name *group, uint32_t node, uint32_t pid, void *data, size_t length)
@@ -64,11 +65,9 @@ static void deliver(cpg_handle_t handle, const struct cpg_name *group, uint32_t 
 		exit(1);
 	}
 	memcpy(&its_number, bytes, sizeof its_number);
-	for (size_t i = sizeof its_number; i < length; i++) {
-		if (bytes[i] != pattern(its_number)) {
-			printf("damaged %u:%u %" PRIu64 " at %zu\n", node, pid, its_number, i);
-			exit(1);
-		}
+	if (length > LARGEST || memcmp(bytes + sizeof its_number, pattern(its_number), length - sizeof its_number) != 0) {
+		printf("damaged %u:%u %" PRIu64 "\n", node, pid, its_number);
+		exit(1);
 	}
 	stamp();
 	printf("message %u:%u %" PRIu64 " %zu\n", node, pid, its_number, length);
@@ -112,7 +111,7 @@ static void send_some(cpg_handle_t handle)
 {
 	for (int i = 0; i < BATCH && left_to_send > 0; i++) {
 		struct iovec vector = {.iov_base = content, .iov_len = size};
-		memset(content, pattern(number), size);
+		memcpy(content + sizeof number, pattern(number), size - sizeof number);
 		memcpy(content, &number, sizeof number);
 		cs_error_t error = cpg_mcast_joined(handle, CPG_TYPE_AGREED, &vector, 1);
 		if (error == CS_ERR_TRY_AGAIN) {
@@ -157,6 +156,9 @@ int main(int argc, char **argv)
 	if (argc != 2 + timed || strlen(argv[1]) > CPG_MAX_NAME_LENGTH) {
 		fprintf(stderr, "usage: participant GROUP [timed]\n");
 		return 2;
+	}
+	for (uint64_t i = 0; i < sizeof noise; i++) {
+		noise[i] = (unsigned char)(i * i % PERIOD);
 	}
 	model.flags = timed ? CPG_MODEL_V1_DELIVER_INITIAL_TOTEM_CONF : 0;
 	while ((error = cpg_model_initialize(&handle, CPG_MODEL_V1, (cpg_model_data_t *)&model, NULL)) == CS_ERR_TRY_AGAIN) {

@@ -15,11 +15,14 @@ from libcpg import Address, ConfigurationChange, Cpg, Deliver, TotemConfiguratio
 
 BATCH = 32
 LOST = 3
+PERIOD = 65521
+NOISE = bytes(index * index % PERIOD & 0xFF for index in range(PERIOD)) * 2
 
 
 def content(number: int, size: int) -> bytes:
     """A message's bytes follow from its number."""
-    return number.to_bytes(8, "little") + bytes([(number * 7 + 3) & 0xFF]) * (size - 8)
+    start = number * 7919 % PERIOD
+    return number.to_bytes(8, "little") + NOISE[start : start + size - 8]
 
 
 def describe(event: object) -> str:

@@ -1,0 +1,131 @@
+"""The soak test: five encrypted two-link nodes, one of them upstream, under C clients, packet loss and kills (``make soak``).
+
+It is a chaos trial with its own faults and load. Each round is checked and then discarded, which bounds the checker's memory.
+Exit status: 0 if every check passed, 1 otherwise, 2 for a missing requirement or an invalid command line.
+"""
+
+from __future__ import annotations
+
+import argparse
+import sys
+import time
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from random import Random
+from statistics import median
+from typing import Final
+
+from corosynclab import Lab
+from corosynclab.node import PACKAGES
+from tests.chaos.__main__ import run
+from tests.chaos.leaks import anonymous_kib
+from tests.chaos.plan import Fault, Kind
+from tests.chaos.trial import ROUND_SECONDS, SMALL_NETMTU, TOTEM, WARM_UP_SECONDS, Plan, Round, Trial
+
+CYCLES_PER_HOUR: Final = 20
+"""knet sequence cycles that every node must complete."""
+CYCLES_AHEAD: Final = 1.5
+"""The load keeps each node this far ahead of schedule, since a kill discards up to one cycle."""
+LOSS_PERMILLE: Final = (5.0, 0.1)
+LOSS_PHASE_ROUNDS: Final = 5
+"""The loss rates alternate. A phase outlasts a cycle, and the low rate is too low to displace stale fragments meanwhile."""
+SURVIVORS: Final = (1, 2)
+"""Nodes that are never killed, so that their memory can be compared over the whole run."""
+VICTIMS: Final = (3, 5, 4)
+KILL_ROUNDS: Final = 4
+"""Rounds between two kills of a daemon. A client is killed in every round."""
+MEMORY_SAMPLES: Final = 20
+"""Rounds needed to judge whether memory levels off."""
+MEMORY_GROWTH_KIB: Final = 1024
+"""Allowed growth of a node's median anonymous memory from the third quarter of the run to the fourth."""
+
+
+class Soak(Trial):
+    """Sends only as much as the required number of cycles needs."""
+
+    client_kinds = ("c",)
+
+    def __init__(self, plan: Plan, results: Path, say: Callable[[str], None]) -> None:
+        super().__init__(plan, results, say)
+        self._required_cycles = int(plan.minutes * CYCLES_PER_HOUR / 60)
+        self._memory: dict[int, list[int]] = {number: [] for number in SURVIVORS}
+
+    def _totem(self) -> dict[str, object]:
+        # With the default token_retransmit, the ring would spend most of the run waiting for lost tokens.
+        timeouts = {"token": 5000, "token_retransmit": 100}
+        return TOTEM["knet"] | timeouts | {"netmtu": SMALL_NETMTU, "window_size": 300, "max_messages": 100}
+
+    def _rounds(self, lab: Lab) -> Iterator[Round]:
+        yield Round(WARM_UP_SECONDS, floods=self._is_behind)
+        for index, seconds in enumerate(self._round_lengths()):
+            yield Round(seconds, self._faults(index, seconds, tuple(lab.nodes)), floods=self._is_behind)
+            for number, samples in self._memory.items():
+                samples.append(anonymous_kib(lab[number]))
+            memory = ", ".join(f"node {number} {samples[-1]} KiB" for number, samples in self._memory.items())
+            cycles = " ".join(f"{counter.cycles:.1f}" for counter in self._cycles.values())
+            self._say(f"  knet cycles: {cycles}; memory: {memory}")
+        self._check_cycles()
+        self._check_memory()
+
+    def _round_lengths(self) -> Iterator[float]:
+        """A host that is too slow for the required cycles gets up to twice the time."""
+        yield from super()._round_lengths()
+        for _ in range(int(self._plan.minutes)):
+            if all(counter.cycles >= self._required_cycles for counter in self._cycles.values()):
+                return
+            yield ROUND_SECONDS
+
+    def _faults(self, index: int, seconds: float, nodes: tuple[int, ...]) -> list[Fault]:
+        random = Random(f"{self._plan.seed}/{index}")
+        faults = [
+            Fault(0.0, Kind.LOSS, nodes, seconds, LOSS_PERMILLE[index // LOSS_PHASE_ROUNDS % len(LOSS_PERMILLE)]),
+            Fault(random.uniform(0, seconds), Kind.KILL_PROGRAM, (random.choice(nodes),), 0.0, "c"),
+        ]
+        if index % KILL_ROUNDS == 0:
+            victim = VICTIMS[index // KILL_ROUNDS % len(VICTIMS)]
+            faults.append(Fault(random.uniform(0, seconds / 2), Kind.KILL_NODE, (victim,), random.uniform(0.2, 8.0)))
+        elif index % KILL_ROUNDS == KILL_ROUNDS // 2:  # Otherwise the second link would carry only pings.
+            faults.append(Fault(0.0, Kind.CUT_LINK, nodes, seconds / 2, 1000, link=0))
+        return faults
+
+    def _is_behind(self, number: int) -> bool:
+        hours = (time.monotonic() - self._origin) / 3600
+        return self._cycles[number].cycles < hours * CYCLES_PER_HOUR + CYCLES_AHEAD
+
+    def _check_cycles(self) -> None:
+        required = self._required_cycles
+        for number, counter in self._cycles.items():
+            if counter.cycles < required:
+                self.outcome.violations.append(f"node {number}: expected {required} knet cycles, got {counter.cycles:.1f}")
+
+    def _check_memory(self) -> None:
+        for number, samples in self._memory.items():
+            if len(samples) < MEMORY_SAMPLES:
+                self._say(f"node {number}: memory trend NOT checked: it needs {MEMORY_SAMPLES} rounds, got {len(samples)}")
+                continue
+            quarter = len(samples) // 4
+            growth = median(samples[-quarter:]) - median(samples[-2 * quarter : -quarter])
+            text = f"node {number}: memory changed by {growth:+.0f} KiB from the third quarter of the run to the fourth"
+            self._say(text)
+            if growth > MEMORY_GROWTH_KIB:
+                self.outcome.violations.append(text)
+
+
+def main() -> int:
+    """Run the soak test and print the result."""
+    parser = argparse.ArgumentParser(prog="soak", description=__doc__)
+    parser.add_argument("--minutes", type=float, default=60.0, help="duration (60)")
+    parser.add_argument("--seed", type=int, default=1, help="seed of the faults and the load (1)")
+    parser.add_argument("--build", type=Path, default=PACKAGES, help="folder of the build to run (this checkout)")
+    parser.add_argument("--results", type=Path, default=Path("chaos-results"), help="where to keep the logs of a failed run")
+    options = parser.parse_args()
+    if options.minutes <= 0:
+        parser.error(f"--minutes: expected a positive number, got {options.minutes:g}")
+    if not (options.build / "corosyncd").is_dir():
+        parser.error(f"--build: expected a folder that contains corosyncd, got {options.build}")
+    plan = Plan(options.seed, options.minutes, 4, 1, "knet", options.build.resolve())
+    return run(Soak, plan, options.results, f"make soak MINUTES={plan.minutes:g} SEED={plan.seed} BUILD={plan.packages}")
+
+
+if __name__ == "__main__":
+    sys.exit(main())
