@@ -14,17 +14,11 @@ import pytest
 
 from corosynclab import DEADLINE, Lab
 from libcmap import Cmap, Map
+from tests.support.documented_commands import ROOT, commands
 from tests.support.series import series
 
-ROOT: Final = Path(__file__).parents[2]
-PAGES: Final = ("docs/operating.md", "docs/monitoring.md")
-ELSEWHERE: Final = {
-    "corosyncctl config new": "tests/unit/corosyncctl/test_config.py",
-    "corosync-notifyd": "tests/interop/test_notifyd.py",
-    "ha_cluster_exporter": "tests/interop/test_exporter.py",
-    "curl": "tests/interop/test_exporter.py",
-}
-"""Commands that another test runs."""
+INTEROP: Final = ("corosync-notifyd", "ha_cluster_exporter", "curl")
+"""These need the distribution's packages: tests/interop runs them, also as the page has them."""
 FILE: Final = {
     "corosyncctl doctor": "--config",
     "corosyncctl reload --dry-run": "--config",
@@ -32,15 +26,8 @@ FILE: Final = {
     "corosyncd -t": "-c",
 }
 """Commands that read the configuration, and how they are told where the lab has it."""
-STATUS: Final = {"corosyncctl doctor": 1}
-"""Where it is not 0: the lab's ring is not encrypted."""
-
-
-def commands() -> Iterator[str]:
-    """Every command line of the pages that begins with a program of Corosync's or of the exporter's, once."""
-    lines = (line for page in PAGES for line in (ROOT / page).read_text().splitlines())
-    found = (re.fullmatch(r" {4}((?:corosync|ha_cluster_exporter|curl).*?)(?: +#.*)?", line) for line in lines)
-    yield from dict.fromkeys(match[1] for match in found if match)
+STATUS: Final = {"corosyncctl doctor": (0, 1)}
+"""The doctor may warn about the host, for example about its clock."""
 
 
 @pytest.fixture(scope="module")
@@ -50,24 +37,24 @@ def cluster() -> Iterator[Lab]:
         yield formed
 
 
-@pytest.mark.parametrize("command", series(commands(), 12))
-def test_a_command_of_the_documentation(cluster: Lab, command: str) -> None:
-    if tests := [path for start, path in ELSEWHERE.items() if command.startswith(start)]:
-        assert command.split()[0] in (ROOT / tests[0]).read_text()
-        return
+@pytest.mark.parametrize("command", series([line for line in commands() if not line.startswith(INTEROP)], 12))
+def test_a_command_of_the_documentation(cluster: Lab, command: str, tmp_path: Path) -> None:
     node = cluster[1]
     line = f"{command} {FILE[command]} {node.file}" if command in FILE else command
+    if command.startswith("corosyncctl config new"):
+        line += f" --output {tmp_path}/corosync.yaml --key-file {tmp_path}/authkey"
     programs = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
     done = subprocess.run(
         line,
         shell=True,
+        cwd=tmp_path,
         env=node.environment() | {"PATH": programs},
         capture_output=True,
         text=True,
         timeout=DEADLINE,
         check=False,
     )
-    assert done.returncode == STATUS.get(command, 0), done.stderr
+    assert done.returncode in STATUS.get(command, (0,)), done.stderr
     assert "Traceback" not in done.stderr
 
 

@@ -13,7 +13,7 @@ import pytest
 from coroipc import messages
 from corosyncd.daemon.children.fork_server import Exited, ForkServer, PriorityRefused, Spawned
 from corosyncd.daemon.system.process import SIGNALS
-from corosyncd.link.messages import Hello
+from corosyncd.link.messages import Hello, SaveState, Stop
 from corosynclab import wait_until
 from tests.support.scripted_executive import ECHO, LIMIT_SECONDS, Executive, leftovers, reports, running_fork_server
 
@@ -167,8 +167,11 @@ def test_real_time_priority_is_set_or_its_refusal_said_once(fork_server: ForkSer
 
 
 def test_a_blob_larger_than_a_datagram_reaches_the_restarted_engine(fork_server: ForkServer) -> None:
-    executive = Executive(fork_server, saved_state=bytes(1 << 20))
+    state = os.urandom(1 << 20)
+    executive = Executive(fork_server, "tests.support.scripted_executive:StateEchoEngine", saved_state=state)
     executive.start()
+    executive.send(Stop())
+    assert executive.expect(SaveState).state == state
     executive.close()
     reports(fork_server, 2)
 

@@ -7,10 +7,12 @@ import sys
 from collections.abc import Iterator
 from http.client import HTTPConnection
 from pathlib import Path
+from urllib.parse import urlsplit
 
 import pytest
 
 from corosynclab import Lab, wait_until
+from tests.support.documented_commands import documented
 
 pytestmark = pytest.mark.interop
 
@@ -33,9 +35,9 @@ def cluster() -> Iterator[Lab]:
 
 def test_quorum_and_votes_are_exported(cluster: Lab) -> None:
     port = free_port()
+    url = urlsplit(documented("curl").removeprefix("curl ").replace(":9664", f":{port}"))
     exporter = cluster[1].popen(
-        "ha_cluster_exporter",
-        f"--web.listen-address=127.0.0.1:{port}",
+        *documented("ha_cluster_exporter").replace(":9664", f":{port}").split(),
         f"--corosync-quorumtool-path={PROGRAMS / 'corosync-quorumtool'}",
         f"--corosync-cfgtoolpath-path={PROGRAMS / 'corosync-cfgtool'}",
     )
@@ -44,8 +46,8 @@ def test_quorum_and_votes_are_exported(cluster: Lab) -> None:
         """What ``curl http://127.0.0.1:PORT/metrics`` prints; empty until the exporter listens."""
         assert exporter.poll() is None
         try:
-            connection = HTTPConnection("127.0.0.1", port)
-            connection.request("GET", "/metrics")
+            connection = HTTPConnection(url.netloc)
+            connection.request("GET", url.path)
             lines = connection.getresponse().read().decode().splitlines()
         except ConnectionRefusedError:
             return {}

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from corosyncd.config import helper
 from corosynclab import Lab
 from tests.interop.test_mixed_rings import COUNT, group, numbers_of, send, since_all_were_in, wait_all_delivered
 
@@ -101,13 +102,22 @@ def test_the_token_waits_for_a_node_that_reads_its_file_a_second_late(
     upstream: tuple[int, ...], program: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Upstream nodes go on to the new key with their next two messages, whoever has not read it yet."""
-    late = "import sys, time\nif 'corosyncd.config' in sys.orig_argv:\n    time.sleep(1)\n"
+    delays = tmp_path / "delays"
+    delays.mkdir()
+    late = (
+        f"import sys, tempfile, time\nif {helper.__name__!r} in sys.orig_argv:\n"
+        f"    time.sleep(1)\n    tempfile.mkdtemp(dir={str(delays)!r})\n"
+    )
     (tmp_path / "sitecustomize.py").write_text(late, encoding="utf-8")
     monkeypatch.setenv("PYTHONPATH", str(tmp_path))
     with Lab(3, namespaces=True, upstream=upstream) as lab:
         totem = ENCRYPTED | {"token": 4000}  # The token waits for half of it.
         start(lab, totem)
+        at_startup = len(list(delays.iterdir()))
         change_the_key(lab, program, totem)
+        assert len(list(delays.iterdir())) - at_startup == 2 * (3 - len(upstream)), (
+            "both reloads are delayed on each of our nodes"
+        )
 
 
 def change_the_key(lab: Lab, program: Path, totem: dict[str, object]) -> None:

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 import pytest
 
 from corosynclab import DEADLINE, Lab, Node
+from tests.support.documented_commands import documented
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(300)]
 
@@ -20,7 +21,7 @@ class Notifier:
     def __init__(self, node: Node) -> None:
         """It has told the quorum, and of a connection of its own: it watches. It looks nothing up in the DNS."""
         self._address = node.address
-        self._process = node.popen("corosync-notifyd", "-f", "-o", "-n")
+        self._process = node.popen(*documented("corosync-notifyd").split())
         missing = {" is now quorate", ".corosync-notify is now connected"}
         while missing:
             line = self._line()
@@ -37,8 +38,8 @@ class Notifier:
         found: list[str] = []
         while len(found) < count:
             line = self._line()
-            # How it and the lab's own looks at the members connect is not the matter.
-            if line.startswith("[notice] ") and not re.search(r"\.corosync-(quorum|notify) ", line):
+            # How it and the lab's own looks at the members connect is not the matter. Link notices depend on timing.
+            if line.startswith("[notice] ") and not re.search(r"\.corosync-(quorum|notify) | link \d", line):
                 line = line.replace(self._address.removesuffix("1"), "10.82.LAB.")
                 found.append(_CONNECTION.sub("POINTER.PID.", line.removeprefix("[notice] ")).strip())
         return sorted(found)

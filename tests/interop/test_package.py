@@ -123,7 +123,6 @@ def test_pacemaker_comes_online_on_corosyncd_when_the_machine_boots(node: Machin
     wait_online(node)
 
 
-@pytest.mark.extensive
 @pytest.mark.parametrize(("command", "shown"), ADMINISTRATION.items())
 def test_the_commands_of_pcs_and_crmsh_read_a_running_node(administered: Machine, command: str, shown: str) -> None:
     done = administered.run(*command.split(), check=False)
@@ -131,7 +130,6 @@ def test_the_commands_of_pcs_and_crmsh_read_a_running_node(administered: Machine
     assert shown in done.stdout
 
 
-@pytest.mark.extensive
 def test_pcs_changes_a_cluster_makes_another_one_and_kills_it(administered: Machine) -> None:
     before = running(administered)
     for command in NEW_CLUSTER:

@@ -103,6 +103,17 @@ class ToyEngine(Engine):
         self.host.multicast(1, [b"final messages"])
 
 
+class StateEchoEngine(ToyEngine):
+    """Saves the state that it was started with when it is stopped."""
+
+    def __init__(self, host, saved_state=None):
+        super().__init__(host, saved_state)
+        self._state = saved_state or b""
+
+    def stop(self):
+        self.host.save_state(self._state)
+
+
 class Executive:
     """Speaks and listens at the executive's end; ``heard`` are all messages of the engine that nobody has waited for."""
 

@@ -51,9 +51,9 @@ def test_a_page_has_the_usage_the_options_and_what_is_said_of_the_command() -> N
     assert headings[6::2] == ["EXIT STATUS", "SEE ALSO"]
 
 
+@pytest.mark.extensive  # make test needs no system packages.
 def test_the_page_is_sound_roff(tmp_path: Path) -> None:
-    if shutil.which("groff") is None:
-        pytest.skip("groff is not installed")
+    assert shutil.which("groff"), "this test needs groff (package groff-base)"
     (tmp_path / "page.5").write_text(configuration_page())
     done = subprocess.run(
         ["groff", "-man", "-Tutf8", "-ww", "-K", "utf8", tmp_path / "page.5"], capture_output=True, text=True, check=True

@@ -1,0 +1,20 @@
+"""The command lines that the manual shows, so that tests run what readers type."""
+
+import re
+from pathlib import Path
+
+ROOT = Path(__file__).parents[2]
+PAGES = ("docs/operating.md", "docs/monitoring.md")
+
+
+def commands():
+    """Every distinct command line that starts with a Corosync tool, the exporter or curl."""
+    lines = (line for page in PAGES for line in (ROOT / page).read_text().splitlines())
+    found = (re.fullmatch(r" {4}((?:corosync|ha_cluster_exporter|curl).*?)(?: +#.*)?", line) for line in lines)
+    return list(dict.fromkeys(match[1] for match in found if match))
+
+
+def documented(program):
+    """The only command line that runs this program."""
+    (command,) = (command for command in commands() if command.split()[0] == program)
+    return command
