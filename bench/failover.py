@@ -67,7 +67,7 @@ def main() -> int:
 
 def measure(side: str, load: str, kills: int, times: Times) -> None:
     """Kill every node of a ring of that side ``kills`` times. Raises LabError."""
-    with Lab(len(NODES), namespaces=True, upstream=() if side == COROSYNCD else NODES) as lab:
+    with Lab(len(NODES), namespaces=True, upstream=() if side == COROSYNCD else NODES, totem={"transport": "udpu"}) as lab:
         lab.start()
         busy = [lab[number] for number in NODES if load == "busy"]
         for node in busy:

@@ -23,12 +23,14 @@ class Window:
     totem: Mapping[str, int | str]
 
 
-UDPU: Final = Window("udpu", "udpu", {})
+UDPU: Final = Window("udpu", "udpu", {"transport": "udpu"})
 KNET: Final = Window("knet", "knet in clear", {"transport": "knet", "crypto_cipher": "none", "crypto_hash": "none"})
 ENCRYPTED: Final = Window(
     "encrypted", "knet with aes256 and sha256", {"transport": "knet", "crypto_cipher": "aes256", "crypto_hash": "sha256"}
 )
-WIDE: Final = Window("wide", "udpu, window_size 300, max_messages 150", {"window_size": 300, "max_messages": 150})
+WIDE: Final = Window(
+    "wide", "udpu, window_size 300, max_messages 150", {"transport": "udpu", "window_size": 300, "max_messages": 150}
+)
 WINDOWS: Final = (UDPU, KNET, ENCRYPTED, WIDE)
 USUAL: Final = (UDPU, KNET, ENCRYPTED)
 """What is measured unless others are asked for."""

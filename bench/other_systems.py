@@ -103,7 +103,7 @@ def send(cpg: Cpg, data: bytes) -> None:
 @contextmanager
 def corosyncd(packages: Path, *, confirmed: bool) -> Iterator[Group]:
     """Three nodes of the corosyncd in this folder."""
-    with Lab(len(NODES), packages=packages) as lab:
+    with Lab(len(NODES), packages=packages, totem={"transport": "udpu"}) as lab:
         lab.start()
         for number in NODES[1:]:
             wait_ready(

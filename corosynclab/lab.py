@@ -6,10 +6,11 @@ import os
 import signal
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import ExitStack, closing
+from importlib.util import find_spec
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from types import TracebackType
-from typing import Any, ClassVar, Self
+from typing import Any, ClassVar, Final, Self
 
 import yaml
 
@@ -19,6 +20,8 @@ from corosynclab.namespaces import Namespaces
 from corosynclab.node import PACKAGES, Node
 from corosynclab.processes import shared_files_of
 from corosynclab.waiting import LabError
+
+ENCRYPTED_KNET: Final = {"transport": "knet", "crypto_cipher": "aes256", "crypto_hash": "sha256"}
 
 
 class Lab:
@@ -45,9 +48,12 @@ class Lab:
         several ``links`` (for the transport knet) need it too.
         ``packages``: the folder of another corosyncd than this one, which the nodes shall run.
         ``sections`` of the configuration are merged into the lab's own, a level deep: ``totem={"token": 1000}``.
+        Unless they set ``totem.transport``, the nodes use encrypted knet, or udpu if the ``knet`` extra is not installed.
         """
         self.sections = sections
         self.packages = packages
+        can_encrypt = find_spec("cryptography") is not None and Path(packages, "corosyncd", "knet").is_dir()
+        self._default_transport = ENCRYPTED_KNET if can_encrypt else {"transport": "udpu"}
         numbers = range(1, nodes + 1)
         if links > 1 and not namespaces:
             raise LabError("nodes on loopback have one link; say namespaces=True for several")
@@ -92,21 +98,24 @@ class Lab:
 
     # Configuration
 
-    def configuration(self, node: Node) -> dict[str, Any]:
-        """One node's configuration, as its file has it."""
+    def configuration(self, node: Node, **changes: Mapping[str, Any] | list[Any]) -> dict[str, Any]:
+        """One node's configuration, as its file has it, with ``changes`` merged in a level deep."""
         usual = {
-            "totem": {"version": 2, "cluster_name": "lab", "transport": "udpu"},
+            "totem": {"version": 2, "cluster_name": "lab"},
             "nodelist": {"node": self.nodelist},
             "quorum": {"provider": "corosync_votequorum"},
             "logging": {"to_stderr": "yes", "to_syslog": "no", "timestamp": "hires"},
         }
         if not node.upstream:
             usual["system"] = {"run_dir": str(node.run_dir), "state_dir": str(node.state), "log_dir": str(node.output.parent)}
-        return merged(merged(usual, self.network.sections(node.number, node.key_file)), self.sections)
+        sections = merged(merged(merged(usual, self.network.sections(node.number, node.key_file)), self.sections), changes)
+        if "transport" not in sections["totem"]:
+            sections["totem"] |= self._default_transport | sections["totem"]
+        return sections
 
     def configure(self, node: Node, **changes: Mapping[str, Any] | list[Any]) -> None:
         """Write a node's file, with ``changes`` merged in a level deep; the daemon reads it at its start and at a reload."""
-        configuration = merged(self.configuration(node), changes)
+        configuration = self.configuration(node, **changes)
         text = corosync_conf(configuration) if node.upstream else yaml.safe_dump(configuration, sort_keys=False)
         node.file.write_text(text)
 

@@ -95,11 +95,12 @@ def findings(node: Node) -> tuple[int, dict[str, dict[str, str]]]:
 def test_the_doctor_compares_the_file_with_the_daemon(cluster: Lab) -> None:
     node = cluster[1]
     status, found = findings(node)
-    assert status == 1  # The lab's ring is not encrypted.
+    # Whether there is a warning depends on the host, for example on its clock.
+    assert status == any(finding["severity"] == "warn" for finding in found.values())
     assert found["cluster"]["measured"] == "quorate: 3 votes of 3, 2 needed"
     assert found["configuration"]["measured"] == f"{node.file} is good, and in force"
     assert found["timeouts"]["measured"] == "a lost host stops the cluster for 8.0 s"
-    assert found["encryption"]["severity"] == "warn"
+    assert found["encryption"]["severity"] == "pass"
     cluster.configure(node, totem={"token": 2000})
     assert findings(node)[1]["configuration"]["measured"] == "the daemon runs with totem.token unset, the file has 2000"
     cluster.configure(node)
@@ -142,7 +143,7 @@ def test_a_dry_run_says_what_the_reload_then_does(cluster: Lab) -> None:
     ("changes", "reason"),
     [
         ({"totem": {"token": "many"}}, 'totem.token: found "many"'),
-        ({"totem": {"transport": "udp"}}, "cannot change its transport from udpu to udp"),
+        ({"totem": {"transport": "udp"}}, "cannot change its transport from knet to udp"),
         ({"nodelist": {"node": [{"nodeid": 1, "ring0_addr": "127.0.0.8"}]}}, "addr changed from 127.0.0.1 to 127.0.0.8"),
     ],
 )
@@ -174,6 +175,7 @@ def test_without_one_node_and_then_without_two(cluster: Lab) -> None:
     assert ctl(node, "expel node3") == (0, "node3 ends its daemon.\n")
     cluster[3].wait_end()
     node.wait_members({1, 2}, quorate=True)
+    wait_until(lambda: "down" in ctl(node, "status")[1], "knet to take the link down", node.log)
     status, text = ctl(node, "status")
     assert status == 1
     assert "○ node3             -  127.0.0.3  down" in text

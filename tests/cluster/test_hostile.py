@@ -52,7 +52,8 @@ EVENT_SIZE = 512 << 10
 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[Lab]:
-    with Lab(3) as formed:
+    # Encrypted knet would drop forged frames before the ring sees them.
+    with Lab(3, totem={"transport": "udpu"}) as formed:
         formed.start()
         yield formed
 

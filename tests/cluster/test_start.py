@@ -105,7 +105,7 @@ def test_a_port_in_use_is_named(cluster: Lab, node: Node) -> None:
         holder.bind((node.address, cluster.network.port))
         status, lines = refusal(node)
     assert status == TOTEM
-    assert lines == [f"corosyncd: cannot bind UDP {node.address} port {cluster.network.port}: Address already in use"]
+    assert lines == [f"corosyncd: cannot bind UDP {node.address} port {cluster.network.port} for link 0: Address already in use"]
 
 
 def test_in_the_background_the_caller_and_the_log_say_why(cluster: Lab, node: Node) -> None:
@@ -115,7 +115,7 @@ def test_in_the_background_the_caller_and_the_log_say_why(cluster: Lab, node: No
         holder.bind((node.address, cluster.network.port))
         done = command(node)
         wait_until(lambda: not node.processes(), f"the end of {node.processes()}", node.log)
-    reason = f"cannot bind UDP {node.address} port {cluster.network.port}: Address already in use"
+    reason = f"cannot bind UDP {node.address} port {cluster.network.port} for link 0: Address already in use"
     assert (done.returncode, done.stderr) == (TOTEM, f"corosyncd: {reason}\n")
     assert reason in logfile.read_text()
 
@@ -276,7 +276,10 @@ def test_a_port_that_another_program_has_is_refused_by_a_check_but_not_one_that_
         holder.bind((node.address, cluster.network.port))
         checked = command(node, "-t")
     assert checked.returncode == TOTEM
-    assert checked.stderr == f"corosyncd: cannot bind UDP {node.address} port {cluster.network.port}: Address already in use\n"
+    assert (
+        checked.stderr
+        == f"corosyncd: cannot bind UDP {node.address} port {cluster.network.port} for link 0: Address already in use\n"
+    )
     node.start()
     node.wait_ready()
     assert command(node, "-t").returncode == 0

@@ -152,7 +152,7 @@ totem {{
 @pytest.fixture(scope="module", params=["", KNET], ids=["udpu", "knet"])
 def ring(request: pytest.FixtureRequest) -> Iterator[Lab]:
     """Three nodes with the same corosync.conf in its usual place: the first runs Corosync, the others corosyncd."""
-    with Lab(3, namespaces=True, upstream=(1,)) as lab:
+    with Lab(3, namespaces=True, upstream=(1,), totem={"transport": "udpu"}) as lab:
         text = corosync_conf(lab.configuration(lab[1])) + request.param + ODD
         for node in lab:
             node.file.with_suffix(".conf").write_text(text)

@@ -343,7 +343,9 @@ def test_a_node_knows_itself_its_links_and_the_others(clients: Clients, lab: Lab
     assert cfg.node_addresses() == (lab[2].address,)
     with pytest.raises(NotExist):
         cfg.node_addresses(77)
-    assert [(link.name, link.status) for link in cfg.ring_status()] == [(f"0 {lab[2].address}", "OK")]
+    assert [(link.name, link.status) for link in cfg.ring_status()] == [
+        (f"0 {lab[2].address}", "3n3")
+    ]  # By node: connected, or self.
 
 
 def test_calls_without_an_object_are_refused(clients: Clients) -> None:

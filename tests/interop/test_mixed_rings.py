@@ -24,8 +24,8 @@ JOIN, NODE_DOWN, PROCESS_DOWN = 1, 3, 5
 
 KNET = {"transport": "knet", "crypto_cipher": "aes256", "crypto_hash": "sha256"}
 RINGS = {
-    "udpu, two upstream": ((1, 2), {}),
-    "udpu, one upstream": ((2,), {}),
+    "udpu, two upstream": ((1, 2), {"transport": "udpu"}),
+    "udpu, one upstream": ((2,), {"transport": "udpu"}),
     "knet, two upstream": ((1, 2), KNET),
     "knet, one upstream": ((2,), KNET),
     "udp, two upstream": ((1, 2), {"transport": "udp"}),
