@@ -7,32 +7,24 @@ the new one.
 from __future__ import annotations
 
 import argparse
-import hashlib
 import os
-import signal
-import subprocess
-import sys
-import time
 from collections.abc import Iterable
 from pathlib import Path
-from shlex import quote
-from typing import Final, NamedTuple, NoReturn
+from typing import Final
 
-from coroipc.errors import CorosyncError, NotExist
+from coroipc.errors import NotExist
+from corosyncctl.cluster.key_files import Host
 from corosyncctl.cluster.node_list import configured_nodes
-from corosyncctl.commands.dry_run import dry_run
-from corosyncctl.tool import Failed, patiently
+from corosyncctl.cluster.snapshot import ANSWER_SECONDS, time_limit
+from corosyncctl.commands.dry_run import KEY, predict
+from corosyncctl.commands.key_rotation import rotate
+from corosyncctl.tool import Failed, printable
+from corosyncd.config.load import load
 from corosyncd.knet.key import KEY_FILE
 from libcfg import Cfg
-from libcmap import Cmap, Map
+from libcmap import Cmap
 
 KEY_BYTES: Final = 256
-SSH: Final = ("ssh", "-o", "BatchMode=yes", "-o", "ConnectTimeout=10")
-CHANGE_SECONDS: Final = 30.0
-"""For which all members may take to read the new key."""
-POLL_SECONDS: Final = 0.2
-RELOAD_ATTEMPTS: Final = 10
-"""A second apart, while the ring is being formed."""
 
 
 def add_key(parser: argparse.ArgumentParser) -> None:
@@ -85,74 +77,12 @@ def write_key(path: Path, *, replace: bool = False) -> bool:
     return True
 
 
-class Host(NamedTuple):
-    """A node as its administrator reaches it."""
-
-    name: str
-    local: bool
-    member: bool
-
-
-class Unfinished(Exception):
-    """Some hosts did not do what they were asked for; the text names them and says what they answered."""
-
-
-class Cluster:
-    """The key files of all nodes, which have one path everywhere."""
-
-    def __init__(self, hosts: list[Host], path: str) -> None:
-        """Nothing happens yet."""
-        self.hosts = hosts
-        self._key = quote(path)
-
-    def digests(self) -> dict[str, str]:
-        """The check sum of each node's key, by the node's name. Raises Unfinished."""
-        return self._run(f"sha256sum < {self._key}")
-
-    def stage(self, key: bytes) -> dict[str, str]:
-        """Write a key beside the present one; the check sums of what was written. Raises Unfinished."""
-        new = f"{self._key}.new"
-        return self._run(
-            f"umask 077; rm -f {self._key}.old {new} && cat > {new} && chmod 400 {new} && sync {new} && sha256sum < {new}", key
-        )
-
-    def exchange(self) -> dict[str, str]:
-        """Put the new key in the place of the old one, which stays beside it. Raises Unfinished."""
-        return self._run(f"ln {self._key} {self._key}.old && mv -f {self._key}.new {self._key} && sha256sum < {self._key}")
-
-    def restore(self) -> None:
-        """Put the old key back wherever it was replaced. Raises Unfinished."""
-        old = f"{self._key}.old"
-        self._run(f"rm -f {self._key}.new; if test -e {old}; then mv -f {old} {self._key}; fi")
-
-    def forget(self) -> None:
-        """Remove the old key. Raises Unfinished."""
-        self._run(f"rm -f {self._key}.old")
-
-    def _run(self, script: str, content: bytes = b"") -> dict[str, str]:
-        """Run a script on all nodes at the same time; the first word that each prints. Raises Unfinished."""
-        running = {}
-        for host in self.hosts:
-            command = ["sh", "-c", script] if host.local else [*SSH, host.name, f"sh -c {quote(script)}"]
-            running[host.name] = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
-        answers, faults = {}, []
-        for name, process in running.items():
-            output, complaint = process.communicate(content)
-            if process.returncode:
-                words = complaint.decode(errors="replace").strip().splitlines() or [f"exit status {process.returncode}"]
-                faults.append(f"{name}: {words[-1]}")
-            answers[name] = output.decode(errors="replace").partition(" ")[0].strip()
-        if faults:
-            raise Unfinished("\n".join(faults))
-        return answers
-
-
 def _rotate(options: argparse.Namespace) -> int:
-    with Cmap() as cmap, Cfg() as cfg:
+    with time_limit(ANSWER_SECONDS), Cmap() as cmap, Cfg() as cfg:
         own = cfg.local_nodeid()
         hosts = [
             Host(
-                node.name or node.addresses.get(0, f"node {node.id}"),
+                node.name or next(iter(node.addresses.values()), f"node {node.id}"),
                 node.id == own,
                 _text(cmap, f"runtime.members.{node.id}.status") == "joined",
             )
@@ -163,16 +93,22 @@ def _rotate(options: argparse.Namespace) -> int:
         path = _text(cmap, "totem.keyfile") or KEY_FILE
         if _text(cmap, "totem.key"):
             raise Failed("the key stands in the configuration itself, as totem.key; change it there, on every node, and reload")
-    refused = dry_run(options.config).refused
-    if refused:
-        raise Failed("\n".join((*refused, "Nothing was changed: a reload would be refused.")))
+    loaded = load(options.config, hint=str(own))
+    with time_limit(ANSWER_SECONDS):
+        pending = predict(loaded)
+    if pending.refused:
+        raise Failed("\n".join((*pending.refused, "Nothing was changed: a reload would be refused.")))
     if not options.ssh:
-        print(by_hand([host.name for host in hosts], path))
+        print(by_hand([printable(host.name) for host in hosts], path))
         return 0
-    cluster = Cluster(hosts, path)
-    number = _statistic("stats.knet.handle.key_number")
-    _exchange_files(cluster)
-    _reload(cluster, path, number)
+    edits = [change.name for change in pending.at_once if change.name != KEY]
+    if {"nodelist", "totem.keyfile"} & set(edits):
+        raise Failed("Nothing was changed: the nodelist or totem.keyfile has been edited; run 'corosyncctl reload' first.")
+    if not loaded.knet_key or not Path(path).read_bytes().startswith(loaded.knet_key):
+        raise Failed(f"Nothing was changed: the configuration does not take its key from {path}.")
+    if edits:
+        print(printable(f"The rotation also applies pending edits of the configuration: {', '.join(edits)}"), flush=True)
+    rotate(hosts, path, loaded, os.urandom(KEY_BYTES))
     return 0
 
 
@@ -189,102 +125,8 @@ A node that has another key than the others is cut off, so give the new one to a
 5  On this node:                            corosyncctl reload"""
 
 
-def _exchange_files(cluster: Cluster) -> None:
-    """Give every node the new key file, or leave every node with the old one. Raises Failed."""
-    everybody = f"{len(cluster.hosts)} of {len(cluster.hosts)} nodes"
-    key = os.urandom(KEY_BYTES)
-    expected = hashlib.sha256(key).hexdigest()
-    # From here on an impatient operator must not leave half of the nodes with another key.
-    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-        signal.signal(number, signal.SIG_IGN)
-    try:
-        present = cluster.digests()
-    except Unfinished as fault:
-        raise Failed(f"{fault}\nNothing was changed: every configured node needs the new key.") from None
-    own = next(present[host.name] for host in cluster.hosts if host.local)
-    others = [name for name, digest in present.items() if digest != own]
-    if others:
-        raise Failed(
-            f"Nothing was changed: the key file on {' and '.join(others)} is another one than on this node.\n"
-            "Give every node the file that the ring uses, then rotate."
-        )
-    try:
-        _compare(cluster.stage(key), expected)
-        _step(1, "new key written beside the old one", everybody)
-        _step(2, "checksums compared", "equal")
-        _compare(cluster.exchange(), expected)
-        _step(3, "moved into place", everybody)
-    except Unfinished as fault:
-        _give_up(cluster, str(fault))
-
-
-def _reload(cluster: Cluster, path: str, key_number: int | None) -> None:
-    """Let every node read its key, and wait until the ring uses another one than that of the number. Raises Failed.
-
-    Corosync's daemon has no such number. Its nodes use a new key as soon as they have read it.
-    """
-    try:
-        with Cfg() as cfg:
-            patiently(cfg.reload_configuration, RELOAD_ATTEMPTS)
-    except CorosyncError as error:
-        _give_up(cluster, f"The reload failed ({error}). Repeat it, for those that have read the new key already.")
-    deadline = time.monotonic() + CHANGE_SECONDS
-    while key_number is not None and not _uses_another(key_number):
-        if time.monotonic() > deadline:
-            raise Failed(
-                "The ring does not use the new key yet: a member has not read it, and the log names it.\n"
-                f"Every node's {path} has the new key; the old one is beside it, as {path}.old.\n"
-                "The ring goes on. Look at that node, then: corosyncctl reload"
-            )
-        time.sleep(POLL_SECONDS)
-    _step(4, "reload", "every node uses the new key" if key_number is not None else "every node reads the new key")
-    for host in cluster.hosts:
-        if not host.member:
-            print(f"{host.name} is no member. It has the new file; if its daemon runs, run there: corosyncctl reload")
-    try:
-        cluster.forget()
-    except Unfinished as fault:
-        print(f"{fault}\nRemove the old key there: {path}.old", file=sys.stderr)
-
-
-def _give_up(cluster: Cluster, why: str) -> NoReturn:
-    try:
-        cluster.restore()
-    except Unfinished as fault:
-        raise Failed(
-            f"{why}\nThese nodes may still have the new key file. Copy the old one there before their daemons read it:\n{fault}"
-        ) from None
-    raise Failed(f"{why}\nEvery node has its old key file again, and the ring has not changed its key.")
-
-
-def _compare(found: dict[str, str], expected: str) -> None:
-    wrong = [name for name, digest in found.items() if digest != expected]
-    if wrong:
-        raise Unfinished(f"{', '.join(wrong)}: the file there is not what was sent")
-
-
-def _step(number: int, title: str, result: str) -> None:
-    print(f"{number} {title:38}{result}", flush=True)
-
-
 def _text(cmap: Cmap, key: str) -> str:
     try:
         return str(cmap.get(key))
     except NotExist:
         return ""
-
-
-def _uses_another(key_number: int) -> bool:
-    try:
-        return _statistic("stats.knet.handle.key_number") != key_number
-    except CorosyncError:  # A ring is being formed; the next look may tell.
-        return False
-
-
-def _statistic(key: str) -> int | None:
-    with Cmap(Map.STATS) as statistics:
-        try:
-            value = statistics.get(key)
-        except NotExist:
-            return None
-    return value if isinstance(value, int) else None

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import argparse
 import json
-import subprocess
 import sys
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
@@ -14,6 +13,7 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from coroipc.errors import LibraryError
+from corosyncctl import ssh
 from corosyncctl.cluster.flight_record import state_directory
 from corosyncctl.cluster.snapshot import SCHEMA, Snapshot, take
 from corosyncctl.commands.status import verdict, way_back
@@ -22,8 +22,6 @@ from corosyncctl.diagnose.events import Event, parse, read, recorded
 from corosyncctl.tool import Failed
 from corosyncd.config.load import load
 
-SSH: Final = ("ssh", "-o", "BatchMode=yes", "-o", "ConnectTimeout=5")
-SSH_SECONDS: Final = 20.0
 BOOT_ID: Final = Path("/proc/sys/kernel/random/boot_id")
 """proc(5): names the time since the host was started."""
 OF_THE_NETWORK: Final = (Cause.BROKEN_PAIR, Cause.KEY, Cause.NETWORK, Cause.NODE_LIST, Cause.SILENCE)
@@ -174,30 +172,13 @@ def gather(options: argparse.Namespace) -> Case:
 
 def fetched(names: Mapping[int, str]) -> Iterator[tuple[int, list[Event]]]:
     """What other nodes have recorded, all asked at the same time. A node that does not answer is named on standard error."""
-    command = [*SSH, "--"]
-    asked = {
-        node: subprocess.Popen(
-            [*command, name, "corosyncctl events --json"],
-            stdin=subprocess.DEVNULL,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.PIPE,
-            text=True,
-            errors="replace",
-        )
-        for node, name in names.items()
-    }
-    for node, process in asked.items():
-        try:
-            output, complaint = process.communicate(timeout=SSH_SECONDS)
-        except subprocess.TimeoutExpired:
-            process.kill()
-            process.communicate()
-            output, complaint = "", f"no answer for {SSH_SECONDS:.0f} s"
+    commands = {node: ssh.command(name, "corosyncctl events --json") for node, name in names.items()}
+    for node, (output, error) in ssh.run_all(commands).items():
         events = list(parse(output.splitlines()))
         if events:
             yield node, events
         else:
-            reason = (complaint.strip().splitlines() or ["it has none"])[-1]
+            reason = error or "it has none"
             print(f"corosyncctl: no record of {names[node]}: {reason}", file=sys.stderr)
 
 

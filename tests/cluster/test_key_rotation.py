@@ -2,26 +2,38 @@
 
 from __future__ import annotations
 
+import fcntl
 import os
+import signal
 import subprocess
 import sys
 from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 
+from corosyncctl import ssh
+from corosyncd.knet.crypto import Encryption
 from corosynclab import DEADLINE, Lab
+from corosynclab.waiting import wait_until
+from libcmap import Cmap, Map
 
 SSH = """#!/bin/sh
 while [ "$1" = -o ]; do shift 2; done
-host=$1; shift
+[ "$1" = -- ] || exit 64
+host=$2; shift 2
 script=$(printf %s "$*" | sed "s,/node1/,/$host/,g")
 [ -e "$LAB/$host/unreachable" ] && { echo "ssh: connect to host $host port 22: No route to host" >&2; exit 255; }
+if stall=$(cat "$LAB/$host/stalls-before" 2>/dev/null); then
+  case $script in *"$stall"*) rm "$LAB/$host/stalls-before"; flock -w 60 "$LAB/gate" true; trap 'touch "$LAB/late"' EXIT;; esac
+fi
 sh -c "$script" || exit
 broken=$(cat "$LAB/$host/breaks-behind" 2>/dev/null) || exit 0
 case $script in *"$broken"*) echo "Connection to $host closed by remote host." >&2; exit 255;; esac
 """
-"""Stands for ssh on a host that has all nodes. The connection breaks behind a command that has the text of that file."""
+"""Stands for ssh on a host that has all nodes. The connection breaks behind a command that has the text of that file,
+or stalls before one, once, while the gate is locked."""
 
 
 class Cluster:
@@ -46,6 +58,31 @@ class Cluster:
             check=False,
         )
         return done.returncode, done.stdout
+
+    @contextmanager
+    def stalled(self, step):
+        """Yield a rotation whose command on node 3 hangs before this step, until the block ends or the gate is closed."""
+        trigger = self.folder / "node3" / "stalls-before"
+        trigger.write_text(step)
+        (self.folder / "late").unlink(missing_ok=True)
+        command = [sys.executable, "-m", "corosyncctl", "key", "rotate", "--ssh", "--config", self.lab[1].file]
+        with (self.folder / "gate").open("w") as gate:
+            fcntl.flock(gate, fcntl.LOCK_EX)
+            with subprocess.Popen(command, env=self._environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as process:
+                try:
+                    wait_until(lambda: not trigger.exists(), "the stalled step", self.lab.logs)
+                    yield process, gate
+                finally:
+                    process.kill()
+
+    def key_in_force(self):
+        """Return the key, which must be in every node's file and seal every node's packets."""
+        (key,) = {node.key_file.read_bytes() for node in self.lab}
+        expected = Encryption("aes256", "sha256", key).fingerprint()
+        for node in self.lab:
+            with node.connect(Cmap, Map.STATS) as stats:
+                wait_until(lambda stats=stats: stats.get("stats.knet.handle.key_fingerprint") == expected, "the key", node.log)
+        return key
 
     def keys(self) -> list[bytes]:
         """The key of each node. Nothing else that has to do with a key may be left beside it."""
@@ -108,8 +145,77 @@ def test_a_node_that_may_be_left_with_the_new_key_is_named(cluster: Cluster) -> 
     status, text = cluster.rotate()
     (cluster.folder / "node3" / "breaks-behind").unlink()
     assert status == 1
-    assert "These nodes may still have the new key file. Copy the old one there" in text
+    assert "These nodes may still have the new key file" in text
     assert text.endswith("\nnode3: Connection to node3 closed by remote host.\n")
+
+
+STEPS = {"survey": "if test -e", "stage": "umask", "install": "ln ", "clean-up": "then rm -f"}
+
+
+@pytest.mark.extensive
+@pytest.mark.parametrize("step", STEPS)
+def test_a_rerun_repairs_a_killed_rotation_whose_last_command_arrives_late(cluster, step):
+    old, ring = cluster.key_in_force(), cluster.lab[1].membership()
+    with cluster.stalled(STEPS[step]) as (process, _gate):
+        if step == "install":
+            wait_until(lambda: all(cluster.lab[n].key_file.read_bytes() != old for n in (1, 2)), "two new files", str)
+        process.kill()
+        process.wait()
+        status, text = cluster.rotate()
+        assert status == 0, text
+    if step in ("stage", "install", "clean-up"):
+        wait_until((cluster.folder / "late").exists, "the late command", str)
+    assert cluster.key_in_force() != old
+    assert cluster.lab[1].membership() == ring
+
+
+@pytest.mark.extensive
+def test_doctor_notices_a_rotation_killed_before_its_reload_and_a_rerun_completes_it(cluster):
+    node, old = cluster.lab[1], cluster.key_in_force()
+    with cluster.stalled(STEPS["install"]) as (process, _gate):
+        process.kill()
+    wait_until(lambda: all(each.key_file.read_bytes() != old for each in cluster.lab), "three new files", str)
+    doctor = node.run(sys.executable, "-m", "corosyncctl", "doctor", "--config", node.file, check=False)
+    assert "is not the one in force" in doctor.stdout
+    assert cluster.rotate()[0] == 0
+    assert cluster.keys() == [cluster.key_in_force()] * 3
+
+
+@pytest.mark.extensive
+@pytest.mark.parametrize("step", ["survey", "stage", "install"])
+def test_an_interrupt_rolls_back(cluster, step):
+    old = cluster.key_in_force()
+    with cluster.stalled(STEPS[step]) as (process, _gate):
+        process.terminate()
+        assert process.wait(DEADLINE) == 1
+    assert cluster.key_in_force() == old
+
+
+@pytest.mark.extensive
+def test_a_rotation_finishes_without_its_terminal(cluster):
+    old = cluster.key_in_force()
+    with cluster.stalled(STEPS["stage"]) as (process, gate):
+        assert cluster.rotate() == (1, "corosyncctl: another key rotation is running on this host\n")
+        process.stdout.close()
+        process.send_signal(signal.SIGHUP)
+        gate.close()
+        assert process.wait(DEADLINE) == 0
+    assert cluster.key_in_force() != old
+
+
+@pytest.mark.extensive
+def test_a_member_that_would_refuse_the_reload_prevents_the_rotation(cluster):
+    old, good = cluster.keys(), cluster.lab[3].file.read_text()
+    cluster.lab[3].file.write_text("totem: [")
+    status, text = cluster.rotate()
+    cluster.lab[3].file.write_text(good)
+    assert status == 1
+    assert "node3  refused" in text
+    assert cluster.keys() == old
+
+
+def test_a_stalled_command_is_killed_at_the_deadline():
+    assert ssh.run_all({1: ["sh", "-c", "sleep 600; :"]}, timeout=0.1) == {1: ("", "no reply within 0.1 s")}
 
 
 def test_a_node_with_another_key_file_is_named_before_anything_changes(cluster: Cluster) -> None:
@@ -118,5 +224,5 @@ def test_a_node_with_another_key_file_is_named_before_anything_changes(cluster: 
     cluster.lab[3].key_file.write_bytes(bytes(128))
     status, text = cluster.rotate()
     assert status == 1
-    assert "Nothing was changed: the key file on node3 is another one than on this node." in text
+    assert "Nothing was changed: the key file on node3 differs from this node's." in text
     assert cluster.keys() == [*old[:2], bytes(128)]

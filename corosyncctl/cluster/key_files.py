@@ -1,0 +1,97 @@
+"""The key files of all nodes, and the steps that replace them.
+
+A rotation stages the new key as ``KEY.new`` and keeps the previous one as ``KEY.old``; these files are its only state. Each step
+that touches ``KEY`` first verifies a checksum, because a stalled host may run it long after the command has given up.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import os
+from collections.abc import Collection
+from shlex import join, quote
+from typing import Final, NamedTuple
+
+from corosyncctl import ssh
+from corosyncctl.tool import printable
+
+_PREAMBLE: Final = 'set -e; digest() { sha256sum < "$1" | cut -c1-64; }'
+
+
+class Host(NamedTuple):
+    """A node, by the name under which ssh reaches it."""
+
+    name: str
+    local: bool
+    member: bool
+
+
+class Checksums(NamedTuple):
+    """SHA-256 of a node's key file and of ``KEY.old``; the two are equal if that does not exist."""
+
+    key: str
+    previous: str
+
+
+class Unfinished(Exception):
+    """A step failed on some hosts; the message has a line for each."""
+
+
+def checksum(key: bytes) -> str:
+    """Return what sha256sum prints for a key."""
+    return hashlib.sha256(key).hexdigest()
+
+
+class KeyFiles:
+    """The key file at one path on every host. Each method acts on all hosts in parallel, and raises Unfinished."""
+
+    def __init__(self, hosts: list[Host], path: str) -> None:
+        """No host is contacted yet."""
+        self.hosts = hosts
+        self._key, self._new, self._old = (quote(path + suffix) for suffix in ("", ".new", ".old"))
+        self._directory = quote(os.path.dirname(path) or ".")
+
+    def survey(self) -> dict[Host, Checksums]:
+        """Return each host's checksums."""
+        key, old = self._key, self._old
+        outputs = self._run(f"sha256sum < {key}; if test -e {old}; then sha256sum < {old}; else sha256sum < {key}; fi")
+        found = {}
+        for host, output in outputs.items():
+            lines = output.splitlines()[-2:]  # A login script may have printed more.
+            if len(lines) < 2:
+                raise Unfinished(f"{printable(host.name)}: sha256sum printed no checksum")
+            found[host] = Checksums(*(line[:64] for line in lines))
+        return found
+
+    def stage(self, key: bytes) -> None:
+        """Write and verify ``KEY.new``."""
+        new = self._new
+        self._run(f"umask 077; rm -f {new}; cat > {new}; chmod 400 {new}; sync {new}; {self._verify(key)}", key)
+
+    def install(self, key: bytes) -> None:
+        """Replace the key file with the staged key, and keep the previous one."""
+        path, old = self._key, self._old
+        self._run(f"{self._verify(key)}; rm -f {old}; ln {path} {old}; mv -f {self._new} {path}; sync {self._directory}")
+
+    def roll_back(self, unwanted: Collection[str]) -> None:
+        """Discard the staged key, and restore the previous one wherever the key file has one of these checksums."""
+        key, old = self._key, self._old
+        self._run(
+            f"rm -f {self._new}; case $(digest {key}) in {'|'.join(map(quote, unwanted))}) mv -f {old} {key};; esac; "
+            f"sync {self._directory}"
+        )
+
+    def remove_previous(self, current: str) -> None:
+        """Delete ``KEY.old`` wherever the key file has this checksum."""
+        self._run(f'if test "$(digest {self._key})" = {quote(current)}; then rm -f {self._old}; fi')
+
+    def _verify(self, key: bytes) -> str:
+        return f'test "$(digest {self._new})" = {checksum(key)} || {{ echo the staged key is not the one sent >&2; exit 1; }}'
+
+    def _run(self, script: str, stdin: bytes = b"") -> dict[Host, str]:
+        words = ["sh", "-c", f"{_PREAMBLE}; {script}"]
+        commands = {host: words if host.local else ssh.command(host.name, join(words)) for host in self.hosts}
+        replies = ssh.run_all(commands, stdin)
+        if failures := [f"{printable(host.name)}: {reply.error}" for host, reply in replies.items() if reply.error]:
+            raise Unfinished("\n".join(failures))
+        return {host: reply.output for host, reply in replies.items()}

@@ -1,0 +1,148 @@
+"""``corosyncctl key rotate --ssh``: a rotation finishes, rolls back, or is repaired by the next run.
+
+Until every node has installed the new key file, a failure or an interrupt rolls back. After that the rotation only moves forward.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import signal
+import sys
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import replace
+from typing import Final, NoReturn
+
+from coroipc.errors import CorosyncError, TryAgain
+from corosyncctl.cluster.encryption import fingerprint_in_force, fingerprint_of
+from corosyncctl.cluster.key_files import Host, KeyFiles, Unfinished, checksum
+from corosyncctl.cluster.reload import reload_cluster, table
+from corosyncctl.cluster.snapshot import ANSWER_SECONDS, time_limit
+from corosyncctl.tool import Failed, printable
+from corosyncd.config.problems import Outcome
+from corosyncd.knet.key import LARGEST_KEY
+
+CHANGE_SECONDS: Final = 30.0
+"""How long the ring may take to switch keys after a reload."""
+POLL_SECONDS: Final = 0.1
+_INTERRUPTS: Final = (signal.SIGINT, signal.SIGTERM)
+_RERUN: Final = "Run 'corosyncctl key rotate --ssh' again before you restart any node."
+
+
+def rotate(hosts: list[Host], path: str, loaded: Outcome, key: bytes) -> None:
+    """Install ``key`` at ``path`` on all hosts and bring it into force. ``loaded`` is the local configuration. Raises Failed."""
+    files = KeyFiles(hosts, path)
+    with _exclusive(path):
+        for number in (signal.SIGHUP, signal.SIGPIPE):
+            signal.signal(number, signal.SIG_IGN)
+        for number in _INTERRUPTS:
+            signal.signal(number, _interrupt)
+        try:
+            _prepare(files, path, loaded)
+        except Unfinished as failure:
+            raise Failed(f"{failure}\nNothing was changed: every configured node must be able to take the new key.") from None
+        _distribute(files, key)
+        try:
+            confirmed = _activate(replace(loaded, knet_key=key))
+        except (Unfinished, CorosyncError, Failed) as failure:
+            raise Failed(f"{failure}\nEvery node has the new key file, but the ring may not use it yet. {_RERUN}") from None
+        _step(4, "reload", "every node uses the new key" if confirmed else "every node reads the new key")
+        for host in hosts:
+            if not host.member:
+                _say(f"{host.name} is not a member. It has the new key file; if its daemon is running, reload it there.")
+        try:
+            files.remove_previous(checksum(key))
+        except Unfinished as failure:
+            for line in str(failure).splitlines():
+                _say(f"{line}; remove {path}.old there")
+
+
+def _prepare(files: KeyFiles, path: str, loaded: Outcome) -> None:
+    """Repair an interrupted rotation, and verify with a reload that every member accepts its configuration."""
+    found = files.survey()
+    keys, previous = {each.key for each in found.values()}, {each.previous for each in found.values()}
+    if len(keys) > 1 and len(previous) == 1 and previous < keys:
+        files.roll_back(keys - previous)
+        _say("An interrupted rotation had replaced only some key files; they were restored.")
+    elif len(keys) > 1:
+        own = next(each.key for host, each in found.items() if host.local)
+        others = " and ".join(printable(host.name) for host, each in found.items() if each.key != own)
+        source = "this node's" if fingerprint_in_force() == fingerprint_of(loaded) else "the one that 'corosyncctl doctor' passes"
+        raise Failed(
+            f"Nothing was changed: the key file on {others} differs from this node's.\n"
+            f"Copy the key file that is in force ({source}) to every node, then rotate."
+        )
+    with open(path, "rb") as file:
+        present = file.read()
+    _activate(replace(loaded, knet_key=present[:LARGEST_KEY]))
+    if previous != keys:
+        files.remove_previous(checksum(present))
+
+
+def _distribute(files: KeyFiles, key: bytes) -> None:
+    """Install the key on every node, or on none. Interrupts are ignored from then on."""
+    everywhere = f"{len(files.hosts)} of {len(files.hosts)} nodes"
+    try:
+        try:
+            files.stage(key)
+            _step(1, "new key written beside the old one", everywhere)
+            _step(2, "checksums compared", "equal")
+            files.install(key)
+        finally:
+            _ignore_interrupts()
+    except (Unfinished, OSError) as failure:
+        try:
+            files.roll_back([checksum(key)])
+        except Unfinished as remaining:
+            raise Failed(f"{failure}\n{_RERUN} These nodes may still have the new key file:\n{remaining}") from None
+        raise Failed(f"{failure}\nEvery node has its old key file again, and the ring has not changed its key.") from None
+    _step(3, "moved into place", everywhere)
+
+
+def _activate(loaded: Outcome) -> bool:
+    """Reload, and wait until the key of ``loaded`` is in force. Return False if the local daemon (upstream) cannot tell."""
+    if failed := [result for result in reload_cluster() if result.failed]:
+        raise Unfinished(table(failed))
+    deadline = time.monotonic() + CHANGE_SECONDS
+    while time.monotonic() < deadline:
+        with suppress(TryAgain), time_limit(ANSWER_SECONDS):
+            fingerprint = fingerprint_in_force()
+            if fingerprint in (None, fingerprint_of(loaded)):
+                return fingerprint is not None
+        time.sleep(POLL_SECONDS)
+    raise Unfinished("The ring has not switched keys: a member read a different key file, cipher or hash. The log names it.")
+
+
+@contextmanager
+def _exclusive(path: str) -> Iterator[None]:
+    descriptor = os.open(os.path.dirname(path) or ".", os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        try:
+            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            raise Failed("another key rotation is running on this host") from None
+        yield
+    finally:
+        os.close(descriptor)
+
+
+def _interrupt(number: int, _frame: object) -> NoReturn:
+    _ignore_interrupts()
+    raise Unfinished(f"Interrupted by {signal.Signals(number).name}.")
+
+
+def _ignore_interrupts() -> None:
+    for number in _INTERRUPTS:
+        signal.signal(number, lambda _number, _frame: None)  # With SIG_IGN, Python complains about a signal already pending.
+
+
+def _step(number: int, title: str, result: str) -> None:
+    _say(f"{number} {title:38}{result}")
+
+
+def _say(line: str) -> None:
+    """Print a line, unbuffered. Losing the terminal must not abort the rotation."""
+    with suppress(OSError):
+        os.write(sys.stdout.fileno(), f"{printable(line)}\n".encode())
