@@ -33,6 +33,7 @@ from libvotequorum.api import Votequorum
 from libvotequorum.messages import (
     Event,
     ExpectedVotesNotification,
+    ExtraInfoNotification,
     Info,
     InfoFlag,
     Node,
@@ -55,6 +56,7 @@ __all__ = [
     "Event",
     "Exist",
     "ExpectedVotesNotification",
+    "ExtraInfoNotification",
     "Info",
     "InfoFlag",
     "InvalidParameter",

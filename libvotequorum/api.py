@@ -102,3 +102,20 @@ class Votequorum(BlockingLibrary[Event]):
         AccessDenied (not in this configuration), LibraryError.
         """
         self._run(call(messages.QdeviceMasterWinsRequest(name, allow)))
+
+    def set_qdevice_extra_info(self, data: bytes) -> None:
+        """Share up to 4096 bytes of the local quorum device with all nodes; empty data clears them.
+
+        From then on all local trackers get ExtraInfoNotification, which C libraries up to 3.1.10 reject.
+        C: votequorum_set_qdevice_extra_info. Raises NotExist (no device registered), InvalidParameter (too long, or the daemon is
+        Corosync 3.1.10 or earlier), AccessDenied (not in this configuration), LibraryError.
+        """
+        self._run(call(messages.SetExtraInfoRequest(data)))
+
+    def get_qdevice_extra_info(self, nodeid: int) -> bytes:
+        """Return what a node's quorum device has shared; empty if nothing.
+
+        C: votequorum_get_qdevice_extra_info. Raises NotExist (unknown node), InvalidParameter (the daemon is Corosync 3.1.10 or
+        earlier), AccessDenied (not in this configuration), LibraryError.
+        """
+        return self._run(call(messages.GetExtraInfoRequest(nodeid), messages.ExtraInfoResponse)).data

@@ -59,3 +59,11 @@ class AsyncVotequorum(AsyncLibrary[Event]):
     async def qdevice_master_wins(self, name: str, allow: bool) -> None:
         """``Votequorum.qdevice_master_wins`` for asyncio."""
         await self._run(call(messages.QdeviceMasterWinsRequest(name, allow)))
+
+    async def set_qdevice_extra_info(self, data: bytes) -> None:
+        """``Votequorum.set_qdevice_extra_info`` for asyncio."""
+        await self._run(call(messages.SetExtraInfoRequest(data)))
+
+    async def get_qdevice_extra_info(self, nodeid: int) -> bytes:
+        """``Votequorum.get_qdevice_extra_info`` for asyncio."""
+        return (await self._run(call(messages.GetExtraInfoRequest(nodeid), messages.ExtraInfoResponse))).data

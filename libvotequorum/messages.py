@@ -13,8 +13,10 @@ from coroipc.layouts import (
     U32,
     U64,
     Buffer,
+    Data,
     Field,
     Flag,
+    ListField,
     PackedU32,
     Words,
     decode,
@@ -23,11 +25,16 @@ from coroipc.layouts import (
     encode,
     encode_text,
     message,
+    number_of_elements,
     records,
 )
 
 QDEVICE_NAME_SIZE: Final = 255
 """Bytes of a quorum device's name with its NUL (VOTEQUORUM_QDEVICE_MAX_NAME_LEN)."""
+EXTRA_INFO_SIZE: Final = 4096
+"""Most bytes of a quorum device's extra information (VOTEQUORUM_QDEVICE_EXTRA_NODEINFO_MAXSIZE)."""
+PackedData = Annotated[bytes, ListField(number_of_elements("I"), 1, bytes, bytes)]
+"""Bytes that directly follow their length."""
 
 
 class Request(IntEnum):
@@ -43,16 +50,20 @@ class Request(IntEnum):
     QDEVICE_UPDATE = 7
     QDEVICE_POLL = 8
     QDEVICE_MASTER_WINS = 9
+    SET_EXTRA_INFO = 10
+    GET_EXTRA_INFO = 11
 
 
 class Response(IntEnum):
-    """Response and event ids; every request but GETINFO is answered with STATUS."""
+    """Response and event ids; every request but GETINFO and GET_EXTRA_INFO is answered with STATUS."""
 
     STATUS = 0
     GETINFO = 1
     QUORUM = 3
     EXPECTED_VOTES = 4
     NODELIST = 5
+    GET_EXTRA_INFO = 6
+    EXTRA_INFO = 7
 
 
 class NodeState(IntEnum):
@@ -85,6 +96,7 @@ class InfoFlag(IntFlag):
     QDEVICE_ALIVE = 128
     QDEVICE_CAST_VOTE = 256
     QDEVICE_MASTER_WINS = 512
+    QDEVICE_HAS_EXTRA_INFO = 1024
 
 
 def _pack_name(name: str) -> tuple[bytes]:
@@ -265,10 +277,42 @@ class NodeListNotification(NamedTuple):
         return decode(cls, message)
 
 
-Event = QuorumNotification | ExpectedVotesNotification | NodeListNotification
+@message(REQUEST, Request.SET_EXTRA_INFO, "votequorum_set_qdevice_extra_info", size=24)
+class SetExtraInfoRequest(NamedTuple):
+    """Replace the local quorum device's extra information."""
+
+    data: PackedData
+
+
+@message(REQUEST, Request.GET_EXTRA_INFO, "votequorum_get_qdevice_extra_info")
+class GetExtraInfoRequest(NamedTuple):
+    """Ask for a node's extra information."""
+
+    nodeid: U32
+
+
+@message(RESPONSE, Response.GET_EXTRA_INFO, "votequorum_get_qdevice_extra_info", size=32)
+class ExtraInfoResponse(NamedTuple):
+    """A node's extra information; empty if it has none."""
+
+    data: PackedData
+
+
+@message(RESPONSE, Response.EXTRA_INFO, "votequorum extra info event")
+class ExtraInfoNotification(NamedTuple):
+    """A node's quorum device has set its extra information, or cleared it."""
+
+    context: U64
+    nodeid: U32
+    data: Data
+
+
+Event = QuorumNotification | ExpectedVotesNotification | NodeListNotification | ExtraInfoNotification
 
 
 def decode_event(octets: Buffer) -> Event:
     """One event of the event ring; MessageError where the id is unknown or the message short."""
-    event: Event = decode_event_of((QuorumNotification, ExpectedVotesNotification, NodeListNotification), octets)
+    event: Event = decode_event_of(
+        (QuorumNotification, ExpectedVotesNotification, NodeListNotification, ExtraInfoNotification), octets
+    )
     return event

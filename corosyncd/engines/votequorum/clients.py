@@ -14,6 +14,7 @@ from coroipc.layouts import decode, encode, status_response
 from corosyncd.engines.engine import Client, Host
 from corosyncd.engines.votequorum import wire
 from corosyncd.engines.votequorum.configuration import too_many_votes
+from corosyncd.engines.votequorum.extra_info import ExtraInfo
 from corosyncd.engines.votequorum.vote_count import QuorumNotifier, VoteCount
 from corosyncd.engines.votequorum.votes import (
     DEVICE_FLAGS,
@@ -33,6 +34,7 @@ _DEVICE_INFO: Final = (
     (NodeFlag.DEVICE_ALIVE, InfoFlag.QDEVICE_ALIVE),
     (NodeFlag.DEVICE_CASTS_VOTE, InfoFlag.QDEVICE_CAST_VOTE),
     (NodeFlag.DEVICE_MASTER_WINS, InfoFlag.QDEVICE_MASTER_WINS),
+    (NodeFlag.DEVICE_EXTRA_INFO, InfoFlag.QDEVICE_HAS_EXTRA_INFO),
 )
 
 
@@ -83,6 +85,8 @@ class Device:
         """End the registration; a round that waits for a poll goes on."""
         if (refusal := self._refusal(request.name)) is not None:
             return refusal
+        if self._vote_count.votes.us.has(NodeFlag.DEVICE_EXTRA_INFO):
+            self._vote_count.send(wire.DeviceExtraInfo(self._host.node_id, b""))
         self._vote_count.set_own_flags(0, DEVICE_FLAGS)
         self._host.cancel(DEVICE_TIMER)
         self._vote_count.send_own_info()
@@ -206,12 +210,15 @@ class Device:
 class Library:
     """Answers requests. What changes the cluster's state goes out as a ring message; the answer does not wait for it."""
 
-    def __init__(self, host: Host, vote_count: VoteCount, device: Device, notifier: QuorumNotifier) -> None:
+    def __init__(
+        self, host: Host, vote_count: VoteCount, device: Device, notifier: QuorumNotifier, extra_info: ExtraInfo
+    ) -> None:
         """Everything that a client can ask for."""
         self._host = host
         self._vote_count = vote_count
         self._device = device
         self._notifier = notifier
+        self._extra_info = extra_info
         self._calls: dict[int, tuple[type[Any], Callable[[Client, Any], Status | None]]] = {
             Request.GETINFO: (messages.GetinfoRequest, self._getinfo),
             Request.SETEXPECTED: (messages.SetexpectedRequest, self._setexpected),
@@ -223,6 +230,8 @@ class Library:
             Request.QDEVICE_UPDATE: (messages.QdeviceUpdateRequest, device.rename),
             Request.QDEVICE_POLL: (messages.QdevicePollRequest, device.poll),
             Request.QDEVICE_MASTER_WINS: (messages.QdeviceMasterWinsRequest, device.master_wins),
+            Request.SET_EXTRA_INFO: (messages.SetExtraInfoRequest, extra_info.set_own),
+            Request.GET_EXTRA_INFO: (messages.GetExtraInfoRequest, extra_info.get),
         }
 
     def answer(self, client: Client, request_id: int, body: bytes) -> None:
@@ -279,6 +288,7 @@ class Library:
         context, flags = request
         if flags & (Track.CURRENT | Track.CHANGES):
             self._notifier.present_state(client, context, self._vote_count.votes)
+            self._extra_info.present_state(client, context)
         if client in self._notifier.contexts:
             return Status.EXIST
         if flags & (Track.CHANGES | Track.CHANGES_ONLY):

@@ -18,6 +18,7 @@ from corosyncd.engines.engine import Client, Description, Engine, Host, KeyChang
 from corosyncd.engines.votequorum import configuration, wire
 from corosyncd.engines.votequorum.clients import DEVICE_TIMER, Device, Library
 from corosyncd.engines.votequorum.configuration import CANCEL_WAITING_KEY, PREFIXES, Settings
+from corosyncd.engines.votequorum.extra_info import ExtraInfo
 from corosyncd.engines.votequorum.vote_count import WINDOW_TIMER, QuorumNotifier, VoteCount
 from corosyncd.engines.votequorum.votes import UNKNOWN_NODE, Node, NodeFlag, NodeState, Rules, TieBreaker, Votes
 from corosyncd.icmap.rules import EXPECTED_VOTES_BARRIER
@@ -43,6 +44,8 @@ class SavedState:
     device_name: str = ""
     window_open: bool = False
     removed: tuple[int, ...] = ()
+    extra_info: str = ""
+    """Of the local quorum device, in hexadecimal."""
 
     def encode(self) -> bytes:
         """As a blob."""
@@ -65,7 +68,14 @@ class SavedState:
             "rules": _rules(settings["rules"]),
             "initial_tie_breaker": TieBreaker(settings["initial_tie_breaker"]),
         }
-        return cls(Votes(**votes), Settings(**settings), state["device_name"], state["window_open"], tuple(state["removed"]))
+        return cls(
+            Votes(**votes),
+            Settings(**settings),
+            state["device_name"],
+            state["window_open"],
+            tuple(state["removed"]),
+            state["extra_info"],
+        )
 
 
 def _rules(fields: dict[str, Any]) -> Rules:
@@ -86,7 +96,8 @@ class VoteQuorumEngine(Engine):
         synchronised=True,
         priority=2,
         tracked=(*PREFIXES, RELOADING_KEY, RELOAD_STATUS_KEY, EXPECTED_VOTES_BARRIER),
-        orders=dict.fromkeys(wire.Function, Unconfirmed.REPEATED) | {wire.Function.NODE_INFO: Unconfirmed.DROPPED},
+        orders=dict.fromkeys(wire.Function, Unconfirmed.REPEATED)
+        | dict.fromkeys((wire.Function.NODE_INFO, wire.Function.DEVICE_EXTRA_INFO), Unconfirmed.DROPPED),
         serves_during_sync=True,
     )
 
@@ -101,6 +112,7 @@ class VoteQuorumEngine(Engine):
         """The keys below ``runtime.votequorum.`` as this process has written them."""
         self._vote_count: VoteCount
         self._device: Device
+        self._extra_info: ExtraInfo
         self._library: Library
 
     # Life -------------------------------------------------------------------------------------------------------------------
@@ -129,7 +141,8 @@ class VoteQuorumEngine(Engine):
         self._vote_count = VoteCount(self.host, state.votes, state.settings, self._notifier)
         self._vote_count.removed = state.removed
         self._device = Device(self.host, self._vote_count, state.device_name)
-        self._library = Library(self.host, self._vote_count, self._device, self._notifier)
+        self._extra_info = ExtraInfo(self.host, self._vote_count, self._notifier, bytes.fromhex(state.extra_info))
+        self._library = Library(self.host, self._vote_count, self._device, self._notifier, self._extra_info)
 
     def _first_votes(self, settings: Settings, barrier: int) -> Votes:
         own_id = self.host.node_id
@@ -160,6 +173,7 @@ class VoteQuorumEngine(Engine):
     def sync_process(self) -> bool:
         """Our votes first: peers must know a node before they hear of its device. A live device holds our barrier back."""
         self._vote_count.send_own_info(MulticastClass.SYNC)
+        self._extra_info.synchronise()
         self._vote_count.send_device_info(MulticastClass.SYNC)
         if self._device.name:
             self._vote_count.send(wire.DeviceRegistration(True, self._device.name), MulticastClass.SYNC)
@@ -190,6 +204,8 @@ class VoteQuorumEngine(Engine):
                 self._device.registration(source, registration)
             case wire.DeviceRename() as rename:
                 self._device.renamed(rename)
+            case wire.DeviceExtraInfo() as extra:
+                self._extra_info.delivered(source, extra.data)
         self._settle()
 
     def timer(self, token: Hashable) -> None:
@@ -210,6 +226,7 @@ class VoteQuorumEngine(Engine):
         """Its tracking and a registration under way end."""
         self._notifier.contexts.pop(client, None)
         self._device.client_gone(client)
+        self._extra_info.client_gone(client)
 
     # Configuration ----------------------------------------------------------------------------------------------------------
 
@@ -257,7 +274,10 @@ class VoteQuorumEngine(Engine):
         self._shown |= changed
         if changed:
             self.host.change_keys([KeyOperation("set", name, value, permission=False) for name, value in changed.items()])
-        state = SavedState(vote_count.votes, vote_count.settings, self._device.name, vote_count.window_open, vote_count.removed)
+        extra_info = self._extra_info.of(self.host.node_id).hex()
+        state = SavedState(
+            vote_count.votes, vote_count.settings, self._device.name, vote_count.window_open, vote_count.removed, extra_info
+        )
         if state != self._last_saved:
             self._last_saved = state
             self.host.save_state(state.encode())

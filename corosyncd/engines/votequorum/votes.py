@@ -45,9 +45,16 @@ class NodeFlag(IntFlag):
     DEVICE_ALIVE = 32
     DEVICE_CASTS_VOTE = 64
     DEVICE_MASTER_WINS = 128
+    DEVICE_EXTRA_INFO = 256
 
 
-DEVICE_FLAGS = NodeFlag.DEVICE_REGISTERED | NodeFlag.DEVICE_ALIVE | NodeFlag.DEVICE_CASTS_VOTE | NodeFlag.DEVICE_MASTER_WINS
+DEVICE_FLAGS = (
+    NodeFlag.DEVICE_REGISTERED
+    | NodeFlag.DEVICE_ALIVE
+    | NodeFlag.DEVICE_CASTS_VOTE
+    | NodeFlag.DEVICE_MASTER_WINS
+    | NodeFlag.DEVICE_EXTRA_INFO
+)
 DEVICE_NODE_ID = 0
 """The quorum device's place in node lists and in NODEINFO."""
 

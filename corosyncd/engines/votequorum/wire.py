@@ -11,6 +11,7 @@ from typing import Annotated, Final, NamedTuple
 
 from coroipc.layouts import Field, PackedU32, decode_text, encode_text, message
 from corosyncd.engines import wire
+from libvotequorum.messages import PackedData
 
 SERVICE_ID: Final = 5
 NAME_SIZE: Final = 255
@@ -24,6 +25,7 @@ class Function(IntEnum):
     RECONFIGURE = 1
     DEVICE_REGISTRATION = 2
     DEVICE_RENAME = 3
+    DEVICE_EXTRA_INFO = 4
 
 
 class Parameter(IntEnum):
@@ -90,8 +92,16 @@ class DeviceRename(NamedTuple):
     new: Annotated[str, _name(2)]
 
 
-Message = NodeInfo | Reconfigure | DeviceRegistration | DeviceRename
-_KINDS: Final[tuple[type[Message], ...]] = (NodeInfo, Reconfigure, DeviceRegistration, DeviceRename)
+@message(wire.MESSAGE, SERVICE_ID << 16 | Function.DEVICE_EXTRA_INFO, "votequorum QDEVICE_EXTRA_NODEINFO")
+class DeviceExtraInfo(NamedTuple):
+    """The data of the sender's quorum device; empty to clear it."""
+
+    node_id: PackedU32
+    data: PackedData
+
+
+Message = NodeInfo | Reconfigure | DeviceRegistration | DeviceRename | DeviceExtraInfo
+_KINDS: Final[tuple[type[Message], ...]] = (NodeInfo, Reconfigure, DeviceRegistration, DeviceRename, DeviceExtraInfo)
 
 
 def decode(function: int, octets: bytes) -> Message:

@@ -496,3 +496,15 @@ def test_unrelated_keys_change_nothing() -> None:
     ring.delivered.clear()
     ring.change(1, {"quorum.cancel_wait_for_all": uint8(0), "totem.token": text("x")})
     assert sent_by(ring, 1) == []
+
+
+@pytest.mark.parametrize("staying", [(1, 2, 3, 4), (1, 2)])
+def test_nodes_removed_while_running_are_no_longer_expected_once_they_have_left(staying):
+    nodes = (1, 2, 3, 4, 5)
+    cluster = QuorumCluster(nodes, configuration(nodes))
+    for node in staying:
+        cluster.change(node, {f"nodelist.node.{removed - 1}.nodeid": None for removed in nodes if removed not in staying})
+    assert cluster.expected() == 5
+    cluster.form(staying)
+    assert {(cluster.expected(node), cluster.quorum(node)) for node in staying} == {(len(staying), len(staying) // 2 + 1)}
+    assert all(quorate for quorate, _members, _ring in cluster.decisions[1])

@@ -266,7 +266,7 @@ def test_a_request_shorter_than_its_layout_is_an_invalid_parameter(request_id: i
 
 def test_the_engine_describes_itself_as_upstream_does() -> None:
     description = VoteQuorumEngine.description
-    assert (description.service_id, description.functions, description.requests, description.priority) == (5, 4, 10, 2)
+    assert (description.service_id, description.functions, description.requests, description.priority) == (5, 5, 12, 2)
     assert description.serves_during_sync
     assert not description.flow_controlled
 

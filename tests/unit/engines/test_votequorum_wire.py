@@ -58,7 +58,7 @@ def test_a_message_cut_off_is_refused(text: str, message: wire.Message) -> None:
 
 def test_unknown_functions_parameters_and_operations_are_refused() -> None:
     head = bytes(16)
-    for function, body in ((4, bytes(64)), (1, struct.pack("<IIB7x", 1, 2, 4)), (2, struct.pack("<I260x", 2))):
+    for function, body in ((5, bytes(64)), (1, struct.pack("<IIB7x", 1, 2, 4)), (2, struct.pack("<I260x", 2))):
         with pytest.raises(ValueError):
             wire.decode(function, head + body)
 
