@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import json
 import os
 import re
 import sys
@@ -10,11 +11,16 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from corosyncctl.commands.key import write_key
-from corosyncd.config import source
+from corosyncd.config import conf_file, source, yaml_file
+from corosyncd.config.problems import Problems
 from corosyncd.config.resolver import is_numeric
+from corosyncd.config.typos import address_fault
 from corosyncd.knet.key import KEY_FILE
 
 DEFAULT_NAME: Final = "cluster"
+_HEADER: Final = (
+    "# The same file on every node. Written by 'corosyncctl config new'; check changes with 'corosyncctl config check'.\n"
+)
 _NAME: Final = re.compile(r"[A-Za-z0-9]([A-Za-z0-9._-]{0,251}[A-Za-z0-9])?")
 
 
@@ -30,7 +36,13 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     text = "a node's name and its address, or its addresses on several networks: node1=10.0.0.1,10.1.0.1"
     parser.add_argument("node", nargs="+", type=_node, metavar="NAME=ADDRESS[,ADDRESS…]", help=text)
     parser.add_argument("--name", default=DEFAULT_NAME, help=f"the cluster's name (default: {DEFAULT_NAME})")
-    parser.add_argument("-o", "--output", default=source.DEFAULT_FILES[0], metavar="FILE", help="default: %(default)s")
+    parser.add_argument(
+        "-o",
+        "--output",
+        default=source.DEFAULT_FILES[0],
+        metavar="FILE",
+        help="a name ending in .conf selects Corosync's format (default: %(default)s)",
+    )
     parser.add_argument("-k", "--key-file", default=KEY_FILE, metavar="FILE", help="default: %(default)s")
     parser.add_argument("--force", action="store_true", help="overwrite the configuration; an existing key is always kept")
 
@@ -45,6 +57,11 @@ def _node(text: str) -> NewNode:
 def new(options: argparse.Namespace) -> int:
     """Write both files; 1 where something is in the way."""
     fault = _fault(options.node, options.name)
+    text = configuration(options.node, options.name, os.path.abspath(options.key_file))
+    if not fault and source.is_corosync_conf(options.output):
+        problems = Problems()
+        text = _HEADER + conf_file.write(yaml_file.parse(options.output, os.fsencode(text), problems), problems)
+        fault = "\n".join(f"{each.key}: {each.message}" for each in (*problems.errors, *problems.warnings))
     if not fault and os.path.lexists(options.output) and not options.force:
         fault = f"{options.output} exists; add --force to overwrite it, or name another file with -o"
     if fault:
@@ -52,7 +69,7 @@ def new(options: argparse.Namespace) -> int:
         return 1
     try:
         key_made = write_key(Path(options.key_file))
-        _write(Path(options.output), configuration(options.node, options.name, options.key_file))
+        _write(Path(options.output), text)
     except OSError as error:
         print(f"{error.filename} cannot be written: {error.strerror}", file=sys.stderr)
         return 1
@@ -79,6 +96,8 @@ def _fault(nodes: list[NewNode], name: str) -> str:
                 return f"{word} is given to two nodes; give each its own"
         seen |= {node.name, *node.addresses}
         for address in node.addresses:
+            if fault := address_fault(address):
+                return f"{address!r} {fault}"
             if not _NAME.fullmatch(address) and not is_numeric(address):
                 return f"{address!r} is neither an address nor a name"
     return ""
@@ -92,9 +111,9 @@ def configuration(nodes: list[NewNode], name: str, key_file: str = KEY_FILE) -> 
         for number, node in enumerate(nodes, 1)
     )
     return (
-        "# The same file on every node. Written by 'corosyncctl config new'; check changes with 'corosyncctl config check'.\n"
-        f"totem:\n  version: 2\n  cluster_name: {name}\n  transport: knet\n  crypto_cipher: aes256\n  crypto_hash: sha256\n"
-        + (f"  keyfile: {key_file}\n" if key_file != KEY_FILE else "")
+        f"{_HEADER}totem:\n  version: 2\n  cluster_name: {name}\n  transport: knet\n"
+        "  crypto_cipher: aes256\n  crypto_hash: sha256\n"
+        + (f"  keyfile: {_quoted(key_file)}\n" if key_file != KEY_FILE else "")
         + f"\nnodelist:\n  node:\n{entries}"
         "\nquorum:\n  provider: corosync_votequorum\n"
         + ("  # One of two nodes may go on alone: use it with fencing.\n  two_node: 1\n" if len(nodes) == 2 else "")
@@ -102,9 +121,9 @@ def configuration(nodes: list[NewNode], name: str, key_file: str = KEY_FILE) -> 
     )
 
 
-def _quoted(address: str) -> str:
-    """Of IPv6 the colons would mean something in YAML, where one stands at the end."""
-    return f'"{address}"' if ":" in address else address
+def _quoted(value: str) -> str:
+    """Quote an address or path that has characters with a meaning in YAML."""
+    return value if re.fullmatch(r"[\w./-]+", value) else json.dumps(value, ensure_ascii=False)
 
 
 def _write(path: Path, text: str) -> None:

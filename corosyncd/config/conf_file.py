@@ -7,17 +7,20 @@ it does not understand; here each is reported.
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Iterator
 from dataclasses import dataclass, field
+from itertools import islice
 
 from corosyncd.config.problems import Place, Problems
-from corosyncd.config.tree import Mapping, Node, Scalar, Sequence
+from corosyncd.config.tree import MAXIMUM_ENTRIES, TOO_MANY_ENTRIES, Mapping, Node, Scalar, Sequence
 
 LONGEST_LINE = 510
 """Bytes, without the end of the line."""
 PATH_LIMIT = 255
 """A name and those of the sections around it stay below it; so sections cannot be nested without end either."""
 _BLANKS = " \t"
+_ENTRY = re.compile(rb"^[ \t]*+[^#\r\n]", re.MULTILINE)
 _BYTE_ORDER_MARK = b"\xef\xbb\xbf"
 
 
@@ -47,6 +50,9 @@ def parse(path: str, data: bytes, problems: Problems) -> Mapping:
     """The tree of a file's bytes. What is wrong goes to ``problems``."""
     root = _Section(Scalar("", Place(path, 1, 1)), "")
     stack = [root]
+    if any(islice(_ENTRY.finditer(data), MAXIMUM_ENTRIES, None)):
+        problems.error(Place(path), "", TOO_MANY_ENTRIES)
+        return root.mapping()
     if data.startswith(_BYTE_ORDER_MARK):
         problems.error(Place(path, 1, 1), "", "the file begins with a byte order mark; save it as UTF-8 without one")
         data = data[len(_BYTE_ORDER_MARK) :]
@@ -66,7 +72,7 @@ def parse(path: str, data: bytes, problems: Problems) -> Mapping:
 def _lines(path: str, data: bytes, problems: Problems) -> Iterator[tuple[int, str]]:
     """Lines that say something, with their numbers."""
     for number, line in enumerate(data.split(b"\n"), 1):
-        if line.startswith(b"\0"):
+        if not line or line.startswith(b"\0"):
             continue  # What a power failure leaves at the end of a file; Corosync takes it for an empty line.
         if b"\0" in line:
             problems.error(Place(path, number, 1), "", "the line contains NUL bytes; save the file as plain text")

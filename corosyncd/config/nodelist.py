@@ -14,6 +14,7 @@ from corosyncd.config.document import Document, NodeEntry
 from corosyncd.config.problems import RingNode
 from corosyncd.config.reader import quoted
 from corosyncd.config.schema import DEFAULT_PORT
+from corosyncd.config.typos import address_fault
 from corosyncd.icmap.values import uint32
 
 HIGH_BIT = 1 << 31
@@ -57,7 +58,7 @@ def ring_nodes(document: Document, lookup: Lookup) -> list[RingNode]:
     _check_names(document)
     for each in links:
         _check_families(document, found, each)
-    _check_loopback(document, found, link)
+        _check_loopback(document, [node for node in found if each in node.links], each)
     return found
 
 
@@ -111,6 +112,8 @@ def _resolve(document: Document, entry: NodeEntry, link: int, lookup: Lookup) ->
     """The numeric address of a node on a link; None where it is refused."""
     key = f"nodelist.node.{entry.position}.ring{link}_addr"
     written = entry.addresses[link]
+    if fault := address_fault(written.text):
+        fault = f"{quoted(written.text)} {fault}"
     try:
         resolved = lookup(written.text) if written.text else None
     except TimeoutError:
@@ -118,10 +121,10 @@ def _resolve(document: Document, entry: NodeEntry, link: int, lookup: Lookup) ->
             f"no name server has answered for {quoted(written.text)}; correct name resolution, or give the numeric address, here"
             " or in /etc/hosts"
         )
-        document.error(key, message, _RESOLVABLE)
+        document.error(key, fault or message, _RESOLVABLE)
         return None
     if resolved is None:
-        document.error(key, _unresolved(document, written.text), _RESOLVABLE)
+        document.error(key, fault or _unresolved(document, written.text), _RESOLVABLE)
         return None
     numeric = ip_address(resolved.partition("%")[0])
     if numeric.is_link_local and numeric.version == 6 and "%" not in resolved:
@@ -132,6 +135,8 @@ def _resolve(document: Document, entry: NodeEntry, link: int, lookup: Lookup) ->
         message = f"{resolved} is not the address of a node; give the address that the node has on this network"
         document.error(key, message, "a unicast address")
         return None
+    if fault:  # Corosync starts with it.
+        document.warning(key, fault, found=written.text)
     return resolved
 
 
@@ -186,13 +191,13 @@ def _is_new_id(document: Document, node: RingNode, ids: dict[int, NodeEntry], en
 
 def _check_loopback(document: Document, nodes: list[RingNode], link: int) -> None:
     """Warn of a node with a loopback address among others: no other host reaches it, and it reaches no other host."""
-    loopback = [node for node in nodes if ip_address(node.address.partition("%")[0]).is_loopback]
+    loopback = [node for node in nodes if ip_address(node.links[link].partition("%")[0]).is_loopback]
     if len(loopback) == len(nodes):
         return
     for node in loopback:
         written = document.nodes[node.position].addresses[link]
         message = (
-            f"{quoted(written.text)} resolves to {node.address}, a loopback address, so this host and the other nodes cannot"
+            f"{quoted(written.text)} resolves to {node.links[link]}, a loopback address, so this host and the other nodes cannot"
             " reach each other; give the node's address on the network, or take its name out of the 127... lines of /etc/hosts"
         )
         document.warning(f"nodelist.node.{node.position}.ring{link}_addr", message, found=written.text)

@@ -48,7 +48,8 @@ class Problem:
     def __str__(self) -> str:
         """``file:line:column: key: message``."""
         place = str(Place(self.file, self.line, self.column))
-        return f"{place}: {self.key}: {self.message}" if self.key else f"{place}: {self.message}"
+        line = f"{place}: {self.key}: {self.message}" if self.key else f"{place}: {self.message}"
+        return "".join(letter if letter.isprintable() else ascii(letter)[1:-1] for letter in line)
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,6 +108,8 @@ class Problems:
         self.strict = strict
         self.corosync_confs: set[str] = set()
         """Files in the format of corosync.conf: what Corosync 3.1 starts with is no error there."""
+        self.invisible: dict[tuple[str, int], str] = {}
+        """The first invisible character of each line that has one, by file and line number."""
         self.errors: list[Problem] = []
         self.warnings: list[Problem] = []
         self._uncounted = {"errors": 0, "warnings": 0}
@@ -129,6 +132,11 @@ class Problems:
         if upstream_accepts and not self.strict and place.file in self.corosync_confs:
             self.warning(place, key, message, found=found, allowed=allowed)
         elif len(self.errors) < MAXIMUM_PROBLEMS:
+            # YAML often notices a mistake only on the following line.
+            for line in (place.line,) if key else (place.line - 1, place.line):
+                character = self.invisible.get((place.file, line), "")
+                if character not in message:
+                    message += f" (line {line} contains the invisible character {character})"
             self.errors.append(Problem(*place, key, found, allowed, message, status))
         else:
             self._uncounted["errors"] += 1
@@ -139,6 +147,11 @@ class Problems:
             self.warnings.append(Problem(*place, key, found, allowed, message, 0))
         else:
             self._uncounted["warnings"] += 1
+
+    @property
+    def overflowing(self) -> bool:
+        """Whether there are too many problems to report each."""
+        return any(self._uncounted.values())
 
     def refused(self, key: str) -> bool:
         """Whether there is an error of this key: then what follows from it is not reported."""

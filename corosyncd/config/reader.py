@@ -14,6 +14,7 @@ from corosyncd.config.kinds import Kind
 from corosyncd.config.problems import STATUS_CONFIGURATION, STATUS_LOGGING, Place, Problems
 from corosyncd.config.schema import LISTS, SECTIONS, String, names
 from corosyncd.config.tree import Mapping, Node, Scalar, Sequence
+from corosyncd.config.typos import describe
 from corosyncd.icmap.config_map import MAXIMUM_NAME_LENGTH, is_valid_name
 from corosyncd.icmap.values import Value, integer_of
 
@@ -217,7 +218,10 @@ class Reader:
 
     def _nearest(self, key: Scalar, path: str, known: Iterable[str]) -> tuple[str, str]:
         """The key's whole name, and the known one that it resembles most; "" where it resembles none."""
-        near = difflib.get_close_matches(key.text, list(known), n=1)
+        if self.problems.overflowing:
+            # The search is slow, and now matters only for the misspellings that are errors.
+            known = known if path.startswith("quorum") else [name for name in known if name in _DECISIVE]
+        near = difflib.get_close_matches(key.text[:MAXIMUM_NAME_LENGTH], list(known), n=1)
         return f"{path}.{key.text}" if path else key.text, near[0] if near else ""
 
     def doubt(self, key: Scalar, name: str, message: str, allowed: str = "", *, wrong: bool = False) -> None:
@@ -254,5 +258,5 @@ def _holds_values(node: Node) -> bool:
 
 def quoted(found: str) -> str:
     """What the user wrote, for a message: in quotes, made printable and cut."""
-    printable = "".join(letter if letter.isprintable() else "?" for letter in found[:80])
+    printable = "".join(letter if letter.isprintable() else f"<{describe(letter)}>" for letter in found[:80])
     return f'"{printable}"' if printable else "nothing"

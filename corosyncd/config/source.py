@@ -6,7 +6,7 @@ import os
 import re
 from typing import Final
 
-from corosyncd.config import conf_file
+from corosyncd.config import conf_file, typos
 from corosyncd.config.problems import Place, Problems
 from corosyncd.config.tree import Mapping
 
@@ -48,6 +48,10 @@ def read(path: str, problems: Problems) -> Mapping:
     if len(data) > MAXIMUM_FILE_SIZE:
         problems.error(Place(path), "", f"the file is larger than {MAXIMUM_FILE_SIZE} bytes; is it a configuration?")
         return nothing
+    for place, character in typos.invisible_characters(path, data):
+        if (path, place.line) not in problems.invisible:
+            problems.invisible[path, place.line] = character
+            problems.warning(place, "", f"the line contains the invisible character {character}; retype it")
     if is_corosync_conf(path, data):
         problems.corosync_confs.add(path)
         return conf_file.parse(path, data, problems)

@@ -6,6 +6,10 @@ from dataclasses import dataclass
 
 from corosyncd.config.problems import Place
 
+MAXIMUM_ENTRIES = 25_000
+"""Values and sections in one file; 384 nodes with every key need fewer than 5,000."""
+TOO_MANY_ENTRIES = f"the file has more than {MAXIMUM_ENTRIES} entries; is it a configuration?"
+
 
 @dataclass(frozen=True, slots=True)
 class Scalar:

@@ -13,9 +13,12 @@ from typing import Any
 import yaml
 
 from corosyncd.config.problems import Place, Problems
-from corosyncd.config.tree import Mapping, Node, Scalar, Sequence
+from corosyncd.config.tree import MAXIMUM_ENTRIES, TOO_MANY_ENTRIES, Mapping, Node, Scalar, Sequence
 
 MAXIMUM_DEPTH = 16
+LARGE_FILE = 128 << 10
+"""Characters. Larger files go to libyaml, which is much faster than the Python parser but explains errors less well."""
+_BLANKS = re.compile(r"[ \t]*")
 
 # A line that opens a section of corosync.conf, and one that closes it. YAML may contain either; a file that is not YAML and
 # has both is one.
@@ -30,6 +33,34 @@ class _Refused(Exception):
         super().__init__(message)
         self.place = place
         self.message = message
+
+
+class _Loader(yaml.BaseLoader):
+    """Accepts tabs where YAML allows them, which is everywhere except in indentation. PyYAML's scanner knows only spaces."""
+
+    def scan_to_next_token(self) -> None:
+        scanner: Any = super()
+        scanner.scan_to_next_token()
+        while self.buffer[self.pointer] == "\t":
+            mark = scanner.get_mark()
+            indentation = not self.flow_level and not self.buffer[self.pointer - self.column : self.pointer].strip()
+            self._skip_blanks()
+            if indentation and self.buffer[self.pointer] not in "#\r\n\0":
+                raise yaml.MarkedYAMLError(problem="a tab cannot indent a line, only spaces can", problem_mark=mark)
+            scanner.scan_to_next_token()
+
+    def scan_plain_spaces(self, indent: int, start_mark: Any) -> Any:
+        scanner: Any = super()
+        blanks = self._skip_blanks()
+        folded = scanner.scan_plain_spaces(indent, start_mark)
+        return [blanks] if blanks and folded == [] else folded
+
+    def _skip_blanks(self) -> str:
+        scanner: Any = super()
+        match = _BLANKS.match(self.buffer, self.pointer)
+        assert match is not None
+        scanner.forward(len(match[0]))
+        return match[0]
 
 
 def parse(path: str, data: bytes, problems: Problems) -> Mapping:
@@ -72,7 +103,9 @@ class _Builder:
     def __init__(self, path: str, text: str, problems: Problems) -> None:
         self._path = path
         self._problems = problems
-        self._events: Iterator[Any] = yaml.parse(text, Loader=yaml.BaseLoader)
+        self._entries = 0
+        loader = yaml.CBaseLoader if len(text) > LARGE_FILE and yaml.__with_libyaml__ else _Loader
+        self._events: Iterator[Any] = yaml.parse(text, Loader=loader)
 
     def document(self) -> Node:
         """The one document of the stream; an empty stream is an empty scalar."""
@@ -96,22 +129,29 @@ class _Builder:
         if event.tag not in (None, "!"):
             raise _Refused(place, f"tags ({event.tag}) are not supported; remove the tag")
         if isinstance(event, yaml.ScalarEvent):
-            return Scalar(event.value, place, event.style is None)
+            return Scalar(event.value, place, not event.style)
         if depth == MAXIMUM_DEPTH:
             raise _Refused(place, f"sections are nested deeper than {MAXIMUM_DEPTH} levels")
         if isinstance(event, yaml.SequenceStartEvent):
             return self._sequence(place, depth + 1)
         return self._mapping(place, depth + 1)
 
+    def _count_entry(self) -> None:
+        self._entries += 1
+        if self._entries > MAXIMUM_ENTRIES:
+            raise _Refused(Place(self._path), TOO_MANY_ENTRIES)
+
     def _sequence(self, place: Place, depth: int) -> Sequence:
         items = []
         while not isinstance(event := next(self._events), yaml.SequenceEndEvent):
+            self._count_entry()
             items.append(self._node(event, depth))
         return Sequence(items, place)
 
     def _mapping(self, place: Place, depth: int) -> Mapping:
         entries: dict[str, tuple[Scalar, Node]] = {}
         while not isinstance(event := next(self._events), yaml.MappingEndEvent):
+            self._count_entry()
             key = self._node(event, depth)
             node = self._node(next(self._events), depth)
             if not isinstance(key, Scalar):

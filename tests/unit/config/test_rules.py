@@ -350,6 +350,7 @@ def test_settings_hold_the_defaults(tmp_path: Path) -> None:
         "quorum_provider": "corosync_votequorum",
         "transport": "udpu",
         "port": 5405,
+        "ip_dscp": 0,
         "ip_version": "ipv6-4",
         "totem": {"block_unlisted_ips": 1, "cancel_token_hold_on_retransmit": 0, "fast_failover": 1},
         "node_count": 2,

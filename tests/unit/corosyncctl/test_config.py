@@ -247,13 +247,13 @@ def test_what_cannot_be_carried_over_is_told(tmp_path: Path) -> None:
 
 def test_a_new_cluster_is_complete_and_good(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     file, secret = tmp_path / "new" / "corosync.yaml", tmp_path / "new" / "authkey"
-    nodes = ("node1=127.0.0.1,::1", "node2=127.0.0.2,::2", "node3=127.0.0.3,::3")
+    nodes = ("node1=127.0.0.1,fd00::1", "node2=127.0.0.2,fd00::2", "node3=127.0.0.3,fd00::3")
     assert run("new", *nodes, "-o", file, "-k", secret, "--name", "example") == 0
     assert (secret.stat().st_mode & 0o777, len(secret.read_bytes())) == (0o400, 256)
     loaded = load_text(tmp_path, file.read_text())
     assert errors(loaded) + warnings(loaded) == []
     assert loaded.settings["knet"]["cipher"] == "aes256"
-    assert [node.links for node in loaded.nodes] == [{0: f"127.0.0.{n}", 1: f"::{n}"} for n in (1, 2, 3)]
+    assert [node.links for node in loaded.nodes] == [{0: f"127.0.0.{n}", 1: f"fd00::{n}"} for n in (1, 2, 3)]
     assert "two_node" not in file.read_text()
     assert "keep it secret" in capsys.readouterr().out
 
