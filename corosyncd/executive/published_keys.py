@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping
 
 from corosyncd.executive.engine_state import EngineState
 from corosyncd.icmap.runtime_keys import Keys
-from corosyncd.icmap.values import counter32, text, uint16, uint32, uint64
+from corosyncd.icmap.values import Value, counter32, text, uint16, uint32, uint64
 
 COUNTER_PERIOD = 1.0
 """Seconds between two publications of the engines' counters, which are never published per message."""
@@ -21,9 +21,19 @@ class Members:
     """Every node that was ever a member since the start."""
 
     def __init__(self, addresses: Mapping[int, str]) -> None:
-        """``addresses``: node id to its printable addresses (one a link), as the configuration names them."""
-        self._addresses = addresses
+        """``addresses``: each node's address on link 0, until ``set_links`` is called."""
+        self._links: Mapping[int, Mapping[int, str]] = {node: {0: address} for node, address in addresses.items()}
         self._join_counts: Counter[int] = Counter()
+
+    def set_links(self, links: Mapping[int, Mapping[int, str]]) -> Keys:
+        """Use these addresses, by node id and link number; return the updated keys of nodes that have been members."""
+        self._links = links
+        return [self._address_key(node) for node in self._join_counts if node in links]
+
+    def _address_key(self, node: int) -> tuple[str, Value]:
+        # As upstream does, show a link-local address without its interface.
+        links = (f"r({link}) ip({address.partition('%')[0]}) " for link, address in self._links.get(node, {0: ""}).items())
+        return f"runtime.members.{node}.ip", text("".join(links))
 
     def joined(self, nodes: Iterable[int]) -> Keys:
         """The keys of the nodes that a regular configuration lists as joined."""
@@ -32,8 +42,7 @@ class Members:
             self._join_counts[node] += 1
             prefix = f"runtime.members.{node}"
             keys += [
-                # A link-local address stands there without its interface, as with upstream.
-                (f"{prefix}.ip", text(f"r(0) ip({self._addresses.get(node, '').partition('%')[0]}) ")),
+                self._address_key(node),
                 (f"{prefix}.join_count", counter32(self._join_counts[node])),
                 (f"{prefix}.status", text("joined")),
             ]

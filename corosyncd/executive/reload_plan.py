@@ -13,15 +13,23 @@ from typing import Final, NamedTuple
 from corosyncd.config.problems import Outcome
 from corosyncd.config.schema import DEFAULT_PORT, setting_of
 from corosyncd.config.setting import OnReload
+from corosyncd.engines.mon.engine import PERIOD_MS
 from corosyncd.engines.votequorum import configuration as votequorum
+from corosyncd.engines.wd.watchdog_timer import DEFAULT_TIMEOUT
 from corosyncd.icmap.runtime_keys import FILE_RESOURCES
-from corosyncd.icmap.values import Value, integer_of, text_of
+from corosyncd.icmap.values import Value, integer_of, text_of, uint32, uint64
 from corosyncd.totem.node_list import contradictions
 
 PRUNED: Final = ("logging.", "totem.", "nodelist.", "quorum.", "uidgid.config.", "nozzle.", "system.")
 """Keys under these prefixes are deleted when the new file lacks them."""
 SUMMARY_LENGTH: Final = 400
 """Characters of a summary's list of keys; a log line holds 512 bytes."""
+_RESOURCE_DEFAULTS: Final = {
+    "resources.watchdog_timeout": uint32(DEFAULT_TIMEOUT),
+    "resources.system.memory_used.poll_period": uint64(PERIOD_MS),
+    "resources.system.load_15min.poll_period": uint64(PERIOD_MS),
+}
+"""The engines would keep the last value of a deleted key, so removing one of these from the file resets it."""
 _ADDRESS: Final = re.compile(r"nodelist\.node\.\d+\.ring(\d)_addr")
 _PORT: Final = re.compile(r"totem\.interface\.(\d)\.mcastport")
 
@@ -61,6 +69,7 @@ class Plan(NamedTuple):
 def plan(current: Mapping[str, Value], wanted: Mapping[str, Value]) -> Plan:
     """Compare the running map with the keys of a file that has no ``refusals``."""
     from_file = text_of(current.get(FILE_RESOURCES)).split()
+    wanted = {name: value for name, value in _RESOURCE_DEFAULTS.items() if name in from_file} | dict(wanted)
     gone = [name for name in current if name not in wanted and (name.startswith(PRUNED) or name in from_file)]
     differing = [name for name, value in wanted.items() if current.get(name) != value]
     staying_links = _links(current) & _links(wanted)

@@ -27,8 +27,11 @@ OWN_SUBSYSTEM = "MAIN"
 class Sink:
     """Applies settings, filters, and hands lines to the targets. Reads no socket itself."""
 
-    def __init__(self, settings: Settings, write_stderr: Callable[[list[str]], object], syslog: Syslog) -> None:
-        """Files are opened as the settings name them."""
+    def __init__(
+        self, settings: Settings, write_stderr: Callable[[list[str]], object], syslog: Syslog, journal: bool = False
+    ) -> None:
+        """Files are opened as the settings name them. ``journal``: stderr leads to systemd's journal, as syslog does."""
+        self._journal = journal
         self._write_stderr = write_stderr
         self._syslog = syslog
         self._files: dict[str, LogFile] = {}
@@ -76,9 +79,13 @@ class Sink:
             record = record._replace(where=compiled_call_sites().get(record.event))
         if self._recorder is not None and record.priority <= settings.recorded:
             self._recorder.take(record)
+        to_stderr = settings.to_stderr and record.priority <= own.file_threshold()
+        if self._journal:
+            # No line appears twice, and 'systemctl status' shows errors even if the log goes only to a file.
+            to_stderr = not settings.to_syslog and (to_stderr or record.priority <= Priority.ERROR)
+        if to_stderr:
+            self._write_stderr(self._render(record, Target.STDERR))
         if record.priority <= own.file_threshold():
-            if settings.to_stderr:
-                self._write_stderr(self._render(record, Target.STDERR))
             file = self._files.get(own.logfile) if own.to_logfile else None
             if file is not None:
                 file.write(self._render(record, Target.FILE))
@@ -100,9 +107,18 @@ class Sink:
             self.write(Record(os.getpid(), time.time(), OWN_SUBSYSTEM, Priority.ERROR, one_line(fault)))
 
 
+def _stderr_is_journal() -> bool:
+    """Source: systemd.exec(5), JOURNAL_STREAM."""
+    try:
+        status = os.fstat(STDERR)
+    except OSError:
+        return False
+    return os.environ.get("JOURNAL_STREAM") == f"{status.st_dev}:{status.st_ino}"
+
+
 def main(descriptor: int) -> None:
     """Serve the socket until its other end is closed and everything is written. The first message brings the settings."""
-    sink = Sink(Settings(), partial(write_lines, STDERR), Syslog())
+    sink = Sink(Settings(), partial(write_lines, STDERR), Syslog(), _stderr_is_journal())
     with socket.socket(fileno=descriptor) as sock:
         sock.setblocking(True)
         while True:

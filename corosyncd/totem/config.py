@@ -16,6 +16,11 @@ MINIMUM_NETMTU: Final = 256
 MAXIMUM_NETMTU: Final = 65536
 MAXIMUM_WINDOW: Final = 2048
 """Frames: the members' queues hold 16384, half of them new ones, and what is sent stays there for up to three rotations."""
+MAXIMUM_MERGE: Final = 10_000
+"""Milliseconds. Idle rings find each other no sooner than this."""
+MAXIMUM_MISS_COUNT: Final = 1000
+SEND_JOIN_PERIODS: Final = 4
+"""``send_join`` may span this many ``join`` periods: a join that is delayed beyond its period is never sent."""
 LARGEST: Final = 0xFFFFFFFF
 """The keys that show the values in force have 32 bits."""
 FRAME_OVERHEAD: Final = 2 * 45
@@ -87,7 +92,17 @@ def derive(settings: Mapping[str, int], node_count: int) -> TotemConfig:
     values["hold"] = settings.get("hold", 0) or int(values["token_retransmit"] * 0.8 - 10)
     values["consensus"] = settings.get("consensus", 0) or int(1.2 * token)
     _check(values, bool(retransmit))
-    return _parameters(values)
+    return _parameters(values | _usable(values))
+
+
+def _usable(values: Mapping[str, int]) -> dict[str, int]:
+    """Limit the values that upstream accepts although no ring can form or last with them."""
+    return {
+        "hold": values["hold"] if values["hold"] < values["token"] else values["token"] // 5,
+        "merge": min(values["merge"], MAXIMUM_MERGE),
+        "miss_count_const": min(values["miss_count_const"], MAXIMUM_MISS_COUNT),
+        "send_join": min(values["send_join"], SEND_JOIN_PERIODS * values["join"]),
+    }
 
 
 def _setting(settings: Mapping[str, int], name: str, default: int) -> int:

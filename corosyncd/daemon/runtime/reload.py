@@ -109,7 +109,7 @@ class Reload:
         owner = self.executive.keys
         keys = transports.settings_in_force(self.transport, self.ring.config.published) | _file_keys(self.outcome)
         owner.remove([name for name, _ in owner.space.items("runtime.config.") if name not in keys])
-        owner.publish(keys.items())
+        owner.publish([*keys.items(), *self.executive.members.set_links(self.outcome.links)])
 
     def _done(self, task: asyncio.Task[None]) -> None:
         self._tasks.discard(task)
