@@ -16,8 +16,8 @@ MINIMUM_NETMTU: Final = 256
 MAXIMUM_NETMTU: Final = 65536
 MAXIMUM_WINDOW: Final = 2048
 """Frames: the members' queues hold 16384, half of them new ones, and what is sent stays there for up to three rotations."""
-MAXIMUM_MERGE: Final = 10_000
-"""Milliseconds. Idle rings find each other no sooner than this."""
+MAXIMUM_PAUSE: Final = 10_000
+"""Milliseconds for which a node may hold the token, wait to retransmit it, or refrain from looking for other rings."""
 MAXIMUM_MISS_COUNT: Final = 1000
 SEND_JOIN_PERIODS: Final = 4
 """``send_join`` may span this many ``join`` periods: a join that is delayed beyond its period is never sent."""
@@ -98,8 +98,9 @@ def derive(settings: Mapping[str, int], node_count: int) -> TotemConfig:
 def _usable(values: Mapping[str, int]) -> dict[str, int]:
     """Limit the values that upstream accepts although no ring can form or last with them."""
     return {
-        "hold": values["hold"] if values["hold"] < values["token"] else values["token"] // 5,
-        "merge": min(values["merge"], MAXIMUM_MERGE),
+        "hold": min(values["hold"] if values["hold"] < values["token"] else values["token"] // 5, MAXIMUM_PAUSE),
+        "merge": min(values["merge"], MAXIMUM_PAUSE),
+        "token_retransmit": min(values["token_retransmit"], MAXIMUM_PAUSE),
         "miss_count_const": min(values["miss_count_const"], MAXIMUM_MISS_COUNT),
         "send_join": min(values["send_join"], SEND_JOIN_PERIODS * values["join"]),
     }

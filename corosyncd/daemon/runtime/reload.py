@@ -31,7 +31,7 @@ _RELOADED_SETTINGS: Final = ("totem", "knet", "node_count", "ip_dscp")
 _FLAGS: Final = {"yes": 1, "no": 0}
 
 
-def _file_keys(outcome: Outcome) -> dict[str, Value]:
+def file_keys(outcome: Outcome) -> dict[str, Value]:
     """Return the keys that record what host names resolved to, and which resources the file configured."""
     written = dict(outcome.keys)
     keys = {
@@ -107,7 +107,7 @@ class Reload:
     def publish(self) -> None:
         """Update ``runtime.config.`` and the members' addresses from the running ring and transport."""
         owner = self.executive.keys
-        keys = transports.settings_in_force(self.transport, self.ring.config.published) | _file_keys(self.outcome)
+        keys = transports.settings_in_force(self.transport, self.ring.config.published) | file_keys(self.outcome)
         owner.remove([name for name, _ in owner.space.items("runtime.config.") if name not in keys])
         owner.publish([*keys.items(), *self.executive.members.set_links(self.outcome.links)])
 
