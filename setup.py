@@ -17,8 +17,7 @@ from setuptools.command.build_ext import build_ext
 # Engine, and an interpreted class cannot derive from a compiled one.
 HOT = {
     # Receive the token and frames, put messages in order, pack the next ones.
-    "corosyncd/totem": "assembly config delivery effects operational ordering packing port_watch ring sequence state "
-    "statistics timers wire",
+    "corosyncd/totem": "assembly config delivery effects operational ordering packing ring sequence state statistics timers wire",
     # Packets, encryption, sockets.
     "corosyncd/knet": "assembly compression crypto host knet link packets",
     "corosyncd/transport": "datagrams knet udp udpu",

@@ -129,7 +129,7 @@ class Node:
         return self.wait_end()
 
     def kill(self) -> int:
-        """SIGKILL to the executive, and the others end with it: to the cluster as if the machine had lost power."""
+        """SIGKILL to the executive, and the others exit with it; the fork server sends the exit notice."""
         self.signal(signal.SIGKILL)
         return self.wait_end()
 

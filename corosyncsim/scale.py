@@ -22,6 +22,8 @@ from corosyncsim.model.kernel import Kernel
 
 SYNCHRONISED_SERVICES: Final = 4
 """Rounds of barriers behind each configuration: votequorum, cmap, cpg and quorum's place in them."""
+EXIT_NOTICE_DELAY: Final = 0.05
+"""Seconds assumed from the death of an executive until its engines are reaped."""
 WIRE_DELAY: Final = 50e-6
 """Seconds from one host's socket to another's, beside the costs below: cards and a switch."""
 WIRE_RATE: Final = 10e9 / 8
@@ -96,8 +98,6 @@ class Host:
         self.ring = Ring(node_id, parameters, 0, world.kernel.now)
         self.alive = False
         self.lost = False
-        self.refuses = False
-        """The process is gone, but not the host: it answers "port unreachable"."""
         self.configuration: Configuration | None = None
         self.configurations = 0
         """Regular ones, with members beside this node."""
@@ -109,7 +109,6 @@ class Host:
         self._world = world
         self._data: deque[tuple[bytes, int]] = deque()
         self._tokens: deque[bytes] = deque()
-        self._refused: deque[int] = deque()
         self._busy = False
         self._armed = float("inf")
         self._owed = 0.0
@@ -136,16 +135,14 @@ class Host:
         self._owed += count * self._world.costs.hand_over
 
     def fail(self, *, host_too: bool) -> None:
-        """The process ends; with its host nobody is left to refuse what is still sent there."""
+        """The process ends; its exit notice follows unless the host has failed too."""
         self.alive = False
         self.lost = True
-        self.refuses = not host_too
+        if not host_too and (notice := self.ring.exit_notice()):
+            self._world.kernel.after(EXIT_NOTICE_DELAY, self._announce_exit, notice)
 
-    def peer_port_refused(self, node_id: int) -> None:
-        """The answer to a datagram for a node whose process is gone."""
-        if self.alive:
-            self._refused.append(node_id)
-            self._wake()
+    def _announce_exit(self, notice: bytes) -> None:
+        self._send([notice], 0, b"", 0.0)
 
     def arrive(self, buffer: bytes, segment_size: int, token: bool) -> None:
         """A datagram or a train is in the socket."""
@@ -168,11 +165,7 @@ class Host:
         costs = self._world.costs
         if not self.alive:
             return
-        if self._refused:
-            node_id = self._refused.popleft()
-            self.ring.peer_port_refused(node_id, node_id, now)
-            self._finish(costs.receive_call)
-        elif self._data:
+        if self._data:
             buffer, segment_size = self._data.popleft()
             frames = -(-len(buffer) // segment_size) if segment_size else 1
             self.ring.receive(buffer, segment_size, now)
@@ -313,10 +306,7 @@ class World:
             return
         source.card_free_at = max(source.card_free_at, self.kernel.now + spent * MICROSECOND) + len(buffer) / WIRE_RATE
         arrival, host = source.card_free_at + WIRE_DELAY, self.hosts[peer]
-        if host.refuses:
-            self.kernel.at(arrival + WIRE_DELAY, source.peer_port_refused, peer)
-        else:
-            self.kernel.at(arrival, host.arrive, buffer, segment_size, token)
+        self.kernel.at(arrival, host.arrive, buffer, segment_size, token)
 
     def power_on(self, within: float) -> None:
         """Every node starts at a moment of its own within so many seconds."""

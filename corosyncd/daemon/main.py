@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gc
+import os
 import signal
 import sys
 
@@ -19,6 +20,11 @@ def main(arguments: list[str] | None = None) -> int:
     if words == ["-v"]:  # pcs and crmsh ask often, and nothing has to be loaded for the answer.
         sys.stdout.write(version_text())
         return 0
+    if words == ["--announce-exit"]:
+        from corosyncd.daemon.announce_exit import DEFAULT_PID_FILE, announce_exit
+
+        if os.path.exists(DEFAULT_PID_FILE):  # Reading the configuration would delay the failover.
+            return announce_exit(DEFAULT_PID_FILE)
     from corosyncd.daemon.system import process
     from corosyncd.extras import needs
 

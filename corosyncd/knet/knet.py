@@ -38,6 +38,9 @@ TICK: Final = 0.2
 """Seconds between two looks at the links: pings leave, and silence is noticed, on a tick."""
 COUNTER_PING: Final = 8191
 """Every so many messages an extra ping tells the counter to hosts that get none of them."""
+EXIT_SEQUENCE: Final = 0xC000
+"""Sequence number of an exit notice, which is sealed long before it is sent."""
+EXIT_COPIES: Final = 3
 LINKS: Final = 8
 ETHERNET_MTU: Final = 1500
 TARGET: Final = 9
@@ -197,6 +200,16 @@ class Knet:
                 for link in host.carriers:
                     self._put(link, "tx_data", packets)
 
+    def exit_packets(self, frame: bytes, link: int) -> list[bytes]:
+        """Sealed packets that deliver a short frame at any later time, whatever the sequence number is by then.
+
+        A counter ping first moves the receiver's duplicate filter half a cycle away from EXIT_SEQUENCE.
+        """
+        node_id = self.config.node_id
+        ping = PING.pack(VERSION, PacketType.PING, node_id, link, bytes(TIME.size), EXIT_SEQUENCE ^ 0x8000, False)
+        packets = [ping, *fragments(frame, EXIT_SEQUENCE, node_id, payload=len(frame), to_all=True) * EXIT_COPIES]
+        return self._crypto.seal(packets) if self._crypto else packets
+
     def _fragments(self, message: bytes, *, to_all: bool) -> list[bytes]:
         self._sequence = self._sequence % 0xFFFF + 1
         if self._sequence % COUNTER_PING == 0:
@@ -280,14 +293,16 @@ class Knet:
             self._foreign(host.node_id, address)
             return None
         link.count("rx_data", packets)
-        link.refused_at = inf  # its port is open after all
-        if not host.carriers:
+        sequence, compression, count, channel = read_data(packets[0])
+        exiting = sequence == EXIT_SEQUENCE and count == 1  # An exit notice may arrive after its sender's links went down.
+        if not exiting:
+            link.refused_at = inf  # its port is open after all
+        if not host.carriers and not exiting:
             # Only for a host that is out of reach: a link that loses packets would else come up again with the next message, and
             # take the traffic away from a good one.
             if not link.fast_up():
                 return None
             self._up(host, link, now)
-        sequence, compression, count, channel = read_data(packets[0])
         if not sequence or channel:
             return None
         message = host.assembly.add(sequence, count, packets)
@@ -352,7 +367,7 @@ class Knet:
                 for link in host.links.values():
                     if link.silent(now):
                         self._down(host, link, now)
-                    if now >= link.ping_at:
+                    if now >= link.ping_at or (link.connected and link.refused_at < inf):
                         link.ping_at = now + link.config.ping_interval
                         self._ping(link, now, timed=True)
         for link in self._links:
@@ -373,14 +388,15 @@ class Knet:
         self._measure()
 
     def port_refused(self, number: int, address: str, now: float, *, by_host: bool = True) -> None:
-        """That address has a closed port. A host that says so itself, and is refused on every link, has no daemon any more.
+        """An ICMP error for that address: its link goes down unless a ping is answered soon.
 
-        A firewall or router on the way (not ``by_host``) proves nothing about the daemon: only its link goes down.
+        ``by_host``: the host itself reported a closed port. That is counted, but proves nothing about its daemon.
         """
         for host in self.hosts.values():
             link = host.links.get(number)
             if link is None or link.address != address or not link.connected:
                 continue
+            link.port_closed = by_host
             connected = [each for each in host.links.values() if each.connected]
             if link.refused_at == inf:
                 link.refused_at = now
@@ -401,7 +417,8 @@ class Knet:
         link.down(now)
         host.choose_carriers(self.config.mode)
         self._measure()
-        cause = "its port is closed" if link.refused_at < inf else f"no answer for {silence:.1f} s"
+        refusal = "its port is closed" if link.port_closed else "the network reports it unreachable"
+        cause = refusal if link.refused_at < inf else f"no answer for {silence:.1f} s"
         left = "its other links carry on" if host.carriers else "the node is out of reach: check it, its network, and firewalls"
         name = self._name(host.node_id)
         self.notices.append(Notice("warning", "", f"link {link.number} to {name} ({link.address}) is down: {cause}; {left}"))

@@ -14,7 +14,7 @@ from corosyncd.knet.path_mtu import PathMtu
 TOLERANCE: Final = 10
 """How many times the configured timeout a new link may stay silent; it falls by 1 a second."""
 REFUSED: Final = 0.5
-"""Seconds that a refused link goes on: the ring wants several refusals before it gives a node up (fast failover)."""
+"""Seconds after an ICMP error in which an answered ping keeps the link up: a firewall may reject briefly while it reloads."""
 NO_LATENCY: Final = 0xFFFFFFFF
 
 KINDS: Final = ("data", "ping", "pong", "pmtu")
@@ -39,8 +39,10 @@ class Link:
         self.path = path
         self.connected = False
         self.refused_at = inf
-        """When the host first said that the port is closed; infinite if anything has come since."""
+        """When the first ICMP error arrived; infinite if anything has come since."""
         self.ping_at = now
+        self.port_closed = False
+        """Whether the last ICMP error was "port unreachable" from the host itself."""
         self.pongs = 0
         """Answers since the link was last down."""
         self.seen_at = 0.0

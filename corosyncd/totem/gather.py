@@ -43,7 +43,6 @@ def enter_gather(state: RingState, reason: GatherReason, now: float) -> None:
     state.membership.restart()
     exclusion.fail_unreachable(state, now)
     state.diagnostics.lacking.clear()
-    state.port_watch.gather(state.membership.suspected(), now)
     timers = state.timers
     timers.stop_ring()
     timers.consensus = now + state.config.consensus
@@ -118,6 +117,8 @@ def _join(state: RingState, frame: bytes, swapped: bool, now: float) -> MembJoin
         return None
     told = wire.decode_memb_join(frame, swapped)
     state.statistics.memb_join_rx += 1
+    if wire.is_exit_notice(told):
+        return told if _accept_exit_notice(state, told) else None
     if state.drop_joins:
         state.statistics.drop(Reason.STALE_JOIN)
         return None
@@ -134,6 +135,21 @@ def _join(state: RingState, frame: bytes, swapped: bool, now: float) -> MembJoin
     return join if exclusion.observe(state, join, now) else None
 
 
+def _accept_exit_notice(state: RingState, notice: MembJoin) -> bool:
+    """Fast failover: whether the notice is about a current member. Unlike other joins, it stays true across a pause."""
+    node, membership = notice.system_from, state.membership
+    current = node in membership.members and node != state.node_id and notice.ring_seq >= state.queue.ring_id.sequence
+    well_formed = not notice.proc and notice.failed == (node,) and state.node_list.source in (0, node)
+    if not (state.config.fast_failover and current and well_formed):
+        state.statistics.drop(Reason.JOIN_IGNORED)
+        return False
+    if node not in membership.exited:
+        membership.exited.add(node)
+        state.statistics.early_suspicions += 1
+        state.effects.logger.notice("peer_exited", node=node)
+    return True
+
+
 def join_operational(state: RingState, frame: bytes, swapped: bool, now: float) -> None:
     """Gather with the sender, unless the join is late or has this node in its failed set."""
     join = _join(state, frame, swapped, now)
@@ -143,8 +159,6 @@ def join_operational(state: RingState, frame: bytes, swapped: bool, now: float) 
     known = join.system_from in membership.members
     # A leave of a node that is not a member changes nothing; a member's join from before this ring is late.
     stale = join.ring_seq < state.ring_id.sequence if known else not join.nodeid
-    if state.node_id in join.failed:
-        state.port_watch.note_failed((node for node in membership.members if node in join.proc and node not in join.failed), now)
     if state.node_id in join.failed or stale:
         state.statistics.drop(Reason.JOIN_IGNORED)
         return

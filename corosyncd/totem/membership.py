@@ -40,8 +40,6 @@ class GatherReason(IntEnum):
     JOIN_COMMIT = 13
     JOIN_RECOVERY = 14
     INTERFACE_CHANGE = 15
-    PORT_REFUSED = 16
-    """Not in upstream: see ``fast_failover``."""
     STANDSTILL = 17
     """Not in upstream: see ``operational``."""
     FORGED_FRAME = 18
@@ -71,6 +69,8 @@ class Membership:
     consensus: set[int] = field(default_factory=set)
     failed_to_receive: bool = False
     left_on_purpose: set[int] = field(default_factory=set)
+    exited: set[int] = field(default_factory=set)
+    """Members whose exit notice has arrived."""
     _doubted: dict[int, float] = field(default_factory=dict)
     """Nodes whose joins have a number that is too high to be believed, and since when."""
 
@@ -118,10 +118,6 @@ class Membership:
         failed = self.failed
         return tuple(sorted(node for node in self.proc if node not in failed))
 
-    def suspected(self) -> list[int]:
-        """The failed nodes, without those that left on purpose."""
-        return [node for node in self.failed if node not in self.left_on_purpose]
-
     def agreed(self) -> bool:
         """Whether every candidate has sent the same sets as this node."""
         return self.consensus.issuperset(self.candidates())
@@ -155,7 +151,7 @@ class Membership:
         """Process a join (§3.4): agree with it, learn from it, or neither."""
         sender = join.system_from
         proc, failed = self.proc.keys(), self.failed.keys()
-        if not join.nodeid and join.failed and join.failed[-1] in proc:
+        if not join.nodeid and join.failed and join.failed[-1] in proc and sender not in self.exited:
             self.left_on_purpose.add(join.failed[-1])
         if proc == set(join.proc) and failed == set(join.failed):
             if join.nodeid:
@@ -223,6 +219,7 @@ class Membership:
         self.consensus = set()
         self.failed_to_receive = False
         self.left_on_purpose = set()
+        self.exited = set()
 
 
 def fill_entry(token: CommitToken, mine: CommitEntry) -> CommitToken:

@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from corosyncd.totem import fast_failover
 from corosyncd.totem.commit import install
 from corosyncd.totem.events import RingId
 from corosyncd.totem.gather import enter_gather, foreign
@@ -201,7 +200,6 @@ def token(state: RingState, frame: bytes, swapped: bool, now: float) -> None:
     if frames:
         statistics.mcast_rx += len(frames)
         state.effects.multicast(frames)
-        state.port_watch.multicast_at = now
     if ordering.missing or state.diagnostics.until > now:
         _diagnose_losses(state, queue, now)
     if ordering.failed_to_receive:
@@ -215,7 +213,6 @@ def token(state: RingState, frame: bytes, swapped: bool, now: float) -> None:
     statistics.token_received(ordering.backlog_reported, now)
     if recovery is not None and recovery.complete:
         install(state, recovery, now)
-        fast_failover.start(state, now)
 
 
 def _impossible_seq(state: RingState, token: OrfToken, queue: SortQueue, now: float) -> None:
@@ -246,7 +243,6 @@ def _pass_on(state: RingState, frame: bytes, keep: bool, now: float) -> None:
     else:
         state.effects.unicast(state.target, frame)
         state.statistics.orf_token_tx += 1
-        state.port_watch.token_at = now
     state.start_token_timers(now)
     if config.heartbeat:
         timers.heartbeat = STOPPED if keep else now + config.heartbeat

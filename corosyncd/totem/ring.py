@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
 
-from corosyncd.totem import commit, fast_failover, gather, odd_node, operational
+from corosyncd.totem import commit, gather, odd_node, operational
 from corosyncd.totem.config import TotemConfig
 from corosyncd.totem.connectivity import PairStatus
 from corosyncd.totem.events import Group, Output, Queue, RingId
@@ -19,7 +19,16 @@ from corosyncd.totem.sequence import precedes
 from corosyncd.totem.state import RingState, State
 from corosyncd.totem.statistics import Statistics
 from corosyncd.totem.timers import STOPPED
-from corosyncd.totem.wire import HEADER, SIGNATURES, FrameType, MalformedFrame, Reason, header_fault
+from corosyncd.totem.wire import (
+    HEADER,
+    SIGNATURES,
+    FrameType,
+    MalformedFrame,
+    Reason,
+    encode_memb_join,
+    exit_notice,
+    header_fault,
+)
 
 __all__ = ["Ring", "State"]
 
@@ -47,7 +56,7 @@ TRANSITIONS: Final[dict[FrameType, tuple[Handler, Handler, Handler, Handler]]] =
         operational.mcast_recovery,
     ),
     FrameType.MERGE_DETECT: (
-        fast_failover.merge_detect,
+        gather.merge_detect,
         gather.merge_detect,
         gather.ignore_merge_detect,
         gather.ignore_merge_detect,
@@ -109,8 +118,6 @@ class Ring:
         misnamed = source in nodes.misnamed
         train = buffer if isinstance(buffer, bytes) else bytes(buffer)
         size = len(train)
-        if self._state.port_watch.suspects:
-            self._state.port_watch.heard(train, segment_size)
         if segment_size <= 0 or segment_size >= size:
             self._datagram(train, misnamed, now)
         else:
@@ -124,11 +131,8 @@ class Ring:
             self._end()
 
     def peer_port_refused(self, node: int, offender: int, now: float) -> None:
-        """A datagram for ``node`` was answered with "port unreachable" by the host of node ``offender`` (0: some other host)."""
-        self._begin(now)
-        if not self._silent:
-            fast_failover.port_refused(self._state, node, offender, now)
-        self._end()
+        """Count a "port unreachable" for ``node``. ICMP never changes the membership: a firewall or a forger can send it."""
+        self._state.statistics.port_refused += 1
 
     def handle_timer(self, now: float) -> None:
         """Do what is due: receive looped frames, expire timers, go on with a stopped delivery."""
@@ -186,8 +190,8 @@ class Ring:
     def resume_after_pause(self, gap: float, now: float, drain: Callable[[], None]) -> None:
         """The driver did not run for ``gap`` seconds. ``drain`` lets it ``receive`` what waits and carry out what that brings.
 
-        Do not fail peers at once: the token and consensus deadlines are extended by one retransmit interval, and earlier
-        port-unreachable errors are discarded. Joins that waited tell of a membership that is gone (§3.4): they are dropped.
+        Do not fail peers at once: the token and consensus deadlines are extended by one retransmit interval.
+        Joins that waited tell of a membership that is gone (§3.4): they are dropped.
         """
         self._now = now
         state = self._state
@@ -197,7 +201,6 @@ class Ring:
         timers.token = max(timers.token, grace)
         timers.heartbeat = max(timers.heartbeat, grace)
         timers.consensus = max(timers.consensus, grace)
-        state.port_watch.suspects.clear()
         state.standstill_since = state.blocked_since = now
         state.drop_joins = True
         state.statistics.pauses += 1
@@ -242,6 +245,13 @@ class Ring:
         state.timers.stop_all()
         state.effects.loopback.clear()
 
+    def exit_notice(self) -> bytes:
+        """The frame to send on this node's behalf if its daemon dies now; empty if there is nothing to announce."""
+        state = self._state
+        if self._silent or state.effects.muted or not state.config.fast_failover:
+            return b""
+        return encode_memb_join(exit_notice(sender=state.node_id, ring_seq=state.ring_id.sequence))
+
     def force_gather(self, now: float) -> None:
         """Form the ring anew with the same members. While one is being formed already, nothing is to do."""
         self._now = now
@@ -265,7 +275,6 @@ class Ring:
             state.timers.heartbeat = STOPPED
         if not config.token_warning:
             state.timers.warning = STOPPED
-        fast_failover.start(state, self._now)
         self.token_delay = state.token_delay
 
     def hold_token(self, until: float) -> None:
@@ -422,8 +431,6 @@ def _expire(state: RingState, now: float) -> None:
     if timers.merge <= now:
         timers.merge = STOPPED
         gather.detect_merge(state)
-    if timers.probe <= now:
-        fast_failover.expire(state, now)
     if timers.send_join <= now:
         timers.send_join = STOPPED
         gather.send_join(state)

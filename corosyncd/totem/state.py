@@ -19,7 +19,6 @@ from corosyncd.totem.membership import Membership
 from corosyncd.totem.node_list import NodeList
 from corosyncd.totem.ordering import Ordering, SortQueue
 from corosyncd.totem.packing import Packer
-from corosyncd.totem.port_watch import PortWatch
 from corosyncd.totem.recovery import Recovery
 from corosyncd.totem.statistics import Statistics
 from corosyncd.totem.timers import Timers
@@ -56,7 +55,6 @@ class RingState:
     diagnostics: Diagnostics = field(init=False)
     no_join_before: float = -inf
     """No join is sent before this time: the join of a reporter must be heard first."""
-    port_watch: PortWatch = field(default_factory=PortWatch)
     node_list: NodeList = field(init=False)
     queue: SortQueue = field(init=False)
     """The frames of the last installed ring. It does not change between the commit and the installation of the next, so what a

@@ -39,11 +39,11 @@ class Statistics:
     consensus_timeouts: int = 0
     rx_msg_dropped: int = 0
     probe_tx: int = 0
-    """Merge-detects sent to show life (see ``fast_failover``); ``memb_merge_detect_tx`` counts those of the representative."""
+    """Always 0; the key remains for existing readers."""
     port_refused: int = 0
     """Sends that a host answered with "port unreachable"."""
     early_suspicions: int = 0
-    """Members declared gone because their ports were closed."""
+    """Members removed by their exit notice."""
     pauses: int = 0
     """Times when this node was not scheduled for long."""
     time_since_token_last_received: int = 0

@@ -30,8 +30,6 @@ class Timers:
     """The executive's throttle lets the token go."""
     merge: float = STOPPED
     """The representative looks for other rings."""
-    probe: float = STOPPED
-    """A member that got nothing for a while gets a probe."""
     join: float = STOPPED
     """My join is repeated."""
     send_join: float = STOPPED
@@ -50,7 +48,7 @@ class Timers:
     def stop_ring(self) -> None:
         """Stop what only a rotating token needs."""
         self.token = self.warning = self.retransmit = self.heartbeat = STOPPED
-        self.hold = self.forward = self.merge = self.probe = STOPPED
+        self.hold = self.forward = self.merge = STOPPED
 
     def stop_gather(self) -> None:
         """Stop what only a round of joins needs."""
@@ -60,6 +58,6 @@ class Timers:
         """The next deadline."""
         # In pairs, which a compiled build compares without making objects of them.
         loss = min(min(self.token, self.warning), min(self.retransmit, self.heartbeat))
-        rest = min(min(self.hold, self.forward), min(self.merge, self.probe))
+        rest = min(min(self.hold, self.forward), self.merge)
         gather = min(min(self.join, self.send_join), min(self.consensus, self.apart))
         return min(min(loss, rest), gather)

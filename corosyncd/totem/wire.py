@@ -241,6 +241,20 @@ def memb_leave(*, sender: int, ring_seq: int, proc: tuple[int, ...], failed: tup
     return MembJoin(0, 0, 0, sender, ring_seq, proc, failed)
 
 
+EXIT_MARK: Final = 0x45
+"""In the ``encapsulated`` field of a leave, which upstream ignores: the daemon did not shut down cleanly."""
+
+
+def exit_notice(*, sender: int, ring_seq: int) -> MembJoin:
+    """A leave sent on behalf of a daemon that has died; see docs/failover.md."""
+    return MembJoin(EXIT_MARK, 0, 0, sender, ring_seq, (), (sender,))
+
+
+def is_exit_notice(join: MembJoin) -> bool:
+    """Whether the join was built by ``exit_notice``."""
+    return not join.nodeid and join.encapsulated == EXIT_MARK
+
+
 class CommitEntry(NamedTuple):
     """What one member reports of its old ring in the commit token; all zero until it has."""
 

@@ -38,6 +38,7 @@ from corosyncd.transport.datagrams import (
     trains,
     without_scope,
 )
+from corosyncd.transport.exit_notice import Route
 
 SOCKET_BUFFER: Final = 8 << 20
 """Bytes asked for in both directions, as upstream does."""
@@ -48,6 +49,8 @@ PROBE: Final = 3
 """Never cut packets, and do not go by the path MTU that the kernel remembers."""
 SO_SNDBUFFORCE: Final = 32
 SO_RCVBUFFORCE: Final = 33
+UNREACHABLE: Final = frozenset({errno.ENETUNREACH, errno.EHOSTUNREACH, errno.EHOSTDOWN, errno.ENETDOWN, errno.ENONET})
+"""ICMP errors that take a link down, besides a closed port (§7.3)."""
 
 
 class KnetTransport:
@@ -72,6 +75,7 @@ class KnetTransport:
         self._clock = clock
         self._largest_segment = LARGEST_TRAIN // 2
         self._ports = dict(ports)
+        self._addresses: dict[int, str] = {}
         self._sockets: dict[int, socket.socket] = {}
         self._links: dict[int, int] = {}
         """Link number by descriptor."""
@@ -96,6 +100,7 @@ class KnetTransport:
         except OSError as error:
             raise BindError(f"cannot open a socket for UDP {address} on link {link}: {error.strerror}") from error
         self._sockets[link] = sock
+        self._addresses[link] = address
         for wanted, forced in ((socket.SO_RCVBUF, SO_RCVBUFFORCE), (socket.SO_SNDBUF, SO_SNDBUFFORCE)):
             try:
                 sock.setsockopt(socket.SOL_SOCKET, forced, SOCKET_BUFFER)
@@ -205,7 +210,7 @@ class KnetTransport:
         return self._errors.fileno()
 
     def refusals(self) -> list[tuple[int, int]]:
-        """Read the error queues: hosts whose daemon has ended, each twice, as the ring wants to know who says so."""
+        """Read the error queues: (peer, reporting node) for each host whose port is closed on every link."""
         for descriptor, _events in self._errors.poll(0):
             self._read_errors(self._links[descriptor])
         hosts, self.knet.refused_hosts = self.knet.refused_hosts, []
@@ -222,6 +227,8 @@ class KnetTransport:
             if error.port_closed:
                 by_host = error.offender == socket.inet_pton(sock.family, without_scope(error.target))
                 self.knet.port_refused(link, address, self._clock(), by_host=by_host)
+            elif error.number in UNREACHABLE and not error.local:
+                self.knet.port_refused(link, address, self._clock(), by_host=False)
             elif error.number == errno.EMSGSIZE:
                 largest = error.information
                 if not error.local:
@@ -272,6 +279,19 @@ class KnetTransport:
             first += 1
         self.knet.send(frames[first:], target, token)
         self._flush()
+
+    def exit_routes(self, frame: bytes) -> list[Route]:
+        """How another process can send this frame to every peer, on every link."""
+        hosts = self.knet.config.hosts.values()
+        return [
+            Route(
+                self.knet.exit_packets(frame, link),
+                self._addresses[link],
+                self._ports[link],
+                [addresses[link] for addresses in hosts if link in addresses],
+            )
+            for link in self._sockets
+        ]
 
     def _flush(self) -> None:
         datagrams, self.knet.datagrams = self.knet.datagrams, []

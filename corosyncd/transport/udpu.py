@@ -37,6 +37,7 @@ from corosyncd.transport.datagrams import (
     trains,
     without_scope,
 )
+from corosyncd.transport.exit_notice import Route
 
 if TYPE_CHECKING:
     from corosyncd.knet.knet import Notice
@@ -115,6 +116,7 @@ class UdpuTransport:
         self._owners = {address: peer for peer, address in packed.items()}
         self.node_ids = frozenset(members)
         """The nodes of the node list, this one among them."""
+        self._peer_addresses = [address for peer, address in members.items() if peer != self._node_id]
         nodes = Counter(packed.values())
         self._sources = {
             socket.inet_ntop(self._family, address): peer if nodes[address] == 1 else 0 for address, peer in self._owners.items()
@@ -243,6 +245,10 @@ class UdpuTransport:
         for peer, sock in self._peers.items():
             if token is None or peer != target:
                 self._send(sock, plan)
+
+    def exit_routes(self, frame: bytes) -> list[Route]:
+        """How another process can send this frame to every peer."""
+        return [Route([frame], self._own, self.port, self._peer_addresses)]
 
     def _send(self, sock: socket.socket, plan: list[tuple[int, list[bytes]]]) -> None:
         for segment, frames in plan:

@@ -7,7 +7,7 @@ core itself, as a fault in the core would. Only tests apply them, by name.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from struct import pack_into
 from typing import Final
@@ -27,7 +27,6 @@ from corosyncd.totem.events import (
     Unicast,
 )
 from corosyncd.totem.membership import GatherReason
-from corosyncd.totem.port_watch import REFUSED_SENDS, PortWatch
 from corosyncd.totem.recovery import FULL_ROTATIONS
 from corosyncd.totem.ring import Ring
 from corosyncd.totem.state import State
@@ -138,6 +137,9 @@ class Mutated:
 
     def leave(self, now: float) -> None:
         self.core.leave(now)
+
+    def exit_notice(self) -> bytes:
+        return self.core.exit_notice()
 
     def force_gather(self, now: float) -> None:
         self.core.force_gather(now)
@@ -357,46 +359,22 @@ class HastyRelease(Mutation):
             core._state.queue.release(core._state.queue.high_delivered)
 
 
-class OtherWatch(Mutation):
-    """Judges refusals by another rule than that of fast failover."""
+class TrustsIcmp(Mutation):
+    """Evicts a node after so many "port unreachable" errors in one state: once, or ``repeatedly``."""
 
-    def __init__(self, watch: type[PortWatch]) -> None:
-        self._watch = watch
-
-    def meddle(self, core: RingCore) -> None:
-        """Put the other rule in its place."""
-        if isinstance(core, Ring) and not isinstance(core._state.port_watch, self._watch):
-            core._state.port_watch = self._watch()
-
-
-class SuspectsWhileGathering(Mutation):
-    """Goes by refusals outside an operational ring, too, where the consensus timer has to decide."""
-
-    def __init__(self) -> None:
+    def __init__(self, refusals: int, state: State = State.OPERATIONAL, *, repeatedly: bool = False) -> None:
+        self._refusals = refusals
+        self._state = state
+        self._repeatedly = repeatedly
         self._refused: Counter[int] = Counter()
 
     def refused(self, core: RingCore, node_id: int, now: float) -> None:
         """Enough refusals are a suspicion."""
-        if isinstance(core, Ring) and core.state is State.GATHER:
+        if isinstance(core, Ring) and core.state is self._state:
             self._refused[node_id] += 1
-            if self._refused[node_id] == REFUSED_SENDS and core._state.membership.add_failed([node_id]):
-                gather.enter_gather(core._state, GatherReason.PORT_REFUSED, now)
-
-
-class _Deaf(PortWatch):
-    def heard(self, train: bytes, segment_size: int) -> None:
-        """Signs of life are ignored."""
-
-
-class _Hasty(PortWatch):
-    def refused(self, node: int, sent_at: float) -> None:
-        """One refusal is enough."""
-        self.suspects[node] = [sent_at] * REFUSED_SENDS
-
-
-class _Relentless(PortWatch):
-    def note_failed(self, nodes: Iterable[int], now: float) -> None:
-        """There is no cooldown."""
+            excess = self._refused[node_id] - self._refusals
+            if (excess == 0 or (excess > 0 and self._repeatedly)) and core._state.membership.add_failed([node_id]):
+                gather.enter_gather(core._state, GatherReason.INTERFACE_CHANGE, now)
 
 
 @dataclass(frozen=True, slots=True)
@@ -444,10 +422,10 @@ DEFECTS: Final[dict[str, Defect]] = {
         Defect("release frames that others lack", 15, lambda _: HastyRelease()),
         Defect("send more than a window", 15, lambda _: SendsTooMuch()),
         Defect("forgive broken pairs", 22, lambda _: ForgivesBrokenPairs()),
-        Defect("suspect a member that is heard", 23, lambda _: OtherWatch(_Deaf)),
-        Defect("suspect at the first refusal", 23, lambda _: OtherWatch(_Hasty)),
-        Defect("suspect again at once", 23, lambda _: OtherWatch(_Relentless)),
-        Defect("suspect by refusals while gathering", 23, lambda _: SuspectsWhileGathering()),
+        Defect("suspect a member that is heard", 23, lambda _: TrustsIcmp(2)),
+        Defect("suspect at the first refusal", 23, lambda _: TrustsIcmp(1)),
+        Defect("suspect again at once", 23, lambda _: TrustsIcmp(1, repeatedly=True)),
+        Defect("suspect by refusals while gathering", 23, lambda _: TrustsIcmp(3, State.GATHER)),
         Defect("take no notice of a pause", 23, lambda _: IgnoresPauses()),
     )
 }

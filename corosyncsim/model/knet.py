@@ -117,6 +117,13 @@ class KnetLinks:
         self.knet.send(frames, node_id, frame)
         self._send()
 
+    def announce_exit(self, frame: bytes) -> None:
+        """Send an exit notice on every link, whatever its state."""
+        for link, network in enumerate(self._networks):
+            packets = self.knet.exit_packets(frame, link)
+            for addresses in self.knet.config.hosts.values():
+                network.send(self._host, _host(addresses[link]), packets)
+
     def flush(self) -> None:
         """Send the frames that wait."""
         if self._frames:

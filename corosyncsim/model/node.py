@@ -134,9 +134,8 @@ class SimulatedNode:
             self.wake()
 
     def crash(self) -> None:
-        """End this life at once: whatever was in memory is gone."""
-        if self.power is not Power.DOWN:
-            self._end("crashes")
+        """End this life at once: whatever was in memory is gone. The fork server survives to send the exit notice."""
+        self.stop("crashes")
 
     def crash_during_step(self, outputs: int | None) -> None:
         """End this life after ``outputs`` more outputs of the core, perhaps in the middle of a step; None calls it off."""
@@ -172,8 +171,14 @@ class SimulatedNode:
 
     def stop(self, how: str) -> None:
         """End this life, after what the core had to say."""
-        if self.core is not None:
-            self._end(how)
+        if self.core is None:
+            return
+        if self._listening and (notice := self.core.exit_notice()):
+            if self.links is None:
+                self._network.multicast(self.node_id, [notice], self.listing.hosts.values())
+            else:
+                self.links.announce_exit(notice)
+        self._end(how)
 
     def pause(self) -> None:
         """Stop being scheduled; datagrams wait in the sockets as far as they fit."""

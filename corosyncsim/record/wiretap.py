@@ -35,6 +35,7 @@ _COMMIT = Struct("<IIQIII")
 _MERGE = Struct("<IIQ")
 _RING_ID = Struct("<IQ")
 _ENCAPSULATED: Final = 1
+_EXIT_MARK: Final = 0x45
 _PREFIX_LIMIT: Final = 48
 
 
@@ -118,6 +119,8 @@ class Join(NamedTuple):
     proc: tuple[int, ...]
     failed: tuple[int, ...]
     ring_seq: int
+    exited: bool = False
+    """Whether it is an exit notice."""
 
 
 def join(frame: bytes) -> Join:
@@ -127,7 +130,7 @@ def join(frame: bytes) -> Join:
         ids = Struct(f"<{procs + failures}I").unpack_from(frame, _HEADER.size + _JOIN.size)
     except error as short:
         raise BadFrame(f"join of {len(frame)} bytes") from short
-    return Join(sender, not _HEADER.unpack_from(frame)[4], ids[:procs], ids[procs:], ring_seq)
+    return Join(sender, not _HEADER.unpack_from(frame)[4], ids[:procs], ids[procs:], ring_seq, frame[4] == _EXIT_MARK)
 
 
 class Assembly:

@@ -1,4 +1,4 @@
-"""Deaths found through closed ports, beside upstream nodes too; a firewall that rejects; daemons that are not scheduled."""
+"""Deaths found through exit notices, beside upstream nodes too; a firewall that rejects; daemons that are not scheduled."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from corosynclab import Lab, Node, wait_until
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(240)]
 
 ALL = (1, 2, 3)
-EARLY = "says that the port of its ring is closed"
+EARLY = "reports that its daemon has exited"
 KNET = {"transport": "knet", "crypto_cipher": "aes256", "crypto_hash": "sha256"}
 SHORT = {"token": 1000, "token_coefficient": 0}
 PAUSE_SECONDS = 1.8
@@ -33,11 +33,8 @@ def ring_counters(node: Node) -> tuple[int, ...]:
 
 @contextmanager
 def ring(corosyncd: Collection[int], totem: Mapping[str, object] = MappingProxyType({}), links: int = 1) -> Iterator[Lab]:
-    """Three nodes, some with corosyncd, the others with upstream's daemon; their hosts answer every datagram to a closed port."""
+    """Three nodes, some with corosyncd, the others with upstream's daemon."""
     with Lab(len(ALL), namespaces=True, links=links, upstream=set(ALL).difference(corosyncd), totem=totem) as lab:
-        for node in lab:
-            # A machine that is loaded may space the probes so that the kernel's six answers in a row prove nothing.
-            node.run("sh", "-c", "echo 0 >/proc/sys/net/ipv4/icmp_ratelimit")
         lab.start()
         yield lab
 
@@ -48,11 +45,9 @@ def check_death(lab: Lab, target: int, corosyncd: Collection[int]) -> None:
     before = {number: ring_counters(lab[number]) for number in survivors}
     lab[target].kill()
     lab.wait_ring(survivors)
-    reporters = [number for number in survivors if number in corosyncd]
-    assert sum(statistic(lab[number], "totem.early_suspicions") for number in reporters) >= 1
-    wait_until(
-        lambda: any(lab[number].logged(f"node {target} {EARLY}") for number in reporters), "the suspicion's line", lab.logs
-    )
+    if reporters := [number for number in survivors if number in corosyncd]:
+        assert sum(statistic(lab[number], "totem.early_suspicions") for number in reporters) >= 1
+        wait_until(lambda: any(lab[number].logged(f"node {target} {EARLY}") for number in reporters), "the log line", lab.logs)
     for number in survivors:
         entered, lost, timeouts = before[number]
         assert ring_counters(lab[number]) == (entered + 1, lost, timeouts), lab[number].log()
@@ -62,21 +57,21 @@ def check_death(lab: Lab, target: int, corosyncd: Collection[int]) -> None:
     ("corosyncd", "targets"),
     [
         pytest.param((1, 2, 3), (3, 1), id="corosyncd"),
-        pytest.param((1, 3), (2, 1), id="two-of-corosyncd-and-one-upstream"),
-        pytest.param((2,), (3, 1), id="one-of-corosyncd-and-two-upstream"),
+        pytest.param((1, 3), (3, 1), id="two-of-corosyncd-and-one-upstream"),
+        pytest.param((1,), (1, 1), id="one-of-corosyncd-and-two-upstream"),
     ],
 )
-def test_killed_daemons_are_found_through_their_closed_ports(corosyncd: tuple[int, ...], targets: tuple[int, int]) -> None:
+def test_killed_daemons_are_found_through_their_exit_notices(corosyncd: tuple[int, ...], targets: tuple[int, int]) -> None:
     """First one in the middle or at the end, then the representative."""
     other, representative = targets
-    with ring(corosyncd) as lab:
+    with ring(corosyncd, {"transport": "udpu"}) as lab:
         check_death(lab, other, corosyncd)
         lab[other].start()
         lab.wait_ring(ALL)
         check_death(lab, representative, corosyncd)
 
 
-def test_on_knet_a_killed_daemon_is_found_where_its_ports_are_closed_on_all_links() -> None:
+def test_on_knet_a_killed_daemon_is_found_through_its_sealed_exit_notice() -> None:
     """The third node is upstream's, and told by the others."""
     with ring((1, 2), KNET, links=2) as lab:
         for number in (1, 2):
@@ -111,7 +106,7 @@ def test_a_pause_shorter_than_the_token_timeout_is_told_and_changes_no_configura
         lab[1].wait_members(ALL)
 
 
-def test_who_was_away_for_longer_comes_back_and_suspects_nobody_and_a_firewall_is_answered_early_once() -> None:
+def test_who_was_away_for_longer_comes_back_and_suspects_nobody_and_a_firewall_evicts_nobody_early() -> None:
     with ring(ALL, SHORT) as lab:
         sleeper = lab[2]
         _, lost, timeouts = ring_counters(sleeper)
@@ -130,8 +125,5 @@ def test_who_was_away_for_longer_comes_back_and_suspects_nobody_and_a_firewall_i
         first, middle, last = (lab[number] for number in ALL)
         last.faults.block(1, reject=True)
         first.faults.block(3, reject=True)
-        wait_until(lambda: any(EARLY in node.log(400) for node in (first, last)), "an early suspicion", explain=middle.log)
-        # By then timers have broken up the ring twice more.
         wait_until(lambda: "do not reach each other" in middle.log(400), "the broken pair's name", explain=middle.log)
-        assert all(statistic(node, "totem.early_suspicions") <= 1 for node in (first, last))
-        assert statistic(middle, "totem.early_suspicions") == 0
+        assert [statistic(node, "totem.early_suspicions") for node in lab] == [0, 0, 0]

@@ -34,9 +34,9 @@ def plan(
 
 
 def suspecting(seed: int) -> Plan:
-    """What tempts a hasty rule: a firewall in one direction, a socket rebuilt, a pair kept apart twice within the cooldown,
-    a node that stands still while it waits for others to agree, until long after it would have given them up, and a process
-    that dies while the others gather since a host has gone down without a word."""
+    """What tempts a hasty rule: a firewall in one direction, a socket rebuilt, a pair kept apart twice,
+    a node that stands still while it waits for others to agree, until long after it would have given them up, and a firewall
+    that rejects while the others gather since a host has gone down without a word."""
     events = (
         Fault(2.0, faults.REJECT, 0.6, (2, 1), faults.ONE_DIRECTION),
         Fault(3.0, faults.REBUILD, 0.15, (3,)),
@@ -45,7 +45,7 @@ def suspecting(seed: int) -> Plan:
         Fault(14.0, faults.ISOLATE, 10.5, (2,)),
         Fault(14.0 + TOKEN + 1.0, faults.PAUSE, 5.0, (2,)),
         Fault(36.0, faults.HOST_DOWN, 12.0, (1,)),
-        Fault(36.5 + TOKEN, faults.CRASH, 5.0, (3,)),
+        Fault(36.5 + TOKEN, faults.REJECT, 5.0, (2, 3)),
     )
     return plan(*events, seed=seed, duration=48.0)
 

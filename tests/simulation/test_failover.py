@@ -2,17 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from itertools import pairwise
-
 import pytest
 
 from corosyncd.totem.ring import Ring
-from corosyncsim.checkers.early_suspicion import Suspicion
 from corosyncsim.cluster import Cluster
 from corosyncsim.injection import faults
 from corosyncsim.injection.faults import Fault, Load
-from corosyncsim.network import Conditions
 from corosyncsim.record.overlap import quorum_overlap
 from corosyncsim.run import execute
 from tests.simulation.failover_scenarios import BUSY, IDLE, NODES, TOKEN, configurations, formed, plan
@@ -63,15 +58,14 @@ def test_a_killed_process_costs_its_survivors_less_than_half_a_second(target: in
 
 
 @pytest.mark.extensive
-def test_a_ring_too_large_for_everybody_to_probe_everybody_finds_a_death_through_the_one_before_it() -> None:
-    cluster = formed(plan(nodes=tuple(range(1, 19)), load=IDLE))
-    assert failover(cluster, 7) < P95_SECONDS
-    assert {suspicion.reporter for suspicion in cluster.recorder.suspicions.suspicions} == {6}
+def test_exit_notice_reaches_a_large_ring() -> None:
+    assert failover(formed(plan(nodes=tuple(range(1, 19)), load=IDLE)), 7) < P95_SECONDS
 
 
-def test_lost_refusals_delay_the_verdict_and_change_nothing_else() -> None:
-    cluster = formed(plan(seed=3, conditions=Conditions(delay=0.0002, loss=0.05)))
-    assert failover(cluster, 2) < TOKEN / 2
+def test_exit_notice_needs_to_reach_only_one_member() -> None:
+    cluster = formed(plan())
+    cluster.network.cut(2, 1)
+    assert failover(cluster, 2) < P95_SECONDS
 
 
 def test_a_host_that_goes_down_says_nothing_and_is_left_to_the_token_timeout() -> None:
@@ -85,7 +79,7 @@ def test_a_host_that_goes_down_says_nothing_and_is_left_to_the_token_timeout() -
 
 def test_a_socket_that_a_live_node_rebuilds_costs_no_configuration() -> None:
     cluster = formed(plan(load=IDLE))
-    for _ in range(10):
+    for _ in range(60):
         cluster.nodes[2].close_socket()
         cluster.run(0.12)
         cluster.nodes[2].open_socket()
@@ -95,46 +89,36 @@ def test_a_socket_that_a_live_node_rebuilds_costs_no_configuration() -> None:
     assert cluster.recorder.suspicions.suspicions == []
 
 
-def reformations(suspicions: Iterable[Suspicion]) -> list[float]:
-    """When rings were broken up early: suspicions of the same moment, by both ends of a pair, break up one ring."""
-    times = sorted(suspicion.time for suspicion in suspicions)
-    return [time for before, time in pairwise([float("-inf"), *times]) if time - before > 0.5]
-
-
 @pytest.mark.parametrize("seed", series(range(1, 6)))
 @pytest.mark.parametrize("nodes", [NODES, (1, 2, 3, 4, 5)], ids=["3", "5"])
-def test_a_firewall_that_rejects_between_live_nodes_breaks_the_ring_early_once_in_twice_the_token_timeout(
-    seed: int, nodes: tuple[int, ...]
-) -> None:
-    """It comes and goes, so that the ring can form again, and as often as the hosts' limit on their answers lets it tempt."""
+def test_brief_rejects_change_no_configuration(seed: int, nodes: tuple[int, ...]) -> None:
     cluster = formed(plan(seed=seed, nodes=nodes))
-    ways = ((2, 3, 3), (3, 2, 2))
+    before = cluster.ring_ids()
     for turn in range(12):
-        for way in ways:
+        for way in ((2, 3, 3), (3, 2, 2)):
             cluster.kernel.after(4.3 * turn, cluster.network.reject, *way)
             cluster.kernel.after(4.3 * turn + 0.6, cluster.network.admit, *way)
     cluster.run(12 * 4.3)
-    early = reformations(cluster.recorder.suspicions.suspicions)
-    assert len(early) >= 2
-    assert all(later - earlier >= 2 * cluster.parameters.token - 0.5 for earlier, later in pairwise(early)), early
+    assert cluster.network.counters.refused > 3
+    assert cluster.ring_ids() == before
     judge(cluster)
-    # Who was shut out notices by its token timer and then has to give the others up.
-    assert overlap(cluster) < cluster.parameters.token + cluster.parameters.consensus + 1.0
 
 
-def test_a_permanent_firewall_between_two_nodes_is_answered_early_once() -> None:
+def test_node_behind_a_rejecting_firewall_loses_quorum_when_the_others_continue() -> None:
     cluster = formed(plan())
-    cluster.network.reject(2, 3, 3)
-    cluster.network.reject(3, 2, 2)
-    cluster.run(60.0)
-    assert len(reformations(cluster.recorder.suspicions.suspicions)) == 1
+    for other in (1, 2):
+        cluster.network.reject(other, 3, 3)
+        cluster.network.reject(3, other, other)
+    cluster.run(3 * TOKEN)
+    assert [configurations(cluster, node_id)[-1] for node_id in NODES] == [(1, 2), (1, 2), (3,)]
+    assert overlap(cluster) < 1.0
     judge(cluster)
 
 
 def test_a_run_reports_early_suspicions_and_overlaps() -> None:
-    report, _ = execute(plan(Fault(2.0, faults.REJECT, 3.0, (2, 3)), duration=6.0))
+    report, _ = execute(plan(Fault(2.0, faults.CRASH, 3.0, (2,)), duration=6.0))
     assert report.violations == ()
-    assert report.early_suspicions in (1, 2)
+    assert report.early_suspicions == 2
     assert report.quorum_overlap > 0
 
 
@@ -176,12 +160,12 @@ def test_who_was_away_for_longer_than_the_token_timeout_suspects_nobody_and_come
 
 
 def test_a_node_that_is_away_while_another_dies_agrees_as_soon_as_it_is_back() -> None:
-    """The dead one's refusals reach two; the one that slept finds their joins, and old refusals prove nothing to it."""
+    """The exit notice waits in the sleeper's socket, and is still true when it wakes up."""
     cluster = formed(plan(nodes=(1, 2, 3, 4)))
     cluster.nodes[4].pause()
     cluster.nodes[2].crash()
     cluster.run(1.5)
     cluster.nodes[4].resume()
     assert cluster.run_until(lambda: not cluster.still_apart(), 1.0)
-    assert {suspicion.reporter for suspicion in cluster.recorder.suspicions.suspicions} <= {1, 3}
+    assert {suspicion.reporter for suspicion in cluster.recorder.suspicions.suspicions} == {1, 3, 4}
     judge(cluster)

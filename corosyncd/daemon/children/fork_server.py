@@ -1,8 +1,8 @@
 """The process that forks engines and helpers: it has loaded every engine's modules, so that a fork is quick and shares memory.
 
 The executive forks it first, before it has a loop, sockets or real-time priority, and asks it for processes over a seqpacket
-socket; their descriptors travel with the request. When that socket closes, the server kills its engines, waits for its helpers
-to finish what they were sent, and ends.
+socket; their descriptors travel with the request. When that socket closes, the server kills its engines, sends the exit
+notice, waits for its helpers to finish what they were sent, and exits.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ import signal
 import socket
 import sys
 import traceback
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import asdict
 from itertools import islice
@@ -26,7 +26,7 @@ from msgpack import packb, unpackb
 from coroipc.liveness import is_dead
 from coroipc.server import files
 from corosyncd.daemon.system.engine_options import EngineOptions
-from corosyncd.daemon.system.process import die_with_parent, ignore_stop_signals, set_realtime, set_title
+from corosyncd.daemon.system.process import die_with_parent, ignore_stop_signals, outlive_parent, set_realtime, set_title
 
 EXIT_ENGINE_FAILED: Final = 70
 """Exit status of an engine's process that ended by an error of its own, after logging it (EX_SOFTWARE)."""
@@ -97,8 +97,11 @@ class ForkServer:
         self._status: int | None = None
 
     @classmethod
-    def start(cls) -> ForkServer:
-        """Fork the server. The caller must still be single-threaded and have no event loop."""
+    def start(cls, engines_gone: Callable[[], None] = lambda: None) -> ForkServer:
+        """Fork the server. The caller must still be single-threaded and have no event loop.
+
+        The server calls ``engines_gone`` once the executive has closed it or died, and no engine is left.
+        """
         own, other = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         sys.stdout.flush()
         sys.stderr.flush()
@@ -108,7 +111,7 @@ class ForkServer:
             status = EXIT_ENGINE_FAILED
             try:
                 own.close()
-                _Server(other, parent).run()
+                _Server(other, parent).run(engines_gone)
                 status = 0
             except BaseException:
                 traceback.print_exc()
@@ -199,7 +202,7 @@ class _Server:
         self._realtime_permitted = True
         self._poll = select.poll()
 
-    def run(self) -> None:
+    def run(self, engines_gone: Callable[[], None]) -> None:
         """Serve until the executive closes the control socket."""
         ignore_stop_signals()
         die_with_parent(self._parent)
@@ -213,7 +216,10 @@ class _Server:
                     serving = self._request()
                 else:
                     self._reap(descriptor)
-        self._end_children()
+        self._kill_engines()
+        engines_gone()
+        for _kind, _names, pid in self._children.values():
+            os.waitpid(pid, 0)
 
     def _request(self) -> bool:
         """Read and serve one request; False when the executive has gone."""
@@ -252,6 +258,7 @@ class _Server:
             self._children[descriptor] = (kind, names, pid)
             self._poll.register(descriptor, select.POLLIN)
             if kind == _ENGINE:
+                outlive_parent()  # No earlier: importing a loadable engine may hang.
                 if detail and self._realtime_permitted:
                     self._raise_priority(pid)
                 for name in names:
@@ -300,12 +307,14 @@ class _Server:
             for name in names:
                 self._report(Exited(name, pid, status))
 
-    def _end_children(self) -> None:
+    def _kill_engines(self) -> None:
         for kind, _names, pid in self._children.values():
             if kind != _HELPER:
                 os.kill(pid, signal.SIGKILL)
-        for _kind, _names, pid in self._children.values():
-            os.waitpid(pid, 0)
+        for descriptor, (kind, _names, pid) in list(self._children.items()):
+            if kind == _ENGINE:
+                os.waitpid(pid, 0)
+                del self._children[descriptor]
 
     def _report(self, report: Report) -> None:
         try:

@@ -33,6 +33,7 @@ from corosyncd.log.rate_limit import RateLimit
 from corosyncd.log.text import one_line
 from corosyncd.totem.events import Configuration, Deliver, Multicast, Notice, StoreRingSequence, Unicast
 from corosyncd.totem.ring import PAUSE_FRACTION, Ring
+from corosyncd.transport.exit_notice import ExitNotice
 
 EXIT_FAILED: Final = 15
 """After an error of the executive's own."""
@@ -65,6 +66,7 @@ class Parts:
     reopen_logs: Callable[[], None]
     delays: Delays
     """Is told when this process was not scheduled."""
+    exit_notice: ExitNotice
 
 
 class Node:
@@ -318,6 +320,7 @@ class Node:
             self._executive.configuration(output, now)
             self._network_monitor.configuration(output, now)
         elif isinstance(output, StoreRingSequence):
+            self._prepare_exit_notice()
             try:
                 self._parts.ring_store.store(output.sequence)
             except StoreError as error:
@@ -349,6 +352,8 @@ class Node:
             case actions.KillEngine(name, reason):
                 parts.log("SERV", "error", f"Engine {name} is ended: {reason}")
                 parts.links.kill(name)
+            case actions.DisableEngine(name):
+                parts.links.disable(name)
             case actions.StartRing():
                 self._reading = True
                 self._loop.add_reader(self._transport.fileno(), self._on_datagrams)
@@ -364,6 +369,7 @@ class Node:
                 parts.reopen_logs()
             case actions.SettingsChanged(keys):
                 parts.reload.apply_settings(keys)
+                self._prepare_exit_notice()
                 self._pause_limit = self._ring.config.token * PAUSE_FRACTION
             case actions.StoreExpectedVotes(expected_votes):
                 if parts.votes_store is not None:
@@ -371,7 +377,16 @@ class Node:
                         parts.votes_store.store(expected_votes)
             case actions.Exit(status, reason):
                 notify("STOPPING=1")
+                self._prepare_exit_notice()
                 self._stop(status, reason if status else "")
+
+    def _prepare_exit_notice(self) -> None:
+        frame = self._ring.exit_notice() if self._reading else b""
+        try:
+            self._parts.exit_notice.prepare(self._transport.exit_routes(frame) if frame else [])
+        except OSError as error:
+            text = f"Cannot write the exit notice ({error.strerror}): only the token timeout will detect a crash of this daemon."
+            self._ring.warn("exit notice", text, self._loop.time())
 
     def _on_configuration_read(self, status: int) -> None:
         now = self._now()
@@ -383,6 +398,7 @@ class Node:
             return
         self._status = status
         if reason:
+            notify(f"STATUS={one_line(reason)}")
             self._parts.log("MAIN", "error", f"Corosync Cluster Engine exiting with status {status}: {one_line(reason)}")
         else:
             self._parts.log("MAIN", "notice", "Corosync Cluster Engine exiting normally")

@@ -33,7 +33,7 @@ from corosyncd.daemon.runtime.transports import NAMES, Transport, key_change, li
 from corosyncd.daemon.startup import background, start_steps
 from corosyncd.daemon.system import process
 from corosyncd.daemon.system.event_loop import new_event_loop
-from corosyncd.daemon.system.pid_lock import PidLock
+from corosyncd.daemon.system.pid_lock import EXIT_NO_LOCK, PidLock
 from corosyncd.daemon.system.priority import Priority, lock_memory
 from corosyncd.daemon.system.start_error import StartError
 from corosyncd.executive.engine_state import EngineState
@@ -47,6 +47,7 @@ from corosyncd.log.producer import Channel
 from corosyncd.log.settings import from_keys
 from corosyncd.totem.config import derive
 from corosyncd.totem.ring import Ring
+from corosyncd.transport.exit_notice import SUFFIX, ExitNotice
 
 FILE_LIMIT: Final = 65_536
 """Descriptors that a node's processes may have: three rings and a socket a client, hundreds of clients."""
@@ -97,8 +98,9 @@ class Boot:
         process.raise_descriptor_limit(FILE_LIMIT)
         process.keep_heap()
         start_steps.sweep_leftovers()
+        exit_notice = self._open_exit_notice()
         # Before the loop, sockets, real-time priority and locked memory: children should have none of these.
-        fork_server = ForkServer.start()
+        fork_server = ForkServer.start(exit_notice.send)
         self._stack.callback(fork_server.close)
         # Before it forks anything, so that its children share them. Engines of the user may fail to load: they follow the log.
         fork_server.load(["corosyncd.log.sink", *[spec.module for spec in UPSTREAM_ENGINES]])
@@ -172,9 +174,19 @@ class Boot:
             reload=Reload(self._outcome, self._read_again, addresses, ring, transport, executive, change, log),
             reopen_logs=log.reopen,
             delays=delays,
+            exit_notice=exit_notice,
         )
         parts.reload.publish()
         return Node(loop, parts)
+
+    def _open_exit_notice(self) -> ExitNotice:
+        path = f"{self._pid_file}{SUFFIX}"
+        try:
+            exit_notice = ExitNotice(path)
+        except OSError as error:
+            raise StartError(f"cannot create {path}: {error.strerror}", EXIT_NO_LOCK) from error
+        self._stack.callback(exit_notice.close)
+        return exit_notice
 
     def _open_log(self, log_process: HelperProcess) -> Channel:
         settings, complaints = from_keys(self._outcome.keys, self._settings["log_dir"], self._settings["state_dir"])

@@ -6,10 +6,11 @@ import sys
 
 from corosyncd import version_text
 from corosyncd.config import helper
+from corosyncd.daemon.announce_exit import announce_exit
 from corosyncd.daemon.startup import options as command_line
 from corosyncd.daemon.startup.background import become_daemon
 from corosyncd.daemon.startup.boot import Boot
-from corosyncd.daemon.startup.start_steps import START_FAILURES, start_failed
+from corosyncd.daemon.startup.start_steps import START_FAILURES, pid_file, start_failed
 
 
 def run(arguments: list[str]) -> int:
@@ -19,6 +20,8 @@ def run(arguments: list[str]) -> int:
         sys.stdout.write(version_text())
         return 0
     outcome = helper.run(options.file, options.strict)
+    if options.announce_exit and not outcome.errors:
+        return announce_exit(str(pid_file(outcome.settings, options.lock_file)))
     for warning in outcome.warnings:
         print(f"{warning} (warning)", file=sys.stderr)
     if outcome.errors:

@@ -24,6 +24,7 @@ class Options:
     version: bool = False
     strict: bool = False
     lock_file: Path | None = None
+    announce_exit: bool = False
 
 
 class _Parser(argparse.ArgumentParser):
@@ -59,6 +60,9 @@ def parse(arguments: list[str]) -> Options:
     parser.add_argument("-t", dest="test", action="store_true", help="check the configuration and exit")
     parser.add_argument("-v", dest="version", action="store_true", help="show the version and exit")
     parser.add_argument("--strict", action="store_true", help="unknown keys are errors")
+    parser.add_argument(
+        "--announce-exit", action="store_true", help="notify the other nodes that the daemon was killed (for init systems)"
+    )
     return parser.parse_args(arguments, Options())
 
 

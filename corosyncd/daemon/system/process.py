@@ -58,6 +58,11 @@ def die_with_parent(parent: int) -> None:
         os._exit(0)
 
 
+def outlive_parent() -> None:
+    """Undo ``die_with_parent``. If this process is stopped, the parent's death continues it so that it can clean up."""
+    check(_libc.prctl(_PR_SET_PDEATHSIG, signal.SIGCONT, 0, 0, 0))
+
+
 def ignore_stop_signals() -> None:
     """Leave SIGNALS to the executive."""
     for number in SIGNALS:

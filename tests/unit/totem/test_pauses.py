@@ -60,19 +60,3 @@ def test_a_node_that_was_paused_during_a_gather_does_not_suspect_the_others_for_
     cluster[1].act()
     assert (ring.state, ring.statistics.consensus_timeouts) == (State.GATHER, 0)
     cluster.run_until(lambda: cluster.formed((1, 2, 3)), 1.0)
-
-
-def test_refusals_from_before_a_pause_prove_nothing_behind_it() -> None:
-    cluster = formed(2)
-    ring = cluster[1].ring
-    for _ in range(2):
-        cluster.now += 0.1
-        ring.handle_timer(cluster.now)
-        ring.peer_port_refused(2, 2, cluster.now)
-    ring.resume_after_pause(1.0, cluster.now, nothing_waits)
-    cluster.now += 0.1
-    ring.handle_timer(cluster.now)
-    ring.peer_port_refused(2, 2, cluster.now)
-    cluster.now += 0.02
-    ring.handle_timer(cluster.now)
-    assert ring.state is State.OPERATIONAL

@@ -1,0 +1,97 @@
+"""The file in which a daemon prepares the announcement of its own death, for whichever process outlives it.
+
+The datagrams are stored sealed, so the sender needs no key. Every process of the daemon inherits the file's lock, so
+acquiring it proves that all of them have exited. See docs/failover.md.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import socket
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import Final, NamedTuple
+
+from msgpack import Unpacker, packb
+
+from corosyncd.transport.datagrams import bind, socket_address
+
+SUFFIX: Final = ".exit"
+"""Appended to the name of the pid file."""
+LARGEST_FILE: Final = 1 << 20
+"""Bytes; 384 nodes on eight IPv6 links need less than a fifth of this."""
+
+
+class Route(NamedTuple):
+    """The datagrams that go to every peer on one link."""
+
+    packets: list[bytes]
+    source: str
+    port: int
+    peers: list[str]
+
+
+class ExitNotice:
+    """The locked file. Create it before forking any other process of the daemon."""
+
+    def __init__(self, path: str) -> None:
+        """Replace the file of an earlier run; the caller holds the pid lock. Raises OSError."""
+        with suppress(FileNotFoundError):
+            os.unlink(path)
+        self._path = path
+        self._descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_EXCL, 0o600)
+        fcntl.flock(self._descriptor, fcntl.LOCK_EX)
+
+    def prepare(self, routes: Sequence[Route]) -> None:
+        """Replace the notice; an empty list withdraws it. Raises OSError."""
+        os.pwrite(self._descriptor, packb(routes), 0)
+
+    def send(self) -> None:
+        """Send the notice. Call this only after the executive has stopped and every engine has been reaped."""
+        _send(self._descriptor)
+
+    def close(self) -> None:
+        """Remove the file."""
+        with suppress(FileNotFoundError):
+            os.unlink(self._path)
+        os.close(self._descriptor)
+
+
+def announce(path: str) -> bool:
+    """Send the notice that a daemon left at ``path``, if any. Returns False if one of its processes is still running.
+
+    Raises OSError.
+    """
+    with suppress(FileNotFoundError), open(path, "r+b") as file:
+        try:
+            fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            return False
+        _send(file.fileno())
+    return True
+
+
+def _send(descriptor: int) -> None:
+    """Best effort: where a notice is lost, the token timeout detects the failure."""
+    if not os.fstat(descriptor).st_nlink:
+        return  # The daemon has been restarted already.
+    for route in _read(descriptor):
+        family = socket.AF_INET6 if ":" in route.source else socket.AF_INET
+        with suppress(OSError), socket.socket(family, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK) as sock:
+            bind(sock, route.source, 0)  # Not the ring's port, which a restarted daemon needs.
+            for packet in route.packets:
+                for peer in route.peers:
+                    with suppress(OSError):
+                        sock.sendto(packet, socket_address(peer, route.port))
+    # Only once: upstream re-forms the ring for every leave, even that of a former member.
+    os.ftruncate(descriptor, 0)
+
+
+def _read(descriptor: int) -> list[Route]:
+    unpacker = Unpacker()  # The tail of a longer, older notice may follow.
+    unpacker.feed(os.pread(descriptor, LARGEST_FILE, 0))
+    try:
+        return [Route(*fields) for fields in next(unpacker)]
+    except (StopIteration, TypeError, ValueError):
+        return []  # Empty, or the executive was killed while writing.

@@ -1,0 +1,43 @@
+"""A dead daemon is announced by its fork server or by the init system, and a live one never is."""
+
+import os
+import signal
+
+import pytest
+
+from corosynclab import Lab
+
+EXITED = "node 2 reports that its daemon has exited"
+TOTEM = {"transport": "knet", "crypto_cipher": "aes256", "crypto_hash": "sha256", "token": 120_000}
+"""No timer expires during a test."""
+PINGS = [{"linknumber": 0, "knet_ping_interval": 200, "knet_ping_timeout": 5000}]
+
+
+@pytest.fixture
+def pair():
+    with Lab(2, totem=TOTEM | {"interface": PINGS, "token_retransmit": 200}) as lab:
+        lab.start()
+        yield lab
+
+
+def test_fork_server_announces_a_killed_executive_after_ending_a_stopped_engine(pair):
+    engine = pair[2].pid_of("quorum")
+    os.kill(engine, signal.SIGSTOP)
+    pair[2].signal(signal.SIGKILL)
+    pair[1].wait_members([1], quorate=False)
+    assert not os.path.exists(f"/proc/{engine}")
+    pair[1].wait_logged(EXITED)
+    pair[2].wait_end()
+
+
+def test_command_announces_a_daemon_only_after_all_its_processes_are_gone(pair):
+    node = pair[2]
+    node.signal(signal.SIGSTOP)
+    refused = node.run(*node.command("--announce-exit"), check=False)
+    assert (refused.returncode, "still running" in refused.stderr) == (1, True)
+    os.kill(node.pid_of("fork server"), signal.SIGKILL)
+    node.kill()
+    assert list(pair[1].membership().members) == [1, 2]
+    node.run(*node.command("--announce-exit"))
+    pair[1].wait_members([1], quorate=False)
+    pair[1].wait_logged(EXITED)
