@@ -17,12 +17,14 @@ from setuptools.command.build_ext import build_ext
 # Engine, and an interpreted class cannot derive from a compiled one.
 HOT = {
     # Receive the token and frames, put messages in order, pack the next ones.
-    "corosyncd/totem": "assembly config delivery effects operational ordering packing ring sequence state statistics timers wire",
+    "corosyncd/totem": "assembly config contact delivery effects operational ordering packing ring "
+    "sequence state statistics timers wire",
     # Packets, encryption, sockets.
     "corosyncd/knet": "assembly compression crypto host knet link packets",
     "corosyncd/transport": "datagrams knet udp udpu",
     # Between the executive and its engines.
-    "corosyncd/executive": "config_map_owner engine_state executive flow_control orders router state supervision sync",
+    "corosyncd/executive": "config_map_owner driver engine_state executive flow_control orders quorum_lease "
+    "router state supervision sync",
     "corosyncd/link": "codec frame_writer frames link loop",
     "corosyncd/engines": "admission calls host timers wire",
     # The engine that carries programs' messages, and the shared memory through which they come and go.

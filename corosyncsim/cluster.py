@@ -12,11 +12,12 @@ from corosyncd.totem.events import RingId
 from corosyncd.totem.ring import PAUSE_FRACTION, Ring
 from corosyncd.totem.state import State
 from corosyncsim.checkers.ring_rules import Progress
+from corosyncsim.checkers.stale_quorum import POLL_INTERVAL
 from corosyncsim.injection.defects import Mutated
 from corosyncsim.injection.faults import Plan
 from corosyncsim.injection.odd_nodes import OddNodes, listing_at_start
 from corosyncsim.model.kernel import Kernel
-from corosyncsim.model.knet import NETMTU, KnetLinks, config, crypto, damaged_in_clear, damaged_when_sealed
+from corosyncsim.model.knet import NETMTU, KnetLinks, config, damaged_in_clear, damaged_when_sealed, encryption, salts
 from corosyncsim.model.load import Programs
 from corosyncsim.model.node import MakeCore, MakeRingUser, Power, SimulatedNode
 from corosyncsim.model.ring_user import RingCore
@@ -53,6 +54,8 @@ class Cluster:
             self.recorder.history.reliable_links = plan.knet.links
         self.hosts = (*plan.node_ids, *(mistake.host for mistake in plan.mistakes if mistake.host not in plan.node_ids))
         """Every machine of the network, those with node lists that no ring can be formed with among them."""
+        self.key_file = encryption(plan.seed) if plan.knet and plan.knet.encrypted else None
+        """What a node reads at startup and at a reload."""
         self.spoilt_links: dict[int, Callable[[Knet], None]] = {}
         """Deliberate defects of knet, by node."""
         self.networks = [self._network(link) for link in range(plan.knet.links if plan.knet else 1)]
@@ -80,6 +83,8 @@ class Cluster:
         self.nodes = {node_id: make(node_id, self.recorder, self.programs.upper) for node_id in sorted(plan.node_ids)}
         self.odd_nodes = OddNodes(self, make)
         self._machines = self.nodes | self.odd_nodes.nodes
+        if not plan.mistakes:  # Node lists that differ allow two quorums.
+            self.kernel.after(POLL_INTERVAL, self._ask_excluded_nodes)
 
     # For scenarios: what a test does with a cluster, besides letting a plan's chance do it.
 
@@ -121,6 +126,14 @@ class Cluster:
                 network.mend(*pair)
         self._cuts.clear()
 
+    def _ask_excluded_nodes(self) -> None:
+        checker = self.recorder.stale_quorum
+        for node_id in checker.overdue(self.kernel.now):
+            node = self.nodes[node_id]
+            if node.upper is not None and node.upper.reports_quorum(node.now()):
+                checker.reported(node_id, self.kernel.now)
+        self.kernel.after(POLL_INTERVAL, self._ask_excluded_nodes)
+
     def _network(self, link: int) -> Network:
         plan, knet = self.plan, self.plan.knet
         arrive, refused = self._arrive, self._refused
@@ -143,7 +156,7 @@ class Cluster:
         options = self.plan.knet
         if options is None:
             return None
-        seal = crypto(self.plan.seed, str(node.process)) if options.encrypted else None
+        seal = self.key_file.crypto(salts(self.plan.seed, str(node.process))) if self.key_file else None
         settings = config(options, node.node_id, node.listing.hosts, self.parameters.token)
         links = KnetLinks(node.node_id, settings, seal, options.interface_mtu, self.networks, node.now)
         if node.node_id in self.spoilt_links:

@@ -140,7 +140,12 @@ def judge(cluster: Cluster, injector: Injector, raised: tuple[Violation, ...] = 
 def violations_of(cluster: Cluster) -> tuple[Violation, ...]:
     """Every property that did not hold so far; liveness is judged in a run that has had its quiet phase."""
     recorder = cluster.recorder
-    return (*recorder.rules.violations, *recorder.suspicions.violations, *check_history(recorder.history))
+    return (
+        *recorder.rules.violations,
+        *recorder.suspicions.violations,
+        *recorder.stale_quorum.violations,
+        *check_history(recorder.history),
+    )
 
 
 def raised_by(cluster: Cluster, error: Exception) -> Violation:

@@ -253,6 +253,10 @@ class Engine:
         A ``MessageError`` (``coroipc.layouts.decode`` raises it) is answered with INVALID_PARAM.
         """
 
+    def reports_quorum(self, request_id: int) -> bool:
+        """Whether the reply to this request would say "quorate". The built-in quorum engines need a lease for that."""
+        return False
+
     def client_connected(self, client: Client) -> None:
         """A program has connected."""
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 import struct
 import traceback
 from collections.abc import Callable
+from math import inf
 from typing import Final
 
 from coroipc.errors import MessageError, Status
@@ -72,6 +73,7 @@ class EngineHost:
         self._complaints = RateLimit(burst=3, interval=60.0)
         self._started = self._stopped = False
         self._flow = 0
+        self._quorum_lease = inf
         self._unconfirmed = 0
         """Bytes of deliveries that are handled, and of which the executive has not heard that."""
         self._next_confirmation = 0.0
@@ -140,6 +142,8 @@ class EngineHost:
         request: int = _unpack_request(message)[0]
         verdict = self._admission.judge(request, len(message))
         if verdict is Admission.SERVE:
+            if self.withholds(request, self.calls.time):
+                return False
             try:
                 self._engine.request(client, request, message)
             except MessageError:
@@ -160,6 +164,10 @@ class EngineHost:
             self._clients.count_refusal(client, status)
             self._clients.respond(client, status_response(0, status))
         return True
+
+    def withholds(self, request: int, now: float) -> bool:
+        """Whether a request must wait because its reply would report a quorum that may be stale."""
+        return now >= self._quorum_lease and self._engine.reports_quorum(request)
 
     def complain(self, level: str, uid: int, what: str, message: str) -> None:
         """Log what a user's clients can bring about at will: a few lines of a user and a kind, then how many were left out."""
@@ -227,6 +235,10 @@ class EngineHost:
                 engine.quorum_changed(quorate, members, ring_id)
                 if confirm:
                     self._send(messages.QuorumConfirmed(confirm))
+            case messages.QuorumLease(until):
+                expired, self._quorum_lease = calls.time >= self._quorum_lease, until
+                if expired:
+                    self._set_admission()
             case messages.QuorateConfirmed():
                 engine.quorate_confirmed()
             case messages.RequestStatistics(token):

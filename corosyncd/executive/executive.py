@@ -19,6 +19,7 @@ from corosyncd.executive.engine_state import SYNC_TAG, EngineState, Phase
 from corosyncd.executive.flow_control import FlowControl
 from corosyncd.executive.orders import Orders
 from corosyncd.executive.quorum_handshake import QuorumHandshake
+from corosyncd.executive.quorum_lease import LEASE_HOLDERS, node_votes
 from corosyncd.executive.reload import Reloads
 from corosyncd.executive.router import Router
 from corosyncd.executive.state import ExecutiveState, RingPort
@@ -134,6 +135,21 @@ class Executive:
             self.orders.ring_advanced()
         self.flow_control.ring_advanced()
         self.supervision.ring_advanced()
+
+    @property
+    def synchronising(self) -> bool:
+        """Whether a synchronization round is running, or none has completed yet."""
+        return self.sync.in_process
+
+    def configured_votes(self) -> Mapping[int, int]:
+        """The votes of each node in the node list."""
+        return node_votes(self.keys.space)
+
+    def grant_quorum_lease(self, until: float) -> None:
+        """Let the engines report quorum until that time."""
+        for engine in self.state.running():
+            if engine.name in LEASE_HOLDERS:
+                engine.send(messages.QuorumLease(until))
 
     # The clock, the operator, and the driver.
 

@@ -158,6 +158,12 @@ class QuorumChanged(NamedTuple):
     confirm: int
 
 
+class QuorumLease(NamedTuple):
+    """Clients may be told "quorate" until this time on the monotonic clock; see ``corosyncd.executive.quorum_lease``."""
+
+    until: float
+
+
 class QuorateConfirmed(_Bare):
     """To votequorum: every engine of this node has its decision."""
 
@@ -323,6 +329,7 @@ ToEngine = (
     | Alive
     | ReloadRequested
     | Refuse
+    | QuorumLease
 )
 ToExecutive = (
     Hello

@@ -189,6 +189,7 @@ def token(state: RingState, frame: bytes, swapped: bool, now: float) -> None:
     if ((visitor.seq - queue.high_seq) & MASK) >= WINDOW:
         _impossible_seq(state, visitor, queue, now)
         return
+    state.contact.token_received(queue.members, now)
     representative = queue.ring_id[0] == state.node_id
     timers = state.timers
     if ordering.observe_seq(visitor.seq, representative):

@@ -13,6 +13,7 @@ from typing import Final
 from corosyncd.totem import commit, gather, odd_node, operational
 from corosyncd.totem.config import TotemConfig
 from corosyncd.totem.connectivity import PairStatus
+from corosyncd.totem.contact import Contact
 from corosyncd.totem.events import Group, Output, Queue, RingId
 from corosyncd.totem.membership import GatherReason
 from corosyncd.totem.sequence import precedes
@@ -203,6 +204,7 @@ class Ring:
         timers.consensus = max(timers.consensus, grace)
         state.standstill_since = state.blocked_since = now
         state.drop_joins = True
+        state.contact.paused()
         state.statistics.pauses += 1
         state.diagnostics.warn("pause", _pause_text(gap, state.config.token), now)
         drain()
@@ -345,6 +347,11 @@ class Ring:
     def statistics(self) -> Statistics:
         """The counters; the same object for the life of the ring."""
         return self._state.statistics
+
+    @property
+    def contact(self) -> Contact:
+        """Evidence that the other members still count this node; the same object for the life of the ring."""
+        return self._state.contact
 
     def broken_pairs(self, now: float) -> list[PairStatus]:
         """The broken pairs that this node knows, and the nodes excluded for them."""

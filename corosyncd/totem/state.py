@@ -11,6 +11,7 @@ from math import inf
 
 from corosyncd.totem.config import TotemConfig
 from corosyncd.totem.connectivity import BrokenPairs, Suspicions
+from corosyncd.totem.contact import Contact
 from corosyncd.totem.delivery import Delivery
 from corosyncd.totem.diagnostics import Diagnostics
 from corosyncd.totem.effects import EffectQueue
@@ -55,6 +56,7 @@ class RingState:
     diagnostics: Diagnostics = field(init=False)
     no_join_before: float = -inf
     """No join is sent before this time: the join of a reporter must be heard first."""
+    contact: Contact = field(init=False)
     node_list: NodeList = field(init=False)
     queue: SortQueue = field(init=False)
     """The frames of the last installed ring. It does not change between the commit and the installation of the next, so what a
@@ -99,6 +101,7 @@ class RingState:
         self.suspicions = Suspicions(node_id)
         self.broken_pairs = BrokenPairs(node_id)
         self.diagnostics = Diagnostics(node_id, self.effects)
+        self.contact = Contact(node_id)
         self.node_list = NodeList(node_id)
         self.queue = SortQueue(self.ring_id, (node_id,), node_id)
 

@@ -29,6 +29,7 @@ from corosyncsim.checkers import (
     requests,
     ring_rules,
     self_delivery,
+    stale_quorum,
     sync_barrier,
     total_order,
     transition,
@@ -103,6 +104,7 @@ PROPERTIES: dict[int, str] = {
         early_suspicion.PROPERTY,
         node_lists.PROPERTY,
         link_loss.PROPERTY,
+        stale_quorum.PROPERTY,
     )
 }
 """The names of all properties that are watched, by their numbers."""

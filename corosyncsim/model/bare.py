@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from math import inf
 from struct import Struct
 
 from corosyncd.totem.events import Configuration, ConfigurationKind, Group, Queue
@@ -18,6 +19,9 @@ _BARRIER_RING = Struct("<IQ")
 
 class Bare:
     """The messages that one incarnation of a node sends and receives, without executive and engines."""
+
+    watches_ring = False
+    key_change = None
 
     def __init__(
         self,
@@ -41,6 +45,7 @@ class Bare:
         self._barrier = barrier
         self._barriers: set[int] = set()
         self._numbers = 0
+        self._quorum_lease = -inf
         self._news: list[Message] = []
 
     @property
@@ -69,8 +74,8 @@ class Bare:
         """The ring starts at once."""
         self._node.start_ring()
 
-    def deliver(self, messages: Sequence[tuple[int, Group, bytes]], now: float) -> bool:
-        """True with the last barrier."""
+    def deliver(self, messages: Sequence[tuple[int, Group, bytes]], now: float) -> None:
+        """The last barrier completes synchronisation."""
         complete = False
         for originator, group, body in messages:
             message = self._recorder.delivered(self._node.process, originator, bytes(body))
@@ -82,20 +87,25 @@ class Bare:
                 complete = self._barrier_from(originator, bytes(body)) or complete
             else:
                 self._news.append(message)
-        return complete
+        if complete:
+            self._synchronised()
 
-    def install(self, configuration: Configuration, now: float) -> bool:
-        """Synchronisation begins with a regular configuration; True where it ends at once."""
+    def _synchronised(self) -> None:
+        self._core.synchronization_complete()
+        self.synchronising = False
+
+    def configuration(self, configuration: Configuration, now: float) -> None:
+        """Synchronisation begins with a regular configuration."""
         if configuration.kind is ConfigurationKind.TRANSITIONAL:
-            return False
+            return
         self.synchronising = True
         self._barriers.clear()
         if not self._barrier:
-            return True
+            self._synchronised()
+            return
         message = Message(self._node.process, self._numbers)
         body = payload.body(message, payload.SMALLEST) + _BARRIER_RING.pack(*configuration.ring_id)
         self._hand_over(Group.SYNC, Queue.SYNC, message, body)
-        return False
 
     def _barrier_from(self, originator: int, body: bytes) -> bool:
         configuration = self._node.configuration
@@ -105,15 +115,30 @@ class Bare:
             self._barriers.add(originator)
         return self.synchronising and self._barriers >= set(configuration.members)
 
-    def advance(self, now: float) -> None:
+    def ring_advanced(self, now: float) -> None:
         """Programs see what has come."""
         news, self._news = self._news, []
         for message in news:
             self._on_delivery(self, message)
 
-    def next_timer(self) -> float | None:
+    def run_actions(self) -> None:
+        """There are none."""
+
+    def configured_votes(self) -> Mapping[int, int]:
+        """One for each node."""
+        return dict.fromkeys(self._node.listing.hosts, 1)
+
+    def grant_quorum_lease(self, until: float) -> None:
+        self._quorum_lease = until
+
+    def reports_quorum(self, now: float) -> bool:
+        """A majority is a quorum, as long as the lease lasts."""
+        members = self._node.configuration.members if self._node.configuration else ()
+        return 2 * len(members) > len(self._node.listing.hosts) and now < self._quorum_lease
+
+    def next_timer(self) -> float:
         """There is none."""
-        return None
+        return inf
 
     def handle_timer(self, now: float) -> None:
         """There is none."""

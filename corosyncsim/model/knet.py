@@ -14,7 +14,7 @@ from random import Random
 from typing import Final
 
 from corosyncd.knet.config import KnetConfig, LinkConfig, LinkMode
-from corosyncd.knet.crypto import Crypto
+from corosyncd.knet.crypto import Crypto, Encryption
 from corosyncd.knet.knet import Knet, Notice
 from corosyncd.knet.packets import UDP_HEADER
 from corosyncsim.network import FRAME_TYPE_OFFSET, Network
@@ -80,9 +80,14 @@ def config(options: KnetOptions, node_id: int, hosts: Mapping[int, int], token: 
     )
 
 
-def crypto(seed: int, process: str) -> Crypto:
-    """The key that all nodes of a run have; the random bytes of one process."""
-    return Crypto("aes256", "sha256", shake_256(b"%d" % seed).digest(KEY_SIZE), Random(f"salts of {process}, {seed}").randbytes)
+def encryption(seed: int, rotations: int = 0) -> Encryption:
+    """The key file of a run's nodes after so many key rotations."""
+    return Encryption("aes256", "sha256", shake_256(b"%d %d" % (seed, rotations)).digest(KEY_SIZE))
+
+
+def salts(seed: int, process: str) -> Callable[[int], bytes]:
+    """The random bytes of one process."""
+    return Random(f"salts of {process}, {seed}").randbytes
 
 
 class KnetLinks:
@@ -104,32 +109,22 @@ class KnetLinks:
         self._interface_mtu = interface_mtu
         self._networks = networks
         self._clock = clock
-        self._frames: list[bytes] = []
-        """Sent together with the next token, as by the daemon."""
 
-    def multicast(self, frames: Sequence[bytes]) -> None:
-        """Frames for every node; they leave with the next ``unicast`` or ``flush``."""
-        self._frames += frames
-
-    def unicast(self, node_id: int, frame: bytes) -> None:
-        """A frame for one node, behind those that wait."""
-        frames, self._frames = self._frames, []
-        self.knet.send(frames, node_id, frame)
+    def send(self, frames: list[bytes], target: int, token: bytes | None) -> None:
+        """Frames for every node, followed by a token for one."""
+        self.knet.send(frames, target, token)
         self._send()
 
-    def announce_exit(self, frame: bytes) -> None:
-        """Send an exit notice on every link, whatever its state."""
-        for link, network in enumerate(self._networks):
-            packets = self.knet.exit_packets(frame, link)
-            for addresses in self.knet.config.hosts.values():
-                network.send(self._host, _host(addresses[link]), packets)
+    def prepare_exit_notice(self, frame: bytes) -> Callable[[], None]:
+        """Seal an exit notice now; returns what sends it on every link, whatever their state."""
+        sealed = [self.knet.exit_packets(frame, link) for link in range(len(self._networks))]
 
-    def flush(self) -> None:
-        """Send the frames that wait."""
-        if self._frames:
-            frames, self._frames = self._frames, []
-            self.knet.send(frames)
-            self._send()
+        def announce() -> None:
+            for link, packets in enumerate(sealed):
+                for addresses in self.knet.config.hosts.values():
+                    self._networks[link].send(self._host, _host(addresses[link]), packets)
+
+        return announce
 
     def receive(self, link: int, buffer: bytes, segment_size: int, host: int) -> list[tuple[bytes, int]]:
         """Read a datagram, or a train of them; the frames that they complete, each with the node that sent it."""

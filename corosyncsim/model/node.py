@@ -1,20 +1,20 @@
-"""A simulated node: the protocol core, the disk that survives its crashes, and a driver like the daemon's.
+"""A simulated node: the daemon's driver on a virtual network, and the disk that survives its crashes.
 
-The driver follows the rules of a real one: it reads waiting datagrams dry before it acts on a token or an expired timer, it
-executes the core's outputs in their order, it stores a ring sequence number before anything that came out later is sent, and it
-tells the core when it was not scheduled for long. A crash may fall between any two outputs of one step. What uses the ring
-(``RingUser``) is the bare ring's messages and barriers, or the executive with its engines.
+A crash may fall between any two effects of one step. The ring's user is either bare messages and barriers, or the executive with
+its engines.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
 from enum import Enum
+from functools import partial
+from math import inf
 
+from corosyncd.executive.driver import Driver
 from corosyncd.totem.events import (
     Configuration,
     ConfigurationKind,
-    Deliver,
     Multicast,
     Notice,
     Output,
@@ -24,6 +24,7 @@ from corosyncd.totem.events import (
     Withheld,
 )
 from corosyncd.totem.node_list import contradictions
+from corosyncd.transport.datagrams import RECEIVE_BATCH, ends_with_token
 from corosyncsim.checkers.ring_rules import Progress
 from corosyncsim.injection.node_lists import Listing
 from corosyncsim.model.kernel import Kernel
@@ -41,6 +42,10 @@ class Power(Enum):
     DOWN = "down"
     UP = "up"
     PAUSED = "paused"
+
+
+class _Crashed(Exception):
+    """Unwinds the driver of a node that has crashed in the middle of a step."""
 
 
 MakeCore = Callable[[int, int, float], RingCore]
@@ -90,7 +95,9 @@ class SimulatedNode:
         self._make_links = make_links
         self._progress = progress
         self._pause_limit = pause_limit
-        self._listening = False
+        self._driver: Driver | None = None
+        self._announce_exit: Callable[[], None] | None = None
+        self._ring_due = self._other_due = inf
         self._sockets = SocketBuffer()
         self._paused_at = 0.0
         self._fell_asleep = 0.0
@@ -123,14 +130,15 @@ class SimulatedNode:
         self.core = self._make_core(self.node_id, self.stored_sequence, self.now())
         self.links = self._make_links(self)
         self.upper = self._make_upper(self, self.core)
+        self._driver = Driver(self.core, self.upper, self, self.upper.key_change)
+        self._driver.tap = self._record
         self.upper.start(self.now())
         self.step()
 
     def start_ring(self) -> None:
         """Begin to look for others; datagrams that came before wait in the socket."""
-        if self.core is not None:
-            self._listening = True
-            self.core.start(self.now())
+        if self._driver is not None:
+            self._driver.start_ring(self.now())
             self.wake()
 
     def crash(self) -> None:
@@ -173,11 +181,8 @@ class SimulatedNode:
         """End this life, after what the core had to say."""
         if self.core is None:
             return
-        if self._listening and (notice := self.core.exit_notice()):
-            if self.links is None:
-                self._network.multicast(self.node_id, [notice], self.listing.hosts.values())
-            else:
-                self.links.announce_exit(notice)
+        if self._announce_exit is not None and self.core.exit_notice():
+            self._announce_exit()
         self._end(how)
 
     def pause(self) -> None:
@@ -193,7 +198,7 @@ class SimulatedNode:
             return
         self.power = Power.UP
         self._recorder.resumed(self.process, self._paused_at)
-        self._missed(self.core, self.now() - self._fell_asleep)
+        self._missed(self.now() - self._fell_asleep)
 
     def jump_clock(self, seconds: float) -> None:
         """This node's clock leaps ahead, as a monotonic clock may after its machine was moved or suspended."""
@@ -202,14 +207,13 @@ class SimulatedNode:
         self._recorder.note(self.process, f"has a clock that jumps {seconds:.3f} s ahead")
         if self.power is Power.UP and self.core is not None:
             self._armed = None
-            self._missed(self.core, seconds)
+            self._missed(seconds)
 
-    def _missed(self, core: RingCore, gap: float) -> None:
+    def _missed(self, gap: float) -> None:
         """By its own clock the node did not run for ``gap`` seconds."""
         if gap > self._pause_limit and self._listening:
             self._recorder.caught_up(self.process)
-            core.resume_after_pause(gap, self.now(), self._read_dry)
-            self.step()
+            self._drive(lambda driver, now: driver.resume(gap, now), self.now())
         self._serve()
         while self._refusals and self.power is Power.UP:
             self.refused(*self._refusals.pop(0))
@@ -254,14 +258,18 @@ class SimulatedNode:
         self._crash_after = None
         self._armed = None
         self._sockets.clear()
-        self._listening = False
+        self._driver = self._announce_exit = None
         upper, self.upper = self.upper, None
         if upper is not None:
             upper.end(machine=machine)
         self._refusals.clear()
         self._recorder.failed(self.process, how)
 
-    # The driver.
+    # Scheduling: what the event loop does in a daemon.
+
+    @property
+    def _listening(self) -> bool:
+        return self._driver is not None and self._driver.started
 
     def port_closed(self) -> bool:
         """Whether this node's host answers that nobody listens."""
@@ -287,11 +295,12 @@ class SimulatedNode:
             return
         if self.links is not None:
             source = sender
-        datagram = Datagram(buffer, segment_size, source, link)
-        if self.power is Power.UP and self._listening and self._kernel.now >= self._busy_until and not self._sockets:
-            self._feed(datagram)
-        elif self._sockets.add(datagram, with_knet=self.links is not None) and self._listening:
-            self.wake()
+        idle = self.power is Power.UP and self._kernel.now >= self._busy_until and not self._sockets
+        if self._sockets.add(Datagram(buffer, segment_size, source, link), with_knet=self.links is not None) and self._listening:
+            if idle:
+                self._drive(Driver.datagrams_ready, self.now())
+            else:
+                self.wake()
 
     def wake(self) -> None:
         """Something waits to be read."""
@@ -307,7 +316,7 @@ class SimulatedNode:
                 self.wake()
                 return
             if self._sockets and self._listening:
-                self._feed(self._sockets.take())
+                self._drive(Driver.datagrams_ready, self.now())
             elif self.upper.has_work():
                 self._busy_until = self._kernel.now + self.step_cost
                 self.upper.work(self.now())
@@ -315,32 +324,6 @@ class SimulatedNode:
             else:
                 self._expire()
                 return
-
-    def _read_dry(self) -> None:
-        """Read all that waits in the sockets, at one moment; the processor is busy for as long as it takes."""
-        waiting = len(self._sockets)
-        while self._sockets and self.core is not None:
-            self._feed(self._sockets.take())
-        self._busy_until = self._kernel.now + waiting * self.step_cost
-
-    def _feed(self, datagram: Datagram) -> None:
-        if self.core is None:
-            return
-        buffer, segment_size, source, link = datagram
-        self._busy_until = self._kernel.now + self.step_cost
-        if self.links is None:
-            self._recorder.read(self.process, buffer, segment_size)
-            self.core.receive(buffer, segment_size, self.now(), source)
-            self.step()
-            return
-        frames = self.links.receive(link, buffer, segment_size, source)
-        for frame, node in frames:
-            self._recorder.read(self.process, frame, len(frame))
-            self.core.receive(frame, 0, self.now(), node)
-        if frames:
-            self.step()
-        else:
-            self._arm()
 
     def _expire(self) -> None:
         """The timer that was armed comes due, or the node has caught up after being late."""
@@ -350,102 +333,126 @@ class SimulatedNode:
         if now < self._busy_until or (self._sockets and self._listening) or self.upper.has_work():
             self.wake()
             return
-        due, upper_due = self.core.next_timer(), self.upper.next_timer()
         # Compared as they were armed: a sum of two times may round to just below what it was made from.
-        ring_is_due = due is not None and due - self.clock_ahead <= now
-        upper_is_due = upper_due is not None and upper_due - self.clock_ahead <= now
-        if due is not None and ring_is_due:
-            self.core.handle_timer(max(due, self.now()))
-        if upper_due is not None and upper_is_due:
-            self.upper.handle_timer(max(upper_due, self.now()))
-        if self.links is not None and self._listening and self.links.knet.next_timer - self.clock_ahead <= now:
-            self.links.handle_timer(max(self.links.knet.next_timer, self.now()))
-        if ring_is_due or upper_is_due:
-            self.step()
+        if self._other_due - self.clock_ahead <= now:
+            self._drive(Driver.timer_expired, max(self._other_due, self.now()))
+        elif self._ring_due - self.clock_ahead <= now:
+            self._drive(Driver.ring_ready, max(self._ring_due, self.now()))
         else:
-            self._arm()
+            self._schedule()
 
     def _timer(self, incarnation: int, armed: float) -> None:
         if incarnation == self.incarnation and armed == self._armed:
             self._armed = None
             self._expire()
 
-    def _arm(self) -> None:
+    def _schedule(self) -> None:
         """Look at the timers no later than they want; that they have moved on is noticed when they come due."""
-        if self.core is None or self.upper is None:
-            return
-        due, upper_due = self.core.next_timer(), self.upper.next_timer()
-        if due is None or (upper_due is not None and upper_due < due):
-            due = upper_due
-        if self.links is not None and self._listening:
-            if self.links.knet.notices:
-                self._recorder.links_changed(self.process, self.links)
-            if due is None or self.links.knet.next_timer < due:
-                due = self.links.knet.next_timer
-        if due is None:
-            return
-        due -= self.clock_ahead
-        if self._armed is None or due < self._armed:
+        due = min(self._ring_due, self._other_due) - self.clock_ahead
+        if due < (inf if self._armed is None else self._armed):
             self._armed = max(due, self._kernel.now)
             self._kernel.at(self._armed, self._timer, self.incarnation, self._armed)
 
     def step(self) -> None:
         """Do what the core and its user asked for until they ask for nothing more."""
-        while self.core is not None and self.upper is not None:
-            outputs = self.core.outputs()
-            if not outputs:
-                break
-            complete = False
-            for output in outputs:
-                if self._crash_after is not None:
-                    if self._crash_after == 0:
-                        self._end("crashes in the middle of a step")
-                        return
-                    self._crash_after -= 1
-                if self.links is not None and type(output) not in (Multicast, Unicast):
-                    self.links.flush()
-                complete = self._perform(self.upper, output) or complete
-            if self.links is not None:
-                self.links.flush()
-            if complete:
-                self.core.synchronization_complete()
-                self.upper.synchronising = False
-        if self.core is None or self.upper is None:
-            return
-        progress = self._progress(self.core)
-        if progress is not None:
-            self._recorder.stepped(self.process, *progress)
-        self.upper.advance(self.now())
-        self._arm()
+        self._drive(Driver.step, self.now())
 
-    def _perform(self, upper: RingUser, output: Output) -> bool:
-        """Carry out one output; whether synchronisation is complete with it."""
-        process = self.process
+    def _drive(self, handle: Callable[[Driver, float], None], now: float) -> None:
+        if self._driver is not None:
+            try:
+                handle(self._driver, now)
+            except _Crashed:
+                pass
+
+    def _crash_point(self) -> None:
+        if self._crash_after == 0:
+            self._end("crashes in the middle of a step")
+        if self._driver is None:
+            raise _Crashed
+        if self._crash_after is not None:
+            self._crash_after -= 1
+
+    def _record(self, output: Output) -> None:
+        """Frames count as sent from here on; to the others, a crash before they leave looks like their loss."""
+        if isinstance(output, Unicast):
+            self._recorder.unicast(self.process, output.node_id, output.frame)
+        elif isinstance(output, Multicast | Withheld) and self.upper is not None:
+            self._recorder.multicast(self.process, output.frames, self.upper.synchronising)
+        else:
+            self._crash_point()
+
+    # The driver's NodeIO.
+
+    def receive(self) -> list[tuple[bytes, int, int]]:
+        received: list[tuple[bytes, int, int]] = []
+        for _ in range(min(RECEIVE_BATCH, len(self._sockets))):
+            buffer, segment_size, source, link = self._sockets.take()
+            self._busy_until = max(self._busy_until, self._kernel.now) + self.step_cost
+            if self.links is None:
+                received.append((buffer, segment_size, source))
+            else:
+                received += [(frame, 0, node) for frame, node in self.links.receive(link, buffer, segment_size, source)]
+            if received and ends_with_token(*received[-1][:2]):
+                break
+        for buffer, segment_size, _source in received:
+            self._recorder.read(self.process, buffer, segment_size or len(buffer))
+        return received
+
+    def send(self, frames: list[bytes], target: int, token: bytes | None) -> None:
+        self._crash_point()
+        if self.links is not None:
+            self.links.send(frames, target, token)
+            return
+        if frames:
+            self._network.multicast(self.node_id, frames, self.listing.hosts.values())
+        if token is not None:
+            if frames:
+                self._crash_point()
+            self._network.unicast(self.node_id, self.listing.hosts.get(target, 0), token)
+
+    def transport_timer(self) -> float:
+        return inf if self.links is None else self.links.knet.next_timer
+
+    def handle_transport_timer(self, now: float) -> None:
+        if self.links is not None:
+            self.links.handle_timer(now)
+
+    def poll_engines(self, now: float) -> bool:
+        upper = self.upper
+        if upper is None or upper.synchronising or not upper.has_work():
+            return False
+        upper.work(now)
+        return True
+
+    def run_actions(self, now: float) -> None:
+        if self.upper is None:
+            raise _Crashed
+        self.upper.run_actions()
+
+    def ring_event(self, output: Output, now: float) -> None:
         match output:
-            case Multicast(frames=frames):
-                self._recorder.multicast(process, frames, upper.synchronising)
-                if self.links is None:
-                    self._network.multicast(self.node_id, frames, self.listing.hosts.values())
-                else:
-                    self.links.multicast(frames)
-            case Withheld(frames=frames):
-                self._recorder.multicast(process, frames, upper.synchronising)
-            case Unicast(node_id=node_id, frame=frame):
-                self._recorder.unicast(process, node_id, frame)
-                if self.links is None:
-                    self._network.unicast(self.node_id, self.listing.hosts.get(node_id, 0), frame)
-                else:
-                    self.links.unicast(node_id, frame)
-            case Deliver(messages=messages):
-                return upper.deliver(messages, self.now())
             case Configuration():
-                self._recorder.installed(process, output)
+                self._recorder.installed(self.process, output, len(self.listing.hosts))
                 if output.kind is ConfigurationKind.REGULAR:
                     self.configuration = output
-                return upper.install(output, self.now())
             case StoreRingSequence(sequence=sequence):
                 self.stored_sequence = sequence
-                self._recorder.note(process, f"stores ring sequence {sequence:x}")
+                self._recorder.note(self.process, f"stores ring sequence {sequence:x}")
             case Notice(level=level, text=text):
-                self._recorder.note(process, f"{level}: {text}")
-        return False
+                self._recorder.note(self.process, f"{level}: {text}")
+
+    def prepare_exit_notice(self, frame: bytes) -> None:
+        if not frame:
+            self._announce_exit = None
+        elif self.links is None:
+            self._announce_exit = partial(self._network.multicast, self.node_id, [frame], self.listing.hosts.values())
+        else:
+            self._announce_exit = self.links.prepare_exit_notice(frame)
+
+    def arm(self, ring_due: float, due: float, now: float) -> None:
+        if self.core is not None and (progress := self._progress(self.core)) is not None:
+            self._recorder.stepped(self.process, *progress)
+        if self.links is not None and self.links.knet.notices:
+            self._recorder.links_changed(self.process, self.links)
+        self._ring_due, self._other_due = (ring_due, due) if ring_due <= now else (inf, min(ring_due, due))
+        self._schedule()

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Protocol
 
-from corosyncd.totem.events import Configuration, Group, Output, Queue, RingId
+from corosyncd.executive import driver_ports
+from corosyncd.executive.key_change import KeyChange
+from corosyncd.totem.events import Group, Queue, RingId
 
 
-class RingCore(Protocol):
+class RingCore(driver_ports.DrivenRing, Protocol):
     """The face of ``corosyncd.totem.ring.Ring`` that a driver and an executive use."""
 
     token_delay: float
@@ -20,46 +22,30 @@ class RingCore(Protocol):
     @property
     def delivered(self) -> int: ...
     def confirmed(self, place: int, *, everywhere: bool) -> bool: ...
-    def start(self, now: float) -> None: ...
-    def receive(self, buffer: bytes, segment_size: int, now: float, source: int = ...) -> None: ...
     def set_nodes(self, addresses: Mapping[int, str], now: float) -> None: ...
-    def handle_timer(self, now: float) -> None: ...
-    def next_timer(self) -> float | None: ...
-    def outputs(self) -> list[Output]: ...
     def submit(self, group: Group, messages: Sequence[bytes], queue: Queue = ..., tag: int = ...) -> None: ...
     def withdraw(self, tag: int) -> int: ...
     def queued_bytes(self, tag: int) -> int: ...
     def synchronization_complete(self) -> None: ...
     def leave(self, now: float) -> None: ...
-    def exit_notice(self) -> bytes: ...
     def force_gather(self, now: float) -> None: ...
-    def resume_after_pause(self, gap: float, now: float, drain: Callable[[], None]) -> None: ...
     def peer_port_refused(self, node: int, offender: int, now: float) -> None: ...
 
 
-class RingUser(Protocol):
+class RingUser(driver_ports.RingUser, Protocol):
     """What uses the ring during one life of the node."""
 
-    synchronising: bool
-    """Whether the ring serves the queue of the round."""
+    @property
+    def key_change(self) -> KeyChange | None: ...
 
     def start(self, now: float) -> None:
         """The life begins. Whenever it is ready, ``SimulatedNode.start_ring`` follows."""
 
-    def deliver(self, messages: Sequence[tuple[int, Group, bytes]], now: float) -> bool:
-        """Messages in total order; whether ``synchronization_complete`` is due behind them."""
+    def run_actions(self) -> None:
+        """Carry out what is pending."""
 
-    def install(self, configuration: Configuration, now: float) -> bool:
-        """A configuration; whether ``synchronization_complete`` is due at once."""
-
-    def advance(self, now: float) -> None:
-        """All outputs of a step are carried out."""
-
-    def next_timer(self) -> float | None:
-        """When ``handle_timer`` is wanted."""
-
-    def handle_timer(self, now: float) -> None:
-        """The time has come."""
+    def reports_quorum(self, now: float) -> bool:
+        """Whether a client that asks now is told "quorate"."""
 
     def has_work(self) -> bool:
         """Whether something waits that comes behind datagrams and before timers."""

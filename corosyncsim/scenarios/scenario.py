@@ -28,7 +28,9 @@ from corosyncsim.services import service_faults
 from corosyncsim.services.options import Options
 
 SEPARATOR: Final = "----"
-KIND_OF_VERB: Final[Mapping[str, str]] = {kind.replace(" ", "-"): kind for kind in (*faults.KINDS, *service_faults.KINDS)}
+KIND_OF_VERB: Final[Mapping[str, str]] = {
+    kind.replace(" ", "-"): kind for kind in (*faults.KINDS, *service_faults.KINDS, service_faults.ROTATE_KEY)
+}
 _NUMBERS: Final = {
     faults.CRASH_IN_STEP: "outputs",
     faults.SLOW: "tenths",
@@ -259,6 +261,8 @@ def fault_of(given: Command, time: float, plan: Plan) -> Fault:
     if stranger:
         raise BadScenario(f"{given}: no node {min(stranger)} in the cluster of {list(plan.node_ids)}")
     lasting = given.option("for", seconds, math.inf)
+    if kind == service_faults.ROTATE_KEY and not (plan.services and plan.knet and plan.knet.encrypted):
+        raise BadScenario(f"{given}: key rotation needs a cluster with services=yes, links and encrypted=yes")
     if kind in service_faults.KINDS:
         given.allow(["for", "engine", "words"])
         if plan.services is None:

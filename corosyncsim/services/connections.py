@@ -94,7 +94,7 @@ class Connections(Clients):
         self._backlog = backlog
         self._identifier = identifier_base
         self._wake = wake
-        self._accepting = False
+        self.accepting = False
         self._started = not serves_later
         self._with_events: list[Connection] = []
         self._resuming = False
@@ -137,7 +137,7 @@ class Connections(Clients):
     def _accept(self) -> None:
         while self._started and self._closed_all is None and self._backlog:
             peer = self._backlog.popleft()
-            if not self._accepting:
+            if not self.accepting:
                 peer.refused()
                 continue
             self._identifier += 1
@@ -212,7 +212,7 @@ class Connections(Clients):
 
     def accept(self, accepting: bool) -> None:
         """Programs that queue are served from now on, or told to try again."""
-        self._accepting = accepting
+        self.accepting = accepting
         self._started = self._started or accepting
         self._wake()
 

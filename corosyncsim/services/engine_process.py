@@ -109,6 +109,11 @@ class EngineProcess:
             self.connections.die(reason)
             self._on_death()
 
+    def reports_quorum(self, request: int, now: float) -> bool:
+        """Whether it would answer that request now, and with "quorate"."""
+        serving = self.alive and self.connections.accepting and self._kernel.now >= self.stalled_until
+        return serving and self.host._engine.reports_quorum(request) and not self.host.withholds(request, now)
+
     def _log(self, level: str, text: str) -> None:
         self._executive.note(self.name, f"{level}: {text}")
 

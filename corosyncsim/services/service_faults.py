@@ -31,6 +31,8 @@ KILL, KILL_IN_FRAME, KILL_BETWEEN, STALL, PROGRAM_STALL, MACHINE_PAUSE, RELOAD =
     "reload",
 )
 KINDS: Final = (KILL, KILL_IN_FRAME, KILL_BETWEEN, STALL, PROGRAM_STALL, MACHINE_PAUSE, RELOAD)
+ROTATE_KEY: Final = "rotate the key"
+"""Only in runs with encrypted links."""
 OF_LIVES: Final = frozenset(KINDS) - {RELOAD}
 """See ``corosyncsim.injection.faults``."""
 NAMES: Final = tuple(engine.description.name for engine in ENGINES)
@@ -73,6 +75,9 @@ def with_services(plan: Plan, distance: str = "site") -> Plan:
     while time < plan.duration:
         faults.append(_draw(random, random.choice(kinds), time, plan.node_ids))
         time += random.expovariate(1.0 / mean)
+    if plan.knet is not None and plan.knet.encrypted:
+        rotations = range(random.choice((0, 1, 3)))
+        faults += [Fault(random.uniform(0.0, 0.8 * plan.duration), ROTATE_KEY, 0.0, plan.node_ids[:1]) for _ in rotations]
     return replace(plan, services=options, faults=tuple(sorted(faults, key=lambda fault: fault.time)))
 
 
@@ -98,6 +103,7 @@ class ServiceFaultInjector:
             PROGRAM_STALL: self._stall_programs,
             MACHINE_PAUSE: self._pause_machine,
             RELOAD: self._reload,
+            ROTATE_KEY: lambda _fault: services.rotate_key(),
         }
 
     def _kill(self, fault: Fault) -> None:

@@ -13,6 +13,8 @@ from typing import TYPE_CHECKING, Any, Final
 from corosyncd.engines.engine import Engine
 from corosyncd.icmap import runtime_keys
 from corosyncd.icmap.values import Value, text, uint8, uint32
+from corosyncd.knet.crypto import Encryption
+from corosyncsim.model.knet import encryption
 from corosyncsim.model.node import Power, SimulatedNode
 from corosyncsim.model.ring_user import RingCore
 from corosyncsim.record.history import Process
@@ -40,6 +42,8 @@ class Services:
         self.trace = cluster.trace
         self.parameters = cluster.parameters
         self.options = options
+        self._cluster = cluster
+        self._rotations = 0
         self.journal = cluster.recorder.history.services = Journal()
         self.journal.electorate, self.journal.wait_for_all = cluster.plan.node_ids, options.wait_for_all
         self.rounds = RoundWatch(self.journal)
@@ -75,6 +79,25 @@ class Services:
             keys["quorum.wait_for_all"] = uint8(1)
         published = {"block_unlisted_ips": 1, **self.parameters.published}
         return [*keys.items(), *self.settings.items(), *runtime_keys.totem_parameters(published)]
+
+    def key_file(self) -> Encryption | None:
+        """The key that a node reads now; None in a run without encryption."""
+        return self._cluster.key_file
+
+    def rotate_key(self) -> None:
+        """Replace the key file on every node, and reload as an operator would until all have read it."""
+        self._rotations += 1
+        self._cluster.key_file = encryption(self._cluster.plan.seed, self._rotations)
+        self._reload_until_read(self._rotations)
+
+    def _reload_until_read(self, rotation: int) -> None:
+        late = [stack for stack in self.stacks.values() if stack.key_change is not None and stack.key_file != self.key_file()]
+        if late and rotation == self._rotations:
+            stack = self.kernel.random.choice(late)
+            if stack.node.power is Power.UP:
+                stack.executive.request_reload(stack.clock())
+                stack.node.step()
+            self.kernel.after(self.parameters.token / 2, self._reload_until_read, rotation)
 
     # Programs.
 
@@ -159,6 +182,8 @@ class Services:
             missing = [engine.name for engine in executive.engines.values() if not engine.running]
             if missing:
                 reasons.append(f"node {node_id} lacks {', '.join(missing)}")
+            if stack.key_change is not None and not stack.key_change.complete:
+                reasons.append(f"node {node_id} is still changing its key")
             if stack.node.power is not Power.UP:
                 reasons.append(f"node {node_id} is {stack.node.power.value}")
         return reasons

@@ -1,13 +1,12 @@
-"""One life of a node above its ring: the executive, its engines behind links, and the driver between them.
+"""One life of a node above its ring: the executive, its engines behind links.
 
-The driver is the daemon's in small: outputs of the ring go to the executive, its actions are carried out in their order, what it
-says to an engine goes out as frames, and the death of an engine is told when its link was read dry.
+What the executive says to an engine goes out as frames, and an engine's death is reported once its link has been read dry.
 """
 
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Final
 
 from corosyncd.engines.cfg.engine import CfgEngine
@@ -27,8 +26,10 @@ from corosyncd.executive.actions import (
     SpawnEngine,
     StartRing,
 )
+from corosyncd.executive.driver import dispatch
 from corosyncd.executive.engine_state import EngineState
 from corosyncd.executive.executive import Executive
+from corosyncd.executive.key_change import KeyChange
 from corosyncd.icmap import runtime_keys
 from corosyncd.icmap.config_map import ConfigMap
 from corosyncd.icmap.rules import VOTEQUORUM_READ_ONLY_KEYS
@@ -39,12 +40,15 @@ from corosyncd.link.messages import KeysChanged, QuorumChanged, Stop, ToEngine
 from corosyncd.totem.events import NO_RING, Configuration, ConfigurationKind, Group, Queue, RingId
 from corosyncd.totem.packing import GROUP_HEADERS
 from corosyncd.totem.ring import Ring
+from corosyncsim.model.knet import salts
 from corosyncsim.model.node import Power, SimulatedNode
 from corosyncsim.model.ring_user import RingCore
 from corosyncsim.record.history import Process
 from corosyncsim.record.journal import Death, Decided, Departed, GivenUp, Keyed, Reloaded, Synchronised
 from corosyncsim.services.connections import Peer
 from corosyncsim.services.engine_process import EngineProcess
+from libquorum.messages import Request as QuorumRequest
+from libvotequorum.messages import Request as VotesRequest
 
 if TYPE_CHECKING:
     from corosyncsim.services.services import Services
@@ -124,7 +128,6 @@ class Stack:
 
     def __init__(self, services: Services, node: SimulatedNode, core: RingCore) -> None:
         """Nothing runs before ``start``."""
-        self.synchronising = True
         self.node = node
         self.process: Process = node.process
         self.backlogs: dict[str, deque[Peer]] = {engine.description.name: deque() for engine in ENGINES}
@@ -154,15 +157,40 @@ class Stack:
             parameters.token_retransmit / 4,
             parameters.token,
         )
+        self.key_file = services.key_file()
+        """As this node has last read it."""
+        self.key_change: KeyChange | None = None
+        if self.key_file is not None and node.links is not None and isinstance(core, Ring):
+            random = salts(0, f"{node.process} after a rotation")
+            self.key_change = KeyChange(node.now, random, core, node.links.knet, self.key_file, self.executive.state.logger)
+            self.executive.router.watchers["cfg"] = self.key_change.delivered
 
-    # What the node's driver calls: see corosyncsim.model.node.Upper.
+    # What the driver calls: see RingUser.
 
     def start(self, now: float) -> None:
         """Ask for every engine; the ring starts when all are ready."""
         self.executive.start(now)
-        self.advance(now)
 
-    def deliver(self, messages: Sequence[tuple[int, Group, bytes]], now: float) -> bool:
+    @property
+    def synchronising(self) -> bool:
+        return self.executive.synchronising
+
+    @property
+    def watches_ring(self) -> bool:
+        return self.executive.watches_ring
+
+    def configured_votes(self) -> Mapping[int, int]:
+        return self.executive.configured_votes()
+
+    def grant_quorum_lease(self, until: float) -> None:
+        self.executive.grant_quorum_lease(until)
+
+    def reports_quorum(self, now: float) -> bool:
+        """Whether either quorum engine would, if it is running."""
+        queries = {"quorum": QuorumRequest.GETQUORATE, "votequorum": VotesRequest.GETINFO}
+        return any(self.links[name].process.reports_quorum(query, now) for name, query in queries.items() if name in self.links)
+
+    def deliver(self, messages: Sequence[tuple[int, Group, bytes]], now: float) -> None:
         """The executive itself says when the round is over."""
         executive = self.executive
         in_process = executive.sync.in_process and executive.sync.ring_id != NO_RING
@@ -170,40 +198,28 @@ class Stack:
             self.services.kernel.now, self.node.node_id, executive.ring_id, messages, in_process=in_process
         )
         executive.deliver(messages, now)
-        return False
 
-    def install(self, configuration: Configuration, now: float) -> bool:
+    def configuration(self, configuration: Configuration, now: float) -> None:
         """A round begins with a regular configuration."""
-        if configuration.kind is ConfigurationKind.REGULAR:
-            self.synchronising = True
-        else:
+        if configuration.kind is ConfigurationKind.TRANSITIONAL:
             self.services.rounds.departed(self.node.node_id, self._open)
             self.services.happened(self.process, Departed(self.services.kernel.now, self.executive.ring_id))
         self.executive.configuration(configuration, now)
-        return False
 
-    def advance(self, now: float) -> None:
-        """Carry out what the executive wants, and write what it says."""
+    def ring_advanced(self, now: float) -> None:
+        """Also records a synchronisation that has completed."""
         executive = self.executive
         self._open = _unfinished(self.core)
         executive.ring_advanced(now)
         if not executive.sync.in_process and self._synchronised != executive.ring_id:
             self._synchronised = executive.ring_id
             self.services.happened(self.process, Synchronised(self.services.kernel.now, executive.ring_id))
-        while self.alive:
-            actions = executive.actions()
-            for action in actions:
-                self._carry_out(action)
-            for engine in executive.engines.values():
-                if engine.pending_messages:
-                    messages, engine.pending_messages = engine.pending_messages, []
-                    link = self.links.get(engine.name)
-                    if link is not None:
-                        self._send(link, messages)
-            if not actions:
-                break
 
-    def next_timer(self) -> float | None:
+    def run_actions(self) -> None:
+        """Carry out what the executive wants, and write what it says."""
+        dispatch(self.executive, self._carry_out, self._send)
+
+    def next_timer(self) -> float:
         """The executive's."""
         return self.executive.next_timer()
 
@@ -278,8 +294,11 @@ class Stack:
         if self.alive:
             self.node.wake()
 
-    def _send(self, link: _Link, messages: Sequence[tuple[RingId, ToEngine]]) -> None:
+    def _send(self, name: str, messages: Sequence[tuple[RingId, ToEngine]]) -> None:
         """Nobody reads what is sent to a dead engine."""
+        link = self.links.get(name)
+        if link is None:
+            return
         writer = link.writer
         for ring_id, message in messages:
             self._record(link.process.name, ring_id, message)
@@ -320,6 +339,8 @@ class Stack:
             case Ready():
                 services.trace.write(str(self.process), f"serves programs on ring {self.executive.ring_id}")
             case ReloadConfiguration():
+                if self.key_change is not None:
+                    self.key_change.reading_begins()
                 services.kernel.after(services.start_delay(), self._apply_settings, True)
             case Exit(status=status, reason=reason):
                 services.kernel.after(0.0, self._exit, status, reason)
@@ -360,13 +381,18 @@ class Stack:
         services.kernel.after(services.start_delay() / 4, self.hear, process, None)
 
     def _apply_settings(self, answer: bool = False) -> None:
-        if self.alive and self.node.power is Power.UP:
+        if self.alive and answer and self.node.power is Power.PAUSED:
+            self.services.kernel.after(self.services.start_delay(), self._apply_settings, answer)
+        elif self.alive and self.node.power is Power.UP:
             now = self.clock()
             services, executive = self.services, self.executive
             executive.apply_configuration(services.keys(self.node.node_id), now)
             keys = tuple((name, value.python()) for name, value in executive.keys.space.items(SETTINGS_PREFIX))
             services.happened(self.process, Reloaded(services.kernel.now, keys))
             if answer:
+                if self.key_change is not None:
+                    self.key_file = services.key_file()
+                    self.key_change.file_read(self.key_file)
                 self.executive.configuration_read(STATUS_OK, now)
             self.node.step()
 

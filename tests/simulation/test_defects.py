@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 import os
 from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -49,7 +50,12 @@ def links(seed: int) -> Plan:
     return Plan(seed, NODES, timeouts, Conditions(delay=0.001), load, barrier=True, faults=events, duration=41.0)
 
 
-SCENARIOS = {22: links, 23: suspecting}
+def stopped(seed: int) -> Plan:
+    """The struck node is stopped until long after the others have continued without it."""
+    return replace(links(seed), faults=(Fault(1.0, faults.PAUSE, 3.0, (STRUCK,)),), duration=5.0)
+
+
+SCENARIOS = {22: links, 23: suspecting, 26: stopped}
 """Of the properties that the common scenario has no occasion for."""
 
 

@@ -1,7 +1,6 @@
 """The executive's process: sockets, links and timers around the core, on one asyncio loop.
 
-The driver feeds the ring and the executive, and carries out what comes out: frames to the transport, messages to the links,
-actions to the world. It decides nothing. See docs/design.md "The core has no I/O" and "Life cycle".
+It supplies the I/O of ``corosyncd.executive.driver``, which decides the order of steps. See docs/design.md.
 """
 
 from __future__ import annotations
@@ -13,7 +12,7 @@ import signal
 import traceback
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from corosyncd.daemon.children.engine_links import EngineLinks
 from corosyncd.daemon.children.link_polling import LinkPolling
@@ -26,21 +25,21 @@ from corosyncd.daemon.system import process
 from corosyncd.daemon.system.notify import notify
 from corosyncd.daemon.system.priority import Priority
 from corosyncd.executive import actions
+from corosyncd.executive.driver import Driver, dispatch
 from corosyncd.executive.executive import Executive
 from corosyncd.link.frames import Frame
 from corosyncd.log.levels import Logger
 from corosyncd.log.rate_limit import RateLimit
 from corosyncd.log.text import one_line
-from corosyncd.totem.events import Configuration, Deliver, Multicast, Notice, StoreRingSequence, Unicast
+from corosyncd.totem.events import Configuration, Multicast, Notice, Output, StoreRingSequence
 from corosyncd.totem.ring import PAUSE_FRACTION, Ring
 from corosyncd.transport.exit_notice import ExitNotice
 
+if TYPE_CHECKING:
+    from corosyncd.executive.key_change import KeyChange
+
 EXIT_FAILED: Final = 15
 """After an error of the executive's own."""
-DRY_LIMIT: Final = 64
-"""Reads before an expired timer is looked at even though datagrams keep coming."""
-FEW_FRAMES: Final = 2
-"""Frames of a visit whose deliveries may come before their sending."""
 FULL_COLLECTION: Final = 200
 """Checks between two collections of the whole young heap; the others collect its youngest generation."""
 TIMER_ROUNDING: Final = 0.0006
@@ -67,6 +66,7 @@ class Parts:
     delays: Delays
     """Is told when this process was not scheduled."""
     exit_notice: ExitNotice
+    key_change: KeyChange | None
 
 
 class Node:
@@ -88,7 +88,7 @@ class Node:
         )
         self._polling = LinkPolling(loop, parts.links)
         self._pause_limit = parts.ring.config.token * PAUSE_FRACTION
-        self._reading = False
+        self._driver = Driver(parts.ring, parts.executive, self, parts.key_change)
         self._alive_at = loop.time()
         self._watches = 0
         self._watch_due = self._alive_at
@@ -122,7 +122,7 @@ class Node:
         self._parts.links.start(self._on_frames, self._on_engine_death, self._on_fork_server_death)
         now = self._loop.time()
         self._executive.start(now)
-        self._process_outputs(now)
+        self._driver.step(now)
         self._watch_due = self._loop.time()
         self._watch()
 
@@ -132,63 +132,29 @@ class Node:
         now = self._now()
         statistics = self._ring.statistics
         tokens = statistics.orf_token_rx
-        heard = self._parts.links.poll() if self._polling.active else []
-        for name, frames in heard:
-            self._receive_frames(name, frames, now)
-        self._receive_datagrams(now)
-        if self._process_ring_outputs(now) or heard or self._executive.watches_ring:
-            self._process_executive(now)
-        else:
-            self._arm(now)  # the token has passed by: the executive has nothing to do
+        self._driver.datagrams_ready(now)
         if statistics.orf_token_rx != tokens:
             statistics.token_worked(self._loop.time() - now)
             self._polling.token_came(soon_again=self._ring.rotating and not self._executive.sync.in_process)
 
-    def _receive_datagrams(self, now: float) -> bool:
-        if not self._reading:
-            return False  # the ring has not begun: what comes before waits in the socket
-        received = self._transport.receive()
-        for content, segment, source in received:
-            self._ring.receive(content, segment, now, source)
-        return bool(received)
-
     def _on_timer(self) -> None:
         self._timer = None
-        now = self._now()
-        self._read_dry(now)
-        due = self._ring.next_timer()
-        if due is not None and due <= now:
-            self._ring.handle_timer(now)
-        if self._executive.next_timer() <= now:
-            self._executive.handle_timer(now)
-        if self._transport.next_timer <= now:
-            self._transport.handle_timer(now)
-        self._process_outputs(now)
-
-    def _read_dry(self, now: float) -> None:
-        """Datagrams that wait come before a timer that has expired: they may be the token it misses."""
-        for _ in range(DRY_LIMIT):
-            if not self._receive_datagrams(now):
-                break
-            self._process_outputs(now)
+        self._driver.timer_expired(self._now())
 
     def _on_refusals(self) -> None:
         now = self._now()
         for peer, offender in self._transport.refusals():
             self._ring.peer_port_refused(peer, offender, now)
-        self._process_outputs(now)
+        self._driver.step(now)
 
     def _on_soon(self) -> None:
         self._soon = False
-        now = self._now()
-        self._receive_datagrams(now)
-        self._ring.handle_timer(now)
-        self._process_outputs(now)
+        self._driver.ring_ready(self._now())
 
     def _on_frames(self, name: str, frames: list[Frame]) -> None:
         now = self._now()
         self._receive_frames(name, frames, now)
-        self._process_outputs(now)
+        self._driver.step(now)
 
     def _receive_frames(self, name: str, frames: list[Frame], now: float) -> None:
         try:
@@ -201,7 +167,7 @@ class Node:
     def _on_engine_death(self, name: str, reason: str, by_client: bool) -> None:
         now = self._now()
         self._executive.engine_died(name, reason, now, by_client)
-        self._process_outputs(now)
+        self._driver.step(now)
 
     def _on_signal(self, number: int) -> None:
         now = self._now()
@@ -217,12 +183,12 @@ class Node:
             text = f"{name} has no effect: the flight record is always on the disk"
         if self._signal_lines.admit(text, now) is not None:
             self._parts.log("MAIN", "notice", text)
-        self._process_outputs(now)
+        self._driver.step(now)
 
     def _on_fork_server_death(self, reason: str) -> None:
         now = self._now()
         self._executive.shutdown(reason, now, EXIT_FAILED)
-        self._process_outputs(now)
+        self._driver.step(now)
 
     def _on_votes_store_lost(self, reason: str) -> None:
         self._parts.votes_store = None
@@ -232,14 +198,10 @@ class Node:
         now = self._loop.time()
         gap = now - self._alive_at
         self._alive_at = now
-        if gap > self._pause_limit and self._reading:
-            self._catch_up(gap, now)
+        if gap > self._pause_limit and self._driver.started:
+            self._parts.delays.paused(gap)
+            self._driver.resume(gap, now)
         return now
-
-    def _catch_up(self, gap: float, now: float) -> None:
-        self._parts.delays.paused(gap)
-        self._ring.resume_after_pause(gap, now, lambda: self._read_dry(now))
-        self._process_outputs(now)
 
     def _watch(self) -> None:
         """Keep ``_alive_at`` young on an idle ring, so that only a real pause looks like one; collect garbage between tokens.
@@ -254,73 +216,38 @@ class Node:
                 self._ring.warn(notice.subject, notice.text, now)
             else:
                 self._parts.log("KNET", notice.level, notice.text)
-        self._process_outputs(now)
+        self._driver.step(now)
         self._watches += 1
         gc.collect(2 if self._watches % FULL_COLLECTION == 0 else 1)
         self._watch_due = now + self._pause_limit / WATCH_PERIODS
         self._loop.call_at(self._watch_due, self._watch)
 
-    # What goes out.
+    # The driver's NodeIO.
 
-    def _process_outputs(self, now: float) -> None:
-        """Process all outputs of the ring and the executive."""
-        self._process_ring_outputs(now)
-        self._process_executive(now)
+    def receive(self) -> list[tuple[bytes, int, int]]:
+        return self._transport.receive()
 
-    def _process_ring_outputs(self, now: float) -> bool:
-        """Process the ring's outputs; return whether there were any besides a token."""
-        ring, transport = self._ring, self._transport
-        any_output = False
-        while True:
-            outputs = ring.outputs()
-            if not outputs:
-                return any_output
-            if len(outputs) == 1 and type(outputs[0]) is Unicast:
-                transport.send([], outputs[0].node_id, outputs[0].frame)
-                continue
-            any_output = True
-            if len(outputs) == 2 and type(outputs[0]) is Multicast and len(outputs[0].frames) <= FEW_FRAMES:
-                self._deliver_first(now)
-            frames: list[bytes] = []
-            for output in outputs:
-                kind = type(output)
-                if kind is Multicast:
-                    frames += output.frames  # type: ignore[union-attr]
-                elif kind is Unicast:
-                    transport.send(frames, output.node_id, output.frame)  # type: ignore[union-attr]
-                    frames = []
-                else:
-                    if frames:
-                        transport.send(frames)
-                        frames = []
-                    self._process_ring_event(output, now)
-            if frames:
-                transport.send(frames)
+    def send(self, frames: list[bytes], target: int, token: bytes | None) -> None:
+        self._transport.send(frames, target, token)
 
-    def _deliver_first(self, now: float) -> None:
-        """Serve this node's own programs before a visit's few frames leave, outside of a synchronisation.
+    def transport_timer(self) -> float:
+        return self._transport.next_timer
 
-        Sending wakes the next node's process. On a busy host that takes the processor away while a program waits for its message.
-        """
-        if not self._executive.sync.in_process:
-            for output in self._ring.deliveries():
-                self._process_ring_event(output, now)
-            self._run_actions(now)
+    def handle_transport_timer(self, now: float) -> None:
+        self._transport.handle_timer(now)
 
-    def _process_executive(self, now: float) -> None:
-        """Run the executive's actions, and set the timer."""
-        self._executive.ring_advanced(now)
-        self._run_actions(now)
-        self._arm(now)
+    def poll_engines(self, now: float) -> bool:
+        if not self._polling.active:
+            return False
+        heard = self._parts.links.poll()
+        for name, frames in heard:
+            self._receive_frames(name, frames, now)
+        return bool(heard)
 
-    def _process_ring_event(self, output: object, now: float) -> None:
-        if isinstance(output, Deliver):
-            self._executive.deliver(output.messages, now)
-        elif isinstance(output, Configuration):
-            self._executive.configuration(output, now)
+    def ring_event(self, output: Output, now: float) -> None:
+        if isinstance(output, Configuration):
             self._network_monitor.configuration(output, now)
         elif isinstance(output, StoreRingSequence):
-            self._prepare_exit_notice()
             try:
                 self._parts.ring_store.store(output.sequence)
             except StoreError as error:
@@ -328,22 +255,13 @@ class Node:
         elif isinstance(output, Notice):
             self._parts.log("TOTEM", output.level, output.text)
 
-    def _run_actions(self, now: float) -> None:
+    def run_actions(self, now: float) -> None:
         links = self._parts.links
-        while True:
-            pending = self._executive.actions()
-            for action in pending:
-                self._run_action(action, now)
-            for engine in self._executive.engines.values():
-                if engine.pending_messages:
-                    messages, engine.pending_messages = engine.pending_messages, []
-                    links.send(engine.name, messages)
-            if not pending:
-                break
+        dispatch(self._executive, self._run_action, links.send)
         links.flush()
 
-    def _run_action(self, action: actions.Action, now: float) -> None:
-        parts = self._parts
+    def _run_action(self, action: actions.Action) -> None:
+        parts, now = self._parts, self._alive_at
         match action:
             case actions.Log(subsystem, level, text):
                 parts.log(subsystem, level, text)
@@ -355,10 +273,9 @@ class Node:
             case actions.DisableEngine(name):
                 parts.links.disable(name)
             case actions.StartRing():
-                self._reading = True
                 self._loop.add_reader(self._transport.fileno(), self._on_datagrams)
                 self._loop.add_reader(self._transport.errors_fileno(), self._on_refusals)
-                self._ring.start(now)
+                self._driver.start_ring(now)
                 self._loop.call_soon(self._on_timer)
             case actions.Ready():
                 notify("READY=1")
@@ -369,7 +286,7 @@ class Node:
                 parts.reopen_logs()
             case actions.SettingsChanged(keys):
                 parts.reload.apply_settings(keys)
-                self._prepare_exit_notice()
+                self._driver.prepare_exit_notice()
                 self._pause_limit = self._ring.config.token * PAUSE_FRACTION
             case actions.StoreExpectedVotes(expected_votes):
                 if parts.votes_store is not None:
@@ -377,11 +294,10 @@ class Node:
                         parts.votes_store.store(expected_votes)
             case actions.Exit(status, reason):
                 notify("STOPPING=1")
-                self._prepare_exit_notice()
+                self._driver.prepare_exit_notice()
                 self._stop(status, reason if status else "")
 
-    def _prepare_exit_notice(self) -> None:
-        frame = self._ring.exit_notice() if self._reading else b""
+    def prepare_exit_notice(self, frame: bytes) -> None:
         try:
             self._parts.exit_notice.prepare(self._transport.exit_routes(frame) if frame else [])
         except OSError as error:
@@ -391,7 +307,7 @@ class Node:
     def _on_configuration_read(self, status: int) -> None:
         now = self._now()
         self._executive.configuration_read(status, now)
-        self._process_outputs(now)
+        self._driver.step(now)
 
     def _stop(self, status: int, reason: str) -> None:
         if self._status is not None:
@@ -402,7 +318,6 @@ class Node:
             self._parts.log("MAIN", "error", f"Corosync Cluster Engine exiting with status {status}: {one_line(reason)}")
         else:
             self._parts.log("MAIN", "notice", "Corosync Cluster Engine exiting normally")
-        # The ring's last output (the leave) is sent by the caller, ``_process_outputs``.
         self._loop.call_soon(self._finish)
 
     def _failed(self, loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
@@ -425,19 +340,12 @@ class Node:
                 self._transport.send(frames)
         self._loop.stop()
 
-    def _arm(self, now: float) -> None:
-        due = self._executive.next_timer()
-        if self._reading:
-            due = min(due, self._transport.next_timer)
-        ring_due = self._ring.next_timer()
-        if ring_due is not None:
-            if ring_due <= now:
-                if not self._soon:
-                    self._soon = True
-                    self._loop.call_soon(self._on_soon)
-                ring_due = None
-            elif ring_due < due:
-                due = ring_due
+    def arm(self, ring_due: float, due: float, now: float) -> None:
+        if ring_due > now:
+            due = min(due, ring_due)
+        elif not self._soon:
+            self._soon = True
+            self._loop.call_soon(self._on_soon)
         if self._timer is not None:
             if due >= self._timer_at:
                 return  # a timer that fires early only looks again

@@ -23,7 +23,7 @@ from corosyncd.totem.ring import Ring
 from corosyncd.transport.datagrams import BindError
 
 if TYPE_CHECKING:
-    from corosyncd.daemon.runtime.key_change import KeyChange
+    from corosyncd.executive.key_change import KeyChange
 
 _TOTEM_SETTINGS: Final = frozenset((*DEFAULTS, "token_retransmit", "hold", "consensus"))
 _RELOADED_SETTINGS: Final = ("totem", "knet", "node_count", "ip_dscp")

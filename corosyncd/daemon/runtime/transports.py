@@ -20,7 +20,7 @@ from corosyncd.transport.udp import MulticastConfig, UdpTransport
 from corosyncd.transport.udpu import UdpuTransport
 
 if TYPE_CHECKING:  # Only a node of knet loads it.
-    from corosyncd.daemon.runtime.key_change import KeyChange
+    from corosyncd.executive.key_change import KeyChange
     from corosyncd.knet.config import KnetConfig
     from corosyncd.knet.crypto import Encryption
     from corosyncd.transport.knet import KnetTransport
@@ -121,9 +121,9 @@ def key_change(
     """Make a node of knet take part in changes of the key; None with another transport."""
     if isinstance(transport, UdpuTransport):
         return None
-    from corosyncd.daemon.runtime.key_change import KeyChange
+    from corosyncd.executive.key_change import KeyChange
 
-    change = KeyChange(loop, ring, transport.knet, encryption(outcome), log)
+    change = KeyChange(loop.time, os.urandom, ring, transport.knet, encryption(outcome), log)
     executive.router.watchers["cfg"] = change.delivered
     return change
 

@@ -36,6 +36,7 @@ from corosyncd.daemon.system.event_loop import new_event_loop
 from corosyncd.daemon.system.pid_lock import EXIT_NO_LOCK, PidLock
 from corosyncd.daemon.system.priority import Priority, lock_memory
 from corosyncd.daemon.system.start_error import StartError
+from corosyncd.daemon.system.watchdog_marker import WatchdogMarker
 from corosyncd.executive.engine_state import EngineState
 from corosyncd.executive.executive import Executive
 from corosyncd.icmap import runtime_keys
@@ -113,6 +114,7 @@ class Boot:
         write("MAIN", "info", f"The configuration is that of {self._settings['file']}")
         for warning in self._outcome.warnings:
             write("MAIN", "warning", str(warning))
+        WatchdogMarker(settings["run_dir"]).wait_for_reset(write)
         ring_store = PersistentCounter(persistent_counter.ring_sequence(Path.cwd(), self._node_id), fork_server)
         self._stack.callback(ring_store.close)
         votes_store = None
@@ -175,6 +177,7 @@ class Boot:
             reopen_logs=log.reopen,
             delays=delays,
             exit_notice=exit_notice,
+            key_change=change,
         )
         parts.reload.publish()
         return Node(loop, parts)

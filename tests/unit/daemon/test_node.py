@@ -12,11 +12,11 @@ from typing import Any
 
 import pytest
 
-from corosyncd.daemon.runtime.node import EXIT_FAILED, FEW_FRAMES, Node
+from corosyncd.daemon.runtime.node import EXIT_FAILED, Node
+from corosyncd.executive.driver import FEW_FRAMES, Driver
 from corosyncd.totem.config import derive
 from corosyncd.totem.events import Deliver, Multicast, Unicast
 from corosyncd.totem.ring import Ring
-from corosyncd.transport.datagrams import Counters
 
 pytestmark = pytest.mark.pure
 
@@ -70,6 +70,7 @@ def test_a_step_that_fails_ends_the_node_with_the_reason_in_the_log() -> None:
         transport=silent,
         ring_store=silent,
         votes_store=None,
+        key_change=None,
         links=silent,
         priority=silent,
         log=lambda subsystem, level, text: lines.append((subsystem, level, text)),
@@ -117,14 +118,8 @@ def test_own_programs_come_before_a_few_frames_but_never_during_a_synchronisatio
         waiting.clear()
         return taken
 
-    nothing: Any = SimpleNamespace(
-        counters=Counters(), port=5405, group="", flush=lambda: None, send=lambda *_: seen.append("frames")
-    )
-    executive: Any = SimpleNamespace(
-        sync=SimpleNamespace(in_process=in_sync), engines={}, actions=list, deliver=lambda *_: seen.append("message")
-    )
-    ring: Any = SimpleNamespace(node_id=1, outputs=outputs, deliveries=deliveries, config=derive({}, 2))
-    parts: Any = SimpleNamespace(ring=ring, executive=executive, transport=nothing, links=nothing)
-    loop: Any = SimpleNamespace(time=time.monotonic)
-    assert Node(loop, parts)._process_ring_outputs(0.0)
+    io: Any = SimpleNamespace(run_actions=lambda now: None, send=lambda *_: seen.append("frames"))
+    executive: Any = SimpleNamespace(synchronising=in_sync, deliver=lambda *_: seen.append("message"))
+    ring: Any = SimpleNamespace(outputs=outputs, deliveries=deliveries, contact=None)
+    assert Driver(ring, executive, io)._drain_ring(0.0)
     assert seen == order

@@ -14,9 +14,9 @@ Source: docs/protocol/knet.md §5.5, docs/protocol/services.md §6.4.
 
 from __future__ import annotations
 
-import asyncio
-import os
 import struct
+from collections.abc import Callable
+from math import inf
 from typing import Final
 
 from coroipc.layouts import encode
@@ -39,14 +39,18 @@ class KeyChange:
 
     def __init__(
         self,
-        loop: asyncio.AbstractEventLoop,
+        clock: Callable[[], float],
+        random: Callable[[int], bytes],
         ring: Ring,
         knet: Knet,
         encryption: Encryption,
         log: Logger,
     ) -> None:
-        """``encryption`` is what ``knet`` uses; nothing happens before a reload."""
-        self._loop = loop
+        """``encryption`` is what ``knet`` uses, and ``random`` supplies salts. Nothing happens before a reload."""
+        self.on_complete: Callable[[], None] = lambda: None
+        self._clock = clock
+        self._random = random
+        self._check_at = inf
         self._ring = ring
         self._knet = knet
         self._log = log
@@ -78,9 +82,9 @@ class KeyChange:
         """The file was read; None where it is refused. From now on its key opens packets, too."""
         if encryption is not None and encryption.mark() != self._marks[max(self._marks)]:
             mark = encryption.mark()
-            self._marks[self._knet.add_key(encryption.crypto(os.urandom))] = mark
+            self._marks[self._knet.add_key(encryption.crypto(self._random))] = mark
             if self._announced is None:
-                self._loop.call_later(self._ring.config.token, self._look)
+                self._check_at = self._clock() + self._ring.config.token
             self._announce(CryptoPhase(USE, mark))
         if self._reloads_read == self._reloads:
             self._ring.release_token()
@@ -91,7 +95,7 @@ class KeyChange:
         """A message of the cfg service, at its place in the total order."""
         if function == Function.RELOAD_CONFIG:
             self._reloads += 1
-            self._ring.hold_token(self._loop.time() + self._ring.config.token * LONGEST_WAIT)
+            self._ring.hold_token(self._clock() + self._ring.config.token * LONGEST_WAIT)
         elif function == Function.CRYPTO_RECONFIG:
             try:
                 said = wire.decode(CryptoPhase, message)
@@ -114,7 +118,7 @@ class KeyChange:
             return
         number = max((number for number, mark in self._marks.items() if mark == own.mark), default=0)
         if not self._without(own.mark):
-            self._knet.use_key(number, self._loop.time())
+            self._knet.use_key(number, self._clock())
         if self._knet.key < number or own != self._announced:
             return
         if own.phase == USE:
@@ -124,6 +128,7 @@ class KeyChange:
         self._late = []
         self._knet.drop_keys()
         self._marks = {self._knet.key: own.mark}
+        self.on_complete()
         self._log("KNET", "notice", "the ring's packets are sealed with the new key and settings of encryption")
 
     def _without(self, mark: bytes) -> list[int]:
@@ -136,8 +141,12 @@ class KeyChange:
         said = {member: self._said.get(member, present).mark for member in self._ring.members}
         return [member for member, its_mark in said.items() if (its_mark or upstream) != mark]
 
-    def _look(self) -> None:
+    def handle_timer(self, now: float) -> None:
         """While the change goes on: say again what another ring may not have heard, and tell the operator who is late."""
+        if self._announced is None or now < self._check_at:
+            return
+        self._check_at = now + self._ring.config.token
+        self._advance()  # A packet, rather than a message, may have made this node switch keys.
         if self._announced is None:
             return
         if self._announced_on != self._ring.ring_id:
@@ -150,4 +159,3 @@ class KeyChange:
                 "key files and settings of encryption, and run corosync-cfgtool -R again"
             )
             self._log("KNET", "warning", text)
-        self._loop.call_later(self._ring.config.token, self._look)

@@ -2,19 +2,17 @@
 
 from __future__ import annotations
 
-import asyncio
 import itertools
 import math
 import os
 import random
 from collections.abc import Callable
-from typing import cast
 
 import pytest
 
 from coroipc.layouts import encode
-from corosyncd.daemon.runtime.key_change import Encryption, KeyChange
 from corosyncd.engines.cfg.wire import Function, Reload
+from corosyncd.executive.key_change import Encryption, KeyChange
 from tests.support import knet_network
 from tests.support.totem_cluster import Cluster
 
@@ -30,7 +28,7 @@ def encryption(name: str) -> Encryption:
 
 
 class Clock:
-    """What KeyChange needs of a loop, on the cluster's time."""
+    """Timers on the cluster's time."""
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
@@ -61,9 +59,13 @@ class Member:
         self.node = encrypted.cluster[node_id]
         self.knet = encrypted.links.nodes[node_id]
         self.log: list[str] = []
-        loop = cast(asyncio.AbstractEventLoop, encrypted.clock)
         self.change = KeyChange(
-            loop, self.node.ring, self.knet, encryption("old"), lambda _who, _level, text: self.log.append(text)
+            encrypted.clock.time,
+            os.urandom,
+            self.node.ring,
+            self.knet,
+            encryption("old"),
+            lambda _who, _level, text: self.log.append(text),
         )
         self.file = "old"
         self.delay: Callable[[], float] = lambda: 0.1
@@ -80,6 +82,7 @@ class Member:
             self.change.delivered(source, function, body)
             self._wanted |= function == Function.RELOAD_CONFIG
         self._seen = len(messages)
+        self.change.handle_timer(self._clock.time())
         if self._wanted and not self._reading:
             self._wanted, self._reading = False, True
             self.change.reading_begins()
