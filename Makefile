@@ -20,7 +20,7 @@ SECONDS ?= 1800
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help setup demo lab test extensive pythons compiled lint types imports check interop packages chaos soak fuzz mutate bench failover deb wheel format clean
+.PHONY: help setup demo lab test extensive pythons compiled lint types imports check interop packages chaos soak reconfigure bounds fuzz mutate bench failover deb wheel format clean
 
 help:  ## this list
 	@grep -hE '^[a-z]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /\t/' | expand -t 12
@@ -81,6 +81,12 @@ chaos: $(STAMP)  ## real daemons under random faults, judged by checkers: MINUTE
 
 soak: $(STAMP)  ## five encrypted nodes under load, packet loss and kills: MINUTES=60 SEED=1 BUILD= (e.g. build/compiled); needs what interop needs
 	$(BIN)/python -m tests.chaos.soak --minutes $(or $(MINUTES),60) --seed $(or $(SEED),1) $(if $(BUILD),--build $(BUILD))
+
+reconfigure: $(STAMP)  ## the same random reloads on corosyncd, upstream and mixed rings, compared: STEPS=300 SEED=1; needs what interop needs
+	$(BIN)/python -m tests.reconfigure.differential --steps $(or $(STEPS),300) --seed $(or $(SEED),1)
+
+bounds: $(STAMP)  ## two real nodes with each numeric setting at its bounds; needs what interop needs
+	$(BIN)/python -m tests.reconfigure.bounds
 
 fuzz: $(STAMP)  ## hostile input for everything that decodes: INPUTS=200000 SEED=1; coverage-guided as well where atheris is installed
 	$(BIN)/python -m tests.fuzz --inputs $(INPUTS) --seed $(or $(SEED),1)

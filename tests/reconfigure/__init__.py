@@ -1,0 +1,1 @@
+"""Long reconfiguration tests with real daemons: ``make bounds`` and ``make reconfigure``."""

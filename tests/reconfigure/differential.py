@@ -1,0 +1,124 @@
+"""Applies the same random edits to a corosyncd ring, an upstream ring and a mixed ring, and compares them after each step.
+
+``python -m tests.reconfigure.differential --steps 300 --seed 1``. What is not compared is listed under
+"Differences from Corosync" in docs/reconfiguration.md.
+"""
+
+import argparse
+import re
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from random import Random
+
+from corosynclab import wait_until
+from tests.reconfigure import edits
+from tests.reconfigure.ring import started
+
+UPSTREAM_NODES = {"corosyncd": (), "upstream": (1, 2, 3, 4), "mixed": (2, 4)}
+SETTLE_SECONDS = 40
+
+
+def differs_by_intent(key, configuration):
+    """Whether upstream's value of a key is known to be stale or missing."""
+    if timer := re.fullmatch(r"runtime\.config\.totem\.interface\.(\d)\.(\w+)", key):
+        return timer[2] not in configuration.interfaces.get(int(timer[1]), {})
+    return key.endswith(".bindnetaddr")
+
+
+def required(configuration):
+    """What every node must show, whatever the others do."""
+    expected = sum(configuration.votes.values())
+    facts = {"members": configuration.running, "connected": sorted(configuration.networks), "quorate": True}
+    return {key: str(value) for key, value in (facts | {"expected_votes": expected, "quorum": expected // 2 + 1}).items()}
+
+
+class Trial:
+    def __init__(self, rings, pool, configuration):
+        self.rings = rings
+        self.configuration = configuration
+        self._pool = pool
+
+    def _everywhere(self, action):
+        return dict(zip(self.rings, self._pool.map(action, self.rings.values()), strict=True))
+
+    def _logs(self):
+        return "\n".join(f"=== {name} ring\n{ring.lab.logs()}" for name, ring in self.rings.items())
+
+    def step(self, new, requester, valid):
+        ours = self.rings["corosyncd"]
+        ring_ids = self._everywhere(lambda ring: ring.lab[1].membership())
+        self._everywhere(lambda ring: ring.prepare(new))
+        before, prediction = ours.observe(1), ours.predict()
+        verdicts = self._everywhere(lambda ring: ring.reload(new, requester)) | {"dry run": not prediction["refused"]}
+        assert set(verdicts.values()) == {valid}, f"{verdicts}\n{self._logs()}"
+        same_members = new.running == self.configuration.running
+        if valid:
+            self.configuration = new
+        else:
+            assert ours.observe(1) == before, "a refused reload changed something"
+            # Upstream's map stays damaged until the next good reload.
+            self._everywhere(lambda ring: ring.prepare(self.configuration))
+            assert all(self._everywhere(lambda ring: ring.reload(self.configuration, requester)).values())
+        self.compare()
+        check_prediction(prediction, before, ours.observe(1))
+        if same_members:
+            now = self._everywhere(lambda ring: ring.lab[1].membership())
+            assert now == ring_ids, f"a ring re-formed: {ring_ids} -> {now}\n{self._logs()}"
+
+    def compare(self):
+        """Wait until all rings agree: links come up and votes travel after the reload has returned."""
+        for node in self.configuration.running:
+            wait_until(
+                lambda node=node: not self._differences(node),
+                f"agreement on node {node}",
+                lambda node=node: f"{self._differences(node)}\n{self._logs()}",
+                SETTLE_SECONDS,
+            )
+
+    def _differences(self, node):
+        seen = {name: ring.observe(node) for name, ring in self.rings.items()}
+        facts, found = required(self.configuration), {}
+        for key in set(facts).union(*seen.values()):
+            values = {name: each.get(key) for name, each in seen.items()}
+            if differs_by_intent(key, self.configuration):
+                values = {name: value for name, value in values.items() if node not in UPSTREAM_NODES[name]}
+            if set(values.values()) != {facts.get(key, values["corosyncd"])}:
+                found[key] = values
+        return found
+
+
+def check_prediction(prediction, before, after):
+    """The dry run must have named exactly the totem keys that changed, any change of the nodelist, and the consequences."""
+    changed = {key: after.get(key, "") for key in {*before, *after} if before.get(key) != after.get(key)}
+    named = {change["name"]: change["after"] for change in prediction["at_once"]}
+    totem = [{k: v for k, v in keys.items() if k.startswith("totem.") and "bindnetaddr" not in k} for keys in (named, changed)]
+    assert totem[0] == totem[1], totem
+    assert any(key.startswith("nodelist") for key in named) == any(key.startswith("nodelist") for key in changed), named
+    consequences = {change["name"]: change["after"] for change in prediction["consequences"]}
+    assert consequences.pop("votes needed", None) == changed.get("quorum"), prediction
+    old, new = (sum(int(keys[f"runtime.config.totem.{name}"]) for name in ("token", "consensus")) for keys in (before, after))
+    assert list(consequences.values()) == ([f"{new / 1000:.1f} s"] if new != old else []), prediction
+
+
+def run(seed, steps):
+    random, first = Random(seed), edits.Configuration()
+    with ExitStack() as stack:
+        rings = {name: stack.enter_context(started(upstream, first)) for name, upstream in UPSTREAM_NODES.items()}
+        trial = Trial(rings, stack.enter_context(ThreadPoolExecutor(len(rings))), first)
+        trial.compare()
+        deck = []
+        for number in range(1, steps + 1):
+            deck = deck or random.sample(edits.EDITS, len(edits.EDITS))
+            edit, requester = deck.pop(), random.choice(edits.PERMANENT)
+            new = edits.edited(random, trial.configuration, edit)
+            print(f"step {number}: {edit.__name__} from node {requester}: {new}", flush=True)
+            trial.step(new, requester, edit not in edits.REFUSED)
+        messages = sum(sum(ring.traffic.sent.values()) for ring in rings.values())
+    print(f"seed {seed}: {steps} steps agreed, under {messages} messages")
+
+
+if __name__ == "__main__":
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--steps", type=int, default=300)
+    parser.add_argument("--seed", type=int, default=1)
+    run(**vars(parser.parse_args()))
