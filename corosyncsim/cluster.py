@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection
+from dataclasses import replace
 from functools import partial
 from typing import Final
 
@@ -13,6 +14,7 @@ from corosyncd.totem.ring import PAUSE_FRACTION, Ring
 from corosyncd.totem.state import State
 from corosyncsim.checkers.ring_rules import Progress
 from corosyncsim.checkers.stale_quorum import POLL_INTERVAL
+from corosyncsim.injection import ageing
 from corosyncsim.injection.defects import Mutated
 from corosyncsim.injection.faults import Plan
 from corosyncsim.injection.odd_nodes import OddNodes, listing_at_start
@@ -25,6 +27,7 @@ from corosyncsim.network import Network
 from corosyncsim.record.history import Process
 from corosyncsim.record.recorder import Recorder
 from corosyncsim.record.trace import Trace
+from corosyncsim.record.wiretap import since
 from corosyncsim.services.member import Member
 from corosyncsim.services.population import Population
 from libcpg.session import Event
@@ -46,6 +49,8 @@ class Cluster:
         self.plan = plan
         settings = plan.timeouts if plan.knet is None else {"netmtu": NETMTU, **plan.timeouts}
         self.parameters: TotemConfig = derive(settings, len(plan.node_ids))
+        if plan.aged:
+            self.parameters = replace(self.parameters, first_sequence=ageing.first_sequence(plan.seed))
         self.kernel = Kernel(plan.seed)
         self._cuts: list[tuple[int, int]] = []
         self.trace = Trace(self.kernel, sink, frames=frames)
@@ -159,13 +164,18 @@ class Cluster:
         seal = self.key_file.crypto(salts(self.plan.seed, str(node.process))) if self.key_file else None
         settings = config(options, node.node_id, node.listing.hosts, self.parameters.token)
         links = KnetLinks(node.node_id, settings, seal, options.interface_mtu, self.networks, node.now)
+        if self.plan.aged and node.incarnation == 1:  # Peers recognise a restart by sequence number 0.
+            links.knet._sequence = ageing.AGED_KNET_SEQUENCE
         if node.node_id in self.spoilt_links:
             self.spoilt_links[node.node_id](links.knet)
         return links
 
     def _make_core(self, node_id: int, stored_sequence: int, now: float) -> RingCore:
         own_id = node_id if node_id in self.nodes else self.odd_nodes.own_id(node_id)
+        if self.plan.aged:
+            stored_sequence = stored_sequence or ageing.AGED_RING_SEQUENCE
         ring = Ring(own_id, self.parameters, stored_sequence, now)
+        ring._state.ordering.this_seqno = self.parameters.first_sequence
         ring.set_nodes(self._machines[node_id].listing.addresses(), now)
         return ring
 
@@ -219,6 +229,12 @@ def progress(core: RingCore) -> tuple[RingId, Progress] | None:
     queue = recovery.queue if recovery else inside.queue
     members = recovery.members if recovery else inside.membership.members
     operational = inside.memb_state is State.OPERATIONAL
+    first = inside.config.first_sequence
     return queue.ring_id, Progress(
-        operational, len(members) == 1, queue.aru, queue.high_seq, queue.high_delivered, queue.released
+        operational,
+        len(members) == 1,
+        since(first, queue.aru),
+        since(first, queue.high_seq),
+        since(first, queue.high_delivered),
+        since(first, queue.released),
     )

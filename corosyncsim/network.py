@@ -90,6 +90,8 @@ class _Way:
     factor: float
     last_arrival: float = 0.0
     in_flight: int = 0
+    epoch: int = 0
+    """Datagrams sent in an earlier epoch do not arrive."""
     cuts: int = 0
     size_limits: list[int] = field(default_factory=list)
     muted_types: list[int] = field(default_factory=list)
@@ -175,6 +177,11 @@ class Network:
         """Undo one ``reject``."""
         self._ways[source, destination].rejecters.remove(offender)
 
+    def expire(self, source: int) -> None:
+        """Lose every datagram of a node that is still in flight."""
+        for way in self._ways.values():
+            way.epoch += way.source == source
+
     # What nodes do.
 
     def multicast(self, source: int, frames: Sequence[bytes], listed: Collection[int] | None = None) -> None:
@@ -216,7 +223,7 @@ class Network:
                 counters.replayed += 1
                 way.in_flight += 1
                 later = REPLAY_DELAY * self._kernel.random.expovariate(1.0)
-                self._kernel.after(later, self._arrived, way, destination, frame, len(frame))
+                self._kernel.after(later, self._arrived, way, way.epoch, frame, len(frame))
             if random() < conditions.loss:
                 counters.lost += 1
                 continue
@@ -257,10 +264,14 @@ class Network:
             arrival = max(arrival, way.last_arrival)
             way.last_arrival = arrival
         way.in_flight += 1
-        self._kernel.at(arrival, self._arrived, way, destination, buffer, segment_size or max(1, len(buffer)))
+        self._kernel.at(arrival, self._arrived, way, way.epoch, buffer, segment_size or max(1, len(buffer)))
 
-    def _arrived(self, way: _Way, destination: int, buffer: bytes, segment_size: int) -> None:
+    def _arrived(self, way: _Way, epoch: int, buffer: bytes, segment_size: int) -> None:
         way.in_flight -= 1
+        if epoch != way.epoch:
+            self.counters.lost += 1
+            return
+        destination = way.destination
         if way.rejecters or self._port_closed(destination):
             for _ in range(0, len(buffer), segment_size):
                 self._refuse(way, way.rejecters[-1] if way.rejecters else destination)

@@ -97,7 +97,7 @@ def commit_token_recovery(state: RingState, frame: bytes, swapped: bool, now: fl
 def _enter_recovery(state: RingState, token: CommitToken, now: float) -> None:
     """§3.6: send the commit token on first, since others wait for it; then start to recover the old ring's frames."""
     _send_commit_token(state, token)
-    state.recovery = Recovery(state.node_id, token, state.queue, state.membership.members)
+    state.recovery = Recovery(state.node_id, token, state.queue, state.membership.members, state.config.first_sequence)
     state.ordering.recover()
     state.start_token_timers(now)
     state.memb_state = State.RECOVERY

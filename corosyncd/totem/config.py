@@ -77,6 +77,8 @@ class TotemConfig:
     """Bytes of payload in an ordinary frame, behind the mcast header."""
     published: Mapping[str, int]
     """The raw values for ``runtime.config.totem.*``, milliseconds where they are times."""
+    first_sequence: int = 0
+    """Where each ring's frame and token numbers start. The protocol requires 0; only the simulator starts near the wrap."""
 
 
 def derive(settings: Mapping[str, int], node_count: int) -> TotemConfig:

@@ -41,18 +41,18 @@ class SortQueue:
 
     __slots__ = ("aru", "frames", "high_delivered", "high_seq", "members", "released", "ring_id", "senders")
 
-    def __init__(self, ring_id: RingId, members: Iterable[int], own: int = 0) -> None:
+    def __init__(self, ring_id: RingId, members: Iterable[int], own: int = 0, start: int = 0) -> None:
         self.ring_id = ring_id
         self.members = frozenset(members)
         """The only nodes whose frames belong here."""
         self.senders = self.members - {own}
         """Those whose frames come from the network; this node's ``own`` never do."""
         self.frames: dict[int, bytes] = {}
-        self.aru = 0
+        self.aru = start
         """Everything up to here is here."""
-        self.high_seq = 0
-        self.high_delivered = 0
-        self.released = 0
+        self.high_seq = start
+        self.high_delivered = start
+        self.released = start
         """Everything up to here is everywhere, and gone from ``frames``."""
 
     def is_of(self, representative: int, sequence: int) -> bool:
@@ -143,13 +143,14 @@ class Ordering:
 
     def recover(self) -> None:
         """The token of a new ring is about to start."""
-        self.token_seq_seen = BEFORE_ZERO
+        self.token_seq_seen = (self.config.first_sequence - 1) & MASK
         self.seq_unchanged = self._aru_count = self.standstill = 0
         self._misses.clear()
 
     def operational(self) -> None:
         """The new ring is installed."""
-        self._last_aru = self._aru_count = self.standstill = 0
+        self._last_aru = self.config.first_sequence
+        self._aru_count = self.standstill = 0
         self.failed_to_receive = False
 
     def observe_seq(self, seq: int, representative: bool) -> bool:

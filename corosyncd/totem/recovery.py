@@ -26,10 +26,11 @@ _PLACE: Final = tuple(MCAST.partial("seq", "ring_representative", "ring_sequence
 class Recovery:
     """One attempt to recover: the queue of the forming ring, and what this node still has to offer of the old one."""
 
-    def __init__(self, node_id: int, token: CommitToken, old: SortQueue, old_members: tuple[int, ...]) -> None:
+    def __init__(self, node_id: int, token: CommitToken, old: SortQueue, old_members: tuple[int, ...], start: int = 0) -> None:
+        self._start = start
         self._node_id = node_id
         self.members = token.addresses
-        self.queue = SortQueue(RingId(token.ring_representative, token.ring_sequence), token.addresses, node_id)
+        self.queue = SortQueue(RingId(token.ring_representative, token.ring_sequence), token.addresses, node_id, start)
         entries = dict(zip(token.addresses, token.entries, strict=True))
         shared = {node: entry for node, entry in entries.items() if node in old_members and entry[:2] == old.ring_id}
         self.transitional = tuple(shared)
@@ -55,7 +56,7 @@ class Recovery:
         self.complete = False
         self._flag_is_mine = False
         self._quiet_visits = 0
-        self._install_seq = 0
+        self._install_seq = start
         self._full_rotations = 0
 
     def backlog(self) -> int:
@@ -87,10 +88,8 @@ class Recovery:
         """The token that the representative lets go, without having visited itself."""
         self.started = True
         self._flag_is_mine = bool(self._waiting)
-        node, ring = self._node_id, self.queue.ring_id
-        # fmt: off
-        return OrfToken(0, node, target, 0, 0, MASK, node, ring.representative, ring.sequence, 0, 0, int(self._flag_is_mine), ())
-        # fmt: on
+        node, ring, start = self._node_id, self.queue.ring_id, self._start
+        return OrfToken(0, node, target, start, start, (start - 1) & MASK, node, *ring, 0, 0, int(self._flag_is_mine), ())
 
     def visit(self, token: OrfToken) -> OrfToken:
         """What recovery adds to a visit (§3.6); ``complete`` tells when the new ring may be installed."""
@@ -118,7 +117,7 @@ class Recovery:
 
         the frames up to the first gap, and those behind it whose originators share this node's fate.
         """
-        for seq in behind(0, self.queue.aru):
+        for seq in behind(self._start, self.queue.aru):
             restore_frame(self.queue.frames[seq], old)
         first = [old.frames[seq] for seq in behind(old.high_delivered, old.aru)]
         beyond_gap = [old.frames[seq] for seq in behind(old.aru, old.high_seq) if seq in old.frames]

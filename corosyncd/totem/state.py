@@ -103,7 +103,7 @@ class RingState:
         self.diagnostics = Diagnostics(node_id, self.effects)
         self.contact = Contact(node_id)
         self.node_list = NodeList(node_id)
-        self.queue = SortQueue(self.ring_id, (node_id,), node_id)
+        self.queue = SortQueue(self.ring_id, (node_id,), node_id, config.first_sequence)
 
     def send_stored_token(self) -> None:
         """Send the stored token again; a node that has seen it drops it by its number."""

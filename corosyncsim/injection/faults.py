@@ -47,6 +47,10 @@ KINDS: Final = (
     CRASH, CRASH_IN_STEP, LOSE_STORAGE, LEAVE, ROLLING, PAUSE, SLOW, CLOCK, GATHER, HOST_DOWN, REBUILD,
     PARTITION, ONE_WAY, NOT_TRANSITIVE, ISOLATE, BLACK_HOLE, MUTE, STORM, REJECT,
 )  # fmt: skip
+KNET_CYCLES: Final = "reuse knet sequences"
+"""Only in runs with links."""
+YOUNG_EVERY: Final = 8
+"""One seed in so many starts its sequence numbers at zero, as a real ring does."""
 OF_LIVES: Final = frozenset((CRASH, CRASH_IN_STEP, LEAVE, PAUSE, GATHER))
 """They strike the life of a node: one that is down they do not find."""
 
@@ -116,6 +120,8 @@ class Plan:
     """Wrong node lists; see ``corosyncsim.injection.node_lists``."""
     knet: KnetOptions | None = None
     """The links between nodes; None: one network carries the frames themselves, as with udpu."""
+    aged: bool = False
+    """Whether sequence numbers start just below their wrap."""
 
 
 class Distance(NamedTuple):
@@ -173,7 +179,7 @@ def draw(seed: int, nodes: tuple[int, int], duration: float, distance: str = "si
     load = replace(load, pause=max(load.pause, count * load.burst / apart.rate), largest=min(load.largest, apart.largest))
     kinds = random.sample(KINDS, random.randint(2, 7))
     faults = _schedule(random, kinds, node_ids, conditions, token / 1000, duration)
-    return Plan(seed, node_ids, timeouts, conditions, load, random.random() < 0.5, faults, duration)
+    return Plan(seed, node_ids, timeouts, conditions, load, random.random() < 0.5, faults, duration, aged=seed % YOUNG_EVERY != 0)
 
 
 def _schedule(

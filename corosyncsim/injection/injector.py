@@ -8,6 +8,7 @@ from typing import Final
 
 from corosyncsim.cluster import Cluster
 from corosyncsim.injection import faults
+from corosyncsim.injection.ageing import reuse_knet_sequences
 from corosyncsim.injection.faults import Fault
 from corosyncsim.injection.node_lists import RELOAD
 from corosyncsim.model.node import Power
@@ -48,6 +49,9 @@ class Injector:
             faults.MUTE: self._mute,
             faults.STORM: self._storm,
             faults.REJECT: self._reject,
+            faults.KNET_CYCLES: lambda fault: reuse_knet_sequences(
+                cluster.nodes[fault.nodes[0]], cluster.nodes, cluster.networks
+            ),
             RELOAD: cluster.odd_nodes.reload,
             **cluster.programs.strikes,
         }

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
+from corosyncd.knet.assembly import Assembly
 from corosyncd.knet.host import Host
 from corosyncd.knet.knet import Knet
 from corosyncd.knet.link import Link
@@ -20,8 +21,24 @@ def _keep_silent_links(knet: Knet) -> None:
     knet._down = down  # type: ignore[method-assign]
 
 
-DEFECTS: Final[dict[str, Callable[[Knet], None]]] = {"send on a link that is silent": _keep_silent_links}
-"""What each does to the knet core of a node that starts. All break property 25."""
+class _KeepsFragments(Assembly):
+    def tick(self) -> None:
+        """Nothing ages."""
+
+    def _drop_overtaken(self) -> None:
+        """Nothing expires."""
+
+
+def _keep_stale_fragments(knet: Knet) -> None:
+    for host in knet.hosts.values():
+        host.assembly = _KeepsFragments()
+
+
+DEFECTS: Final[dict[str, Callable[[Knet], None]]] = {
+    "send on a link that is silent": _keep_silent_links,
+    "keep stale fragments": _keep_stale_fragments,
+}
+"""What each does to the knet core of a node that starts. The first breaks property 25, the second corrupts messages."""
 
 
 def spoil(name: str, node_id: int) -> Callable[[Cluster], None]:

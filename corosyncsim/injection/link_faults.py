@@ -21,6 +21,8 @@ ONE_LINK: Final = 0.7
 """Share of them that do."""
 CALM: Final = 0.5
 """Share of runs with several links in which nothing happens but that one link after another is lost."""
+CYCLES: Final = 0.5
+"""Share of the other runs in which packets are lost while sequence numbers are reused."""
 LONGEST_DELAY: Final = 0.001
 """Seconds: the margin of the default timeouts is a few hundredths."""
 CONSENSUS: Final = 1.2
@@ -55,6 +57,11 @@ def draw_with_links(
         replace(fault, link=random.randrange(count)) if fault.kind in OF_NETWORKS and random.random() < ONE_LINK else fault
         for fault in plan.faults
     )
+    if random.random() < CYCLES:
+        time, length = random.uniform(0.2, 0.5) * duration, duration / 2
+        lossy = Fault(time, faults.STORM, length, plan.node_ids, conditions=replace(conditions, loss=0.02))
+        cycles = [Fault(time, faults.KNET_CYCLES, length, (node,)) for node in plan.node_ids]
+        struck = tuple(sorted((*struck, lossy, *cycles), key=lambda fault: fault.time))
     return replace(plan, knet=options, conditions=conditions, faults=struck)
 
 

@@ -109,9 +109,13 @@ class KnetLinks:
         self._interface_mtu = interface_mtu
         self._networks = networks
         self._clock = clock
+        self.before_frames: Callable[[bytes], None] | None = None
+        """For faults: called with the first frame of each send."""
 
     def send(self, frames: list[bytes], target: int, token: bytes | None) -> None:
         """Frames for every node, followed by a token for one."""
+        if frames and self.before_frames is not None:
+            self.before_frames(frames[0])
         self.knet.send(frames, target, token)
         self._send()
 

@@ -271,6 +271,11 @@ class SimulatedNode:
     def _listening(self) -> bool:
         return self._driver is not None and self._driver.started
 
+    @property
+    def has_unread_datagrams(self) -> bool:
+        """Whether anything waits in the sockets."""
+        return bool(self._sockets)
+
     def port_closed(self) -> bool:
         """Whether this node's host answers that nobody listens."""
         return self._host_up and (self.power is Power.DOWN or self._rebuilding > 0)

@@ -63,6 +63,7 @@ class Recorder:
         self._names = RingNames()
         self._senders: dict[Process, _Sender] = {}
         self._order = 0
+        self._first = parameters.first_sequence
         self._connected: dict[Process, frozenset[tuple[int, int]]] = {}
         self.deliveries = 0
 
@@ -188,7 +189,7 @@ class Recorder:
                 self.rules.unreadable(self._kernel.now, process.node_id, str(error))
 
     def _mcast(self, process: Process, raw: bytes, synchronising: bool) -> None:
-        frame = wiretap.mcast(raw)
+        frame = wiretap.mcast(raw, self._first)
         ring = self.ring(process, frame.ring_id)
         if not self.rules.frame_left(self._kernel.now, process.node_id, ring, frame, raw):
             return
@@ -221,7 +222,7 @@ class Recorder:
         try:
             kind = wiretap.frame_type(raw)
             if kind == wiretap.TOKEN:
-                token = wiretap.token(raw)
+                token = wiretap.token(raw, self._first)
                 self.rules.token_left(self._kernel.now, process.node_id, self.ring(process, token.ring_id), token, raw)
             elif kind == wiretap.COMMIT:
                 self.ring(process, wiretap.commit_ring_id(raw))

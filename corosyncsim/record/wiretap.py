@@ -66,6 +66,11 @@ class Frame(NamedTuple):
     encapsulates: bool
 
 
+def since(first: int, number: int) -> int:
+    """A 32-bit sequence number counted from ``first``, so that checkers need not handle the wrap."""
+    return (number - first) & 0xFFFFFFFF
+
+
 def sender(frame: bytes) -> int:
     """The node id in the header of a frame, whatever its type; ``frame`` has at least ``SMALLEST`` bytes."""
     return int.from_bytes(frame[_SENDER_OFFSET : _SENDER_OFFSET + 4], "little")
@@ -81,26 +86,27 @@ def frame_type(frame: bytes) -> int:
     return int(kind)
 
 
-def token(frame: bytes) -> Token:
-    """The ORF token in ``frame``; raises BadFrame."""
+def token(frame: bytes, first: int = 0) -> Token:
+    """The ORF token in ``frame``, its numbers counted from the ring's ``first``; raises BadFrame."""
     try:
         seq, token_seq, aru, aru_addr, rep, ring_seq, backlog, fcc, retrans_flg, entries = _TOKEN.unpack_from(frame, _HEADER.size)
         start = _HEADER.size + _TOKEN.size
         requests = []
         for offset in range(start, start + entries * _REQUEST.size, _REQUEST.size):
             request_rep, request_ring_seq, request_seq = _REQUEST.unpack_from(frame, offset)
-            requests.append((RingId(request_rep, request_ring_seq), request_seq))
+            requests.append((RingId(request_rep, request_ring_seq), since(first, request_seq)))
     except error as short:
         raise BadFrame(f"token of {len(frame)} bytes") from short
+    seq, token_seq, aru = since(first, seq), since(first, token_seq), since(first, aru)
     return Token(seq, token_seq, aru, aru_addr, RingId(rep, ring_seq), backlog, fcc, retrans_flg, tuple(requests))
 
 
-def mcast(frame: bytes) -> Frame:
+def mcast(frame: bytes, first: int = 0) -> Frame:
     """The fixed fields of the multicast in ``frame``; raises BadFrame."""
     if len(frame) < _HEADER.size + _MCAST.size:
         raise BadFrame(f"multicast of {len(frame)} bytes")
     system_from, seq, _, rep, ring_seq, _, _ = _MCAST.unpack_from(frame, _HEADER.size)
-    return Frame(system_from, seq, RingId(rep, ring_seq), frame[4] == _ENCAPSULATED)
+    return Frame(system_from, since(first, seq), RingId(rep, ring_seq), frame[4] == _ENCAPSULATED)
 
 
 def commit_ring_id(frame: bytes) -> RingId:

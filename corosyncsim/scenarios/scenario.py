@@ -29,7 +29,7 @@ from corosyncsim.services.options import Options
 
 SEPARATOR: Final = "----"
 KIND_OF_VERB: Final[Mapping[str, str]] = {
-    kind.replace(" ", "-"): kind for kind in (*faults.KINDS, *service_faults.KINDS, service_faults.ROTATE_KEY)
+    kind.replace(" ", "-"): kind for kind in (*faults.KINDS, faults.KNET_CYCLES, *service_faults.KINDS, service_faults.ROTATE_KEY)
 }
 _NUMBERS: Final = {
     faults.CRASH_IN_STEP: "outputs",
@@ -180,6 +180,8 @@ def cluster_of(plan: Plan, defect: tuple[str, int] | None = None) -> Command:
     options |= _options_of(plan.conditions, Conditions())
     if not plan.barrier:
         options["barrier"] = "no"
+    if plan.aged:
+        options["aged"] = "yes"
     if plan.knet:
         options |= {"links": str(plan.knet.links), **_options_of(plan.knet, KnetOptions())}
     if plan.services:
@@ -194,7 +196,7 @@ def plan_of(given: Command) -> tuple[Plan, tuple[str, int] | None]:
     services = given.option("services", _yes, False)
     optional = [*(_names(Options) if services else []), *(_names(KnetOptions) if "links" in given.options else ["links"])]
     given.allow(
-        ["nodes", "seed", "barrier", "services", "defect", "struck", *_TIMEOUTS, *_COUNTS, *_names(Conditions), *optional]
+        ["nodes", "seed", "aged", "barrier", "services", "defect", "struck", *_TIMEOUTS, *_COUNTS, *_names(Conditions), *optional]
     )
     node_ids = given.option("nodes", _node_ids, (1, 2, 3))
     timeouts = {"token_coefficient": 1}
@@ -209,7 +211,7 @@ def plan_of(given: Command) -> tuple[Plan, tuple[str, int] | None]:
     seed = given.option("seed", int, 1)
     options = _values(given, Options()) if services else None
     plan = Plan(seed, node_ids, timeouts, _values(given, Conditions()), IDLE, barrier, (), 0.0, options)
-    return replace(plan, knet=_knet(given)), defect
+    return replace(plan, knet=_knet(given), aged=given.option("aged", _yes, False)), defect
 
 
 def _knet(given: Command) -> KnetOptions | None:

@@ -7,6 +7,7 @@ which every member has to hear.
 from __future__ import annotations
 
 from collections.abc import Callable
+from random import Random
 from struct import Struct
 from typing import TYPE_CHECKING, Any, Final
 
@@ -41,7 +42,8 @@ HUGE: Final = (3_000, 70_000, 300_000, 1_100_000)
 """Bytes of messages that are longer than a frame, a link frame, a program's ring."""
 _IDENTITY = Struct("<HHI")
 """node, number of the program, number of the message: bodies name themselves, so that no two are alike."""
-_PATTERN: Final = bytes(range(256)) * 8192
+_PATTERN: Final = Random(0).randbytes(2 << 20)
+"""Each message takes its own stretch, so that bytes of another message change its checksum."""
 TEND_PERIOD: Final = 0.3
 """Mean seconds between two looks at a node's programs: those that have ended are replaced."""
 
@@ -148,7 +150,8 @@ class Population:
         size = random.randint(0, self._options.largest)
         if random.random() < self._options.huge:
             size = random.choice(HUGE)
-        return _IDENTITY.pack(journal.node_id, journal.number & 0xFFFF, len(journal.sent)) + _PATTERN[:size]
+        start = (journal.number * 7919 + len(journal.sent)) & 0xFFFF
+        return _IDENTITY.pack(journal.node_id, journal.number & 0xFFFF, len(journal.sent)) + _PATTERN[start : start + size]
 
     def _quorum_watcher(self, journal: ClientJournal) -> tuple[ReadEvent, Script]:
         def incarnation() -> Script:

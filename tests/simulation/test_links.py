@@ -8,7 +8,7 @@ from corosyncd.totem.config import DEFAULTS
 from corosyncsim.checkers import link_loss
 from corosyncsim.injection import faults
 from corosyncsim.injection.faults import Fault, Load, Plan
-from corosyncsim.injection.link_defects import DEFECTS, spoil
+from corosyncsim.injection.link_defects import spoil
 from corosyncsim.injection.link_faults import SETTLED, draw_with_links
 from corosyncsim.model.knet import KnetOptions
 from corosyncsim.network import Conditions
@@ -47,9 +47,15 @@ def test_the_loss_of_one_link_changes_no_configuration() -> None:
     assert history.reliable_links == 2
 
 
-@pytest.mark.parametrize("name", DEFECTS)
-def test_a_defect_of_the_links_is_shown_to_its_checker(name: str) -> None:
-    report, _ = execute(one_link_lost(), prepare=spoil(name, STRUCK))
+@pytest.mark.extensive
+def test_random_runs_find_fragments_that_outlive_a_sequence_cycle() -> None:
+    plans = (draw_with_links(seed, (3, 4), 12.0, "site", (1, 1), encrypted=False) for seed in range(1, 60))
+    plan = next(plan for plan in plans if 1 in found(execute(plan, prepare=spoil("keep stale fragments", plan.node_ids[1]))[0]))
+    assert execute(plan)[0].violations == ()
+
+
+def test_a_defect_of_the_links_is_shown_to_its_checker() -> None:
+    report, _ = execute(one_link_lost(), prepare=spoil("send on a link that is silent", STRUCK))
     assert found(report) == {link_loss.PROPERTY.number}
 
 
