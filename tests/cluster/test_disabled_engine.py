@@ -1,0 +1,32 @@
+"""An optional engine that keeps failing is disabled, and the node stays up."""
+
+import os
+import signal
+import sys
+
+import pytest
+
+from coroipc.caller import BlockingCaller
+from coroipc.errors import LibraryError
+from corosynclab import Lab
+from tests.support.series import series
+
+
+@pytest.mark.parametrize("engine", series(["docs.example_engine:Example", "tests.cluster.stopping_engine:Stopping"]))
+def test_a_loadable_engine_is_disabled_and_reported_after_its_third_death(engine):
+    name = engine.partition(":")[2].lower()
+    with Lab(2, engines=[{"name": name, "import": engine, "id": 8}]) as lab:
+        lab.start()
+        node = lab[1]
+        with node.quorum() as quorum:
+            for deaths in range(3):
+                node.wait_logged(f"Engine {name} is back", deaths)
+                os.kill(node.pid_of(name), signal.SIGKILL)
+            node.wait_logged(f"Engine {name} is disabled")
+            lab[2].stop()
+            node.next_membership(quorum, {1})
+            lab.start(2)
+            node.next_membership(quorum, {1, 2}, quorate=True)
+        assert f"engine {name} is disabled" in node.run(sys.executable, "-m", "corosyncctl", "status", check=False).stdout
+        with pytest.raises(LibraryError, match="refused"):
+            BlockingCaller(name, instance=node.instance)

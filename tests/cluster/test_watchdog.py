@@ -1,0 +1,74 @@
+"""Only a clean shutdown disarms the watchdog. A regular file stands in for the device."""
+
+import os
+import signal
+
+import pytest
+
+from corosynclab import Lab, wait_until
+
+WAITING = "The previous daemon failed with the watchdog armed"
+
+
+@pytest.fixture
+def device(tmp_path):
+    (tmp_path / "watchdog").touch()
+    return tmp_path / "watchdog"
+
+
+@pytest.fixture
+def node(device):
+    with Lab(1, resources={"watchdog_device": str(device), "watchdog_timeout": 120}) as lab:
+        yield lab[1]
+
+
+def start_armed(node, device):
+    device.write_bytes(b"")
+    node.lab.start()
+    wait_until(lambda: len(device.read_bytes()) > 1, "the watchdog to be fed", node.log)
+
+
+def test_a_clean_shutdown_disarms_and_does_not_delay_the_next_start(node, device):
+    start_armed(node, device)
+    assert node.stop() == 0
+    assert device.read_bytes().endswith(b"V")
+    start_armed(node, device)
+    assert not node.logged(WAITING)
+
+
+def test_neither_a_failure_nor_the_restart_after_it_cancels_the_reset(node, device):
+    start_armed(node, device)
+    for deaths in range(3):
+        node.wait_logged("Engine cpg is back", deaths)
+        os.kill(node.pid_of("cpg"), signal.SIGKILL)
+    assert node.wait_end() == 15
+    assert b"V" not in device.read_bytes()
+    device.write_bytes(b"")
+    node.start()
+    node.wait_logged(WAITING)
+    assert node.stop() == 1
+    assert device.read_bytes() == b""
+
+
+@pytest.mark.extensive
+def test_startup_continues_if_the_reset_does_not_happen(node, device):
+    node.lab.configure(node, resources={"watchdog_timeout": 2})
+    start_armed(node, device)
+    node.kill()
+    start_armed(node, device)
+    node.wait_logged("The watchdog did not reset this host")
+
+
+@pytest.mark.extensive
+def test_a_marker_from_an_earlier_boot_is_ignored(node, device):
+    (node.run_dir / "corosync.watchdog").write_text("120 another-boot\n")
+    start_armed(node, device)
+    assert not node.logged(WAITING)
+
+
+@pytest.mark.extensive
+def test_a_failed_startup_never_arms(node, device):
+    node.lab.configure(node, engines=[{"name": "missing", "import": "missing:Engine", "id": 8}])
+    node.start()
+    assert node.wait_end() == 15
+    assert device.read_bytes() == b""
