@@ -194,6 +194,11 @@ class Executive:
         self.reloads.apply(keys)
         self._settings_changed = True  # also where no key has: the number of nodes counts too
 
+    def set_token_timeout(self, seconds: float) -> None:
+        """Update the deadlines that derive from the token timeout."""
+        self.supervision.token_timeout = seconds
+        self.round.overdue.set_token_timeout(seconds)
+
     def on_clear(self, group: str, clear: Callable[[], None]) -> None:
         """What resets the counters of a group: totem, knet (the transport's) or schedmiss."""
         self._clear[group] = clear

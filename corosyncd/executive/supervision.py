@@ -59,7 +59,7 @@ class Supervision:
         self._round = round_
         self._keys = keys
         self._orders = orders
-        self._token_timeout = token_timeout
+        self.token_timeout = token_timeout
         self._waits_for = waits_for
         self._engine_gone = engine_gone
         self.cpu_time: Callable[[str], float | None] = lambda _engine: None
@@ -178,7 +178,7 @@ class Supervision:
         cost clients their connections. The map holds the timeouts in force, which a reload can change.
         """
         space = self._keys.space
-        token = integer_of(space.get("runtime.config.totem.token"), round(self._token_timeout * 1000))
+        token = integer_of(space.get("runtime.config.totem.token"), round(self.token_timeout * 1000))
         consensus = integer_of(space.get("runtime.config.totem.consensus"), token * 6 // 5)
         return (token + consensus) / 1000 + PROGRESS_MARGIN
 
@@ -312,7 +312,7 @@ class Supervision:
 
     def _await_final_messages(self) -> None:
         self._unsent = self._final_messages()
-        self._leave_at = self._state.now + (self._token_timeout if self._unsent else 0.0)
+        self._leave_at = self._state.now + (self.token_timeout if self._unsent else 0.0)
 
     def _final_messages(self) -> int:
         """Bytes that wait to be sent, and one more for orders that are not confirmed yet.

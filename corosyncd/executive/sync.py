@@ -225,6 +225,11 @@ class OverdueRound:
         """A round was completed: the next one gets the usual time."""
         self._patience = REFORM_FACTOR * self._token_timeout
 
+    def set_token_timeout(self, seconds: float) -> None:
+        """Scale the deadline to a new token timeout."""
+        self._patience *= seconds / self._token_timeout
+        self._token_timeout = seconds
+
     def extend(self, seconds: float) -> None:
         """Extend the deadline by a pause of this process."""
         self._since += seconds

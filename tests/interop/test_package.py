@@ -141,6 +141,19 @@ def test_pcs_changes_a_cluster_makes_another_one_and_kills_it(administered: Mach
     assert administered.run("kill", "-0", pid, check=False).returncode != 0
 
 
+def test_systemctl_status_shows_why_a_start_failed(node):
+    conflict = "s/^quorum {/&\\n expected_votes: 9999/"
+    for damage, reason in (
+        (f"sed -i '{conflict}; s/to_syslog: yes/to_syslog: no/' /etc/corosync/corosync.conf", "expected_votes is 9999"),
+        ("rm /etc/corosync/corosync.conf", "corosyncctl config new"),
+        ("echo COROSYNC_OPTIONS=-Z > /etc/default/corosync", "usage"),
+    ):
+        node.run("sh", "-euc", f"systemctl kill --signal=KILL pacemaker || true; systemctl stop pacemaker corosync; {damage}")
+        assert node.run("systemctl", "start", "corosync", check=False).returncode != 0
+        node.run("journalctl", "--sync")
+        assert reason in node.run("systemctl", "status", "--full", "--lines=20", "corosync", check=False).stdout
+
+
 def test_an_upgrade_leaves_the_running_daemon_alone_and_a_restart_takes_the_new_one(node: Machine) -> None:
     before = running(node)
     assert "the running daemon is still the old version" in install(node, "/root/corosyncd-next.deb")

@@ -287,7 +287,10 @@ class Node:
             case actions.SettingsChanged(keys):
                 parts.reload.apply_settings(keys)
                 self._driver.prepare_exit_notice()
-                self._pause_limit = self._ring.config.token * PAUSE_FRACTION
+                token = self._ring.config.token
+                self._pause_limit = token * PAUSE_FRACTION
+                parts.delays.token_timeout = parts.priority.token_timeout = token
+                parts.executive.set_token_timeout(token)
             case actions.StoreExpectedVotes(expected_votes):
                 if parts.votes_store is not None:
                     with contextlib.suppress(StoreError):

@@ -49,13 +49,13 @@ class Delays:
 
     def __init__(self, token_timeout: float, clock: Callable[[], float]) -> None:
         """``clock`` gives seconds since the epoch."""
-        self._shortest = token_timeout * DELAY_FRACTION
+        self.token_timeout = token_timeout
         self._clock = clock
         self._seen: deque[tuple[float, float]] = deque(maxlen=DELAYS_KEPT)
 
     def paused(self, seconds: float) -> None:
         """Record a pause of this process; short ones are ignored."""
-        if seconds > self._shortest:
+        if seconds > self.token_timeout * DELAY_FRACTION:
             self._seen.appendleft((self._clock(), seconds))
 
     def clear(self) -> None:

@@ -33,7 +33,7 @@ class Priority:
         """
         self._mode = mode
         self._may_move = move_to_root_cgroup == "auto"
-        self._late = token_timeout * LATE_FRACTION
+        self.token_timeout = token_timeout
         self._log = log
         self._until = 0.0
         self._starting = False
@@ -65,7 +65,7 @@ class Priority:
         """A timer that should have fired ``late`` seconds ago."""
         if self._mode != "auto":
             return
-        if late > self._late:
+        if late > self.token_timeout * LATE_FRACTION:
             if not self._starting and now >= self._until and self._raise("real-time priority while the host is overloaded"):
                 text = f"This process was kept waiting for {late * 1000:.0f} ms: running in real time for {URGENT_SECONDS:.0f} s"
                 self._log("MAIN", "warning", text)
