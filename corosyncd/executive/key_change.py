@@ -22,7 +22,7 @@ from typing import Final
 from coroipc.layouts import encode
 from corosyncd.engines import wire
 from corosyncd.engines.cfg.wire import CryptoPhase, Function
-from corosyncd.knet.crypto import IN_CLEAR, Encryption
+from corosyncd.knet.crypto import Encryption
 from corosyncd.knet.knet import Knet
 from corosyncd.log.levels import Logger
 from corosyncd.totem.events import Group, RingId
@@ -134,12 +134,11 @@ class KeyChange:
     def _without(self, mark: bytes) -> list[int]:
         """The members that may be unable to open what that key seals.
 
-        An upstream node does not say which key it has. It shows it by its packets, which the links go by, but not in clear.
+        An upstream node does not say which key it has. It shows it by its packets, which the links go by.
         """
         present = CryptoPhase(FORGET, self._marks[self._knet.key])
-        upstream = mark if mark == IN_CLEAR else b""
         said = {member: self._said.get(member, present).mark for member in self._ring.members}
-        return [member for member, its_mark in said.items() if (its_mark or upstream) != mark]
+        return [member for member, its_mark in said.items() if its_mark != mark]
 
     def handle_timer(self, now: float) -> None:
         """While the change goes on: say again what another ring may not have heard, and tell the operator who is late."""

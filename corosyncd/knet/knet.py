@@ -281,10 +281,17 @@ class Knet:
             opened = crypto.open(sealed) if crypto else sealed
             for index, packet in zip(missing, opened, strict=True):
                 packets[index] = packet
-            if number > self.key and crypto is not None and any(opened):
+            if number > self.key and (any(opened) if crypto else any(self._is_clear_packet(each) for each in sealed)):
                 # Whoever sends with it may have forgotten the old one already.
                 self.use_key(number, now)
         return packets
+
+    def _is_clear_packet(self, datagram: bytes) -> bool:
+        """Whether it starts with a peer's header, rather than with the salt of an unknown key."""
+        if len(datagram) < _SMALLEST_PACKET or datagram[0] != VERSION:
+            return False
+        kind, node_id = read_common(datagram)
+        return kind in tuple(PacketType) and node_id in self.hosts
 
     def _data(self, host: Host, packets: list[bytes], address: str, now: float) -> bytes | None:
         """Fragments of one message, or a whole one; returns the message that they complete."""

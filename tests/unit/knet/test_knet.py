@@ -249,3 +249,19 @@ def test_octets_of_any_kind_do_no_harm() -> None:
         each.nodes[2].send([frame(b"still here")])
         each.run(0.1)
         assert each.frames[1] == [frame(b"still here")]
+
+
+def test_node_that_is_switching_encryption_off_follows_the_first_clear_packet() -> None:
+    """Upstream nodes switch without waiting for anybody, and drop the old key one message later."""
+    network = Network(keys={1: crypto(), 2: crypto()})
+    network.run(2.0)
+    for node in network.nodes.values():
+        node.add_key(None)
+    network.nodes[2].receive(crypto("unknown").seal([b"x"] * 1000), address(0, 1), network.now)
+    assert network.nodes[2].key == 0
+    network.nodes[1].use_key(1, network.now)
+    network.nodes[1].drop_keys()
+    network.run(0.01)
+    network.nodes[2].send([frame(b"in clear")])
+    network.run(0.01)
+    assert network.frames[1] == [frame(b"in clear")]
