@@ -51,7 +51,7 @@ def best(step: Callable[[], None]) -> float:
 
 def joined_engine(clients: int) -> tuple[CpgEngine, CountingHost, list[Client]]:
     """An engine on a ring of its own, with clients that have joined one group."""
-    host = CountingHost()
+    host = CountingHost()  # type: ignore[abstract]
     engine = CpgEngine(host)
     engine.configuration_changed((), (1,), RingId(1, 4))
     engine.sync_process()

@@ -118,7 +118,7 @@ class Etcd:
     """The leader's gRPC interface; a message of two byte fields needs no generated code."""
 
     def __init__(self, channel: grpc.Channel) -> None:
-        self._put: Callable[..., Any] = channel.unary_unary("/etcdserverpb.KV/Put")
+        self._put = channel.unary_unary("/etcdserverpb.KV/Put")
         self._pending: deque[Any] = deque()
 
     def write(self) -> None:
@@ -164,10 +164,10 @@ def is_leader(address: str) -> bool:
     return False
 
 
-class Register(pysyncobj.SyncObj):
+class Register(pysyncobj.SyncObj):  # type: ignore[misc]
     """A value that Raft replicates, in memory."""
 
-    @pysyncobj.replicated
+    @pysyncobj.replicated  # type: ignore[untyped-decorator]
     def put(self, value: bytes) -> None:
         self.value = value
 

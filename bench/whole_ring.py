@@ -36,6 +36,7 @@ from corosyncd.knet.crypto import Crypto
 from corosyncd.knet.knet import ETHERNET_MTU
 from corosyncd.totem.config import MAXIMUM_NETMTU, derive
 from corosyncd.totem.ring import Ring
+from corosyncd.transport.exit_notice import ExitNotice, Route
 from corosyncd.transport.knet import KnetTransport
 from corosyncd.transport.udpu import UdpuTransport
 from libcpg.messages import JoinRequest, McastRequest
@@ -49,6 +50,16 @@ BATCH = 64
 LIMIT = 20.0
 MCAST = 3
 """cpg's function number of a program's message."""
+
+
+class NoExitNotice(ExitNotice):
+    """Stores nothing."""
+
+    def __init__(self) -> None:
+        pass
+
+    def prepare(self, routes: Sequence[Route]) -> None:
+        """Discard the notice."""
 
 
 class NoCounter(PersistentCounter):
@@ -74,7 +85,8 @@ class OneProcess(ForkServer):
     def spawn(self, engines: Sequence[NewEngine], realtime: bool = False) -> None:
         """Make the engine in the next turn of the loop, as its caller goes on with the other end of the link."""
         (engine,) = engines
-        self._loop.call_soon(self._start, engine.options, *(own.dup() for own in engine.sockets))
+        doorbell, log = engine.sockets
+        self._loop.call_soon(self._start, engine.options, doorbell.dup(), log.dup())
 
     def _start(self, options: EngineOptions, doorbell: socket.socket, log: socket.socket) -> None:
         self.engine = EngineDriver(self._loop, options, doorbell, log)
@@ -117,6 +129,8 @@ class WholeRing:
                 reload=None,  # type: ignore[arg-type]  # nobody asks for one
                 reopen_logs=lambda: None,
                 delays=Delays(config.token, time.time),
+                exit_notice=NoExitNotice(),
+                key_change=None,
             )
             Node(loop, parts).start()
 

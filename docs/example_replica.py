@@ -85,7 +85,7 @@ class Ledger:
 
     def _heard(self, sender: Place, message: dict[str, object]) -> None:
         match message:
-            case {"view": view, "ring": ring, "epoch": int(epoch), "entries": list(entries)}:
+            case {"view": list(view), "ring": ring, "epoch": int(epoch), "entries": list(entries)}:
                 if ring == self._ring and tuple(map(tuple, view)) == self._view and not self.active:
                     self._states[sender] = epoch, [(name, amount) for name, amount in entries]
                     self._perhaps_go_on()
@@ -95,7 +95,7 @@ class Ledger:
                 if name in self._wanted:
                     self.delivered_here.append(name)
                 self._say({"have": name, "ring": self._ring, "in": self._view})
-            case {"have": str(name), "ring": ring, "in": view} if self.active:
+            case {"have": str(name), "ring": ring, "in": list(view)} if self.active:
                 if ring == self._ring and tuple(map(tuple, view)) == self._view:
                     self._confirmed(name, sender)
 
