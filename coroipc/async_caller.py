@@ -44,7 +44,7 @@ class AsyncCaller:
     async def connect(self, timeout: float | None = None) -> None:
         """Connect, waiting up to ``timeout`` seconds. Raises as the constructor of BlockingCaller does; BadHandle when closed."""
         if self._closing or self._channel is not None:
-            raise BadHandle(f"{self.service}: connected or closed already")
+            raise BadHandle(f"{self.service}: already connected or closed")
         loop = asyncio.get_running_loop()
         connecting = loop.run_in_executor(self._thread, self._connect, timeout)
         try:

@@ -60,7 +60,7 @@ class LibraryError(CorosyncError):
     """CS_ERR_LIBRARY."""
 
     status = Status.LIBRARY
-    advice = "the connection to the daemon is broken or cannot be made; check that corosyncd runs, then connect again"
+    advice = "the connection to the daemon is broken or cannot be made; check that corosyncd is running, then reconnect"
 
 
 class VersionError(CorosyncError):
@@ -81,21 +81,21 @@ class TimedOut(CorosyncError):
     """CS_ERR_TIMEOUT."""
 
     status = Status.TIMEOUT
-    advice = "nothing happened within the time allowed"
+    advice = "the operation timed out"
 
 
 class TryAgain(CorosyncError):
     """CS_ERR_TRY_AGAIN."""
 
     status = Status.TRY_AGAIN
-    advice = "the daemon cannot serve this now (synchronising, or under pressure); repeat the call after a short pause"
+    advice = "the daemon is busy (synchronising or overloaded); retry after a short pause"
 
 
 class InvalidParameter(CorosyncError):
     """CS_ERR_INVALID_PARAM."""
 
     status = Status.INVALID_PARAM
-    advice = "an argument is outside what the call allows"
+    advice = "an argument is invalid"
 
 
 class NoMemory(CorosyncError):
@@ -116,7 +116,7 @@ class Busy(CorosyncError):
     """CS_ERR_BUSY."""
 
     status = Status.BUSY
-    advice = "an earlier operation is still under way; wait for its event, then repeat"
+    advice = "an earlier operation is still in progress; wait for its event, then retry"
 
 
 class AccessDenied(CorosyncError):
@@ -144,28 +144,28 @@ class Exist(CorosyncError):
     """CS_ERR_EXIST."""
 
     status = Status.EXIST
-    advice = "it exists already"
+    advice = "it already exists"
 
 
 class NoSpace(CorosyncError):
     """CS_ERR_NO_SPACE."""
 
     status = Status.NO_SPACE
-    advice = "/dev/shm has no room for the connection; free some or enlarge it"
+    advice = "/dev/shm has no space for the connection; free some or enlarge it"
 
 
 class Interrupted(CorosyncError):
     """CS_ERR_INTERRUPT."""
 
     status = Status.INTERRUPT
-    advice = "a membership change interrupted the message; send it again from its start"
+    advice = "a membership change interrupted the message; resend the whole message"
 
 
 class NameNotFound(CorosyncError):
     """CS_ERR_NAME_NOT_FOUND."""
 
     status = Status.NAME_NOT_FOUND
-    advice = "no node or name like that"
+    advice = "no such node or name"
 
 
 class NoResources(CorosyncError):
@@ -193,21 +193,21 @@ class FailedOperation(CorosyncError):
     """CS_ERR_FAILED_OPERATION."""
 
     status = Status.FAILED_OPERATION
-    advice = "the daemon tried and failed; its log says why"
+    advice = "the operation failed; see the daemon's log"
 
 
 class MessageError(CorosyncError):
     """CS_ERR_MESSAGE_ERROR."""
 
     status = Status.MESSAGE_ERROR
-    advice = "the message does not fit the present configuration (an old ring id?)"
+    advice = "the message does not match the current configuration (an old ring id?)"
 
 
 class QueueFull(CorosyncError):
     """CS_ERR_QUEUE_FULL."""
 
     status = Status.QUEUE_FULL
-    advice = "the queue is full; repeat after a short pause"
+    advice = "the queue is full; retry after a short pause"
 
 
 class QueueNotAvailable(CorosyncError):

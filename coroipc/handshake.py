@@ -84,7 +84,7 @@ def server_user(explicit: int | str | None = None) -> int | None:
     try:
         return pwd.getpwnam(explicit).pw_uid
     except KeyError as error:
-        raise InvalidParameter(f"server user {explicit!r}, whom this host does not know") from error
+        raise InvalidParameter(f"server user {explicit!r} does not exist on this host") from error
 
 
 def socket_address(service: str, instance: str | None = None, filesystem_directory: str | None = None) -> bytes | str:
@@ -171,8 +171,8 @@ def _check_listener(connection: socket.socket, named_user: int | None) -> int:
     if uid in (0, os.geteuid(), named_user):
         return uid
     raise SecurityError(
-        f"process {pid} of user {uid} listens in the daemon's place and was told nothing; accepted are root, user {os.geteuid()} "
-        "and whom server_user or COROSYNC_SERVER_USER names"
+        f"process {pid} of user {uid} is listening on the daemon's socket and is not trusted; trusted users are root, user "
+        f"{os.geteuid()} and the one set by server_user or COROSYNC_SERVER_USER"
     )
 
 
@@ -185,7 +185,7 @@ def _receive_response(connection: socket.socket, deadline: float | None) -> Acce
             connection.settimeout(max(deadline - time.monotonic(), _SHORTEST_WAIT))
         data, ancillary, _, _ = connection.recvmsg(RESPONSE.size - len(received), CREDENTIALS_SPACE)
         if not data:
-            raise LibraryError("the daemon closed the connection without an answer")
+            raise LibraryError("the daemon closed the connection without a reply")
         received += data
         for level, kind, content in ancillary:
             if level == socket.SOL_SOCKET and kind == socket.SCM_CREDENTIALS and len(content) >= CREDENTIALS.size:
@@ -197,7 +197,7 @@ def parse_response(response: bytes, server_pid: int) -> Accepted:
     """Check a connection response and take it apart. Raises the error it carries, LibraryError when it is none."""
     identifier, size, error, transport, max_message_size, cookie, *prefixes = RESPONSE.unpack(response)
     if identifier != AUTHENTICATE or size != RESPONSE.size:
-        raise LibraryError(f"the daemon's answer is not a connection response (id {identifier}, size {size})")
+        raise LibraryError(f"the daemon's reply is not a connection response (id {identifier}, size {size})")
     if error:
         number = abs(error)
         raise error_for(status_from_errno(number), f"the daemon refused the connection ({errno.errorcode.get(number, number)})")
@@ -205,7 +205,7 @@ def parse_response(response: bytes, server_pid: int) -> Accepted:
         raise error_for(status_from_errno(errno.ENOTSUP), "the daemon offers no shared memory (system.qb_ipc_type)")
     paths = tuple(os.fsdecode(prefix.split(b"\0", 1)[0]) for prefix in prefixes)
     if not all(path.startswith("/") for path in paths):
-        raise LibraryError("the daemon's answer names no rings")
+        raise LibraryError("the daemon's reply lists no rings")
     return Accepted(max_message_size, paths, server_pid, cookie)
 
 

@@ -200,7 +200,7 @@ class Layout:
         return values
 
     def _too_short(self, octets: Buffer, needed: int) -> MessageError:
-        return MessageError(f"{self.function}: a message of {len(octets)} bytes, where its fields need {needed}")
+        return MessageError(f"{self.function}: a message of {len(octets)} bytes, expected at least {needed}")
 
 
 def _count_items(form: str) -> int:
@@ -230,9 +230,7 @@ def decode_event_of(kinds: tuple[type[tuple[Any, ...]], ...], octets: Buffer) ->
     for kind in kinds:
         if layout(kind).identifier == identifier:
             return layout(kind).decode(octets)
-    raise MessageError(
-        f"an event with the unknown id {identifier}, where there is {' or '.join(kind.__name__ for kind in kinds)}"
-    )
+    raise MessageError(f"an event with the unknown id {identifier}, expected {' or '.join(kind.__name__ for kind in kinds)}")
 
 
 def status_response(identifier: int, status: int = Status.OK) -> bytes:

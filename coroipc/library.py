@@ -156,7 +156,7 @@ class BlockingLibrary(Generic[E]):
             if mode in (Dispatch.ONE, Dispatch.ONE_NONBLOCKING):
                 return count
         if mode == Dispatch.ONE_NONBLOCKING:
-            raise TryAgain("no event waits")
+            raise TryAgain("no event is pending")
         return count
 
     def close(self) -> None:

@@ -24,5 +24,5 @@ def open_owned(path: str | bytes, uid: int) -> int:
     found = os.fstat(descriptor)
     if not stat.S_ISREG(found.st_mode) or found.st_uid != uid:
         os.close(descriptor)
-        raise NotOwned(errno.EACCES, f"no regular file of user {uid}", path)
+        raise NotOwned(errno.EACCES, f"not a regular file owned by user {uid}", path)
     return descriptor

@@ -424,7 +424,7 @@ def _map_file(path: str, uid: int, size: int | None) -> Mapping:
         if actual < (size or PAGESIZE):
             raise RingCorrupt(f"{path} has {actual} bytes only")
         if actual > LARGEST_FILE:
-            raise RingCorrupt(f"{path} has {actual} bytes, at most {LARGEST_FILE} make sense")
+            raise RingCorrupt(f"{path} has {actual} bytes, expected at most {LARGEST_FILE}")
         return Mapping(descriptor, size or actual)
     finally:
         os.close(descriptor)

@@ -19,21 +19,21 @@ from corosyncd import VERSION
 from corosyncd.extras import needs
 
 COMMANDS: Final = {
-    "status": ("commands.status", "nodes, links and quorum (without a command, too)"),
-    "quorum": ("commands.quorum", "votes, what the loss of nodes would mean, the votes that the cluster expects"),
-    "groups": ("commands.groups", "process groups and their members"),
-    "map": ("commands.map", "the configuration map and the statistics: list, get, set, delete, watch"),
-    "events": ("diagnose.events", "what has happened to this node: rings, quorum, links, pauses, reloads"),
-    "explain": ("diagnose.explain", "why a node left, why there is no quorum, who does not reach whom"),
-    "doctor": ("diagnose.doctor", "look for what will hurt this cluster: settings, network, host"),
-    "reload": ("commands.administration", "let every node read its configuration file again"),
-    "leave": ("commands.administration", "stop this node's daemon, unless that costs the others their quorum"),
-    "expel": ("commands.administration", "end the daemon of another node"),
-    "reopen-logs": ("commands.administration", "open this node's log files anew, after they were rotated"),
-    "config": ("commands.config", "configuration files: new, check, show, convert, diff"),
-    "key": ("commands.key", "the key that encrypts the cluster: generate, rotate"),
-    "install": ("commands.install", "put the unit, the commands and the manual of this installation in place on the host"),
-    "wait": ("commands.administration", "wait until the cluster is quorate or nodes are members, for scripts"),
+    "status": ("commands.status", "show nodes, links and quorum (the default command)"),
+    "quorum": ("commands.quorum", "show votes, predict the effect of losing nodes, or set expected votes"),
+    "groups": ("commands.groups", "list process groups and their members"),
+    "map": ("commands.map", "list, get, set, delete or watch configuration map keys and statistics"),
+    "events": ("diagnose.events", "show this node's history: membership, quorum, links, pauses, reloads"),
+    "explain": ("diagnose.explain", "explain why a node left, why quorum was lost, or which links are down"),
+    "doctor": ("diagnose.doctor", "check the settings, network and host for problems"),
+    "reload": ("commands.administration", "reload the configuration on every node"),
+    "leave": ("commands.administration", "stop this node's daemon, unless the other nodes would lose quorum"),
+    "expel": ("commands.administration", "kill the daemon on another node"),
+    "reopen-logs": ("commands.administration", "reopen this node's log files after rotation"),
+    "config": ("commands.config", "create, check, show, convert or compare configuration files"),
+    "key": ("commands.key", "generate or rotate the cluster's encryption key"),
+    "install": ("commands.install", "install the service unit, commands and man pages on this host"),
+    "wait": ("commands.administration", "wait until the cluster is quorate or the given nodes are members"),
 }
 """Every command: its module, which has a function ``add_COMMAND``, and its help."""
 PATIENCE: Final = 10.0
@@ -74,7 +74,7 @@ def main(arguments: list[str] | None = None) -> int:
 def common_options() -> argparse.ArgumentParser:
     """Options that may stand anywhere."""
     options = argparse.ArgumentParser(add_help=False, allow_abbrev=False)
-    options.add_argument("--instance", metavar="NAME", help="which daemon of this host (default: COROSYNC_INSTANCE)")
+    options.add_argument("--instance", metavar="NAME", help="daemon instance to connect to (default: COROSYNC_INSTANCE)")
     options.add_argument("--version", action="version", version=f"corosyncctl {VERSION}")
     return options
 
@@ -82,7 +82,7 @@ def common_options() -> argparse.ArgumentParser:
 def parser(chosen: str | None) -> argparse.ArgumentParser:
     """The command line; only the ``chosen`` command (None: every one) has its arguments, and has its module loaded."""
     top = argparse.ArgumentParser(
-        prog="corosyncctl", description="Look at and operate a Corosync cluster.", parents=[common_options()]
+        prog="corosyncctl", description="Inspect and operate a Corosync cluster.", parents=[common_options()]
     )
     commands = top.add_subparsers(metavar="COMMAND", required=True)
     for name, (module, text) in COMMANDS.items():
@@ -95,12 +95,12 @@ def parser(chosen: str | None) -> argparse.ArgumentParser:
 def explain(error: CorosyncError) -> str:
     """What an error means to an administrator, and what to do."""
     if isinstance(error, AccessDenied):
-        return "the daemon does not let this user do it; be root, or name the user in the section uidgid of the configuration"
+        return "permission denied; run as root, or add the user to the uidgid section of the configuration"
     if not isinstance(error, LibraryError):
         return str(error)
     instance = os.environ.get("COROSYNC_INSTANCE")
-    daemon = f"no daemon of the instance {instance}" if instance else "no cluster daemon"
-    return f"{daemon} answers on this host; start it: systemctl start corosync. corosyncctl explain says why it ended"
+    daemon = f"no daemon for instance {instance}" if instance else "no cluster daemon"
+    return f"{daemon} is responding on this host; start it: systemctl start corosync. corosyncctl explain shows why it exited"
 
 
 if __name__ == "__main__":

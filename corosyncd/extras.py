@@ -14,4 +14,4 @@ def needs(extra: str) -> Iterator[None]:
         yield
     except ModuleNotFoundError as error:
         how = f"pip install 'corosyncd[{extra}]', or '.[{extra}]' in a checkout"
-        sys.exit(f"the Python package {error.name} is missing here; install it with: {how}")
+        sys.exit(f"the Python package {error.name} is not installed; install it with: {how}")

@@ -26,13 +26,13 @@ LARGEST: Final = 9
 TOTEM: Final = {"token": 1000, "token_coefficient": 0}
 """Milliseconds: the death of a node is seen sooner than by the default of 3000."""
 HELP: Final = """\
-kill N ...    end nodes as a power failure would
-stop N ...    stop nodes in order
-start N ...   start nodes again
+kill N ...    kill nodes as a power failure would
+stop N ...    shut nodes down cleanly
+start N ...   restart nodes
 cut N ...     cut nodes off from all others, in addition to those that are cut off already
 heal          let all nodes reach each other again
 status        what every node sees
-stop          end the lab (as do Ctrl-C and the end of input)
+stop          shut down the lab (as do Ctrl-C and the end of input)
 help          this list"""
 
 
@@ -72,7 +72,7 @@ class Keeper:
                     self._each(nodes, {"kill": Node.kill, "stop": Node.stop, "start": Node.start}[verb], runs=verb != "start")
                 self._settle()
             case _:
-                raise WrongCommand(f"there is no command {line.strip()!r}; 'help' lists all")
+                raise WrongCommand(f"unknown command {line.strip()!r}; 'help' lists all")
         return True
 
     def _nodes(self, verb: str, words: Sequence[str]) -> list[Node]:
@@ -102,9 +102,9 @@ class Keeper:
         for node in self._lab:
             seen = node.membership() if node.process is not None else None
             if node.process is None:
-                state = "does not run"
+                state = "is not running"
             elif seen is None:
-                state = "does not answer"
+                state = "is not responding"
             else:
                 state = f"sees {' '.join(map(str, sorted(seen.members)))}, {'quorate' if seen.quorate else 'no quorum'}"
             print(f"node {node.number}: {state}{', cut off' if node.number in self._cut else ''}")
@@ -117,7 +117,7 @@ def introduce(lab: Lab) -> None:
         print(f"  try            COROSYNC_INSTANCE={node.instance} {PROGRAM}")
         print(f"  log            {node.output}")
         print(f"  configuration  {node.file}")
-    print("Programs that run with that variable use that node. 'help' lists the commands, 'stop' ends everything.")
+    print("Clients started with that variable connect to that node. 'help' lists the commands, 'stop' shuts everything down.")
 
 
 PROGRAM: Final = "python -c 'import libquorum; print(libquorum.Quorum().getquorate())'"
@@ -140,9 +140,9 @@ def keep(lab: Lab) -> None:
 
 def main() -> int:
     """Start, obey, clean up."""
-    parser = argparse.ArgumentParser(prog="corosynclab", description="A cluster of corosyncd on this machine, for your programs.")
+    parser = argparse.ArgumentParser(prog="corosynclab", description="Run a local corosyncd cluster for testing applications.")
     parser.add_argument(
-        "--nodes", type=int, default=3, choices=range(1, LARGEST + 1), metavar="N", help=f"how many: 1 to {LARGEST} (3)"
+        "--nodes", type=int, default=3, choices=range(1, LARGEST + 1), metavar="N", help=f"number of nodes: 1 to {LARGEST} (3)"
     )
     parser.add_argument("--name", default="lab", help="the nodes' instances are NAME-1, NAME-2 ... (lab)")
     options = parser.parse_args()

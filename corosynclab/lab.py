@@ -56,7 +56,7 @@ class Lab:
         self._default_transport = ENCRYPTED_KNET if can_encrypt else {"transport": "udpu"}
         numbers = range(1, nodes + 1)
         if links > 1 and not namespaces:
-            raise LabError("nodes on loopback have one link; say namespaces=True for several")
+            raise LabError("nodes on loopback have one link; pass namespaces=True for several")
         with ExitStack() as stack:
             self.folder = Path(stack.enter_context(TemporaryDirectory(prefix="corosynclab-", ignore_cleanup_errors=True)))
             self.name = name or self.folder.name
@@ -188,7 +188,7 @@ class Lab:
                 status = node.wait_end()
                 # Before it listens to signals, the signal ends it, and it has done nothing yet.
                 if status != 0 and (status != -signal.SIGTERM or node.has_synchronised()):
-                    yield f"node {node.number} ended with status {status}\n{node.log()}"
+                    yield f"node {node.number} exited with status {status}\n{node.log()}"
         except LabError as error:
             yield str(error)
 

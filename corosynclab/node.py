@@ -67,7 +67,7 @@ class Node:
         try:
             self._notices.bind(f"\0{self._notice_address}")
         except OSError as error:
-            raise LabError(f"a lab with the name {lab.name!r} exists already") from error
+            raise LabError(f"a lab with the name {lab.name!r} already exists") from error
         self._synchronised = False
 
     # The daemon's life
@@ -87,7 +87,7 @@ class Node:
     def start(self) -> None:
         """Start the daemon; does not wait for it. Raises LabError where it runs already."""
         if self.process is not None:
-            raise LabError(f"node {self.number} runs already")
+            raise LabError(f"node {self.number} is already running")
         self.forget_readiness()
         self._synchronised = False
         # Upstream's daemon would stand still where nobody reads its notices.
@@ -116,7 +116,7 @@ class Node:
         try:
             status = process.wait(DEADLINE)
         except subprocess.TimeoutExpired:
-            raise LabError(f"node {self.number} does not end\n{self.log()}") from None
+            raise LabError(f"node {self.number} did not exit\n{self.log()}") from None
         self.process = None
         if self.upstream:
             remove_shared_files(process.pid)
@@ -136,11 +136,11 @@ class Node:
     def check_alive(self) -> None:
         """Raises LabError with the log where the daemon has ended by itself."""
         if (status := self._running().poll()) is not None:
-            raise LabError(f"node {self.number}: the daemon ended with status {status}\n{self.log()}")
+            raise LabError(f"node {self.number}: the daemon exited with status {status}\n{self.log()}")
 
     def _running(self) -> subprocess.Popen[bytes]:
         if self.process is None:
-            raise LabError(f"node {self.number} does not run")
+            raise LabError(f"node {self.number} is not running")
         return self.process
 
     def processes(self) -> dict[int, str]:
@@ -303,14 +303,14 @@ class Node:
                         return event
         except CorosyncError as error:
             raise LabError(f"node {self.number}: {error}\n{self.lab.logs()}") from error
-        raise LabError(f"node {self.number}: members {sorted(members)} never came, but {last}\n{self.lab.logs()}")
+        raise LabError(f"node {self.number}: expected members {sorted(members)}, got {last}\n{self.lab.logs()}")
 
     @property
     def faults(self) -> Faults:
         """What can be wrong with its network. Raises LabError on loopback, which is everybody's."""
         if isinstance(self.lab.network, Namespaces):
             return Faults(self, self.lab.network)
-        raise LabError("only a node with a network of its own can have these faults: Lab(namespaces=True)")
+        raise LabError("only a node with its own network namespace can have these faults: Lab(namespaces=True)")
 
     # Its end
 

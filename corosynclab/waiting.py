@@ -38,5 +38,5 @@ def wait_until(probe: Callable[[], T], what: str, explain: Callable[[], str] = s
         if answer:
             return answer
         if time.monotonic() > deadline:
-            raise LabError(f"waited {timeout:.0f} s in vain for {what}\n{explain()}")
+            raise LabError(f"timed out after {timeout:.0f} s waiting for {what}\n{explain()}")
         time.sleep(POLL_SECONDS)

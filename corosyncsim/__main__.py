@@ -61,35 +61,33 @@ def main(arguments: Sequence[str] | None = None) -> int:
 def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(prog="corosyncsim", description="The real protocol core under simulated faults.")
     commands = parser.add_subparsers(dest="command", required=True)
-    run = commands.add_parser("run", help="run seeds and judge them")
+    run = commands.add_parser("run", help="run seeds and check their properties")
     run.add_argument("--seeds", type=_range(1, SEEDS_LIMIT), default=(1, 100), metavar="FIRST-LAST")
-    run.add_argument("--jobs", type=_jobs, default=1, metavar="N", help="processes that seeds are spread over")
-    run.add_argument("--no-shrink", action="store_true", help="do not look for a short scenario where a seed violates a property")
+    run.add_argument("--jobs", type=_jobs, default=1, metavar="N", help="number of worker processes")
+    run.add_argument("--no-shrink", action="store_true", help="do not shrink a failing seed to a short scenario")
     replay = commands.add_parser("replay", help="print the trace of one seed, or play a scenario")
     replay.add_argument("seed", metavar="SEED|FILE", help="a seed, or a file with a scenario")
     replay.add_argument("--frames", action="store_true", help="show every frame on the wire, too")
     replay.add_argument("--html", type=Path, metavar="FILE", help="draw the history as one HTML file instead of printing it")
     for command in (run, replay):
-        command.add_argument("--defect", choices=NAMES, metavar="NAME", help="spoil one node: " + "; ".join(NAMES))
+        command.add_argument("--defect", choices=NAMES, metavar="NAME", help="inject a defect into one node: " + "; ".join(NAMES))
         command.add_argument("--nodes", type=_range(2, NODES_LIMIT), default=(3, 7), metavar="FEWEST-MOST")
-        command.add_argument("--minutes", type=float, default=1.0, help="simulated time with faults, each seed")
+        command.add_argument("--minutes", type=float, default=1.0, help="simulated time with faults, per seed")
         command.add_argument(
             "--distance", choices=DISTANCES, default="site", help="mean one-way delays: 0.6 to 6 ms, or 10 to 32 ms"
         )
-        command.add_argument(
-            "--links", type=_range(1, LINKS_LIMIT), metavar="FEWEST-MOST", help="knet below the rings, with so many links"
-        )
-        command.add_argument("--encrypted", action="store_true", help="encrypt what travels on the links")
+        command.add_argument("--links", type=_range(1, LINKS_LIMIT), metavar="FEWEST-MOST", help="use knet with this many links")
+        command.add_argument("--encrypted", action="store_true", help="encrypt the links")
         command.add_argument(
             "--node-lists",
             action="store_true",
-            help="instead of other faults, fewer than half of the nodes start with, or read in, a wrong node list",
+            help="instead of other faults, fewer than half of the nodes start with, or reload, a wrong node list",
         )
         command.add_argument(
             "--level",
             choices=("ring", "cluster"),
             default="ring",
-            help="what stands on the rings: messages that name themselves (fast), or executive, engines and programs",
+            help="simulate the ring only (fast), or whole nodes with executive, engines and clients",
         )
     return parser
 
@@ -115,7 +113,7 @@ def _range(least: int, most: int) -> Callable[[str], tuple[int, int]]:
         try:
             numbers = int(first), int(last or first)
         except ValueError as error:
-            raise argparse.ArgumentTypeError(f"{text!r} is not a number or two numbers with - between") from error
+            raise argparse.ArgumentTypeError(f"{text!r} is not a number or a range such as 1-20") from error
         if not least <= numbers[0] <= numbers[1] <= most:
             raise argparse.ArgumentTypeError(f"{text!r} is not a range within {least}-{most}")
         return numbers

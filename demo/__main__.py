@@ -26,7 +26,7 @@ TOTEM = {
     "token": 1000,  # Shorter than the default of 3000, so that a node's death is seen soon,
     "token_coefficient": 0,  # and with nothing added for the third node.
 }
-VERDICTS = {0: "every claim held", FAILED: "not every claim held"}
+VERDICTS = {0: "all checks passed", FAILED: "some checks failed"}
 
 
 async def main(screen: Screen) -> int:
@@ -42,7 +42,7 @@ async def main(screen: Screen) -> int:
             held = await perform(lab, nodes, changes, screen)
         status = 0 if held else FAILED
     except TimeoutError:
-        screen.claim(f"the demo ends within {LIMIT:.0f} s", False)
+        screen.claim(f"the demo finishes within {LIMIT:.0f} s", False)
     except Exception:
         screen.raw(traceback.format_exc().splitlines())
     except asyncio.CancelledError:

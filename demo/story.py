@@ -74,7 +74,7 @@ class Story:
             self._background.create_task(node.program.follow())
         self._screen.note(f"processes {self._pids(self._nodes)} started, on 127.0.0.1 to 3, UDP port {self._lab.network.port}")
         await self._claim(
-            "one ring with members 1 2 3 at all three",
+            "one ring with members 1 2 3 on all three nodes",
             lambda: self._one_ring(self._nodes, {1, 2, 3}),
             lambda: f": {ring_name(self._nodes[0].ring)}, after {time.monotonic() - began:.1f} s",
         )
@@ -88,13 +88,13 @@ class Story:
             votes = await votequorum.getinfo()
         async with AsyncCmap(instance=node.daemon.instance) as cmap:
             token, consensus = [await cmap.get(f"runtime.config.totem.{name}") for name in ("token", "consensus")]
-        self._screen.note(f"{votes.total_votes} of {votes.expected_votes} votes, {votes.quorum} are enough")
+        self._screen.note(f"{votes.total_votes} of {votes.expected_votes} votes, {votes.quorum} needed")
         self._timeouts = f"token timeout {token!r} ms, then consensus {consensus!r} ms"
 
     # 2
 
     async def _messages_are_ordered(self) -> None:
-        self._screen.chapter("2  Three programs multicast at once, and all deliver one sequence")
+        self._screen.chapter("2  Three clients multicast concurrently, and all deliver the same sequence")
         await self._all_in_group()
         self._screen.note(f"each multicasts {MESSAGES:,} messages of {SIZES[0]} to {SIZES[1]} bytes, as fast as it can")
         await self._round_of_all(ORDER)
@@ -102,7 +102,7 @@ class Story:
 
     async def _all_in_group(self) -> None:
         await self._claim(
-            "all three programs see one another in the group",
+            "all three clients see one another in the group",
             lambda: all(program.members == {1, 2, 3} for program in self._programs),
             lambda: f": processes {self._pids(self._programs)}",
         )
@@ -112,7 +112,7 @@ class Story:
         for program in self._programs:
             program.multicast(number, MESSAGES)
         await self._claim(
-            f"all {3 * MESSAGES:,} messages are delivered at all three",
+            f"all {3 * MESSAGES:,} messages are delivered on all three nodes",
             lambda: all(number in program.rounds and program.rounds[number].count == 3 * MESSAGES for program in self._programs),
             lambda: f", within {time.monotonic() - began:.1f} s",
         )
@@ -125,7 +125,7 @@ class Story:
         )
         await self._same_sequence(rounds)
         await self._claim(
-            "what was delivered of each sender is, byte for byte, what it multicast",
+            "each sender's messages are delivered byte for byte as sent",
             lambda: all(account.streams == {1: rounds[0].sent, 2: rounds[1].sent, 3: rounds[2].sent} for account in rounds),
             limit=0,
         )
@@ -133,14 +133,14 @@ class Story:
     async def _same_sequence(self, rounds: Sequence[Round]) -> None:
         """The hash covers node id, pid, counter and content of every message in its order, and the membership changes."""
         hashes = [account.sequence for account in rounds]
-        who = "all three" if len(rounds) == 3 else "both"
+        who = "all three nodes" if len(rounds) == 3 else "both"
         shown = " ".join(sorted({f"{digest[:16]}…" for digest in hashes}))
-        await self._claim(f"the same sequence at {who}: SHA-256 {shown}", lambda: len(set(hashes)) == 1, limit=0)
+        await self._claim(f"the same sequence on {who}: SHA-256 {shown}", lambda: len(set(hashes)) == 1, limit=0)
 
     # 3
 
     async def _node_dies(self) -> None:
-        self._screen.chapter("3  A daemon is killed while all three programs multicast")
+        self._screen.chapter("3  A daemon is killed while all three clients multicast")
         *survivors, target = self._nodes
         ring = target.ring
         # A client that does nothing notices nothing: its connection's files stay, unless its engine finds the time.
@@ -154,7 +154,7 @@ class Story:
         await target.kill()
         took = time.monotonic() - killed_at
         await self._claim(
-            f"all its {len(family)} processes, with the engines, ended within {took * 1000:.0f} ms",
+            f"all its {len(family)} processes, including the engines, exited within {took * 1000:.0f} ms",
             lambda: not target.daemon.processes(),
             limit=0,
         )
@@ -170,7 +170,7 @@ class Story:
             "the quorum service reports node 3 as left", lambda: all(node.left[reported[node] :] == [3] for node in survivors)
         )
         await self._claim(
-            "quorum was kept all the time: two of three votes",
+            "quorum was never lost: two of three votes",
             lambda: all(node.quorate and node.kept_quorum(decided[node]) for node in survivors),
         )
         await self._survivors_agree(survivors, target)
@@ -190,17 +190,17 @@ class Story:
         lost = (target.node_id, target.program.pid, Reason.NODE_DOWN)
         programs = [node.program for node in survivors]
         await self._claim(
-            "the group's change says why: the program of node 3 left, node down",
+            "the membership change gives the reason: the client on node 3 left, node down",
             lambda: all(lost in program.left for program in programs),
         )
         await self._claim(
-            f"all {MESSAGES:,} messages of each survivor are delivered at both",
+            f"all {MESSAGES:,} messages from each survivor are delivered on both",
             lambda: all(KILL in program.rounds and self._finished(program.rounds[KILL], survivors) for program in programs),
             lambda: f", and {programs[0].rounds[KILL].counters.get(3, 0):,} of node 3's",
         )
         await self._same_sequence([program.rounds[KILL] for program in programs])
-        self._screen.note("the place of the membership change among the messages is part of that hash: virtual synchrony")
-        await self._claim("the program of node 3 noticed that it has lost its daemon", lambda: target.program.disconnected == 1)
+        self._screen.note("the position of the membership change among the messages is part of that hash: virtual synchrony")
+        await self._claim("the client on node 3 detected the loss of its daemon", lambda: target.program.disconnected == 1)
 
     @staticmethod
     def _finished(account: Round, survivors: Sequence[Node]) -> bool:
@@ -209,15 +209,15 @@ class Story:
     # 4
 
     async def _node_returns(self) -> None:
-        self._screen.chapter("4  The node comes back")
+        self._screen.chapter("4  The node rejoins")
         returning = self._nodes[-1]
         ring = self._nodes[0].ring
         killed = returning.daemon.pids - returning.daemon.processes().keys() - {returning.program.pid}
         left_behind = shared_files_of(killed)
-        self._screen.note(f"folders of client connections that the kill has left in /dev/shm: {len(left_behind)}")
+        self._screen.note(f"client connection directories left in /dev/shm: {len(left_behind)}")
         began = time.monotonic()
         returning.start()
-        self._screen.note(f"node {returning.node_id}'s daemon started again: process {returning.pid}")
+        self._screen.note(f"node {returning.node_id}'s daemon restarted: process {returning.pid}")
         await self._claim(
             "one ring of three again",
             lambda: self._one_ring(self._nodes, {1, 2, 3}) and self._nodes[0].ring != ring,
@@ -226,13 +226,13 @@ class Story:
         await self._claim("all three are quorate", lambda: all(node.quorate for node in self._nodes))
         unswept = shared_files_of(killed)
         await self._claim(
-            f"its start has swept /dev/shm: nothing of the killed daemon is there{self._list(unswept)}",
+            f"startup removed the killed daemon's files from /dev/shm{self._list(unswept)}",
             lambda: not unswept,
             limit=0,
         )
         if self._idle is not None:
             self._idle.close()
-        self._screen.note("node 3's program connects and joins again by itself")
+        self._screen.note("node 3's client reconnects and rejoins automatically")
         await self._all_in_group()
         await self._round_of_all(RETURN)
         self._end_chapter()
@@ -245,14 +245,14 @@ class Story:
         for program in programs:
             program.leave()
         await self._claim(
-            "the programs have left the group and ended with status 0",
+            "the clients left the group and exited with status 0",
             lambda: all(program.exit_status == 0 for program in programs),
         )
         began = time.monotonic()
         statuses = await asyncio.gather(*(node.stop() for node in self._nodes))
         took = time.monotonic() - began
         await self._claim(
-            f"the daemons ended with status 0 after {took:.1f} s, with all their processes", lambda: not any(statuses), limit=0
+            f"the daemons exited with status 0 after {took:.1f} s, with all their processes", lambda: not any(statuses), limit=0
         )
         shared = shared_files_of(set().union(*(node.daemon.pids for node in self._nodes)))
         await self._claim(f"they left nothing in /dev/shm{self._list(shared)}", lambda: not shared, limit=0)

@@ -83,7 +83,7 @@ class Session:
         if total <= ATOMIC_MESSAGE_LIMIT:
             if not self._in_group:
                 # The daemon does not answer these: it drops the message, and the C library reports success.
-                raise NotExist("cpg_mcast_joined: this connection has joined no group")
+                raise NotExist("cpg_mcast_joined: this connection has not joined a group")
             yield OneWay(encode(messages.McastRequest(b"".join(pieces), guarantee)), MCAST_FLOW_LIMIT)
             return
         if total > 0xFFFFFFFF:

@@ -108,7 +108,7 @@ def allocate(size: int) -> Operation[ZeroCopyBuffer]:
         # An upstream daemon's answer has no status: its success is the address.
         if not buffer.address:
             check(status_of(response), f"cpg_zcb_alloc({size})")
-            raise LibraryError(f"cpg_zcb_alloc({size}): the daemon has not taken the buffer")
+            raise LibraryError(f"cpg_zcb_alloc({size}): the daemon did not accept the buffer")
     except BaseException:
         buffer.close()
         raise

@@ -115,7 +115,7 @@ class Sam:
         """
         with self._call("sam_hc_callback_register"):
             if self._settings.interval_ms == 0:
-                raise InvalidParameter("sam_hc_callback_register: there is no interval in which to ask")
+                raise InvalidParameter("sam_hc_callback_register: no health check interval is set")
             if check is None and self._heartbeats is None:
                 raise InvalidParameter("sam_hc_callback_register: there is no callback to remove")
             if self._heartbeats is not None:

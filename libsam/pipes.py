@@ -112,12 +112,12 @@ class ProgramEnd:
             else:
                 self._exchange(message)
         except OSError as error:
-            raise LibraryError(f"the supervisor has gone: {error}") from error
+            raise LibraryError(f"the supervisor has exited: {error}") from error
 
     def check_idle(self, command: Command) -> None:
         """Raise Busy in the middle of a call that waits for its answer, LibraryError after one that was broken off."""
         if self._broken:
-            raise LibraryError(f"{command.name}: an exception broke off an earlier call")
+            raise LibraryError(f"{command.name}: an exception interrupted an earlier call")
         if self._answered is not None:
             raise Busy(f"{command.name} in the middle of {self._answered.name}")
 

@@ -100,7 +100,7 @@ class Backlog:
             self._by_user[uid] = waiting
         if size > 0 and waiting > self.user_limit:
             largest = max((client for client in self._waiting.values() if client.uid == uid), key=lambda c: c.queued_bytes)
-            largest.overflow(f"{waiting} bytes of events wait for programs of user {uid}; the limit is {self.user_limit}")
+            largest.overflow(f"{waiting} bytes of events are queued for clients of user {uid}; the limit is {self.user_limit}")
         elif self._peak >= TRIM_BYTES and self._total < self._peak // 4:
             self._peak = self._total
             if _malloc_trim is not None:

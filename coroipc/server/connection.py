@@ -126,7 +126,7 @@ class Connection:
             self.close(f"response ring: {error}")
             return
         if not written:
-            self.close("it does not take its responses")
+            self.close("it is not reading its responses")
             return
         self.responses += 1
 

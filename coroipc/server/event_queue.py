@@ -238,7 +238,7 @@ class EventQueue:
         self._count(size)
         queued = self.queued_bytes
         if queued > self._backlog.limit:
-            self.overflow(f"{queued} bytes of events wait for it; the limit is {self._backlog.limit}")
+            self.overflow(f"{queued} bytes of events are queued for it; the limit is {self._backlog.limit}")
         elif self._step < len(WARNING_STEPS) and queued >= WARNING_STEPS[self._step]:
             while self._step < len(WARNING_STEPS) and queued >= WARNING_STEPS[self._step]:
                 self._step += 1

@@ -61,5 +61,5 @@ def _holder(address: bytes | str) -> str:
         try:
             connection.connect(address)
         except OSError:
-            return "a process that does not answer"
+            return "a process that is not responding"
         return "process {} of user {}".format(*listener_of(connection))

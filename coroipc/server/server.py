@@ -68,7 +68,7 @@ class Server:
         self._accept_pause = None
         self.loop.add_reader(self._listening.fileno(), self._accept)
 
-    def close(self, reason: str = "the service ends") -> None:
+    def close(self, reason: str = "the service is shutting down") -> None:
         """Close every connection, telling the handler, then the listening socket. Repeatable."""
         if self._closed:
             return

@@ -47,7 +47,7 @@ class SharedFile:
         folder = os.fsencode(directory)
         pattern = re.escape(folder + b"/" + os.fsencode(prefix)) + _SUFFIX
         if re.fullmatch(pattern, path) is None:
-            raise InvalidParameter(f"{path!r} is no name for a shared file, {directory}/{prefix}XXXXXX is")
+            raise InvalidParameter(f"{path!r} is not a valid shared file name; expected {directory}/{prefix}XXXXXX")
         try:
             descriptor = open_owned(path, uid)
         except OSError as error:
@@ -69,7 +69,7 @@ class SharedFile:
         self._check(offset, length)
         data = os.pread(self._descriptor, length, offset)
         if len(data) < length:
-            raise InvalidParameter(f"{length} bytes at {offset} of a shared file that has been cut to {offset + len(data)}")
+            raise InvalidParameter(f"{length} bytes at {offset} of a shared file that was truncated to {offset + len(data)}")
         return data
 
     def write(self, offset: int, data: bytes) -> None:

@@ -77,10 +77,10 @@ class Snapshot(NamedTuple):
 
     def problems(self) -> list[str]:
         """What an administrator should look at, a sentence each."""
-        found = [] if self.quorate else ["there is no quorum here"]
+        found = [] if self.quorate else ["this partition is not quorate"]
         for node in self.nodes:
             if not node.member:
-                found.append(f"{node.name} is no member")
+                found.append(f"{node.name} is not a member")
             elif node.id != self.node:
                 found += [f"link {link.number} to {node.name} is down" for link in node.links if not link.connected]
         return found + [f"engine {name} is disabled after repeated failures" for name in self.disabled_engines]
@@ -95,7 +95,7 @@ class Snapshot(NamedTuple):
         for name in names:
             node = self.find(name)
             if node is None:
-                raise Failed(f"no node {name}; there are {', '.join(each.name for each in self.nodes)}")
+                raise Failed(f"unknown node {name}; the nodes are {', '.join(each.name for each in self.nodes)}")
             found.append(node)
         return found
 
@@ -105,7 +105,7 @@ class Snapshot(NamedTuple):
         for node in found:
             if not node.member:
                 members = ", ".join(each.name for each in self.nodes if each.member)
-                raise Failed(f"{node.name} is no member; members are {members}")
+                raise Failed(f"{node.name} is not a member; members are {members}")
         return found
 
     def as_json(self) -> dict[str, Any]:
@@ -145,7 +145,7 @@ def time_limit(seconds: float) -> Iterator[None]:
     """End what the main thread does inside the block after so long. Raises Failed."""
 
     def end(_number: int, _frame: FrameType | None) -> NoReturn:
-        raise Failed(f"the daemon has not answered for {seconds:g} s: it hangs, or this host is overloaded", UNREACHABLE)
+        raise Failed(f"the daemon has not responded for {seconds:g} s: it is hung, or this host is overloaded", UNREACHABLE)
 
     before = signal.signal(signal.SIGALRM, end)
     signal.setitimer(signal.ITIMER_REAL, seconds)

@@ -23,12 +23,12 @@ POLL_SECONDS: Final = 0.2
 def add_reload(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``reload``."""
     parser.add_argument(
-        "--dry-run", action="store_true", help="only say what this node's file would change, or why it is refused"
+        "--dry-run", action="store_true", help="show what reloading this node's file would change, or why it would be refused"
     )
     parser.add_argument(
-        "-c", "--config", default="", metavar="FILE", help="for a dry run (default: what a daemon without -c reads)"
+        "-c", "--config", default="", metavar="FILE", help="configuration file for --dry-run (default: the daemon's default file)"
     )
-    parser.add_argument("--json", action="store_true", help="one JSON object for programs")
+    parser.add_argument("--json", action="store_true", help="print JSON")
     parser.set_defaults(run=reload)
 
 
@@ -41,7 +41,7 @@ def reload(options: argparse.Namespace) -> int:
         print(json.dumps(result.as_json()) if options.json else result.report())
         return REFUSED if result.refused else 0
     if options.config:
-        raise Failed("--config belongs to --dry-run; each daemon reads its own file")
+        raise Failed("--config requires --dry-run; each daemon reads its own file")
     results = reload_cluster()
     if options.json:
         print(json.dumps({"schema": 1, "nodes": [each._asdict() for each in results]}))
@@ -55,8 +55,8 @@ def reload(options: argparse.Namespace) -> int:
 
 def add_leave(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``leave``."""
-    parser.add_argument("--check", action="store_true", help="only say whether this node may leave")
-    parser.add_argument("--force", action="store_true", help="leave even if the others lose quorum or a program objects")
+    parser.add_argument("--check", action="store_true", help="only check whether this node may leave")
+    parser.add_argument("--force", action="store_true", help="leave even if the others lose quorum or a client objects")
     parser.set_defaults(run=leave)
 
 
@@ -74,9 +74,9 @@ def leave(options: argparse.Namespace) -> int:
         try:
             cfg.try_shutdown(ShutdownFlag.REGARDLESS if options.force else ShutdownFlag.REQUEST)
         except Busy:
-            print("Refused: a program on this node objects, for example Pacemaker. Stop it first.", file=sys.stderr)
+            print("Refused: a client on this node objects, for example Pacemaker. Stop it first.", file=sys.stderr)
             return REFUSED
-    print("This node's daemon stops.")
+    print("This node's daemon is shutting down.")
     return 0
 
 
@@ -100,7 +100,7 @@ def cost(snapshot: Snapshot, leaver: int) -> str | None:
 def add_expel(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``expel``."""
     parser.add_argument("node", help="name or id")
-    parser.add_argument("--reason", default="an administrator ran corosyncctl expel", help="for the log of that node")
+    parser.add_argument("--reason", default="an administrator ran corosyncctl expel", help="reason to log on that node")
     parser.add_argument("--force", action="store_true", help="even if the others lose quorum")
     parser.set_defaults(run=expel)
 
@@ -110,14 +110,14 @@ def expel(options: argparse.Namespace) -> int:
     snapshot = take()
     (node,) = snapshot.members_named([options.node])
     if node.id == snapshot.node:
-        raise Failed(f"{node.name} is this node; corosyncctl leave stops it in order")
+        raise Failed(f"{node.name} is this node; corosyncctl leave shuts it down cleanly")
     objection = None if options.force else cost(snapshot, node.id)
     if objection is not None:
         print(f"Refused: {objection}", file=sys.stderr)
         return REFUSED
     with Cfg() as cfg:
         cfg.kill_node(node.id, options.reason)
-    print(f"{node.name} ends its daemon.")
+    print(f"{node.name} was told to exit.")
     return 0
 
 
@@ -135,10 +135,10 @@ def reopen_logs(_options: argparse.Namespace) -> int:
 
 def add_wait(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``wait``."""
-    parser.add_argument("--quorate", action="store_true", help="until this part of the cluster is quorate")
+    parser.add_argument("--quorate", action="store_true", help="until this partition is quorate")
     parser.add_argument("--members", nargs="+", default=[], metavar="NODE", help="until these nodes are members; all: every node")
     parser.add_argument(
-        "--timeout", type=float, default=60.0, metavar="SECONDS", help="give up then, with status 1 (default: 60)"
+        "--timeout", type=float, default=60.0, metavar="SECONDS", help="exit with status 1 after this many seconds (default: 60)"
     )
     parser.set_defaults(run=wait)
 
@@ -150,7 +150,7 @@ def wait(options: argparse.Namespace) -> int:
         try:
             missing = _missing(take(), options)
         except (LibraryError, TryAgain):
-            missing = "no daemon answers on this host"
+            missing = "no daemon is responding on this host"
         if missing is None:
             return 0
         if time.monotonic() > deadline:

@@ -33,22 +33,22 @@ def add_config(parser: argparse.ArgumentParser) -> None:
         return command
 
     default = " or ".join(source.DEFAULT_FILES)
-    new = add("new", new_cluster.new, "write a complete configuration of an encrypted cluster, and its key")
-    check = add("check", _check, "name everything that is wrong in a configuration")
-    show = add("show", _show, "print every setting that is in force with a configuration, with the defaults")
-    convert = add("convert", _convert, "turn a corosync.conf into YAML, or YAML into a corosync.conf")
-    diff = add("diff", _diff, "compare configurations, whatever their formats")
+    new = add("new", new_cluster.new, "write a complete configuration and a key for an encrypted cluster")
+    check = add("check", _check, "report all problems in a configuration")
+    show = add("show", _show, "print the effective settings, including defaults")
+    convert = add("convert", _convert, "convert between corosync.conf and YAML")
+    diff = add("diff", _diff, "compare configurations in either format")
     new_cluster.add_arguments(new)
     for command in (check, show):
         command.add_argument("file", nargs="?", default="", help=f"the configuration (default: {default})")
-        command.add_argument("--node", default="", help="check it for this node (name, address or id) and not for this host")
-        command.add_argument("--json", action="store_true", help="one JSON object for programs")
+        command.add_argument("--node", default="", help="check it for this node (name, address or id) instead of this host")
+        command.add_argument("--json", action="store_true", help="print JSON")
     check.add_argument("--strict", action="store_true", help="unknown and obsolete keys are errors")
-    convert.add_argument("file", help="the file; its name or content tells the format")
-    convert.add_argument("-o", "--output", metavar="FILE", help="where to write (default: standard output)")
+    convert.add_argument("file", help="input file; the format is detected from its name or content")
+    convert.add_argument("-o", "--output", metavar="FILE", help="output file (default: standard output)")
     convert.add_argument("--force", action="store_true", help="overwrite the output file")
     diff.add_argument("file", nargs="+", help="the configurations; a single one is compared with this host's")
-    diff.add_argument("--json", action="store_true", help="one JSON object for programs")
+    diff.add_argument("--json", action="store_true", help="print JSON")
 
 
 def _check(options: argparse.Namespace) -> int:
@@ -128,7 +128,7 @@ def _diff(options: argparse.Namespace) -> int:
         keys = {row.key: list(values) for row, values in zip(rows, shown, strict=True)}
         print(json.dumps({"schema": 1, "files": files, "differences": keys}))
     elif not rows:
-        print("the configurations say the same")
+        print("the configurations are equivalent")
     else:
         table = [("", *_short(files))]
         table += [(row.key, *(value or "-" for value in values)) for row, values in zip(rows, shown, strict=True)]

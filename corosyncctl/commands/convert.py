@@ -36,7 +36,7 @@ def convert(path: str) -> Converted:
     if from_conf:
         if knet.used(document) and not knet.ENCRYPTION_KEYS & document.values.keys():
             tree = _unencrypted(tree)
-            message = "the ring is not encrypted, and YAML has to say so: 'none' is added"
+            message = "the ring is not encrypted, which YAML must state explicitly: added 'none'"
             notes.warning(tree.place, "totem.crypto_cipher", message)
         text = yaml_file.write(tree, schema.LISTS)
     else:
@@ -53,7 +53,7 @@ def convert(path: str) -> Converted:
     lost = [row.key for row in differences(comparable(document), comparable(second))]
     said = {problem.key for problem in notes.warnings}
     lines = [str(problem) for problem in notes.finished()[1]]
-    lines += [f"{path}: {key}: this cannot be said in {name}" for key in lost if key not in said]
+    lines += [f"{path}: {key}: this cannot be expressed in {name}" for key in lost if key not in said]
     return Converted(text, [], lines)
 
 
@@ -68,7 +68,7 @@ def _converted(section: Mapping, path: str, notes: Problems) -> Mapping:
             items = [converted(item, name, kind) for item in node.items]
             return Sequence([item for item in items if item is not None], node.place)
         if kind is not None and not kind.upstream_checks and not _fits(kind, node):
-            notes.warning(node.place, name, f"{quoted(node.text)} has no effect and is left out")
+            notes.warning(node.place, name, f"{quoted(node.text)} has no effect and is omitted")
             return None
         return replace(node, text=translated(node, kind.booleans if kind else None), plain=False)
 

@@ -73,7 +73,7 @@ class DryRun(NamedTuple):
         if self.refused:
             return "\n".join((*self.refused, "A reload would be refused: this node would keep its settings."))
         titles = {
-            "Takes effect at once": self.at_once,
+            "Takes effect immediately": self.at_once,
             "Needs a restart of every node": self.after_restart,
             "Consequences": self.consequences,
         }

@@ -15,7 +15,7 @@ from libcpg import Cpg
 
 def add_groups(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``groups``."""
-    parser.add_argument("--json", action="store_true", help="one JSON object for programs")
+    parser.add_argument("--json", action="store_true", help="print JSON")
     parser.set_defaults(run=groups)
 
 
@@ -41,7 +41,7 @@ def groups(options: argparse.Namespace) -> int:
         )
         return 0
     if not found:
-        print("No program has joined a group.")
+        print("No client has joined a group.")
     for name, members in sorted(found.items()):
         print(f"{name}  {counted(len(members), 'member')}")
         width = max(len(member["node"]) for member in members)

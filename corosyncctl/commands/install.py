@@ -21,9 +21,9 @@ COMMANDS: Final = {
     "corosync-cfgtool": "show links, reload the configuration, stop nodes",
     "corosync-cmapctl": "show and change the configuration map",
     "corosync-cpgtool": "list process groups and their members",
-    "corosync-keygen": "make the key that encrypts a cluster",
+    "corosync-keygen": "generate a cluster encryption key",
     "corosync-quorumtool": "show quorum, votes and members, and change votes",
-    "corosyncctl": "look at and operate a cluster",
+    "corosyncctl": "inspect and operate a cluster",
     "corosyncd": "the cluster engine",
 }
 """Each console script with its summary for the manual."""
@@ -56,11 +56,11 @@ class Item:
 
 def add_install(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``install``."""
-    parser.add_argument("--yes", action="store_true", help="do it without a question")
-    parser.add_argument("--remove", action="store_true", help="remove what was put in place")
-    parser.add_argument("--openrc", action="store_true", help="a script for OpenRC in place of the unit for systemd")
+    parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
+    parser.add_argument("--remove", action="store_true", help="remove the installed files")
+    parser.add_argument("--openrc", action="store_true", help="install an OpenRC script instead of the systemd unit")
     parser.add_argument(
-        "--root", type=Path, default=Path("/"), metavar="DIR", help="below this folder, for those who build packages"
+        "--root", type=Path, default=Path("/"), metavar="DIR", help="install under this directory (for packaging)"
     )
     parser.set_defaults(run=install)
 
@@ -78,14 +78,14 @@ def install(options: argparse.Namespace) -> int:
                 print(f"remove  {item.path}")
                 todo.append(item)
         elif (item.path.exists() or item.path.is_symlink()) and not item.is_ours():
-            print(f"keep    {item.path}  (somebody else made it)")
+            print(f"keep    {item.path}  (not installed by corosyncctl)")
         else:
             print(f"write   {item.path}" if isinstance(item.content, str) else f"link    {item.path} -> {item.content}")
             todo.append(item)
     if not todo:
         print("There is nothing to do.")
         return 0
-    if not options.yes and input("Go on? [y/N] ").strip().lower() not in ("y", "yes"):
+    if not options.yes and input("Continue? [y/N] ").strip().lower() not in ("y", "yes"):
         return 1
     for item in todo:
         if options.remove:

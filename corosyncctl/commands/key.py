@@ -35,10 +35,10 @@ def add_key(parser: argparse.ArgumentParser) -> None:
     generate.add_argument("-k", "--key-file", type=Path, default=Path(KEY_FILE), metavar="FILE", help="default: %(default)s")
     generate.add_argument("--force", action="store_true", help="replace an existing key")
     generate.set_defaults(run=_generate)
-    text = "give the running cluster another key; without --ssh, say how to do it by hand"
+    text = "rotate the key of a running cluster; without --ssh, print the manual steps"
     rotate = commands.add_parser("rotate", help=text, description=f"{text.capitalize()}.")
-    rotate.add_argument("--ssh", action="store_true", help="do it on all nodes, where root of this host may log in by ssh")
-    rotate.add_argument("-c", "--config", default="", metavar="FILE", help="the configuration (default: that of the daemon)")
+    rotate.add_argument("--ssh", action="store_true", help="rotate on all nodes over ssh (requires root login from this host)")
+    rotate.add_argument("-c", "--config", default="", metavar="FILE", help="configuration file (default: the daemon's)")
     rotate.set_defaults(run=_rotate)
 
 
@@ -46,8 +46,8 @@ def _generate(options: argparse.Namespace) -> int:
     path: Path = options.key_file
     if not write_key(path, replace=options.force):
         raise Failed(
-            f"{path} exists, and a node that has another key than the others is cut off.\n"
-            "'corosyncctl key rotate' gives a running cluster another key; --force replaces this file alone."
+            f"{path} exists, and a node with a different key from the others is cut off.\n"
+            "'corosyncctl key rotate' changes the key of a running cluster; --force replaces only this file."
         )
     print(f"{path}  written: keep it secret, and copy it to every node")
     return 0
@@ -92,7 +92,7 @@ def _rotate(options: argparse.Namespace) -> int:
             raise Failed("this ring is not encrypted, so it has no key to change")
         path = _text(cmap, "totem.keyfile") or KEY_FILE
         if _text(cmap, "totem.key"):
-            raise Failed("the key stands in the configuration itself, as totem.key; change it there, on every node, and reload")
+            raise Failed("the key is set in the configuration itself, as totem.key; change it there, on every node, and reload")
     loaded = load(options.config, hint=str(own))
     with time_limit(ANSWER_SECONDS):
         pending = predict(loaded)
@@ -115,11 +115,11 @@ def _rotate(options: argparse.Namespace) -> int:
 def by_hand(names: Iterable[str], path: str) -> str:
     """What ``--ssh`` does, as steps for people."""
     return f"""\
-A node that has another key than the others is cut off, so give the new one to all: {", ".join(names)}.
+A node with a different key from the others is cut off, so give the new one to all: {", ".join(names)}.
 'corosyncctl key rotate --ssh' does and checks all of this. By hand:
 
 1  Make the key on this node:               corosyncctl key generate -k {path}.new
-2  Copy it to {path}.new on every other node, by a way that nobody can read, with mode 0400.
+2  Copy it to {path}.new on every other node, over a secure channel, with mode 0400.
 3  Compare on every node:                   sha256sum {path}.new
 4  If all are equal, on every node:         mv {path}.new {path}
 5  On this node:                            corosyncctl reload"""

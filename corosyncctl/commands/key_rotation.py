@@ -87,7 +87,7 @@ def _distribute(files: KeyFiles, key: bytes) -> None:
     try:
         try:
             files.stage(key)
-            _step(1, "new key written beside the old one", everywhere)
+            _step(1, "new key written next to the old one", everywhere)
             _step(2, "checksums compared", "equal")
             files.install(key)
         finally:

@@ -18,16 +18,16 @@ SIGNS: Final = {Track.ADD: "+", Track.MODIFY: "~", Track.DELETE: "-"}
 
 def add_map(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``map``."""
-    parser.add_argument("--json", action="store_true", help="JSON for programs; with watch, one object a line")
-    parser.add_argument("--statistics", action="store_true", help="the statistics in place of the configuration")
+    parser.add_argument("--json", action="store_true", help="print JSON (with watch, one object per line)")
+    parser.add_argument("--statistics", action="store_true", help="use the statistics map instead of the configuration map")
     actions = parser.add_subparsers(metavar="ACTION", required=True)
-    listing = actions.add_parser("list", help="keys that start with a prefix, with their values")
+    listing = actions.add_parser("list", help="list the keys under a prefix, with their values")
     listing.add_argument("prefix", nargs="?", default="")
     listing.set_defaults(run=list_keys)
-    get = actions.add_parser("get", help="the value of a key")
+    get = actions.add_parser("get", help="print the value of a key")
     get.add_argument("key")
     get.set_defaults(run=get_key)
-    store = actions.add_parser("set", help="set a key; one that exists keeps its type")
+    store = actions.add_parser("set", help="set a key; an existing key keeps its type")
     store.add_argument("key")
     store.add_argument("value")
     store.add_argument("--type", choices=sorted(TYPES), help="type of the value (a new key: u32 for a number, else str)")
@@ -35,7 +35,7 @@ def add_map(parser: argparse.ArgumentParser) -> None:
     delete = actions.add_parser("delete", help="delete a key")
     delete.add_argument("key")
     delete.set_defaults(run=delete_key)
-    watch = actions.add_parser("watch", help="changes of the keys that start with a prefix, until it is interrupted")
+    watch = actions.add_parser("watch", help="print changes to the keys under a prefix until interrupted")
     watch.add_argument("prefix", nargs="?", default="")
     watch.set_defaults(run=watch_keys)
 

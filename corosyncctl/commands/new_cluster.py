@@ -50,7 +50,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def _node(text: str) -> NewNode:
     name, _, addresses = text.partition("=")
     if not _NAME.fullmatch(name):
-        raise argparse.ArgumentTypeError(f"{text!r}: write a host's name and its address, as in node1=10.0.0.1")
+        raise argparse.ArgumentTypeError(f"{text!r}: expected NAME=ADDRESS, as in node1=10.0.0.1")
     return NewNode(name, tuple(addresses.split(",")) if addresses else (name,))
 
 
@@ -63,7 +63,7 @@ def new(options: argparse.Namespace) -> int:
         text = _HEADER + conf_file.write(yaml_file.parse(options.output, os.fsencode(text), problems), problems)
         fault = "\n".join(f"{each.key}: {each.message}" for each in (*problems.errors, *problems.warnings))
     if not fault and os.path.lexists(options.output) and not options.force:
-        fault = f"{options.output} exists; add --force to overwrite it, or name another file with -o"
+        fault = f"{options.output} exists; add --force to overwrite it, or specify another file with -o"
     if fault:
         print(fault, file=sys.stderr)
         return 1
@@ -85,15 +85,15 @@ def new(options: argparse.Namespace) -> int:
 def _fault(nodes: list[NewNode], name: str) -> str:
     """Why these make no cluster; "" where they do."""
     if not _NAME.fullmatch(name):
-        return f"{name!r} cannot be a cluster's name; use letters, digits and . _ -"
+        return f"{name!r} is not a valid cluster name; use letters, digits and . _ -"
     links = len(nodes[0].addresses)
     seen: set[str] = set()
     for node in nodes:
         if len(node.addresses) != links:
-            return f"{node.name} has another number of addresses than {nodes[0].name}; give every node one on each network"
+            return f"{node.name} has a different number of addresses from {nodes[0].name}; give every node one on each network"
         for word in {node.name, *node.addresses}:
             if word in seen:
-                return f"{word} is given to two nodes; give each its own"
+                return f"{word} is used by two nodes; it must be unique"
         seen |= {node.name, *node.addresses}
         for address in node.addresses:
             if fault := address_fault(address):
@@ -116,7 +116,7 @@ def configuration(nodes: list[NewNode], name: str, key_file: str = KEY_FILE) -> 
         + (f"  keyfile: {_quoted(key_file)}\n" if key_file != KEY_FILE else "")
         + f"\nnodelist:\n  node:\n{entries}"
         "\nquorum:\n  provider: corosync_votequorum\n"
-        + ("  # One of two nodes may go on alone: use it with fencing.\n  two_node: 1\n" if len(nodes) == 2 else "")
+        + ("  # One of two nodes may continue alone: use it with fencing.\n  two_node: 1\n" if len(nodes) == 2 else "")
         + "\nlogging:\n  to_syslog: yes\n  to_stderr: no\n"
     )
 

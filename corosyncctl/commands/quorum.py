@@ -15,7 +15,7 @@ from libvotequorum import Votequorum
 ESTIMATES: Final = {
     "last_man_standing": "with last_man_standing the cluster needs fewer votes some time after a loss",
     "auto_tie_breaker": "with auto_tie_breaker one half of the cluster may stay quorate",
-    "allow_downscale": "with allow_downscale the cluster needs fewer votes after a node has left in order",
+    "allow_downscale": "with allow_downscale the cluster needs fewer votes after a node has left cleanly",
 }
 """Settings by which a cluster may stay quorate where the plain count says that it does not."""
 DECISION_SECONDS: Final = 2.0
@@ -25,10 +25,10 @@ POLL_SECONDS: Final = 0.05
 
 def add_quorum(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``quorum``."""
-    parser.add_argument("action", nargs="?", choices=["expect"], help="expect N: set the votes that the cluster expects")
+    parser.add_argument("action", nargs="?", choices=["expect"], help="expect N: set the expected votes")
     parser.add_argument("votes", nargs="?", type=int, metavar="N")
-    parser.add_argument("--without", nargs="+", default=[], metavar="NODE", help="what the loss of these nodes would mean")
-    parser.add_argument("--json", action="store_true", help="one JSON object for programs")
+    parser.add_argument("--without", nargs="+", default=[], metavar="NODE", help="show the effect of losing these nodes")
+    parser.add_argument("--json", action="store_true", help="print JSON")
     parser.set_defaults(run=quorum)
 
 
@@ -36,7 +36,7 @@ def quorum(options: argparse.Namespace) -> int:
     """Show the votes, now and without some nodes; 0 where the cluster is, or would stay, quorate, else 2."""
     if options.action == "expect":
         if options.votes is None or options.votes < 1:
-            raise Failed("say how many votes the cluster expects, for example: corosyncctl quorum expect 2")
+            raise Failed("specify the expected votes, for example: corosyncctl quorum expect 2")
         with Votequorum() as votequorum:
             try:
                 votequorum.setexpected(options.votes)
@@ -44,7 +44,7 @@ def quorum(options: argparse.Namespace) -> int:
                 present = votequorum.getinfo().total_votes
                 fitting = f"{present} to {2 * present - 1}"
                 raise Failed(
-                    f"{options.votes} does not fit the {counted(present, 'vote')} that are there; expect {fitting}"
+                    f"{options.votes} is not valid with the {counted(present, 'vote')} present; expect {fitting}"
                 ) from None
     snapshot = decided() if options.action == "expect" else take()
     if snapshot.votes is None:
@@ -93,7 +93,7 @@ def show(snapshot: Snapshot, cases: list[dict[str, Any]]) -> None:
     assert votes is not None
     titles = ["without " + " and ".join(case["without"]) if case["without"] else "now" for case in cases]
     for title, case in zip(titles, cases, strict=True):
-        outlook = "" if case["survives_next_loss"] else "; the next loss costs quorum"
+        outlook = "" if case["survives_next_loss"] else "; one more failure loses quorum"
         result = f"quorate{outlook}" if case["quorate"] else "NO QUORUM"
         numbers = f"{counted(case['votes'], 'vote')} of {votes.expected}, {case['needed']} needed"
         print(f"{title:{max(map(len, titles))}}  {numbers}   {result}")

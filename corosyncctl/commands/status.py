@@ -18,7 +18,7 @@ RED: Final = "\x1b[31m{}\x1b[0m"
 
 def add_status(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``status``."""
-    parser.add_argument("--json", action="store_true", help="one JSON object for programs")
+    parser.add_argument("--json", action="store_true", help="print JSON")
     parser.set_defaults(run=status)
 
 
@@ -55,11 +55,11 @@ def show(snapshot: Snapshot) -> None:
         line = "  ".join((name, votes.strip().rjust(widths[1]), *texts)).rstrip()
         print(line if present or not coloured else RED.format(line))
     if snapshot.frames_sent is not None and snapshot.frames_resent is not None:
-        print(f"\nFrames sent again: {snapshot.frames_resent:,} of {snapshot.frames_sent:,}.")
+        print(f"\nRetransmits: {snapshot.frames_resent:,} of {snapshot.frames_sent:,}.")
     for name in snapshot.disabled_engines:
         print(f"\nThe engine {name} is disabled after repeated failures. Check the log, then restart the daemon.")
     if len(snapshot.problems()) > len(snapshot.disabled_engines):
-        print("\ncorosyncctl explain says why.")
+        print("\ncorosyncctl explain shows why.")
     if not snapshot.quorate:
         print(f"\n{way_back(snapshot)}")
 
@@ -84,17 +84,17 @@ def way_back(snapshot: Snapshot) -> str:
     if votes is None or not absent:
         return "Quorum returns when the quorum device or more nodes vote."
     if votes.total >= votes.needed:
-        return "There are votes enough, but the node waits for all nodes once (wait_for_all): start the missing ones."
+        return "There are enough votes, but all nodes must first be seen together (wait_for_all): start the missing ones."
     missing = votes.needed - votes.total
     for count in range(1, len(absent) + 1):
         enough = [some for some in combinations(absent, count) if sum(node.votes or 1 for node in some) >= missing]
         if enough:
             break
     else:
-        return "Not even all configured nodes have votes enough: compare quorum.expected_votes with the nodes' votes."
+        return "All configured nodes together have too few votes: compare quorum.expected_votes with the nodes' votes."
     ways = " or with ".join(" and ".join(node.name for node in some) for some in enough[:3])
-    either = "it is" if len(absent) == 1 else "all of them are"
+    either = "it is" if len(absent) == 1 else "they are"
     return (
-        f"Quorum returns with {ways}. Only if {either} switched off for certain:\n"
+        f"Quorum returns with {ways}. Only if you have confirmed that {either} powered off (risk of split brain):\n"
         f"  corosyncctl quorum expect {sum(node.votes or 0 for node in snapshot.nodes if node.member) or 1}"
     )

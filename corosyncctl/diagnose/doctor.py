@@ -20,9 +20,9 @@ def add_doctor(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``doctor``."""
     parser.add_argument("rule", nargs="?", choices=RULES, metavar="RULE", help=f"explain one rule: {', '.join(RULES)}")
     parser.add_argument(
-        "-c", "--config", default="", metavar="FILE", help="the configuration (default: what a daemon without -c reads)"
+        "-c", "--config", default="", metavar="FILE", help="the configuration (default: the daemon's default file)"
     )
-    parser.add_argument("--json", action="store_true", help="one JSON object for programs")
+    parser.add_argument("--json", action="store_true", help="print JSON")
     parser.set_defaults(run=doctor)
 
 

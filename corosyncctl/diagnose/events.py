@@ -136,18 +136,18 @@ def since(text: str) -> datetime:
             text = f"{now:%Y-%m-%d} {text.zfill(5) if text.count(':') == 1 else text.zfill(8)}"
         return datetime.fromisoformat(text).astimezone()
     except ValueError:
-        raise argparse.ArgumentTypeError(f"{text!r} is no time; write 10:00, 2026-12-17 10:00, 30m, 2h or 1d") from None
+        raise argparse.ArgumentTypeError(f"invalid time {text!r}; expected 10:00, 2026-12-17 10:00, 30m, 2h or 1d") from None
 
 
 def add_events(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``events``."""
     parser.add_argument("files", nargs="*", type=Path, metavar="FILE", help="logs or flight records (default: this node's)")
     parser.add_argument(
-        "--since", type=since, metavar="TIME", help="only what came later: 10:00, 2026-12-17 10:00, 30m, 2h or 1d"
+        "--since", type=since, metavar="TIME", help="show only later events: 10:00, 2026-12-17 10:00, 30m, 2h or 1d"
     )
-    parser.add_argument("--follow", action="store_true", help="go on with what happens next, until it is interrupted")
-    parser.add_argument("--all", action="store_true", help="everything that was recorded, not only what matters most")
-    parser.add_argument("--json", action="store_true", help="one JSON object a line, of everything")
+    parser.add_argument("--follow", action="store_true", help="keep printing new events until interrupted")
+    parser.add_argument("--all", action="store_true", help="show all recorded events, not only notable ones")
+    parser.add_argument("--json", action="store_true", help="print all events as JSON, one object per line")
     parser.set_defaults(run=events)
 
 
@@ -156,7 +156,7 @@ def events(options: argparse.Namespace) -> int:
     folder = state_directory()
     found = read(options.files) if options.files else recorded(folder)
     if not found and not options.files and not options.follow:
-        raise Failed(f"there is no flight record in {folder}; name a log file of the daemon instead")
+        raise Failed(f"there is no flight record in {folder}; specify a daemon log file instead")
     earliest = options.since
     while True:
         for each in found:

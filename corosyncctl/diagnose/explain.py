@@ -38,35 +38,31 @@ class Words(NamedTuple):
 
 
 WORDS: Final = {
-    Cause.STOPPED: Words("it was stopped in order", "when it is to come back, start it there: systemctl start corosync"),
-    Cause.KILLED: Words(
-        "{culprits} ended its daemon ({detail})", "when its trouble is over, start it there: systemctl start corosync"
-    ),
+    Cause.STOPPED: Words("it was shut down cleanly", "to bring it back, run on that node: systemctl start corosync"),
+    Cause.KILLED: Words("{culprits} killed its daemon ({detail})", "once fixed, run on that node: systemctl start corosync"),
     Cause.DAEMON_FAILED: Words(
-        "its daemon ended without being stopped, and its host went on", "see its log for the reason: journalctl -u corosync"
+        "its daemon crashed or was killed; the host stayed up", "see its log for the reason: journalctl -u corosync"
     ),
-    Cause.ENDED: Words("its daemon ended, and its host went on", "see its log for the reason: journalctl -u corosync"),
-    Cause.HOST_FAILED: Words(
-        "its host failed or was restarted", "look at its power, its fencing and its kernel's log of that time"
-    ),
+    Cause.ENDED: Words("its daemon exited; the host stayed up", "see its log for the reason: journalctl -u corosync"),
+    Cause.HOST_FAILED: Words("its host failed or was restarted", "check its power, fencing history and kernel log for that time"),
     Cause.NOT_SCHEDULED: Words(
-        "{culprits} was not scheduled for {detail}", "look for a snapshot, a migration or an overloaded host behind {culprits}"
+        "{culprits} was not scheduled for {detail}", "look for a snapshot, a migration or host overload on {culprits}"
     ),
     Cause.NETWORK: Words(
         "the network between {culprits} and the others failed", "check cables, switch ports and firewalls there"
     ),
     Cause.BROKEN_PAIR: Words(
-        "{culprits} do not reach each other, although others reach both",
+        "{culprits} cannot reach each other, although others reach both",
         "check firewall rules, VLANs and switch ports between these two",
     ),
     Cause.KEY: Words(
         "packets cannot be read, since the key, the cipher or the hash differs",
         "compare crypto_cipher, crypto_hash and the key file of the nodes, and restart the one that is wrong",
     ),
-    Cause.NODE_LIST: Words("its node list differs from that of the others", "compare the files: corosyncctl config diff"),
+    Cause.NODE_LIST: Words("its node list differs from the other nodes' lists", "compare the files: corosyncctl config diff"),
     Cause.SILENCE: Words(
-        "nothing came from there any more: the host, its power, a cable or a firewall",
-        "see whether the host runs, and fetch its record with --ssh",
+        "it stopped responding (host, power, cable or firewall)",
+        "check that the host is up, and fetch its record with --ssh",
     ),
 }
 
@@ -88,7 +84,7 @@ class Case:
         for node, own in self.names.items():
             if name in (own, str(node)):
                 return node
-        raise Failed(f"no node {name}; there are {', '.join(self.names.values())}")
+        raise Failed(f"unknown node {name}; the nodes are {', '.join(self.names.values())}")
 
 
 def add_explain(parser: argparse.ArgumentParser) -> None:
@@ -98,21 +94,25 @@ def add_explain(parser: argparse.ArgumentParser) -> None:
         nargs="?",
         default="",
         metavar="NODE|quorum|links",
-        help="why this node left the last time, why there is no quorum, or who does not reach whom "
-        "(default: every missing node, or the one that left last)",
+        help="why this node last left, why quorum was lost, or which links are down (default: every missing node, or the one "
+        "that left last)",
     )
     parser.add_argument(
         "--record",
         nargs="+",
         default=[],
         metavar="NODE=FILE",
-        help="what other nodes have recorded: a log, a flight record, or what corosyncctl events --json printed there",
+        help="another node's log, flight record or corosyncctl events --json output",
     )
-    parser.add_argument("--ssh", action="store_true", help="fetch the records of all other nodes through ssh, by their names")
+    parser.add_argument("--ssh", action="store_true", help="fetch the records of all other nodes over ssh, by node name")
     parser.add_argument(
-        "-c", "--config", default="", metavar="FILE", help="names the nodes where no daemon runs (default: the daemon's own file)"
+        "-c",
+        "--config",
+        default="",
+        metavar="FILE",
+        help="configuration file to use if no daemon is running (default: the daemon's own file)",
     )
-    parser.add_argument("--json", action="store_true", help="one JSON object for programs")
+    parser.add_argument("--json", action="store_true", help="print JSON")
     parser.set_defaults(run=explain)
 
 
@@ -150,8 +150,8 @@ def gather(options: argparse.Namespace) -> Case:
             raise
         loaded = load(options.config)
         if loaded.errors or loaded.local is None:
-            fault = loaded.errors[0] if loaded.errors else "it does not have this host"
-            raise Failed(f"no daemon answers here, and its file cannot be used: {fault}") from None
+            fault = loaded.errors[0] if loaded.errors else "it does not list this host"
+            raise Failed(f"no daemon is responding, and its configuration file cannot be used: {fault}") from None
         snapshot, here, folder = None, loaded.local.node_id, loaded.settings["state_dir"]
         names = {node.node_id: node.name or f"node {node.node_id}" for node in loaded.nodes}
     case = Case(here, names, snapshot, asked=options.ssh)
@@ -166,7 +166,7 @@ def gather(options: argparse.Namespace) -> Case:
     if not case.records[here]:
         del case.records[here]
     if not case.records:
-        raise Failed(f"there is no flight record in {folder}; name a log of the daemon: --record {names[here]}=FILE")
+        raise Failed(f"there is no flight record in {folder}; specify a daemon log: --record {names[here]}=FILE")
     return case
 
 
@@ -231,7 +231,7 @@ def together(found: Explanation) -> tuple[object, ...]:
 
 def since(case: Case) -> str:
     """Since when there are records, for the end of a sentence."""
-    return f" since the record begins ({moment(min(events[0].time for events in case.records.values()))})"
+    return f" since the start of the record ({moment(min(events[0].time for events in case.records.values()))})"
 
 
 def moment(time: datetime) -> str:
@@ -250,12 +250,13 @@ def in_words(case: Case, group: list[Explanation]) -> str:
             started = [each.time for each in case.records.get(case.here, []) if each.kind == "start"]
             when = f" since this node started ({moment(started[-1])})" if started else since(case)
             next_step = (
-                "see whether the daemon runs there (systemctl status corosync), and with the same file (corosyncctl config diff)"
+                "check that the daemon is running there (systemctl status corosync), and with the same file (corosyncctl "
+                "config diff)"
             )
             return (
                 f"{names} {'have not been members' if len(group) > 1 else 'has not been a member'}{when}.\n\nNext: {next_step}."
             )
-        return f"{names}: no record tells of a departure{since(case)}. More records may help: --ssh or --record."
+        return f"{names}: no departure is recorded{since(case)}. More records may help: --ssh or --record."
     words = WORDS[found.cause]
     culprits = " and ".join(case.names.get(node, f"node {node}") for node in found.culprits) or names
     left = f"between {moment(found.since)} and {moment(found.at)}" if found.since else f"at {moment(found.at)}"
@@ -319,7 +320,7 @@ def links_down(case: Case) -> Iterator[str]:
     for witness, node, number in sorted(down):
         if node != witness and {node, witness} <= members:
             begun = f" since {moment(times[witness, node, number])}" if (witness, node, number) in times else ""
-            yield f"{case.names[witness]} does not reach {case.names[node]} on link {number}{begun}."
+            yield f"{case.names[witness]} has been unable to reach {case.names[node]} on link {number}{begun}."
 
 
 def as_json(case: Case, found: Iterable[Explanation], down: list[str]) -> dict[str, Any]:

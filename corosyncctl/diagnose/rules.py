@@ -59,13 +59,13 @@ def cluster(facts: Facts) -> Finding:
     """
     snapshot = facts.snapshot
     if snapshot is None:
-        advice = "Start it: systemctl start corosync. corosyncctl explain says why it ended."
-        return Finding(Severity.FAIL, "no daemon answers on this host", advice)
+        advice = "Start it: systemctl start corosync. corosyncctl explain shows why it exited."
+        return Finding(Severity.FAIL, "no daemon is responding on this host", advice)
     problems = snapshot.problems()
     if not snapshot.quorate:
-        return Finding(Severity.FAIL, verdict(snapshot), "corosyncctl explain quorum says why, and what brings it back.")
+        return Finding(Severity.FAIL, verdict(snapshot), "corosyncctl explain quorum shows why, and how to restore it.")
     if problems:
-        return Finding(Severity.WARN, "; ".join(problems), "corosyncctl explain says why.")
+        return Finding(Severity.WARN, "; ".join(problems), "corosyncctl explain shows why.")
     return Finding(Severity.PASS, verdict(snapshot))
 
 
@@ -77,7 +77,7 @@ def configuration(facts: Facts) -> Finding:
     if facts.errors:
         more = f" (and {len(facts.errors) - 1} more)" if len(facts.errors) > 1 else ""
         text = f"{facts.errors[0]}{more}"
-        return Finding(Severity.FAIL, text, "A start or a reload would be refused; corosyncctl config check names everything.")
+        return Finding(Severity.FAIL, text, "A start or a reload would be refused; corosyncctl config check lists all problems.")
     pending = facts.pending
     if pending.refused:
         return Finding(Severity.FAIL, f"a reload would be refused: {pending.refused[0]}", "Run corosyncctl reload --dry-run.")
@@ -92,8 +92,8 @@ def configuration(facts: Facts) -> Finding:
         if facts.running.get(f"{RELOAD_REPORTS}{node.id}.status") == "refused" and node.member:
             return Finding(Severity.WARN, f"{printable(node.name)} refused the last reload", "Correct its file, then reload.")
     if facts.warnings:
-        return Finding(Severity.WARN, facts.warnings[0], "corosyncctl config check names everything.")
-    return Finding(Severity.PASS, f"{facts.file} is good" + (", and in force" if facts.snapshot else ""))
+        return Finding(Severity.WARN, facts.warnings[0], "corosyncctl config check lists all problems.")
+    return Finding(Severity.PASS, f"{facts.file} is good" + (", and in effect" if facts.snapshot else ""))
 
 
 def timeouts(facts: Facts) -> Finding:
@@ -103,7 +103,7 @@ def timeouts(facts: Facts) -> Finding:
     resets every host that is without quorum for 60 s: the whole cluster, if it is still waiting for one lost host.
     """
     seconds = facts.token + facts.consensus
-    text = f"a lost host stops the cluster for {seconds:.1f} s"
+    text = f"a failed host stalls the cluster for {seconds:.1f} s"
     advice = "Lower totem.token, or totem.token_coefficient, which adds to it for each node."
     if seconds >= FENCING_SECONDS and facts.fencing_watchdog:
         return Finding(Severity.FAIL, f"{text}; the HA watchdog resets hosts after 60 s", advice)
@@ -142,10 +142,10 @@ def network(facts: Facts) -> Finding:
     times = [(peer.round_trip, peer.name) for peer in facts.peers if peer.round_trip is not None]
     silent = ", ".join(dict.fromkeys(peer.name for peer in facts.peers if peer.round_trip is None))
     if not times:
-        return Finding(Severity.SKIP, f"no answer to ping from {silent}")
+        return Finding(Severity.SKIP, f"no ping reply from {silent}")
     seconds, name = max(times)
-    text = f"round trip {seconds * 1000:.2f} ms at most ({name})" + (f"; no answer to ping from {silent}" if silent else "")
-    advice = "Use a network without slow or busy links between the nodes; a cluster does not fit distant sites."
+    text = f"round trip {seconds * 1000:.2f} ms at most ({name})" + (f"; no ping reply from {silent}" if silent else "")
+    advice = "Use a network without slow or busy links between the nodes; a cluster should not span distant sites."
     if seconds > TOO_SLOW_ROUND_TRIP and facts.node_count > SMALL_CLUSTER:
         return Finding(Severity.FAIL, text, advice)
     return Finding(Severity.WARN, text, advice) if seconds > SLOW_ROUND_TRIP else Finding(Severity.PASS, text)
@@ -157,21 +157,21 @@ def path_mtu(facts: Facts) -> Finding:
     Where a switch or a tunnel drops such datagrams, the token passes and the messages do not. knet finds the length itself.
     """
     if facts.transport == "knet":
-        return Finding(Severity.PASS, "knet finds it by itself")
+        return Finding(Severity.PASS, "discovered automatically by knet")
     if not facts.peers:
         return _without_peers(facts)
     blocked = [peer.name for peer in facts.peers if peer.long_passes is False]
     if blocked:
-        advice = "Correct the MTU of the interfaces and switches on the way, or lower totem.netmtu on every node."
-        return Finding(Severity.FAIL, f"datagrams of totem.netmtu bytes do not reach {', '.join(blocked)}", advice)
+        advice = "Correct the MTU of the interfaces and switches along the path, or lower totem.netmtu on every node."
+        return Finding(Severity.FAIL, f"datagrams of totem.netmtu bytes cannot reach {', '.join(blocked)}", advice)
     if not any(peer.long_passes for peer in facts.peers):
-        return Finding(Severity.SKIP, "no node answers to ping")
+        return Finding(Severity.SKIP, "no node replies to ping")
     return Finding(Severity.PASS, "datagrams of totem.netmtu bytes pass")
 
 
 def _without_peers(facts: Facts) -> Finding:
     if facts.peers is None:
-        return Finding(Severity.SKIP, "this host has no ping", "Install iputils-ping (or iputils).")
+        return Finding(Severity.SKIP, "ping is not installed", "Install iputils-ping (or iputils).")
     return (
         Finding(Severity.PASS, "there is no other node")
         if not facts.errors
@@ -187,46 +187,46 @@ def bonds(facts: Facts) -> Finding:
     """
     for bond in facts.bonds:
         if bond.lacp_rate == "slow":
-            text = f"{bond.name}: LACP rate is slow: a dead port is noticed after 90 s"
+            text = f"{bond.name}: LACP rate is slow: a dead port is detected after 90 s"
             return Finding(Severity.WARN, text, "Set the rate to fast on this host and on the switch.")
         if any(word in bond.mode for word in DOUBTFUL_BONDS):
             return Finding(Severity.WARN, f"{bond.name}: the mode is {bond.mode}", "Use active-backup or LACP (802.3ad).")
     names = ", ".join(bond.name for bond in facts.bonds)
-    return Finding(Severity.PASS, f"{names}: a dead port is noticed soon" if names else "the ring uses none")
+    return Finding(Severity.PASS, f"{names}: a dead port is detected quickly" if names else "the ring uses none")
 
 
 def clock(facts: Facts) -> Finding:
     """The ring needs no common time. Whoever compares the logs of several nodes does."""
     if facts.clock_kept:
-        return Finding(Severity.PASS, "it is kept right")
-    return Finding(Severity.WARN, "nothing keeps this host's clock right", "Run chrony or systemd-timesyncd.")
+        return Finding(Severity.PASS, "synchronised")
+    return Finding(Severity.WARN, "the clock is not synchronised", "Run chrony or systemd-timesyncd.")
 
 
 def firewall(facts: Facts) -> Finding:
     """A node that hears nobody, or whom nobody hears, cannot form a ring."""
     if facts.statistics.get("stats.srp.firewall_enabled_or_nic_failure"):
-        text = "the daemon has tried in vain to form a ring many times"
+        text = "the daemon has repeatedly failed to form a ring"
         return Finding(
-            Severity.FAIL, text, "Let the ring's UDP port (5405 by default) pass both ways, here and on the other nodes."
+            Severity.FAIL, text, "Allow the ring's UDP port (5405 by default) in both directions, here and on the other nodes."
         )
     if facts.closed_zone:
         zone = facts.closed_zone
         advice = f"firewall-cmd --permanent --zone={zone} --add-service=high-availability && firewall-cmd --reload"
-        return Finding(Severity.WARN, f"firewalld's zone {zone} lets no cluster through", advice)
+        return Finding(Severity.WARN, f"firewalld's zone {zone} blocks cluster traffic", advice)
     return Finding(Severity.PASS, "nothing is known to block the ring")
 
 
 def memory(facts: Facts) -> Finding:
     """Programs talk to the daemon through /dev/shm, with about 3 MB for a connection. Where it is full, they cannot connect."""
     text = f"{facts.shared_memory >> 20} MiB of /dev/shm are free"
-    advice = "Remove what fills it, or enlarge it: mount -o remount,size=512M /dev/shm"
+    advice = "Free some space, or enlarge it: mount -o remount,size=512M /dev/shm"
     return _room(facts.shared_memory, LITTLE_MEMORY, TOO_LITTLE_MEMORY, text, advice)
 
 
 def disk(facts: Facts) -> Finding:
     """The daemon keeps the number of the ring there, and its flight record. Where the disk is full, it does not start again."""
     text = f"{facts.disk >> 20} MiB are free for the daemon's state"
-    advice = "Make room on the disk of system.state_dir (/var/lib/corosync by default)."
+    advice = "Free some space on the disk of system.state_dir (/var/lib/corosync by default)."
     return _room(facts.disk, LITTLE_DISK, TOO_LITTLE_DISK, text, advice)
 
 
@@ -248,8 +248,8 @@ def priority(facts: Facts) -> Finding:
         return Finding(Severity.SKIP, "the daemon's process is not known")
     if wanted and not facts.real_time:
         advice = "Allow it: kernel.sched_rt_runtime_us, or cpu.rt_runtime_us of the daemon's control group."
-        return Finding(Severity.WARN, "the daemon was refused real time", advice)
-    return Finding(Severity.PASS, "real time" if facts.real_time else "real time when the host is overloaded")
+        return Finding(Severity.WARN, "the daemon was denied real-time priority", advice)
+    return Finding(Severity.PASS, "real time" if facts.real_time else "real-time priority when the host is overloaded")
 
 
 def pauses(facts: Facts) -> Finding:
@@ -261,11 +261,11 @@ def pauses(facts: Facts) -> Finding:
             if facts.now - at / 1000 <= PAUSES_SECONDS and isinstance(delay, (int, float)):
                 delays.append(delay / 1000)
     if facts.snapshot is None:
-        return Finding(Severity.SKIP, "no daemon answers")
+        return Finding(Severity.SKIP, "no daemon is responding")
     if not delays:
         return Finding(Severity.PASS, "none in the last 24 h")
     text = f"the daemon was not scheduled {len(delays)} times in 24 h, for {max(delays):.1f} s at most"
-    advice = "Look for snapshots, migrations, swapping or an overloaded host; corosyncctl events says when it was."
+    advice = "Look for snapshots, migrations, swapping or an overloaded host; corosyncctl events shows when."
     return Finding(Severity.WARN, text, advice)
 
 
@@ -273,8 +273,8 @@ def losses(facts: Facts) -> Finding:
     """Frames that are lost on the way are sent again. Many of them slow down the cluster, and can break the ring."""
     snapshot = facts.snapshot
     if snapshot is None or snapshot.frames_sent is None or snapshot.frames_resent is None:
-        return Finding(Severity.SKIP, "no daemon answers" if snapshot is None else "the daemon does not count them")
-    text = f"{snapshot.frames_resent:,} of {snapshot.frames_sent:,} frames were sent again"
+        return Finding(Severity.SKIP, "no daemon is responding" if snapshot is None else "the daemon does not count them")
+    text = f"{snapshot.frames_resent:,} of {snapshot.frames_sent:,} frames were retransmitted"
     if snapshot.frames_sent < ENOUGH_FRAMES or snapshot.frames_resent <= LOST_SHARE * snapshot.frames_sent:
         return Finding(Severity.PASS, text)
     advice = "Look for errors and drops on the interfaces (ip -s link) and in full receive buffers (nstat UdpRcvbufErrors)."
@@ -290,13 +290,13 @@ def encryption(facts: Facts) -> Finding:
         return Finding(Severity.FAIL, text, "Rerun an interrupted 'corosyncctl key rotate --ssh', or run corosyncctl reload.")
     if facts.encrypted:
         return Finding(Severity.PASS, "the ring's packets are encrypted")
-    advice = "Use the transport knet with crypto_cipher and crypto_hash, or a network that nobody else reaches."
+    advice = "Use the transport knet with crypto_cipher and crypto_hash, or an isolated network."
     return Finding(Severity.WARN, f"the ring's packets are not encrypted ({facts.transport})", advice)
 
 
 RULES: Final = {
-    "cluster": Rule(cluster, "quorum; every node and link is there", "votequorum(5)"),
-    "configuration": Rule(configuration, "no error, no warning, and in force", "corosync.conf(5)"),
+    "cluster": Rule(cluster, "quorum; every node and link is up", "votequorum(5)"),
+    "configuration": Rule(configuration, "no error, no warning, and in effect", "corosync.conf(5)"),
     "timeouts": Rule(
         timeouts,
         f"warning above {TOKEN_AND_CONSENSUS:.0f} s, failure from {FENCING_SECONDS:.0f} s where Proxmox HA is active",
@@ -312,13 +312,13 @@ RULES: Final = {
         f"{SMALL_CLUSTER} nodes",
         "Proxmox VE Administration Guide, Cluster Manager, Network Requirements",
     ),
-    "path-mtu": Rule(path_mtu, "datagrams of totem.netmtu bytes pass in one piece", "corosync.conf(5), netmtu"),
+    "path-mtu": Rule(path_mtu, "datagrams of totem.netmtu bytes pass unfragmented", "corosync.conf(5), netmtu"),
     "bonds": Rule(
         bonds,
         "warning for the LACP rate slow and for the modes balance-rr, -xor, -tlb and -alb",
         "Proxmox VE Administration Guide, Cluster Manager, Corosync Over Bonds",
     ),
-    "clock": Rule(clock, "the kernel holds it for synchronised", "adjtimex(2)"),
+    "clock": Rule(clock, "the kernel reports it as synchronised", "adjtimex(2)"),
     "firewall": Rule(
         firewall,
         "firewalld has the service high-availability; rings can be formed",
@@ -334,7 +334,7 @@ RULES: Final = {
         f"warning below {LITTLE_DISK >> 20} MiB, failure below {TOO_LITTLE_DISK >> 20} MiB, which two flight records may take",
         "corosyncd(8), exit status 21",
     ),
-    "priority": Rule(priority, "real time where it is asked for", "https://github.com/corosync/corosync/pull/648"),
+    "priority": Rule(priority, "real-time priority is available if configured", "https://github.com/corosync/corosync/pull/648"),
     "pauses": Rule(pauses, "none in 24 h", "cmap_keys(8), stats.schedmiss"),
     "losses": Rule(losses, f"warning above {LOST_SHARE:.0%} of the frames", "cmap_keys(8), stats.srp.mcast_retx"),
     "encryption": Rule(encryption, "every packet is encrypted", "corosync.conf(5), crypto_cipher"),

@@ -62,7 +62,7 @@ def parse(path: str, data: bytes, problems: Problems) -> Mapping:
         message = "no section is opened in this file, as in 'totem {'; if it is YAML, its name must end in .yaml"
         problems.error(root.name.place, "", message)
     for section in stack[1:]:
-        message = f"the section {section.name.text} is not closed; add a line with '}}' behind its last key"
+        message = f"the section {section.name.text} is not closed; add a line with '}}' after its last key"
         problems.error(section.name.place, section.path, message)
     while len(stack) > 1:
         _close(stack)
@@ -78,7 +78,7 @@ def _lines(path: str, data: bytes, problems: Problems) -> Iterator[tuple[int, st
             problems.error(Place(path, number, 1), "", "the line contains NUL bytes; save the file as plain text")
             continue
         if len(line) > LONGEST_LINE:
-            message = f"the line has {len(line)} bytes, and at most {LONGEST_LINE} are possible; shorten it"
+            message = f"the line has {len(line)} bytes, and the limit is {LONGEST_LINE}; shorten it"
             problems.error(Place(path, number, 1), "", message)
             continue
         text = line.removesuffix(b"\r").decode("utf-8", "surrogateescape").rstrip(_BLANKS)
@@ -114,14 +114,14 @@ def _read_line(line: str, start: Place, stack: list[_Section], problems: Problem
             problems.error(start, section.path, message, upstream_accepts=len(stack) > 1)
     elif "}" in line:
         if line.strip(_BLANKS) != "}":
-            problems.error(start, section.path, "'}' closes a section and stands on a line of its own; put the rest elsewhere")
+            problems.error(start, section.path, "'}' closes a section and must be on its own line")
         if len(stack) > 1:
             _close(stack)
         else:
             problems.error(start, "", "no section is open that this '}' could close; remove it, or look for a missing '{' above")
     else:
         word = Scalar(line.strip(_BLANKS)[:80], start, plain=False)
-        message = f"{word.text!r} has no value; write 'key: value', or '{{' behind a section's name"
+        message = f"{word.text!r} has no value; write 'key: value', or '{{' after a section name"
         problems.error(start, section.path, message)
         if len(stack) == 1:
             stack.append(_Section(word, word.text, without_brace=True))
@@ -146,7 +146,7 @@ def _split(line: str, mark: str, start: Place) -> tuple[Scalar, Scalar]:
 def _path(section: _Section, name: Scalar, problems: Problems) -> str:
     """The name of a key or section with those around it."""
     if len(os.fsencode(section.path + name.text)) + 1 >= PATH_LIMIT:
-        message = f"this name and those of the sections around it have {PATH_LIMIT} letters or more together; shorten one"
+        message = f"the full path of this key has {PATH_LIMIT} or more characters; shorten it"
         problems.error(name.place, section.path, message)
         return section.path
     return f"{section.path}.{name.text}" if section.path else name.text
@@ -180,7 +180,7 @@ def _section_lines(section: Mapping, path: str, indent: str, problems: Problems)
                 line = f"{indent}{key.text}: {item.text}".rstrip(_BLANKS)
                 fault = _fault(item.text, line)
                 if fault:
-                    problems.warning(item.place, name, f"corosync.conf cannot hold a value {fault}; it is left out")
+                    problems.warning(item.place, name, f"corosync.conf cannot hold a value {fault}; it is omitted")
                 else:
                     yield line
 
@@ -192,5 +192,5 @@ def _fault(value: str, line: str) -> str:
     if any(letter in value for letter in "\n\r\0"):
         return "of several lines"
     if value != value.strip(_BLANKS):
-        return "with blanks at its beginning or end"
+        return "with leading or trailing whitespace"
     return "of this length" if len(os.fsencode(line)) > LONGEST_LINE else ""

@@ -89,9 +89,9 @@ def read_document(tree: Mapping, problems: Problems) -> Document:
                     lists[list_name](document, item)
         else:
             if name in schema.WITHOUT_EFFECT:
-                document.doubt(key, name, "nothing reads this section any more; remove it")
+                document.doubt(key, name, "this section is obsolete; remove it")
             elif isinstance(node, Scalar) and (owner := _owner(name)):
-                message = f"this key stands outside of its section; move it into {owner}, in YAML by indenting it"
+                message = f"this key is outside its section; move it into {owner}, in YAML by indenting it"
                 harmless = owner not in ("quorum", "nodelist")
                 document.error(name, message, found=name, allowed=owner, upstream_accepts=harmless, place=key.place)
             else:
@@ -112,7 +112,7 @@ def read_users(document: Document, node: Node) -> None:
             if key.text in ("uid", "gid"):
                 document.users += [(key.text, scalar) for scalar in document.scalars(value, f"uidgid.{key.text}")]
             else:
-                message = "only uid and gid may stand in a uidgid section; remove this key"
+                message = "only uid and gid may appear in a uidgid section; remove this key"
                 document.error(f"uidgid.{key.text}", message, found=key.text, allowed="uid, gid", place=key.place)
 
 
@@ -146,18 +146,18 @@ def _read_members(document: Document, node: Node, link: int) -> None:
                 for scalar in document.scalars(value, "totem.interface.member.memberaddr")[-1:]:
                     document.store(f"totem.interface.{link}.member.{position}", text(scalar.text), scalar.place)
             else:
-                message = "only memberaddr may stand in a member section; remove this key"
+                message = "only memberaddr may appear in a member section; remove this key"
                 document.error(f"totem.interface.member.{key.text}", message, found=key.text, place=key.place)
 
 
 def _read_nodes(document: Document, node: Node) -> None:
     mappings = document.mappings(node, "nodelist.node")
     if document.nodes and mappings:
-        message = "a second nodelist would take the place of the first one, node by node; put all nodes into one"
+        message = "a second nodelist would replace the first one, node by node; put all nodes into one"
         document.error("nodelist", message, found="", place=mappings[0].place)
         return
     if len(mappings) > MAXIMUM_NODES:
-        message = f"the nodelist has {len(mappings)} nodes; at most {MAXIMUM_NODES} are possible"
+        message = f"the nodelist has {len(mappings)} nodes; the limit is {MAXIMUM_NODES}"
         document.error("nodelist.node", message, found=str(len(mappings)), place=mappings[MAXIMUM_NODES].place)
         mappings = mappings[:MAXIMUM_NODES]
     for position, mapping in enumerate(mappings):
@@ -200,7 +200,7 @@ def _read_logging_daemons(document: Document, node: Node) -> None:
         daemon = fields.text("name")
         subsystem = fields.text("subsys")
         if not daemon:
-            message = "the daemon's name is missing; better move these keys into logging or logger_subsys"
+            message = "the daemon's name is missing; preferably move these keys into logging or logger_subsys"
             document.error("logging.logging_daemon.name", message, found="", place=mapping.place)
             continue
         prefix = "logging."
@@ -227,7 +227,7 @@ def _read_engines(document: Document, node: Node) -> None:
         given = {key.text for key, _ in mapping.entries}
         for name in ("name", "import", "id"):
             if name not in given:
-                message = f"the engine's {name} is missing; give {schema.LoadableEngine.kinds()[name].allowed}"
+                message = f"the engine's {name} is missing; expected {schema.LoadableEngine.kinds()[name].allowed}"
                 document.error(f"engines.{name}", message, found="", place=mapping.place)
         document.store_fields(fields, f"system.engines.{position}.")
         document.unknown_sections(fields, f"system.engines.{position}")
@@ -239,7 +239,7 @@ def _read_engines(document: Document, node: Node) -> None:
         }
         for same in ("name", "id"):
             if any(other[same] == engine[same] and engine[same] for other in document.engines):
-                message = f"another engine has the {same} {quoted(str(engine[same]))} already; give each its own"
+                message = f"another engine has the {same} {quoted(str(engine[same]))} already; it must be unique"
                 document.error(f"engines.{same}", message, found=str(engine[same]), place=fields.place_of(same))
         document.engines.append(engine)
 
@@ -254,7 +254,7 @@ def grant(document: Document, identifiers: dict[str, Callable[[str], int]]) -> N
             number = None
         if number is None or number >= 1 << 32:
             what = "user" if kind == "uid" else "group"
-            message = f"there is no {what} {quoted(scalar.text)} on this host; give the name or number of one that exists"
+            message = f"there is no {what} {quoted(scalar.text)} on this host; expected an existing name or number"
             document.error(f"uidgid.{kind}", message, found=scalar.text, allowed=f"an existing {what}", place=scalar.place)
             continue
         document.store(f"uidgid.config.{kind}.{number}", uint8(1), scalar.place)

@@ -48,10 +48,10 @@ def decode(path: str, answer: bytes, status: int = 0) -> Outcome:
         nodes, local = [RingNode(**each) for each in document.pop("nodes")], document.pop("local")
         return Outcome(keys, warnings, errors, RingNode(**local) if local else None, nodes, **document)
     except (ValueError, TypeError, KeyError):
-        reason = answer.decode("utf-8", "replace").strip().rpartition("\n")[2] or "it ended silently"
+        reason = answer.decode("utf-8", "replace").strip().rpartition("\n")[2] or "it exited without output"
         if status < 0:
             reason = f"it was killed by {signal.Signals(-status).name}"
-        return failed(path, f"the process that checks the configuration gave no answer: {reason}")
+        return failed(path, f"the process that checks the configuration returned no result: {reason}")
 
 
 def failed(path: str, message: str) -> Outcome:

@@ -66,7 +66,7 @@ class Whole(Kind):
         low, high = self._range()
         if self.booleans:
             return "0 or 1"
-        number = f"a whole number of {self.unit}" if self.unit else "a whole decimal number"
+        number = f"an integer number of {self.unit}" if self.unit else "a decimal integer"
         return f"the number {low}" if low == high else f"{number} from {low} to {high}"
 
     def _range(self) -> tuple[int, int]:
@@ -117,7 +117,7 @@ class Text(Kind):
     @property
     def allowed(self) -> str:  # type: ignore[override]
         """The form in words."""
-        return self.described or f"a text of at most {self.maximum} bytes"
+        return self.described or f"a string of at most {self.maximum} bytes"
 
     def parse(self, scalar: Scalar) -> Value:
         """The text as it is; a NUL would end it early in the map."""

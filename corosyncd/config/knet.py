@@ -37,29 +37,29 @@ def check(document: Document) -> None:
     cipher, digest = encryption(document)
     if not ENCRYPTION_KEYS & document.values.keys() and not document.is_corosync_conf:
         message = (
-            "say how the ring's packets are encrypted: 'crypto_cipher: aes256' and 'crypto_hash: sha256' in the totem section,"
-            " with a key that corosync-keygen makes, or 'crypto_cipher: none'"
+            "encryption must be set explicitly: 'crypto_cipher: aes256' and 'crypto_hash: sha256' in the totem section, with "
+            "a key from corosync-keygen, or 'crypto_cipher: none'"
         )
         document.error("totem.crypto_cipher", message, "aes256, aes192, aes128, none")
     elif cipher != "none" and digest == "none":
         message = f"{cipher} needs a hash; add 'crypto_hash: sha256'"
         document.error("totem.crypto_hash", message, "sha256, sha384, sha512", found=digest)
     elif digest == "none":
-        message = "the ring's packets are not encrypted: whoever reaches this network can read and forge them"
+        message = "the ring's packets are not encrypted: any host on this network can read and forge them"
         document.warning("totem.crypto_cipher", message, found="none")
     elif find_spec("cryptography") is None:
         message = "cipher and hash need the Python package cryptography; install it with pip install 'corosyncd[knet]'"
         document.error("totem.crypto_hash", message, "none", found=digest)
     model = document.text("totem.knet_compression_model", "none")
     if model == "lzo2":
-        document.error("totem.knet_compression_model", "this daemon has no lzo2; choose another model", "zlib, lz4, zstd …")
+        document.error("totem.knet_compression_model", "lzo2 is not supported; choose another model", "zlib, lz4, zstd …")
     elif model in _LIBRARIES and find_spec(_LIBRARIES[model]) is None:
         message = f"{model} needs the Python package {_LIBRARIES[model]}; install it with pip install 'corosyncd[compression]'"
         document.error("totem.knet_compression_model", message, "zlib, lzma, bzip2")
     for link in document.links:
         key = f"totem.interface.{link}.knet_transport"
         if document.text(key, "udp") != "udp":
-            document.error(key, "links of SCTP are not available; remove this key, on every node", "udp")
+            document.error(key, "SCTP links are not supported; remove this key, on every node", "udp")
 
 
 def read_key(document: Document) -> bytes:
@@ -71,14 +71,14 @@ def read_key(document: Document) -> bytes:
     else:
         key = os.fsencode(document.text("totem.key")) + b"\0"  # Corosync takes the text with the zero that ends it.
     if key is not None and not SMALLEST_KEY <= len(key) <= LARGEST_KEY:
-        message = f"the key has {len(key)} bytes; make one with corosync-keygen and copy it to every node"
+        message = f"the key has {len(key)} bytes; create one with corosync-keygen and copy it to every node"
         allowed, accepted = f"{SMALLEST_KEY} to {LARGEST_KEY} bytes", len(key) > LARGEST_KEY
         document.error("totem.keyfile", message, allowed, found=str(len(key)), upstream_accepts=accepted)
     return (key or b"")[:LARGEST_KEY]
 
 
 def _read_key_file(document: Document, path: str) -> bytes | None:
-    advice = "make one with corosync-keygen and copy it to every node"
+    advice = "create one with corosync-keygen and copy it to every node"
     try:
         with open(path, "rb") as file:
             mode = os.fstat(file.fileno()).st_mode
@@ -88,6 +88,6 @@ def _read_key_file(document: Document, path: str) -> bytes | None:
         document.error("totem.keyfile", message, "a key file", found=path)
         return None
     if mode & _OTHERS:
-        message = f"the key file {path} is open to others than its owner; make it safe with chmod 0400 {path}, and the key anew"
+        message = f"the key file {path} is accessible to other users; run chmod 0400 {path}, and rotate the key"
         document.error("totem.keyfile", message, "0400", found=f"{stat.S_IMODE(mode):04o}", upstream_accepts=True)
     return key

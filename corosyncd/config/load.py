@@ -98,9 +98,7 @@ def _compare(document: Document, path: str, other: str) -> None:
     if not found:
         return
     key, (here, there) = found[0]
-    message = (
-        f"{quoted(here)} here, but {quoted(there)} in {other}; remove the file that is not meant, or name the right one with -c"
-    )
+    message = f"{quoted(here)} here, but {quoted(there)} in {other}; remove the unused file, or select one with -c"
     document.problems.error(Place(path), key, message, found=here, allowed=there)
 
 
@@ -114,13 +112,13 @@ def _read_users_directory(document: Document, path: str) -> None:
         return
     for file in files:
         if not os.access(file, os.R_OK):
-            problems.warning(Place(str(file)), "", "this file is not read: it is not readable for this user")
+            problems.warning(Place(str(file)), "", "this file is skipped: it is not readable by this user")
             continue
         for key, node in source.read(str(file), problems).entries:
             if key.text == "uidgid":
                 read_users(document, node)
             else:
-                message = "only a uidgid section may stand in this file; move everything else to the main file"
+                message = "only a uidgid section may appear in this file; move everything else to the main file"
                 problems.error(key.place, key.text, message, found=key.text, allowed="uidgid")
 
 
@@ -132,18 +130,18 @@ def _find_local(document: Document, nodes: list[RingNode], hint: str, host: Host
     hint = hint or document.text("system.local_node")
     if hint:
         position = _find_hinted(document, nodes, hint)
-        missing = f'no node has the name, address or node id "{hint}" that says which node is this host'
+        missing = f'no node has the name, address or node id "{hint}" that selects the local node'
     else:
         entries = [
             (entry.name, entry.addresses[min(entry.addresses)].text if entry.addresses else "") for entry in document.nodes
         ]
         position = local_node.find(entries, host.name(), host.addresses(), resolver)
-        missing = f'no node is this host, "{host.name()}": neither its name nor one of its addresses is in the nodelist'
+        missing = f'no node matches this host, "{host.name()}": neither its name nor one of its addresses is in the nodelist'
     if position is None:
         if any(problem.key.endswith("_addr") for problem in document.problems.errors):
             return None  # Perhaps one of the addresses that are refused already.
         place = document.place("system.local_node" if "system.local_node" in document.values else "nodelist")
-        message = f"{missing}; add it, or say with system.local_node which node it is"
+        message = f"{missing}; add it, or select a node with system.local_node"
         document.problems.error(place, "nodelist", message, found=hint or host.name(), allowed="a node of the nodelist")
         return None
     node = next((node for node in nodes if node.position == position), None)
@@ -186,7 +184,7 @@ def _check_own_addresses(document: Document, node: RingNode, nodes: list[RingNod
                 written.place, key, message, found=written.text, allowed="an address of this host", status=STATUS_TOTEM
             )
             return
-        message = f"this host does not have the address {node.links[link]} yet; link {link} works as soon as it has"
+        message = f"this host does not have the address {node.links[link]} yet; link {link} will come up once it does"
         document.problems.warning(written.place, key, message, found=written.text, allowed="an address of this host")
 
 

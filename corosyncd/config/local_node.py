@@ -55,8 +55,8 @@ def other_host(node_id: int, address: str, real_id: int, host_name: str, hint: s
     """
     source = "system.local_node" if hint else "the name of this host"
     return (
-        f'{source}, "{hint or host_name}", belongs to node {node_id} at {address}, but this host has the address of node'
-        f" {real_id}; correct {source} (a cloned machine has that of the first one), or the nodelist"
+        f'{source}, "{hint or host_name}", belongs to node {node_id} at {address}, but this host has the address of node '
+        f"{real_id}; correct {source} (a cloned machine keeps the original's), or the nodelist"
     )
 
 

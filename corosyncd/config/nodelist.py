@@ -118,8 +118,8 @@ def _resolve(document: Document, entry: NodeEntry, link: int, lookup: Lookup) ->
         resolved = lookup(written.text) if written.text else None
     except TimeoutError:
         message = (
-            f"no name server has answered for {quoted(written.text)}; correct name resolution, or give the numeric address, here"
-            " or in /etc/hosts"
+            f"no name server has responded for {quoted(written.text)}; correct name resolution, or set the numeric address, "
+            "here or in /etc/hosts"
         )
         document.error(key, fault or message, _RESOLVABLE)
         return None
@@ -132,7 +132,7 @@ def _resolve(document: Document, entry: NodeEntry, link: int, lookup: Lookup) ->
         document.error(key, message, "an address with its interface")
         return None
     if numeric.is_unspecified or numeric.is_multicast:
-        message = f"{resolved} is not the address of a node; give the address that the node has on this network"
+        message = f"{resolved} is not the address of a node; use the address that the node has on this network"
         document.error(key, message, "a unicast address")
         return None
     if fault:  # Corosync starts with it.
@@ -147,17 +147,17 @@ def _node_id(document: Document, entry: NodeEntry, link: int, address: str) -> i
     node_id = entry.node_id
     if knet.used(document) and not 0 < node_id < knet.NODE_ID_LIMIT:
         if not document.problems.refused(key):
-            message = "with knet every node needs a nodeid below 65536; give each node a number of its own"
+            message = "with knet every node needs a nodeid below 65536; give each node a unique number"
             document.error(key, message, "a number from 1 to 65535", found=str(node_id or "nothing"), place=entry.fields.place)
         return None
     if node_id == 0:
         if "nodeid" in entry.fields.values:
-            message = "0 is no node id; give the node a number of its own, or remove the line to have one made from its address"
+            message = "0 is not a valid node id; give the node a unique number, or remove the line to derive one from its address"
             document.error(key, message, "a number from 1 to 4294967295", upstream_accepts=True)
         if document.problems.refused(key):
             return None
         if ":" in address:
-            message = "a node with an IPv6 address needs a nodeid; give each node a number of its own"
+            message = "a node with an IPv6 address needs a nodeid; give each node a unique number"
             document.error(key, message, "a number from 1 to 4294967295", place=written.place)
             return None
         node_id = int(ip_address(address))
@@ -173,8 +173,8 @@ def _unresolved(document: Document, address: str) -> str:
     if interface and interface not in (name for _, name in socket.if_nameindex()):
         return f"{host} is to be reached through the interface {quoted(interface)}, which this host does not have"
     return (
-        f"the address {quoted(address)} cannot be resolved (ip_version {ip_version(document)}); give a numeric address, or a name"
-        " that this host can resolve"
+        f"the address {quoted(address)} cannot be resolved (ip_version {ip_version(document)}); use a numeric address, or a "
+        "name that this host can resolve"
     )
 
 
@@ -183,7 +183,7 @@ def _is_new_id(document: Document, node: RingNode, ids: dict[int, NodeEntry], en
     if first is entry:
         return True
     how = f" (made from {node.address})" if entry.node_id == 0 else ""
-    message = f"the node id {node.node_id}{how} is taken by the node in line {first.fields.place.line}; give each node its own"
+    message = f"the node id {node.node_id}{how} is already used by the node on line {first.fields.place.line}; it must be unique"
     key, place = f"nodelist.node.{node.position}.nodeid", entry.fields.place_of("nodeid")
     document.error(key, message, "a number that no other node has", found=str(node.node_id), place=place)
     return False
@@ -197,8 +197,9 @@ def _check_loopback(document: Document, nodes: list[RingNode], link: int) -> Non
     for node in loopback:
         written = document.nodes[node.position].addresses[link]
         message = (
-            f"{quoted(written.text)} resolves to {node.links[link]}, a loopback address, so this host and the other nodes cannot"
-            " reach each other; give the node's address on the network, or take its name out of the 127... lines of /etc/hosts"
+            f"{quoted(written.text)} resolves to {node.links[link]}, a loopback address, so this host and the other nodes "
+            "cannot reach each other; use the node's address on the network, or take its name out of the 127... lines of "
+            "/etc/hosts"
         )
         document.warning(f"nodelist.node.{node.position}.ring{link}_addr", message, found=written.text)
 
@@ -217,7 +218,7 @@ def _check_families(document: Document, nodes: list[RingNode], link: int) -> Non
         first = seen.setdefault(address, node)
         if first is not node:
             line = document.nodes[first.position].fields.place.line
-            message = f"the node in line {line} has the address {address}, too; give each node its own"
+            message = f"the node on line {line} also has the address {address}; it must be unique"
             document.error(key, message, "an address that no other node has", found=address)
 
 
@@ -227,5 +228,5 @@ def _check_names(document: Document) -> None:
     for node in document.nodes:
         first = seen.setdefault(node.name, node)
         if node.name and first is not node:
-            message = f"the node in line {first.fields.place.line} has the name {quoted(node.name)}, too; give each node its own"
+            message = f"the node on line {first.fields.place.line} also has the name {quoted(node.name)}; it must be unique"
             document.error(f"nodelist.node.{node.position}.name", message, "a name that no other node has")

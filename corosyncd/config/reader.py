@@ -233,7 +233,7 @@ class Reader:
 
     def _wrong_form(self, node: Node, path: str, expected: str) -> None:
         found = node.text if isinstance(node, Scalar) else "a section" if isinstance(node, Mapping) else "a list"
-        message = f"found {quoted(found)}, but {expected} is expected here"
+        message = f"expected {expected}, got {quoted(found)}"
         self.error(path, message, expected, found=found, place=node.place, upstream_accepts=True)
 
     def _parse(self, kind: Kind, scalar: Scalar, path: str) -> Value | None:
@@ -241,9 +241,9 @@ class Reader:
         try:
             return kind.parse(scalar)
         except ValueError:
-            message = f"found {quoted(scalar.text)}; give {kind.allowed}"
+            message = f"expected {kind.allowed}, got {quoted(scalar.text)}"
         if " #" in scalar.text and scalar.place.file in self.problems.corosync_confs:
-            message += ", and put the comment on a line of its own"
+            message += "; put the comment on its own line"
         accepted = not kind.upstream_checks
         self.error(path, message, kind.allowed, found=scalar.text[:80], place=scalar.place, upstream_accepts=accepted)
         return None

@@ -49,7 +49,7 @@ def check(document: Document, node_count: int) -> None:
 
 def _check_totem(document: Document) -> None:
     if document.number("totem.version") != 2 and not document.problems.refused("totem.version"):
-        message = "the version of the configuration is missing; add 'version: 2' to the totem section"
+        message = "the configuration version is missing; add 'version: 2' to the totem section"
         document.error("totem.version", message, "2")
 
 
@@ -79,9 +79,9 @@ def check_timers(document: Document, settings: Mapping[str, int], node_count: in
         name = setting[1].replace("token hold", "hold").replace(" ", "_") if setting else "token"
         if "Not appropriate" in text and name not in remaining:
             name = "token_retransmits_before_loss_const"
-        advice = f"correct {name}, or leave it out for the default"
+        advice = f"correct {name}, or omit it to use the default"
         if name == "token":
-            advice = "raise token, or leave it out for the default of 3000 ms"
+            advice = "raise token, or omit it to use the default of 3000 ms"
         corrected = "must be between" in text and name in ("netmtu", "window_size")
         document.error(f"totem.{name}", f"{text.rstrip('.')}; {advice}", upstream_accepts=corrected)
         if remaining.pop(name, None) is None:
@@ -101,7 +101,7 @@ def _check_links(document: Document) -> None:
             document.error(prefix + "ttl", "only the transport udp has a ttl; remove this key", "1")
         address = document.text(prefix + "mcastaddr")
         if address and _multicast(address) is not True:
-            message = f"{quoted(address)} is not a multicast address; remove this key: udp makes one from cluster_name"
+            message = f"{quoted(address)} is not a multicast address; remove this key: udp derives one from cluster_name"
             accepted = _multicast(address) is False and transport != "udp"
             document.error(prefix + "mcastaddr", message, "a numeric multicast address", upstream_accepts=accepted)
         address = document.text(prefix + "bindnetaddr")
@@ -114,16 +114,19 @@ def _check_quorum(document: Document) -> None:
     """What would let two parts of the cluster have quorum at the same time."""
     nodes = len(document.nodes)
     if document.number("quorum.two_node") and nodes > 2:
-        message = f"two_node is for clusters of two nodes, and this one has {nodes}: each part would go on alone; remove two_node"
+        message = (
+            f"two_node is for clusters of two nodes, and this one has {nodes}: each partition would continue alone; remove "
+            "two_node"
+        )
         tie_breaker = document.number("quorum.auto_tie_breaker") > 0  # it switches two_node off
         document.error("quorum.two_node", message, "0", upstream_accepts=tie_breaker)
     if "quorum.provider" not in document.values and nodes > 1 and not document.problems.errors:
-        message = "every part of a divided cluster has quorum; add 'provider: corosync_votequorum' to the quorum section"
+        message = "every partition of a split cluster has quorum; add 'provider: corosync_votequorum' to the quorum section"
         document.warning("quorum.provider", message)
     expected = document.number("quorum.expected_votes")
     votes = sum(node.fields.number("quorum_votes", 1) for node in document.nodes)
     if expected and 2 * (expected // 2 + 1) <= votes:
-        message = f"the nodes have {votes} votes, so two parts of the cluster can have quorum; remove expected_votes"
+        message = f"the nodes have {votes} votes, so two partitions can have quorum; remove expected_votes"
         document.warning("quorum.expected_votes", message, found=str(expected))
 
 
@@ -157,7 +160,7 @@ def check_files(document: Document, state_directory: str) -> None:
     reason = _directory_fault(state_directory)
     if reason:
         place = document.place("system.state_dir")
-        message = f"the state directory {state_directory} cannot be used: {reason}; create it, or name another"
+        message = f"the state directory {state_directory} cannot be used: {reason}; create it, or specify another"
         document.problems.error(place, "system.state_dir", message, found=state_directory, status=STATUS_STATE_DIRECTORY)
     directory = document.text("system.log_dir")
     for key in list(document.places):
@@ -165,7 +168,7 @@ def check_files(document: Document, state_directory: str) -> None:
             path = os.path.join(directory, document.text(key))
             reason = _log_file_fault(path)
             if reason:
-                message = f"the log file {path} cannot be opened: {reason}; create its directory, or name another file"
+                message = f"the log file {path} cannot be opened: {reason}; create its directory, or specify another file"
                 document.error(key, message, "a file that can be written", found=path)
 
 
@@ -173,7 +176,7 @@ def _directory_fault(path: str) -> str:
     """Why a directory cannot be worked in; "" where it can."""
     if not os.path.isdir(path):
         return "it is not a directory" if os.path.lexists(path) else "it does not exist"
-    return "" if os.access(path, os.W_OK | os.X_OK) else "it is not writable for this user"
+    return "" if os.access(path, os.W_OK | os.X_OK) else "it is not writable by this user"
 
 
 def _log_file_fault(path: str) -> str:
@@ -183,5 +186,5 @@ def _log_file_fault(path: str) -> str:
     if os.path.isdir(path):
         return "it is a directory"
     if os.path.exists(path):
-        return "" if os.access(path, os.W_OK) else "it is not writable for this user"
+        return "" if os.access(path, os.W_OK) else "it is not writable by this user"
     return _directory_fault(os.path.dirname(path) or ".").replace("it ", "its directory ", 1)

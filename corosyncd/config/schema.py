@@ -214,8 +214,8 @@ class Subsystem(Section):
     """``logging.logger_subsys``, and the keys that the logging section has for all subsystems."""
 
     obsolete: ClassVar[dict[str, str]] = {
-        "to_file": "it is an old name; write to_logfile",
-        "syslog_level": "it is an old name; write syslog_priority",
+        "to_file": "it was renamed; use to_logfile",
+        "syslog_level": "it was renamed; use syslog_priority",
     }
 
     to_stderr = live(Switch)
@@ -230,7 +230,7 @@ class Subsystem(Section):
     debug = live(Choice(("on", "off", "trace"), booleans=("on", "off")))
 
 
-SUBSYSTEM = Text(maximum=63, pattern="[A-Za-z0-9._/-]+", described="a subsystem's name, up to 63 letters")
+SUBSYSTEM = Text(maximum=63, pattern="[A-Za-z0-9._/-]+", described="a subsystem's name, up to 63 characters")
 
 
 class LoggerSubsystem(Subsystem):
@@ -265,7 +265,7 @@ class System(Section):
 
     qb_ipc_type = ignored(Choice(("native", "shm", "socket")), "clients always connect through shared memory")
     sched_rr = restart(Choice(("auto", "yes", "no"), booleans=("yes", "no")))
-    priority = restart(Text(pattern="[+-]?[0-9]{1,4}|max|min", described="a whole number, max or min"))
+    priority = restart(Text(pattern="[+-]?[0-9]{1,4}|max|min", described="an integer, max or min"))
     move_to_root_cgroup = restart(Choice(("yes", "no", "auto"), booleans=("yes", "no")))
     allow_knet_handle_fallback = ignored(YesNo, "knet needs no privileges in corosyncd")
     state_dir = restart(replace(Directory, upstream_checks=False))
@@ -320,7 +320,7 @@ class UidGid(Section):
     gid = live(String)
 
 
-ENGINE_NAME = Text(pattern="[a-z][a-z0-9_]{0,31}", described="a small letter, then small letters, digits and _")
+ENGINE_NAME = Text(pattern="[a-z][a-z0-9_]{0,31}", described="a lowercase letter, then lowercase letters, digits and _")
 ENGINE_CLASS = Text(pattern=r"[A-Za-z_][\w.]{0,200}:[A-Za-z_]\w{0,100}", described="module:Class")
 
 

@@ -42,7 +42,7 @@ def read(path: str, problems: Problems) -> Mapping:
     except OSError as error:
         message = f"cannot read the file: {error.strerror}"
         if path in DEFAULT_FILES and isinstance(error, FileNotFoundError):
-            message = "there is no configuration; make one with 'corosyncctl config new', or name another file with -c"
+            message = "there is no configuration; create one with 'corosyncctl config new', or specify another file with -c"
         problems.error(Place(path), "", message)
         return nothing
     if len(data) > MAXIMUM_FILE_SIZE:

@@ -44,10 +44,10 @@ def settings(document: Document, own_address: str, port: int) -> dict[str, Any]:
             message = "IPv6 has no broadcasts; remove this key, or give the nodes IPv4 addresses"
             document.error(prefix + "broadcast", message, "no")
     elif address and (":" in address) != (family == 6):
-        message = f"{address} is not of the nodes' family; leave it out, and an address is made from cluster_name"
+        message = f"{address} is not in the nodes' address family; omit it to derive an address from cluster_name"
         document.error(prefix + "mcastaddr", message, f"a multicast address of IPv{family}")
     elif not address and not name:
-        message = "the multicast address is made from the cluster's name, and there is none; add it, the same on every node"
+        message = "the multicast address is derived from cluster_name, which is not set; add it, the same on every node"
         document.error("totem.cluster_name", message, "a name", found="nothing")
     address = address or group_of_cluster(name, family)
     place = document.place("totem")

@@ -82,9 +82,9 @@ def parse(path: str, data: bytes, problems: Problems) -> Mapping:
         mark = error.problem_mark or error.context_mark
         place = Place(path, mark.line + 1, mark.column + 1) if mark else Place(path)
         context = f" {error.context}" if error.context else ""
-        refused = _Refused(place, f"this is not YAML: {error.problem}{context}; correct the line or the one before it")
+        refused = _Refused(place, f"invalid YAML: {error.problem}{context}; correct the line or the one before it")
     except yaml.YAMLError as error:
-        refused = _Refused(Place(path), f"this is not YAML: {' '.join(str(error).split())}")
+        refused = _Refused(Place(path), f"invalid YAML: {' '.join(str(error).split())}")
     text = data.decode("utf-8", "replace")
     opening = _SECTION_OPEN.search(text)
     if opening and _SECTION_CLOSE.search(text):
@@ -161,7 +161,7 @@ class _Builder:
                 self._problems.error(
                     key.place,
                     key.text,
-                    f"the key stands here twice (first in line {first}); remove one, or write a list under one",
+                    f"duplicate key (first on line {first}); remove one, or write a list under one",
                     found=key.text,
                 )
                 continue

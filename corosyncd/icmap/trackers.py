@@ -41,7 +41,7 @@ class Trackers:
         the limit. Raises ValueError where the identifier is in use.
         """
         if identifier in self._places:
-            raise ValueError(f"tracker {identifier} exists already")
+            raise ValueError(f"tracker {identifier} already exists")
         if flags & ~int(FLAGS):
             return Status.INVALID_PARAM
         if len(self._places) >= MAXIMUM_TRACKERS:

@@ -132,7 +132,7 @@ def from_keys(
             if not subsystem or key == "subsys":
                 continue
             if subsystem not in subsystems and len(subsystems) == MAXIMUM_SUBSYSTEMS:
-                complaints.append(f"{name} is ignored: {MAXIMUM_SUBSYSTEMS} subsystems have settings of their own already")
+                complaints.append(f"{name} is ignored: {MAXIMUM_SUBSYSTEMS} subsystems already have their own settings")
                 continue
             target = subsystems.setdefault(subsystem, {})
         elif key in _GLOBAL:
@@ -143,7 +143,7 @@ def from_keys(
         try:
             target[entry[0]] = entry[1](str(value.python()))
         except KeyError:
-            complaints.append(f"{name} is ignored: {str(value.python())[:80]!r} is not one of its values")
+            complaints.append(f"{name} is ignored: {str(value.python())[:80]!r} is not a valid value")
     common = _absolute(SubsystemSettings(**base), log_directory)
     own = {name: _absolute(replace(common, **fields), log_directory) for name, fields in subsystems.items()}
     return Settings(**top, base=common, subsystems=own), complaints

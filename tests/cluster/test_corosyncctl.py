@@ -20,7 +20,7 @@ from corosynclab import DEADLINE, Lab, Node, wait_until
 NODES = [("node1", True, 1), ("node2", True, 1), ("node3", True, 1)]
 NO_KEY = "corosyncctl: there is no key example.answer; corosyncctl map list shows all\n"
 NEXT_STEP = """\
-Quorum returns with node2 or with node3. Only if all of them are switched off for certain:
+Quorum returns with node2 or with node3. Only if you have confirmed that they are powered off (risk of split brain):
   corosyncctl quorum expect 1
 """
 
@@ -61,15 +61,15 @@ def test_a_whole_cluster(cluster: Lab) -> None:
     assert ctl(node, "quorum --without node3") == (
         0,
         "now            3 votes of 3, 2 needed   quorate\n"
-        "without node3  2 votes of 3, 2 needed   quorate; the next loss costs quorum\n",
+        "without node3  2 votes of 3, 2 needed   quorate; one more failure loses quorum\n",
     )
     assert ctl(node, "quorum --without 2 3")[0] == 2
-    assert ctl(node, "quorum --without node9") == (1, "corosyncctl: no node node9; there are node1, node2, node3\n")
+    assert ctl(node, "quorum --without node9") == (1, "corosyncctl: unknown node node9; the nodes are node1, node2, node3\n")
     assert ctl(node, "leave --check") == (0, "This node may leave: the others stay quorate.\n")
-    assert ctl(node, "expel node1") == (1, "corosyncctl: node1 is this node; corosyncctl leave stops it in order\n")
-    assert ctl(node, "wait --members node9") == (1, "corosyncctl: no node node9; there are node1, node2, node3\n")
-    assert ctl(node, "quorum expect 9") == (1, "corosyncctl: 9 does not fit the 3 votes that are there; expect 3 to 5\n")
-    assert ctl(node, "groups") == (0, "No program has joined a group.\n")
+    assert ctl(node, "expel node1") == (1, "corosyncctl: node1 is this node; corosyncctl leave shuts it down cleanly\n")
+    assert ctl(node, "wait --members node9") == (1, "corosyncctl: unknown node node9; the nodes are node1, node2, node3\n")
+    assert ctl(node, "quorum expect 9") == (1, "corosyncctl: 9 is not valid with the 3 votes present; expect 3 to 5\n")
+    assert ctl(node, "groups") == (0, "No client has joined a group.\n")
 
 
 def test_the_map(cluster: Lab) -> None:
@@ -98,8 +98,8 @@ def test_the_doctor_compares_the_file_with_the_daemon(cluster: Lab) -> None:
     # Whether there is a warning depends on the host, for example on its clock.
     assert status == any(finding["severity"] == "warn" for finding in found.values())
     assert found["cluster"]["measured"] == "quorate: 3 votes of 3, 2 needed"
-    assert found["configuration"]["measured"] == f"{node.file} is good, and in force"
-    assert found["timeouts"]["measured"] == "a lost host stops the cluster for 8.0 s"
+    assert found["configuration"]["measured"] == f"{node.file} is good, and in effect"
+    assert found["timeouts"]["measured"] == "a failed host stalls the cluster for 8.0 s"
     assert found["encryption"]["severity"] == "pass"
     cluster.configure(node, totem={"token": 2000})
     assert findings(node)[1]["configuration"]["measured"] == "the daemon runs with totem.token unset, the file has 2000"
@@ -107,7 +107,7 @@ def test_the_doctor_compares_the_file_with_the_daemon(cluster: Lab) -> None:
 
 
 FOURTH_NODE = """\
-Takes effect at once
+Takes effect immediately
   totem.token           unset → 1000
   nodelist              + node4 (id 4, 127.0.0.4)
 Needs a restart of every node
@@ -164,7 +164,7 @@ def test_a_daemon_that_does_not_answer_is_not_waited_for(cluster: Lab, monkeypat
     take()
     cluster[1].signal(signal.SIGSTOP)
     try:
-        with pytest.raises(Failed, match="the daemon has not answered"):
+        with pytest.raises(Failed, match="the daemon has not responded"):
             take()
     finally:
         cluster[1].signal(signal.SIGCONT)
@@ -172,14 +172,14 @@ def test_a_daemon_that_does_not_answer_is_not_waited_for(cluster: Lab, monkeypat
 
 def test_without_one_node_and_then_without_two(cluster: Lab) -> None:
     node = cluster[1]
-    assert ctl(node, "expel node3") == (0, "node3 ends its daemon.\n")
+    assert ctl(node, "expel node3") == (0, "node3 was told to exit.\n")
     cluster[3].wait_end()
     node.wait_members({1, 2}, quorate=True)
     wait_until(lambda: "down" in ctl(node, "status")[1], "knet to take the link down", node.log)
     status, text = ctl(node, "status")
     assert status == 1
     assert "○ node3             -  127.0.0.3  down" in text
-    assert text.endswith("\n\ncorosyncctl explain says why.\n")
+    assert text.endswith("\n\ncorosyncctl explain shows why.\n")
     assert ctl(node, "wait --members all --timeout 0") == (1, "corosyncctl: after 0 s node3 is missing\n")
     assert ctl(node, "leave") == (
         1,
@@ -191,9 +191,9 @@ def test_without_one_node_and_then_without_two(cluster: Lab) -> None:
         "Refused: without node2 1 vote is left, 2 are needed; the others would stop their services.\n"
         "Bring node3 back first, or do it anyway with --force.\n",
     )
-    assert ctl(node, "quorum --without node3") == (1, "corosyncctl: node3 is no member; members are node1, node2\n")
-    assert ctl(node, "expel node3") == (1, "corosyncctl: node3 is no member; members are node1, node2\n")
-    assert ctl(cluster[2], "leave --force") == (0, "This node's daemon stops.\n")
+    assert ctl(node, "quorum --without node3") == (1, "corosyncctl: node3 is not a member; members are node1, node2\n")
+    assert ctl(node, "expel node3") == (1, "corosyncctl: node3 is not a member; members are node1, node2\n")
+    assert ctl(cluster[2], "leave --force") == (0, "This node's daemon is shutting down.\n")
     cluster[2].wait_end()
     node.wait_members({1}, quorate=False)
     status, text = ctl(node, "status")
@@ -232,14 +232,14 @@ def test_why_the_others_left(cluster: Lab) -> None:
     assert status == 0
     assert "node2 left at " in text
     assert (
-        ": it was stopped in order.\nThis is likely, not certain: there is no record of node2 and node3 here; add --ssh" in text
+        ": it was shut down cleanly.\nThis is likely, not certain: there is no record of node2 and node3 here; add --ssh" in text
     )
-    assert ": node1 ended its daemon (an administrator ran corosyncctl expel).\n" in text
+    assert ": node1 killed its daemon (an administrator ran corosyncctl expel).\n" in text
     status, text = ctl(node, f"explain node3 {record_of(cluster[3])}")
     assert "This is certain.\n" in text
     status, text = ctl(cluster[3], f"explain node3 --config {cluster[3].file}")
-    assert "node1 ended its daemon" in text
-    assert ctl(node, "explain node9") == (1, "corosyncctl: no node node9; there are node1, node2, node3\n")
+    assert "node1 killed its daemon" in text
+    assert ctl(node, "explain node9") == (1, "corosyncctl: unknown node node9; the nodes are node1, node2, node3\n")
     assert ctl(node, "explain node3 --record node3") == (1, "corosyncctl: --record needs NODE=FILE, not node3\n")
 
 
@@ -287,8 +287,8 @@ def test_a_caller_that_has_closed_its_output_gets_the_status(cluster: Lab) -> No
 def test_where_no_daemon_runs(cluster: Lab) -> None:
     status, text = ctl(cluster[3], "status")
     assert status == 3
-    assert f"no daemon of the instance {cluster[3].instance} answers on this host; start it" in text
+    assert f"no daemon for instance {cluster[3].instance} is responding on this host; start it" in text
     status, found = findings(cluster[3])
     assert status == 3
     assert (found["cluster"]["severity"], found["configuration"]["severity"]) == ("fail", "pass")
-    assert ctl(cluster[3], "wait --timeout 0") == (1, "corosyncctl: after 0 s no daemon answers on this host\n")
+    assert ctl(cluster[3], "wait --timeout 0") == (1, "corosyncctl: after 0 s no daemon is responding on this host\n")

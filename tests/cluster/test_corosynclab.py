@@ -47,13 +47,13 @@ def test_wrong_commands_are_answered_and_a_signal_ends_everything(tmp_path: Path
         assert process.stdout is not None
         process.stdin.write("cut\nkill 2 7\nstart 1\nfly away\n")
         process.stdin.flush()
-        said = list(iter(process.stdout.readline, "there is no command 'fly away'; 'help' lists all\n"))
+        said = list(iter(process.stdout.readline, "unknown command 'fly away'; 'help' lists all\n"))
         process.send_signal(number)
         assert process.wait(DEADLINE) == 128 + number
     assert said[-3:] == [
         "'cut' needs a node: the nodes are 1 2 3, as in 'cut 3'\n",
         "there is no node 7: the nodes are 1 2 3, as in 'kill 3'\n",
-        "node 1 runs already\n",
+        "node 1 is already running\n",
     ]
     assert list(tmp_path.iterdir()) == []
 
@@ -88,6 +88,6 @@ def test_a_second_lab_of_one_name_is_refused_and_leaves_nothing(tmp_path: Path, 
     name = f"test{os.getpid()}"
     with Lab(1, name=name):
         folders = list(tmp_path.iterdir())
-        with pytest.raises(LabError, match=f"a lab with the name '{name}' exists already"):
+        with pytest.raises(LabError, match=f"a lab with the name '{name}' already exists"):
             Lab(1, name=name)
         assert list(tmp_path.iterdir()) == folders

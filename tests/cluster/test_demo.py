@@ -19,22 +19,22 @@ LIMIT_SECONDS = 90
 """The demo itself gives up after 60."""
 CHAPTERS = 5
 CLAIMS = (
-    "one ring with members 1 2 3 at all three",
+    "one ring with members 1 2 3 on all three nodes",
     "all three are quorate",
-    "all 6,000 messages are delivered at all three",
+    "all 6,000 messages are delivered on all three nodes",
     "counter goes from 1 to 2,000 without a gap",
-    "the same sequence at all three: SHA-256",
-    "byte for byte, what it multicast",
-    "processes, with the engines, ended",
+    "the same sequence on all three nodes: SHA-256",
+    "byte for byte as sent",
+    "processes, including the engines, exited",
     "nodes 1 and 2 have a new ring without node 3",
     "the quorum service reports node 3 as left",
-    "quorum was kept all the time",
-    "the program of node 3 left, node down",
-    "the same sequence at both: SHA-256",
+    "quorum was never lost",
+    "the client on node 3 left, node down",
+    "the same sequence on both: SHA-256",
     "one ring of three again",
-    "nothing of the killed daemon is there",
-    "the programs have left the group and ended with status 0",
-    "the daemons ended with status 0",
+    "removed the killed daemon's files",
+    "the clients left the group and exited with status 0",
+    "the daemons exited with status 0",
     "nothing is left: no process, no file, nothing in /dev/shm",
 )
 

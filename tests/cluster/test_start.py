@@ -168,7 +168,7 @@ def test_a_second_daemon_is_refused_by_the_pid_file_and_by_the_sockets_and_the_f
     status, lines = refusal(second)
     assert status == RUNNING
     assert len(lines) == 1
-    assert f"of instance {first.instance} cannot be had" in lines[0]
+    assert f"of instance {first.instance} is in use" in lines[0]
     first.wait_members({1})
     assert first.process is not None
     assert (first.run_dir / "corosync.pid").read_text() == f"{first.process.pid}\n"

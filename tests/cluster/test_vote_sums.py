@@ -14,7 +14,7 @@ from libvotequorum import Votequorum
 
 SERVICE_REFUSED = 20
 TOO_MANY = 510
-REASON = "more than 509 votes need a quorum beyond the 8 bits"
+REASON = "more than 509 votes need a quorum that does not fit the 8 bits"
 
 
 @pytest.mark.parametrize(

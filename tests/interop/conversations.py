@@ -289,7 +289,7 @@ def _answer(channel: Channel, service: str, body: bytes) -> str:
     channel.put(body, 0)
     channel.wake()
     answer = channel.take_response(DEADLINE)
-    assert answer is not None, f"{service} does not answer {body[:32]!r}"
+    assert answer is not None, f"{service} is not responding {body[:32]!r}"
     number, size, status = RESPONSE_HEADER.unpack_from(answer)
     words = [f"answer {number} of {size} bytes, status {status}"]
     if status == Status.OK and (service, number) in CONTENT:

@@ -115,7 +115,7 @@ class Pacemaker:
 
     def _running(self) -> subprocess.Popen[str]:
         if self._master is None:
-            raise LabError(f"{self.name}: Pacemaker does not run")
+            raise LabError(f"{self.name}: Pacemaker is not running")
         return self._master
 
     def processes(self) -> dict[int, str]:

@@ -54,7 +54,7 @@ ACCEPTED = {
     "an address that no interface has": GOOD.replace("127.0.0.1", "10.99.1.1"),
 }
 REFUSED = {
-    "a brace on a line of its own": GOOD.replace("totem {", "totem\n{"),
+    "a brace on its own line": GOOD.replace("totem {", "totem\n{"),
     "a section on one line": GOOD + "a { b: c }\n",
     "a comment behind a number": totem("token: 1000 # x"),
     "a brace in a value": totem("cluster_name: a{b"),

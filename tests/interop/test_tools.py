@@ -244,7 +244,7 @@ def test_the_doctor_finds_the_same_on_either_daemon(pair: Pair) -> None:
         return re.sub(r"/\S+ is good|(?:round trip|priority|memory|losses) .*|\d+ MiB", "", text)
 
     upstream, corosyncd = pair.both(findings)
-    assert "configuration  , and in force" in upstream
+    assert "configuration  , and in effect" in upstream
     assert corosyncd == upstream
 
 

@@ -96,7 +96,7 @@ class EngineLinks:
         try:
             end, description, doorbell = LinkEnd.create(name, self._settings["link_semaphores"], spec.ring_bytes)
         except OSError as error:
-            self._loop.call_soon(self._death, name, f"no link could be made: {error.strerror}", False)
+            self._loop.call_soon(self._death, name, f"its link could not be created: {error.strerror}", False)
             return
         reader, writer = log_channel()
         child = _Child(end, reader)
@@ -259,7 +259,7 @@ class EngineLinks:
             if client.uid not in (0, os.getuid()):
                 child.by_client = True
                 self._refuse(client.uid, client.gid)
-                reason += ", who may not connect to any engine until this node is started again"
+                reason += ", who may not connect to any engine until this node is restarted"
         return reason
 
     def _refuse(self, user: int, group: int) -> None:

@@ -142,7 +142,7 @@ class ForkServer:
     def describe_end(self) -> str:
         """How a server that is gone has ended; its socket stays, for the loop that may still watch it."""
         status = self._wait()
-        how = f"was killed by {signal.Signals(-status).name}" if status < 0 else f"has ended with exit status {status}"
+        how = f"was killed by {signal.Signals(-status).name}" if status < 0 else f"exited with status {status}"
         return f"the fork server {how}, and the engines with it"
 
     def spawn(self, engines: Sequence[NewEngine], realtime: bool = False) -> None:

@@ -56,9 +56,7 @@ class CounterFile:
             return None
         number: int = self.layout.unpack(content)[0]
         if number > self.largest:
-            text = (
-                f"the {self.title} file {self.path} holds {number}, and no more than {self.largest} is possible: remove the file"
-            )
+            text = f"the {self.title} file {self.path} holds {number}, but the maximum is {self.largest}: remove the file"
             raise StoreError(text)
         return number
 
@@ -109,9 +107,7 @@ class PersistentCounter:
         try:
             self.process.socket.send(self._stored.layout.pack(number))
         except BlockingIOError as error:
-            raise StoreError(
-                f"the {self._stored.title} cannot be stored: the disk of {self._stored.path} does not keep up"
-            ) from error
+            raise StoreError(f"the {self._stored.title} cannot be stored: the disk of {self._stored.path} is too slow") from error
         except OSError:
             pass  # The writer was killed: the next one gets the newest number.
 

@@ -31,7 +31,7 @@ _STATISTIC_TYPES: Final = {"queueing": int32, "queued": counter32, "sent": count
 """Types of the counters in the stats map (docs/protocol/services.md §6.3); all others are u64."""
 
 
-_ORDERLY_ENDS: Final = frozenset({"the client has gone", "it has disconnected", "the service ends"})
+_ORDERLY_ENDS: Final = frozenset({"the client has gone", "it has disconnected", "the service is shutting down"})
 """Reasons for a disconnect that are not logged."""
 
 
@@ -286,11 +286,11 @@ class IpcClients(Clients):
         for program in list(self._connected.values()):
             client = program.client
             if (client.uid in users or client.gid in groups) and not self._admits(client.uid, client.gid):
-                program.connection.close("its user has ended another engine")
+                program.connection.close("its user has crashed another engine")
 
     def close_all(self) -> list[Client]:
         self._closed = []
-        self._server.close("the service ends")
+        self._server.close("the service is shutting down")
         return self._closed
 
     def flush(self) -> None:

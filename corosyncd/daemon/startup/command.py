@@ -36,7 +36,7 @@ def run(arguments: list[str]) -> int:
             print(f"corosyncd: {message}", file=sys.stderr)
         if refusals:
             return refusals[0][1]
-        print("Corosync Cluster Engine exiting normally: the configuration is good", file=sys.stderr)
+        print("Corosync Cluster Engine exiting normally: the configuration is valid", file=sys.stderr)
         return 0
     caller = None if options.foreground else become_daemon()
     try:

@@ -58,7 +58,7 @@ def prepare_folders(settings: Mapping[str, Any], make: Callable[[Path], None] = 
         except OSError as error:
             if name == "log_dir":
                 continue  # only a log file there would miss it, and says so itself
-            raise StartError(f"cannot make system.{name} {folder}: {error.strerror}", EXIT_STATE_DIRECTORY) from error
+            raise StartError(f"cannot create system.{name} {folder}: {error.strerror}", EXIT_STATE_DIRECTORY) from error
     try:
         os.chdir(settings["state_dir"])
     except OSError as error:
@@ -93,12 +93,12 @@ def no_socket(name: str, instance: str, error: OSError | ValueError) -> StartErr
     where = name + (f" of instance {instance}" if instance else "")
     if isinstance(error, OSError) and error.errno == errno.EADDRINUSE:
         message = (
-            f"Another Corosync instance is already running: the socket {where} cannot be had ({error.strerror}). "
-            "Stop the other one, or give this one a name of its own with system.instance."
+            f"Another Corosync instance is already running: the socket {where} is in use ({error.strerror}). Stop the other "
+            "one, or give this one a different name with system.instance."
         )
         return StartError(message, EXIT_RUNNING)
     reason = error.strerror if isinstance(error, OSError) else str(error)
-    return StartError(f"the socket {where} cannot be made: {reason}; correct system.socket_dir", EXIT_SERVICES)
+    return StartError(f"the socket {where} cannot be created: {reason}; correct system.socket_dir", EXIT_SERVICES)
 
 
 def check_shared_memory(specs: Iterable[EngineSpec], settings: Mapping[str, Any]) -> None:

@@ -287,7 +287,7 @@ class _Reader:
 
 def too_many_votes() -> str:
     """Why a sum of votes is refused that upstream would accept and then wrap."""
-    return f"more than {LARGEST_VOTE_SUM} votes need a quorum beyond the 8 bits that other nodes of this protocol hold it in"
+    return f"more than {LARGEST_VOTE_SUM} votes need a quorum that does not fit the 8 bits in which upstream nodes store it"
 
 
 def _leading_numbers(words: list[str]) -> Iterator[int]:

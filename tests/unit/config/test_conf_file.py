@@ -100,10 +100,10 @@ def test_keys_values_and_sections_know_their_places() -> None:
 @pytest.mark.parametrize(
     ("content", "message"),
     [
-        ("totem\n{\n}\n", "f:1:1: 'totem' has no value; write 'key: value', or '{' behind a section's name"),
-        ("a {\n", "f:1:1: a: the section a is not closed; add a line with '}' behind its last key"),
+        ("totem\n{\n}\n", "f:1:1: 'totem' has no value; write 'key: value', or '{' after a section name"),
+        ("a {\n", "f:1:1: a: the section a is not closed; add a line with '}' after its last key"),
         ("a {\n}\n}\n", "f:3:1: no section is open that this '}' could close; remove it, or look for a missing '{' above"),
-        ("a {\n} b\n", "f:2:1: a: '}' closes a section and stands on a line of its own; put the rest elsewhere"),
+        ("a {\n} b\n", "f:2:1: a: '}' closes a section and must be on its own line"),
         (
             "a { b: 1 }\nc {\n}\n",
             "f:1:5: nothing may follow '{', which opens a section; put 'b: 1 }' on the",
@@ -113,7 +113,7 @@ def test_keys_values_and_sections_know_their_places() -> None:
             "f:2:6: a: nothing may follow '{', which opens a section; put 'y' on the next",
         ),
         ("{\n}\n", "f:1:1: the section has no name; write it before '{', as in 'totem {'"),
-        ("a {\nb: " + "x" * 508 + "\n}\n", "f:2:1: the line has 511 bytes, and at most 510 are possible; shorten it"),
+        ("a {\nb: " + "x" * 508 + "\n}\n", "f:2:1: the line has 511 bytes, and the limit is 510; shorten it"),
         ("a {\nb: \0\n}\n", "f:2:1: the line contains NUL bytes; save the file as plain text"),
         ("\ufeffa {\n}\n", "f:1:1: the file begins with a byte order mark; save it as UTF-8 without one"),
         ("totem:\n  version: 2\n", "f:1:1: no section is opened in this file, as in 'totem {'; if it is YAML, its name must end"),
@@ -128,7 +128,7 @@ def test_the_error_for_a_line_that_corosync_refuses_says_what_to_do(content: str
 def test_sections_cannot_be_nested_without_end() -> None:
     problems = Problems()
     parse("f", b"ab {\n" * 10_000, problems)
-    assert "255 letters or more together" in problems.errors[0].message
+    assert "255 or more characters" in problems.errors[0].message
 
 
 def test_zeros_at_the_end_of_the_file_are_nothing() -> None:
@@ -147,17 +147,15 @@ def test_without_a_word_about_encryption_the_ring_is_not_encrypted(tmp_path: Pat
     """As with Corosync; in YAML it must be said."""
     loaded = load(tmp_path, conf().replace("udpu", "knet"))
     assert errors(loaded) == []
-    assert warnings(loaded)[0].endswith(
-        "the ring's packets are not encrypted: whoever reaches this network can read and forge them"
-    )
+    assert warnings(loaded)[0].endswith("the ring's packets are not encrypted: any host on this network can read and forge them")
     assert loaded.settings["knet"]["cipher"] == "none"
 
 
 @pytest.mark.parametrize(
     ("file", "gist"),
     [
-        (conf("  secauth: yes\n"), 'totem.secauth: found "yes"; give one of: on, off'),
-        (conf("  block_unlisted_ips: true\n"), 'totem.block_unlisted_ips: found "true"; give one of: yes, no'),
+        (conf("  secauth: yes\n"), 'totem.secauth: expected one of: on, off, got "yes"'),
+        (conf("  block_unlisted_ips: true\n"), 'totem.block_unlisted_ips: expected one of: yes, no, got "true"'),
         (conf("  window_size: 5000\n"), "totem.window_size: The window_size parameter (5000 frames) must be between 1 and 2048"),
         (conf("  token {\n    a: 1\n  }\n"), 'totem.token: found "a section", but a value'),
         (conf("  :x\n"), "totem: there is no key before ':'"),
@@ -166,8 +164,8 @@ def test_without_a_word_about_encryption_the_ring_is_not_encrypted(tmp_path: Pat
         (conf("  interface {\n    mcastaddr: 10.1.1.1\n  }\n"), 'totem.interface.0.mcastaddr: "10.1.1.1" is not a multicast'),
         (conf(more=QUORUM + "loging {\n  debug: on\n}\n"), 'loging: there is no section "loging" here; did you mean "logging"?'),
         (conf(more=QUORUM + "logging: 5\n"), 'logging: found "5", but a section'),
-        (conf(nodes=NODES.replace("nodeid: 2", "nodeid: 0")), "nodelist.node.1.nodeid: 0 is no node id"),
-        (conf(more=""), "quorum.provider: every part of a divided cluster has quorum"),
+        (conf(nodes=NODES.replace("nodeid: 2", "nodeid: 0")), "nodelist.node.1.nodeid: 0 is not a valid node id"),
+        (conf(more=""), "quorum.provider: every partition of a split cluster has quorum"),
     ],
 )
 def test_what_corosync_starts_with_is_a_warning(file: str, gist: str, tmp_path: Path) -> None:
@@ -181,10 +179,10 @@ def test_what_corosync_starts_with_is_a_warning(file: str, gist: str, tmp_path: 
     [
         (conf(more=QUORUM.replace("quorum {", "qourum {")), 'qourum: there is no section "qourum" here; did you mean "quorum"?'),
         (conf(more=QUORUM.replace("provider", "provder")), 'quorum.provder: unknown key: did you mean "provider"?'),
-        (conf(more="provider: corosync_votequorum\n"), "provider: this key stands outside of its section; move it into quorum"),
-        (conf(more=QUORUM.replace("corosync_", "")), 'quorum.provider: found "votequorum"; give corosync_votequorum'),
-        (conf(nodes=NODES + NODES), "nodelist: a second nodelist would take the place of the first one"),
-        (conf(nodes=NODES.replace("node2", "node1")), 'nodelist.node.1.name: the node in line 6 has the name "node1", too'),
+        (conf(more="provider: corosync_votequorum\n"), "provider: this key is outside its section; move it into quorum"),
+        (conf(more=QUORUM.replace("corosync_", "")), 'quorum.provider: expected corosync_votequorum, got "votequorum"'),
+        (conf(nodes=NODES + NODES), "nodelist: a second nodelist would replace the first one"),
+        (conf(nodes=NODES.replace("node2", "node1")), 'nodelist.node.1.name: the node on line 6 also has the name "node1"'),
         (
             conf(nodes=NODES.replace("0.2", "0.1")),
             "nodelist.node.1.ring0_addr: the node in line 6 has the address",

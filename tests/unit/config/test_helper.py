@@ -66,7 +66,7 @@ def test_the_first_error_in_the_file_gives_the_exit_status(file: Path) -> None:
 
 def test_an_answer_that_cannot_be_read_is_an_error_with_the_helpers_final_messages() -> None:
     outcome = helper.decode("f", b"Traceback\nImportError: yaml\n")
-    assert str(outcome.errors[0]) == "f: the process that checks the configuration gave no answer: ImportError: yaml"
+    assert str(outcome.errors[0]) == "f: the process that checks the configuration returned no result: ImportError: yaml"
     assert outcome.exit_status == 8
     assert helper.decode("f", b"\x01").errors
     assert helper.decode("f", b"\x80").errors
@@ -83,7 +83,7 @@ def test_a_helper_that_fails_is_an_error_with_the_reason(file: Path, monkeypatch
         raise LookupError("a bug in a rule")
 
     monkeypatch.setattr("corosyncd.config.load.load", fail)
-    assert helper.run(str(file)).errors[0].message.endswith("gave no answer: LookupError: a bug in a rule")
+    assert helper.run(str(file)).errors[0].message.endswith("returned no result: LookupError: a bug in a rule")
 
 
 def test_names_that_are_not_utf8_survive(tmp_path: Path) -> None:
@@ -141,7 +141,7 @@ def test_beside_a_running_loop_a_helper_that_does_not_end_is_ended(file: Path, m
 
 def test_a_helper_that_was_killed_is_named_as_the_reason() -> None:
     outcome = helper.decode("f", b"", status=-signal.SIGKILL)
-    assert str(outcome.errors[0]) == "f: the process that checks the configuration gave no answer: it was killed by SIGKILL"
+    assert str(outcome.errors[0]) == "f: the process that checks the configuration returned no result: it was killed by SIGKILL"
 
 
 def test_a_signal_to_all_of_the_daemons_processes_does_not_spoil_a_reload(

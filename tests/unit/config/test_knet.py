@@ -75,7 +75,7 @@ def test_a_ring_without_encryption_is_a_warning(tmp_path: Path) -> None:
     loaded = load_text(tmp_path, file("crypto_cipher: none"))
     assert loaded.errors == []
     assert [problem.message for problem in loaded.warnings] == [
-        "the ring's packets are not encrypted: whoever reaches this network can read and forge them"
+        "the ring's packets are not encrypted: any host on this network can read and forge them"
     ]
 
 
@@ -84,9 +84,9 @@ def test_a_ring_without_encryption_is_a_warning(tmp_path: Path) -> None:
     [
         ("transport: knet", "crypto_cipher", "say how the ring's packets are encrypted"),
         ("crypto_cipher: aes256", "crypto_hash", "aes256 needs a hash; add 'crypto_hash: sha256'"),
-        ("crypto_cipher: none, knet_compression_model: lzo2", "knet_compression_model", "this daemon has no lzo2"),
+        ("crypto_cipher: none, knet_compression_model: lzo2", "knet_compression_model", "lzo2 is not supported"),
         ("secauth: on, keyfile: /no/such/key", "keyfile", "the key file /no/such/key cannot be read: No such file or directory"),
-        ("secauth: on, key: short", "keyfile", "the key has 6 bytes; make one with corosync-keygen"),
+        ("secauth: on, key: short", "keyfile", "the key has 6 bytes; create one with corosync-keygen"),
     ],
 )
 def test_a_mistake_says_what_to_do(totem: str, key_name: str, message: str, tmp_path: Path) -> None:
@@ -100,7 +100,7 @@ def test_a_key_that_others_can_read_is_refused(tmp_path: Path, key: Path) -> Non
     loaded = load_text(tmp_path, file(f"secauth: on, keyfile: {key}"))
     assert loaded.knet_key == b""
     assert [problem.message for problem in loaded.errors] == [
-        f"the key file {key} is open to others than its owner; make it safe with chmod 0400 {key}, and the key anew"
+        f"the key file {key} is accessible to other users; run chmod 0400 {key}, and rotate the key"
     ]
 
 

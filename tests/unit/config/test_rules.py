@@ -15,7 +15,7 @@ HEAD = "totem: {version: 2, transport: udpu}\n"
 
 def test_a_transport_that_does_not_exist_is_reported_once(tmp_path: Path) -> None:
     file = MINIMAL.replace("transport: udpu", "transport: UDPU")
-    assert errors(load_text(tmp_path, file)) == ['3:14: totem.transport: found "UDPU"; give one of: knet, udpu, udp']
+    assert errors(load_text(tmp_path, file)) == ['3:14: totem.transport: expected one of: knet, udpu, udp, got "UDPU"']
 
 
 @pytest.mark.parametrize(
@@ -90,12 +90,12 @@ def test_zero_asks_for_the_default(tmp_path: Path) -> None:
     [
         ("{knet_link_priority: 2}", "totem.interface.0.knet_link_priority", "links have priorities with the knet transport only"),
         ("{ttl: 2}", "totem.interface.0.ttl", "only the transport udp has a ttl"),
-        ("{ttl: 256}", "totem.interface.ttl", 'found "256"; give a whole decimal number from 0 to 255'),
-        ("{mcastport: 65536}", "totem.interface.mcastport", 'found "65536"; give a whole decimal number from 0 to 65535'),
+        ("{ttl: 256}", "totem.interface.ttl", 'expected a decimal integer from 0 to 255, got "256"'),
+        ("{mcastport: 65536}", "totem.interface.mcastport", 'expected a decimal integer from 0 to 65535, got "65536"'),
         ("{mcastaddr: 10.0.0.1}", "totem.interface.0.mcastaddr", '"10.0.0.1" is not a multicast address'),
         ("{mcastaddr: abc}", "totem.interface.0.mcastaddr", '"abc" is not a multicast address'),
         ("{bindnetaddr: abc}", "totem.interface.0.bindnetaddr", '"abc" is not a numeric address'),
-        ("{knet_transport: tcp}", "totem.interface.knet_transport", 'found "tcp"; give one of: udp, sctp'),
+        ("{knet_transport: tcp}", "totem.interface.knet_transport", 'expected one of: udp, sctp, got "tcp"'),
         ("{linknumber: 8, mcastport: 5}", "totem.interface.linknumber", "link number 8 is too high"),
         ("{linknumber: 1, mcastport: 5}", "totem.interface.linknumber", "link 1 is configured here, but no node has ring1_addr"),
         ("{member: [{addr: x}]}", "totem.interface.member.addr", "only memberaddr may stand"),
@@ -171,7 +171,7 @@ def test_ipv6_needs_node_ids(tmp_path: Path) -> None:
         (
             ("ring0_addr: 10.0.0.1, nodeid: 167772162, name: node1", "ring0_addr: 10.0.0.2"),
             "1.nodeid",
-            "the node id 167772162 (made from 10.0.0.2) is taken by the node in line 4",
+            "the node id 167772162 (made from 10.0.0.2) is already used by the node on line 4",
         ),
         (
             ("ring0_addr: 10.0.0.1, nodeid: 1, name: node1", "ring0_addr: 'fd00::2', nodeid: 2"),
@@ -201,7 +201,7 @@ def test_ipv6_needs_node_ids(tmp_path: Path) -> None:
         (
             ("ring0_addr: 10.0.0.1, nodeid: 1, name: node1", "ring0_addr: 'fd00::2', nodeid: two"),
             "1.nodeid",
-            'found "two"; give a whole decimal number',
+            'got "two"',
         ),
         (("ring0_addr: 10.0.0.1, ring8_addr: 10.0.0.1, name: node1",), "0.ring8_addr", "link number 8 is too high"),
         (
@@ -233,7 +233,7 @@ def test_a_link_local_address_keeps_its_interface(tmp_path: Path) -> None:
 def test_more_than_384_nodes_are_refused(tmp_path: Path) -> None:
     entries = [f"ring0_addr: 10.0.{n // 250}.{n % 250}, nodeid: {n + 1}" for n in range(385)]
     (problem,) = load_text(tmp_path, nodes(*entries), hint="1").errors
-    assert problem.message == "the nodelist has 385 nodes; at most 384 are possible"
+    assert problem.message == "the nodelist has 385 nodes; the limit is 384"
     assert problem.line == 4 + 384
 
 
@@ -272,7 +272,7 @@ def test_names_resolve_under_ip_version(tmp_path: Path) -> None:
 def test_the_start_fails_with_an_explanation_on_a_host_that_is_not_in_the_nodelist(tmp_path: Path) -> None:
     (problem,) = load_text(tmp_path, MINIMAL, host_name="elsewhere").errors
     assert problem.key == "nodelist"
-    assert problem.message.startswith('no node is this host, "elsewhere"')
+    assert problem.message.startswith('no node matches this host, "elsewhere"')
     (problem,) = load_text(tmp_path, with_section("system: {local_node: node9}\n")).errors
     assert (problem.line, problem.column, problem.found) == (8, 22, "node9")
 
@@ -282,8 +282,8 @@ def test_the_error_on_a_host_with_another_nodes_name_gives_that_nodes_name_and_a
     (problem,) = load_text(tmp_path, MINIMAL, elsewhere=("10.84.0.1",), addresses=("127.0.0.1", "10.84.0.2")).errors
     assert (problem.key, problem.line, problem.status) == ("nodelist.node.0.ring0_addr", 6, 15)
     assert problem.message == (
-        'the name of this host, "node1", belongs to node 1 at 10.84.0.1, but this host has the address of node 2; correct the'
-        " name of this host (a cloned machine has that of the first one), or the nodelist"
+        'the name of this host, "node1", belongs to node 1 at 10.84.0.1, but this host has the address of node 2; correct '
+        "the name of this host (a cloned machine keeps the original's), or the nodelist"
     )
     file = with_section("system: {local_node: node1}\n")
     (problem,) = load_text(tmp_path, file, elsewhere=("10.84.0.1",), addresses=("10.84.0.2",)).errors
@@ -295,7 +295,7 @@ def test_an_address_that_this_host_does_not_have_yet_is_a_warning(tmp_path: Path
     loaded = load_text(tmp_path, MINIMAL, elsewhere=("10.84.0.1",), addresses=("127.0.0.1", "10.84.0.9"))
     assert errors(loaded) == []
     assert warnings(loaded) == [
-        "6:20: nodelist.node.0.ring0_addr: this host does not have the address 10.84.0.1 yet; link 0 works as soon as it has"
+        "6:20: nodelist.node.0.ring0_addr: this host does not have the address 10.84.0.1 yet; link 0 will come up once it does"
     ]
 
 

@@ -135,7 +135,7 @@ def test_numbers_of_totem_are_u32(key: str, tmp_path: Path) -> None:
     loaded = load_text(tmp_path, with_totem(f"{key}: 4294967296"))
     (problem,) = loaded.errors
     assert (problem.line, problem.column, problem.key) == (4, len(key) + 5, f"totem.{key}")
-    assert problem.message.startswith('found "4294967296"; give a whole')
+    assert problem.message.startswith('expected a')
     assert problem.message.endswith(" from 0 to 4294967295")
 
 
@@ -174,16 +174,16 @@ def test_other_keys_of_totem(line: str, key: str, value: Value, tmp_path: Path) 
 @pytest.mark.parametrize(
     ("line", "allowed"),
     [
-        ("token: abc", "a whole number of milliseconds from 0 to 4294967295"),
-        ("token: 0x10", "a whole number of milliseconds from 0 to 4294967295"),
-        ("token: 1.5", "a whole number of milliseconds from 0 to 4294967295"),
-        ("token: -5", "a whole number of milliseconds from 0 to 4294967295"),
-        ("token: 1_000", "a whole number of milliseconds from 0 to 4294967295"),
-        ("token: ٣٠٠", "a whole number of milliseconds from 0 to 4294967295"),
-        ("token:", "a whole number of milliseconds from 0 to 4294967295"),
-        ("token: " + "9" * 100, "a whole number of milliseconds from 0 to 4294967295"),
-        ("config_version: -1", "a whole decimal number from 0 to 18446744073709551615"),
-        ("token_warning: 101", "a whole decimal number from 0 to 100"),
+        ("token: abc", "an integer number of milliseconds from 0 to 4294967295"),
+        ("token: 0x10", "an integer number of milliseconds from 0 to 4294967295"),
+        ("token: 1.5", "an integer number of milliseconds from 0 to 4294967295"),
+        ("token: -5", "an integer number of milliseconds from 0 to 4294967295"),
+        ("token: 1_000", "an integer number of milliseconds from 0 to 4294967295"),
+        ("token: ٣٠٠", "an integer number of milliseconds from 0 to 4294967295"),
+        ("token:", "an integer number of milliseconds from 0 to 4294967295"),
+        ("token: " + "9" * 100, "an integer number of milliseconds from 0 to 4294967295"),
+        ("config_version: -1", "a decimal integer from 0 to 18446744073709551615"),
+        ("token_warning: 101", "a decimal integer from 0 to 100"),
         ("ip_dscp: 64", "a number from 0 to 63 (decimal, 0x hexadecimal, 0 octal), or one of: cs0 to cs7, af11 to af43, ef"),
         ("ip_version: ipv5", "one of: ipv4, ipv6, ipv4-6, ipv6-4"),
         ("link_mode: Passive", "one of: passive, active, rr"),
@@ -208,10 +208,10 @@ def test_a_bad_value_is_reported_with_its_place_and_what_is_allowed(line: str, a
 
 def test_the_version_must_be_2(tmp_path: Path) -> None:
     assert errors(load_text(tmp_path, MINIMAL.replace("version: 2", "version: 3"))) == [
-        '2:12: totem.version: found "3"; give the number 2'
+        '2:12: totem.version: expected the number 2, got "3"'
     ]
     missing = errors(load_text(tmp_path, MINIMAL.replace("  version: 2\n", "")))
-    assert missing == ["2:3: totem.version: the version of the configuration is missing; add 'version: 2' to the totem section"]
+    assert missing == ["2:3: totem.version: the configuration version is missing; add 'version: 2' to the totem section"]
 
 
 QUORUM_FLAGS = ["two_node", "wait_for_all", "last_man_standing", "auto_tie_breaker", "allow_downscale", "expected_votes_tracking"]
@@ -353,15 +353,15 @@ uidgid:
   - uid: nobodyhere
 """
     assert errors(load_text(tmp_path, file)) == [
-        '4:10: totem.token: found "abc"; give a whole number of milliseconds from 0 to 4294967295',
-        "5:9: totem.join: The join timeout parameter (5 ms) may not be less than (30 ms); correct join, or"
-        " leave it out for the default",
-        '8:39: nodelist.node.0.nodeid: found "x"; give a whole decimal number from 0 to 4294967295',
-        '9:20: nodelist.node.1.ring0_addr: the address "nowhere" cannot be resolved (ip_version ipv6-4); give a numeric address,'
-        " or a name that this host can resolve",
-        '11:13: quorum.two_node: found "2000"; give 0 or 1',
-        '13:10: logging.debug: found "loud"; give one of: on, off, trace',
-        '15:10: uidgid.uid: there is no user "nobodyhere" on this host; give the name or number of one that exists',
+        '4:10: totem.token: expected an integer number of milliseconds from 0 to 4294967295, got "abc"',
+        "5:9: totem.join: The join timeout parameter (5 ms) may not be less than (30 ms); correct join, or omit it to use "
+        "the default",
+        '8:39: nodelist.node.0.nodeid: expected a decimal integer from 0 to 4294967295, got "x"',
+        '9:20: nodelist.node.1.ring0_addr: the address "nowhere" cannot be resolved (ip_version ipv6-4); use a numeric '
+        "address, or a name that this host can resolve",
+        '11:13: quorum.two_node: expected 0 or 1, got "2000"',
+        '13:10: logging.debug: expected one of: on, off, trace, got "loud"',
+        '15:10: uidgid.uid: there is no user "nobodyhere" on this host; expected an existing name or number',
     ]
 
 
@@ -416,7 +416,7 @@ def test_a_misspelt_key_of_quorum_is_an_error(section: str, near: str, tmp_path:
 def test_the_error_for_a_key_in_the_wrong_section_names_the_right_one(tmp_path: Path) -> None:
     (problem,) = load_text(tmp_path, with_section("quorum:\nprovider: corosync_votequorum\n")).errors
     assert (problem.key, problem.line) == ("provider", 9)
-    assert problem.message == "this key stands outside of its section; move it into quorum, in YAML by indenting it"
+    assert problem.message == "this key is outside its section; move it into quorum, in YAML by indenting it"
 
 
 def test_unknown_keys_are_stored_as_text(tmp_path: Path) -> None:

@@ -74,8 +74,8 @@ def test_two_files_that_differ_are_refused_with_the_first_difference(defaults: t
     yaml.write_text(MINIMAL)
     conf_file.write_text(conf("  token: 5000\n").replace("10.84.0.2", "10.84.0.3"))
     assert errors(load(host=host(tmp_path))) == [
-        f'{yaml}: nodelist.node.node2.ring0_addr: "10.84.0.2" here, but "10.84.0.3" in {conf_file}; remove the file that is not'
-        " meant, or name the right one with -c"
+        f'{yaml}: nodelist.node.node2.ring0_addr: "10.84.0.2" here, but "10.84.0.3" in {conf_file}; remove the unused file, '
+        "or select one with -c"
     ]
     assert load(str(conf_file), host=host(tmp_path)).errors == []
 
@@ -85,9 +85,11 @@ def test_a_second_file_that_cannot_be_read_is_a_difference(defaults: tuple[Path,
     yaml.write_text(MINIMAL)
     conf_file.write_text("totem {\n")
     (problem,) = load(host=host(tmp_path)).errors
-    assert f"in {conf_file}; remove the file that is not meant" in problem.message
+    assert f"in {conf_file}; remove the unused file" in problem.message
 
 
 def test_without_any_file_the_next_step_is_told(defaults: tuple[Path, Path], tmp_path: Path) -> None:
     (problem,) = load(host=host(tmp_path)).errors
-    assert problem.message == "there is no configuration; make one with 'corosyncctl config new', or name another file with -c"
+    assert (
+        problem.message == "there is no configuration; create one with 'corosyncctl config new', or specify another file with -c"
+    )

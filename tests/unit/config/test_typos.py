@@ -24,7 +24,7 @@ def test_a_tab_inside_a_value_is_kept(tmp_path, value):
 
 def test_a_tab_may_not_indent(tmp_path):
     (error,) = errors(load_text(tmp_path, MINIMAL.replace("  transport", "\ttransport")))
-    assert error.startswith("3:1: this is not YAML: a tab cannot indent")
+    assert error.startswith("3:1: invalid YAML: a tab cannot indent")
 
 
 @pytest.mark.parametrize("line", ["token:{}5000", "token: 5000{}", "{}token: 5000"])

@@ -52,8 +52,8 @@ def test_a_key_twice_is_an_error_that_names_both_lines() -> None:
     problems = Problems()
     parse("f", b"a: 1\nb: 2\na: 3\nb: 4\n", problems)
     assert [str(problem) for problem in problems.errors] == [
-        "f:3:1: a: the key stands here twice (first in line 1); remove one, or write a list under one",
-        "f:4:1: b: the key stands here twice (first in line 2); remove one, or write a list under one",
+        "f:3:1: a: duplicate key (first on line 1); remove one, or write a list under one",
+        "f:4:1: b: duplicate key (first on line 2); remove one, or write a list under one",
     ]
 
 
@@ -82,9 +82,9 @@ def test_yaml_with_braces_is_yaml() -> None:
 @pytest.mark.parametrize(
     ("data", "begin"),
     [
-        (b"a: [1\n", "f:2:1: this is not YAML"),
-        (b"a: 1\n  b: 2\n", "f:2:4: this is not YAML"),
-        (b"a:\n\tb: 2\n", "f:2:1: this is not YAML"),
+        (b"a: [1\n", "f:2:1: invalid YAML"),
+        (b"a: 1\n  b: 2\n", "f:2:4: invalid YAML"),
+        (b"a:\n\tb: 2\n", "f:2:1: invalid YAML"),
         (b"- a\n- b\n", "f:1:1: sections are expected"),
         (b"just words\n", "f:1:1: sections are expected"),
         (b"a: &x 1\nb: *x\n", "f:2:4: aliases (*x) are not supported"),
@@ -93,7 +93,7 @@ def test_yaml_with_braces_is_yaml() -> None:
         (b"a: 1\n---\nb: 2\n", "f:2:1: a second YAML document"),
         (b"? [a, b]\n: 1\n", "f:1:3: a key must be a single word"),
         (b"a: 1\nb: \xff\n", "f:2:4: the file is not UTF-8"),
-        (b"a: \x07\n", "f: this is not YAML"),
+        (b"a: \x07\n", "f: invalid YAML"),
         (b"a: " + b"[" * 20 + b"]" * 20 + b"\n", "f:1:19: sections are nested deeper than 16"),
     ],
 )

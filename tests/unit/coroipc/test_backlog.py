@@ -406,7 +406,7 @@ def test_a_client_past_its_limit_that_does_not_send_is_disconnected(server: _Ser
     client.send(b"long ago")
     server.loop.advance(ACTIVE_SECONDS + 1.0)
     client.connection.notify([EVENT] * 32)
-    assert server.said == [f"{33 * len(EVENT)} bytes of events wait for it; the limit is {LIMIT}"]
+    assert server.said == [f"{33 * len(EVENT)} bytes of events are queued for it; the limit is {LIMIT}"]
 
 
 def test_a_client_past_its_limit_that_sends_may_go_on_until_it_reads(server: _Server, connect: Connect) -> None:
@@ -416,7 +416,7 @@ def test_a_client_past_its_limit_that_sends_may_go_on_until_it_reads(server: _Se
     server.loop.settle()
     client.connection.notify([EVENT] * 32)
     client.connection.notify([EVENT] * 100)
-    assert server.said == [f"missed: {33 * len(EVENT)} bytes of events wait for it; the limit is {LIMIT}"]
+    assert server.said == [f"missed: {33 * len(EVENT)} bytes of events are queued for it; the limit is {LIMIT}"]
     assert client.connection._event_queue.queued_bytes == 0
     client.send(*[b"two"] * BATCH)
     server.loop.advance(60.0)
@@ -441,7 +441,7 @@ def test_past_a_users_limit_the_client_for_which_most_waits_gives_way(
         client.connection.notify([EVENT] * (IN_RING + count))
     assert not server.said
     clients[2].connection.notify([EVENT])
-    assert server.said == [f"{65 * len(EVENT)} bytes of events wait for programs of user 1000; the limit is {2 * LIMIT}"]
+    assert server.said == [f"{65 * len(EVENT)} bytes of events are queued for clients of user 1000; the limit is {2 * LIMIT}"]
     assert [client.connection.closed for client in clients] == [True, False, False]
     assert not trimmed
     for client in clients[1:]:

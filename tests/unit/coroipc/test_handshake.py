@@ -151,7 +151,7 @@ def test_the_client_reads_its_response_and_no_wake_up_behind_it(tmp_path: Path) 
 
 
 def test_no_daemon_is_a_library_error(tmp_path: Path) -> None:
-    with pytest.raises(errors.LibraryError, match="check that corosyncd runs"):
+    with pytest.raises(errors.LibraryError, match="check that corosyncd is running"):
         handshake.connect(str(tmp_path / "nobody"), 100, 1.0)
 
 

@@ -125,7 +125,7 @@ def test_opening_refuses_files_that_are_no_ring(tmp_path: Path) -> None:
 def test_a_ring_is_opened_only_from_plain_files_of_the_right_user_and_of_a_sensible_size(tmp_path: Path) -> None:
     prefix = str(tmp_path / "r")
     RingBuffer.create(prefix, 100, os.getuid(), os.getgid()).close()
-    with pytest.raises(NotOwned, match="no regular file of user"):
+    with pytest.raises(NotOwned, match="not a regular file owned by user"):
         RingBuffer.open(prefix, os.getuid() + 1)
     data, precious = Path(prefix + "-data"), tmp_path / "precious"
     data.rename(precious)
@@ -134,7 +134,7 @@ def test_a_ring_is_opened_only_from_plain_files_of_the_right_user_and_of_a_sensi
         RingBuffer.open(prefix, os.getuid())
     data.unlink()
     os.mkfifo(data)
-    with pytest.raises(NotOwned, match="no regular file"):
+    with pytest.raises(NotOwned, match="not a regular file"):
         RingBuffer.open(prefix, os.getuid())
     data.unlink()
     data.touch()

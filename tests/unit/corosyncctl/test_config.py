@@ -233,15 +233,15 @@ def test_what_cannot_be_carried_over_is_told(tmp_path: Path) -> None:
     assert converted.text == "totem {\n  crypto_cipher: none\n}\n"
     assert [note.removeprefix(f"{tmp_path}/") for note in converted.notes] == [
         "a.yaml: comments are not carried over",
-        "a.yaml:2:23: totem.cluster_name: corosync.conf cannot hold a value with '{'; it is left out",
-        "a.yaml:2:35: totem.key: corosync.conf cannot hold a value with blanks at its beginning or end; it is left out",
+        "a.yaml:2:23: totem.cluster_name: corosync.conf cannot hold a value with '{'; it is omitted",
+        "a.yaml:2:35: totem.key: corosync.conf cannot hold a value with leading or trailing whitespace; it is omitted",
     ]
     (tmp_path / "a.conf").write_text("totem {\n  secauth: yes\n}\n")
     converted = convert(str(tmp_path / "a.conf"))
     assert converted.text == "totem:\n  crypto_cipher: none\n"
     assert [note.removeprefix(f"{tmp_path}/") for note in converted.notes] == [
-        "a.conf:1:1: totem.crypto_cipher: the ring is not encrypted, and YAML has to say so: 'none' is added",
-        'a.conf:2:12: totem.secauth: "yes" has no effect and is left out',
+        "a.conf:1:1: totem.crypto_cipher: the ring is not encrypted, which YAML must state explicitly: added 'none'",
+        'a.conf:2:12: totem.secauth: "yes" has no effect and is omitted',
     ]
 
 
@@ -273,9 +273,9 @@ def test_nothing_is_overwritten_without_being_told(tmp_path: Path, capsys: pytes
 @pytest.mark.parametrize(
     ("nodes", "fault"),
     [
-        (("a=10.0.0.1", "a=10.0.0.2"), "a is given to two nodes"),
-        (("a=10.0.0.1", "b=10.0.0.1"), "10.0.0.1 is given to two nodes"),
-        (("a=10.0.0.1,10.1.0.1", "b=10.0.0.2"), "b has another number of addresses than a"),
+        (("a=10.0.0.1", "a=10.0.0.2"), "a is used by two nodes"),
+        (("a=10.0.0.1", "b=10.0.0.1"), "10.0.0.1 is used by two nodes"),
+        (("a=10.0.0.1,10.1.0.1", "b=10.0.0.2"), "b has a different number of addresses from a"),
         (("a=10.0.0.1", "b=x y"), "'x y' is neither an address nor a name"),
     ],
 )

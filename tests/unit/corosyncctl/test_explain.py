@@ -36,13 +36,13 @@ def test_a_cause_with_its_confidence_evidence_and_next_step() -> None:
     records[1].append(line(9.1, "A new membership (1.d) was formed. Members left: 3"))
     text = in_words(Case(1, NAMES, None, records), [why_left(records, 1, 3)])
     assert text == (
-        "node3 left at 2026-03-01 10:00:09: it was stopped in order.\n"
+        "node3 left at 2026-03-01 10:00:09: it was shut down cleanly.\n"
         "This is likely, not certain: there is no record of node2 and node3 here; add --ssh, or --record node3=FILE.\n"
         "\n"
         "node1  03-01 10:00:09.0  left         3 was shut down by sysadmin\n"
         "node1  03-01 10:00:09.1  ring 1.d     Members left: 3\n"
         "\n"
-        "Next: when it is to come back, start it there: systemctl start corosync."
+        "Next: to bring it back, run on that node: systemctl start corosync."
     )
     asked = in_words(Case(1, NAMES, None, records, asked=True), [why_left(records, 1, 3)])
     assert "no record of node2 and node3 here; add --record node3=FILE." in asked
@@ -90,7 +90,7 @@ def test_a_record_without_a_departure_says_so() -> None:
     found = why_left(records, 1, 3)
     assert found == Explanation(3, Cause.UNKNOWN, Confidence.UNKNOWN)
     assert in_words(Case(1, NAMES, None, records), [found]).startswith(
-        "node3: no record tells of a departure since the record begins"
+        "node3: no departure is recorded since the start of the record"
     )
 
 
@@ -163,8 +163,11 @@ def test_a_node_that_crashed_and_runs_again_is_the_one_that_left_last() -> None:
 @pytest.mark.parametrize(
     ("texts", "expected"),
     [
-        (["link 1 to node 3 (node3) (10.1.0.3) is down: no answer for 1.8 s"], ["node2 does not reach node3 on link 1 since "]),
-        (["link: host: 3 link: 1 is down"], ["node2 does not reach node3 on link 1 since "]),
+        (
+            ["link 1 to node 3 (node3) (10.1.0.3) is down: no response for 1.8 s"],
+            ["node2 has been unable to reach node3 on link 1 since "],
+        ),
+        (["link: host: 3 link: 1 is down"], ["node2 has been unable to reach node3 on link 1 since "]),
         (["link: host: 3 link: 1 is down", "rx: host: 3 link: 1 is up"], []),
     ],
 )

@@ -33,7 +33,7 @@ def test_what_others_have_made_stays(tmp_path: Path, capsys: pytest.CaptureFixtu
     for remove in ([], ["--remove"]):
         assert main(["install", "--root", str(tmp_path), "--yes", *remove]) == 0
     assert theirs.read_text() == "#!/bin/sh\n"
-    assert f"keep    {theirs}  (somebody else made it)" in capsys.readouterr().out
+    assert f"keep    {theirs}  (not installed by corosyncctl)" in capsys.readouterr().out
 
 
 def test_nothing_is_done_without_a_yes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -28,7 +28,7 @@ def test_every_setting_is_described_and_nothing_else() -> None:
 def test_the_page_says_what_a_setting_does_and_what_is_allowed() -> None:
     page = configuration_page()
     assert ".SH TOTEM\n" in page
-    assert "3000. A whole number of milliseconds." in page
+    assert "3000. An integer number of milliseconds." in page
 
 
 def test_the_page_of_the_daemon_has_every_exit_status() -> None:

@@ -24,7 +24,7 @@ def test_a_device_is_written_to_as_the_kernel_s_watchdog_interface_says(tmp_path
         device = WatchdogDevice(str(fifo))
         device.keep_alive()
         assert os.read(reader, 10) == b"\0", "anything but the magic character restarts the timeout"
-        assert device.set_timeout(10) is None, "this one does not answer"
+        assert device.set_timeout(10) is None, "this one is not responding"
         device.disarm()
         assert os.read(reader, 10) == b"V"
         assert os.read(reader, 10) == b"", "closed"

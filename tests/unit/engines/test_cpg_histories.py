@@ -126,7 +126,7 @@ class History:
                     self.follow(place, event)
                 elif isinstance(event, Deliver):
                     assert place in self.believed, "a message before the own join"
-                    assert (event.nodeid, event.pid) in self.believed[place], "a message of a process that is no member"
+                    assert (event.nodeid, event.pid) in self.believed[place], "a message of a process that is not a member"
                     self.heard.setdefault(place, []).append(event.data)
 
     def follow(self, place: Place, event: ConfigurationChange) -> None:

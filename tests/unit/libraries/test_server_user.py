@@ -69,7 +69,7 @@ def test_every_library_names_a_server_of_another_user_and_sends_it_nothing(
     name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with listening(tmp_path / name.partition(",")[0], monkeypatch) as server:
-        with pytest.raises(SecurityError, match=rf"process {os.getpid()} of user \d+ listens in the daemon's place"):
+        with pytest.raises(SecurityError, match=rf"process {os.getpid()} of user \d+ is listening on the daemon's socket"):
             LIBRARIES[name](socket_directory=os.path.relpath(tmp_path))
         connection, _ = server.accept()
         with connection:
@@ -100,5 +100,5 @@ def test_the_environment_names_a_user_too_but_not_to_a_set_user_id_program(monke
 def test_a_server_of_another_user_cannot_hand_over_files_that_are_not_its_own() -> None:
     with running_server() as server:
         client = server.raw_client()
-        with pytest.raises(SecurityError, match="no regular file of user"):
+        with pytest.raises(SecurityError, match="not a regular file owned by user"):
             Channel(SERVICE, client.socket, client.accepted._replace(server_uid=os.getuid() + 1))

@@ -165,6 +165,6 @@ def test_no_byte_comes_in_between_stored_data(ends: Ends) -> None:
 def test_after_a_call_that_a_handler_broke_off_no_answer_can_be_trusted(ends: Ends) -> None:
     with pytest.raises(LibraryError):
         InTheMiddle(ends, raises=True).run(Message(Command.START))
-    with pytest.raises(LibraryError, match="broke off"):
+    with pytest.raises(LibraryError, match="interrupted"):
         ends[0].tell(Message(Command.STOP))
     ends[0].tell(Message(Command.HEARTBEAT))

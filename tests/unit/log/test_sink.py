@@ -242,8 +242,8 @@ def test_a_bad_value_leaves_the_default_and_is_named() -> None:
     settings, complaints = from_keys([*keys(debug="maybe", to_stderr="no"), ("logging.timestamp", uint32(1))])
     assert settings == Settings(to_stderr=False)
     assert complaints == [
-        "logging.debug is ignored: 'maybe' is not one of its values",
-        "logging.timestamp is ignored: '1' is not one of its values",
+        "logging.debug is ignored: 'maybe' is not a valid value",
+        "logging.timestamp is ignored: '1' is not a valid value",
     ]
 
 
