@@ -34,6 +34,8 @@ from corosyncd.icmap.config_map import ConfigMap
 from corosyncd.knet.config import KnetConfig, LinkConfig
 from corosyncd.knet.crypto import Crypto
 from corosyncd.knet.knet import ETHERNET_MTU
+from corosyncd.log.api import make_logger
+from corosyncd.log.event import LogEvent
 from corosyncd.totem.config import MAXIMUM_NETMTU, derive
 from corosyncd.totem.ring import Ring
 from corosyncd.transport.exit_notice import ExitNotice, Route
@@ -205,9 +207,12 @@ def _transport(name: str, number: int, port: int) -> Any:
     return KnetTransport(config, crypto, {0: MEMBERS[number]}, {0: port}, time.monotonic)
 
 
-def _log(subsystem: str, level: str, text: str) -> None:
-    if level not in ("debug", "info", "notice"):
-        print(f"{subsystem} {level}: {text}", file=sys.stderr)
+def _print_warning(event: LogEvent) -> None:
+    if event.level not in ("debug", "info", "notice"):
+        print(f"{event.subsystem} {event.level}: {event.text}", file=sys.stderr)
+
+
+_log = make_logger(_print_warning)
 
 
 async def _measure(ring: WholeRing, loads: list[str], rounds: int) -> None:

@@ -29,11 +29,12 @@ _MOVES = (
     (
         "corosyncd.daemon",
         "corosyncd.daemon.runtime",
-        "knet_keys log_relay network_monitor node reload statistics_keys transports",
+        "knet_keys network_monitor node reload statistics_keys transports",
     ),
     ("corosyncd.daemon", "corosyncd.daemon.startup", "background boot command options preflight start_steps"),
     ("corosyncd.daemon", "corosyncd.daemon.system", "engine_options event_loop notify pid_lock priority process start_error"),
     ("corosyncd.daemon", "corosyncd.executive", "key_change"),
+    ("corosyncd.daemon", "corosyncd.log", "log_relay"),
     ("corosyncd.keyspace", "corosyncd.icmap", "changes values"),
     ("corosyncsim", "corosyncsim.injection", "defects faults injector link_defects link_faults mutations node_lists odd_nodes"),
     ("corosyncsim", "corosyncsim.model", "bare kernel knet load node payload ring_user socket_buffer"),

@@ -32,6 +32,8 @@ KEY: Final = "encryption key"
 """Name of the ``Change`` for a key file that is not in force."""
 SECRET: Final = "totem.key"
 """Corosync has the key in its map, where the file has it."""
+DETECTION_TIME: Final = "a lost host is found"
+"""Name of a ``Change``, which scripts match in the JSON output."""
 _NODE: Final = "nodelist.node."
 
 
@@ -41,6 +43,11 @@ class Change(NamedTuple):
     name: str
     before: str
     after: str
+
+    @property
+    def label(self) -> str:
+        """The name to display."""
+        return "failure detection" if self.name == DETECTION_TIME else self.name
 
     def __str__(self) -> str:
         """Nodes that come and go have a line for themselves."""
@@ -77,11 +84,11 @@ class DryRun(NamedTuple):
             "Needs a restart of every node": self.after_restart,
             "Consequences": self.consequences,
         }
-        width = max((len(change.name) for changes in titles.values() for change in changes), default=0)
+        width = max((len(change.label) for changes in titles.values() for change in changes), default=0)
         lines = []
         for title, changes in titles.items():
             if changes:
-                lines += [title, *(f"  {change.name:{width}}  {change}" for change in changes)]
+                lines += [title, *(f"  {change.label:{width}}  {change}" for change in changes)]
         lines += [f"Warning: {warning}" for warning in self.warnings]
         return "\n".join([*lines, "Nothing was changed." if lines else "A reload would change nothing on this node."])
 
@@ -218,7 +225,7 @@ def _timeouts(current: Mapping[str, Value], loaded: Outcome) -> Iterator[Change]
     now = sum(integer_of(current.get(f"runtime.config.totem.{name}"), 0) for name in ("token", "consensus"))
     then = published["token"] + published["consensus"]
     if now != then:
-        yield Change("a lost host is found", f"{now / 1000:.1f} s", f"{then / 1000:.1f} s")
+        yield Change(DETECTION_TIME, f"{now / 1000:.1f} s", f"{then / 1000:.1f} s")
 
 
 def _votes(after: Mapping[str, Value], loaded: Outcome, members: Collection[int]) -> Iterator[Change]:

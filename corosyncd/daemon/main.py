@@ -27,12 +27,14 @@ def main(arguments: list[str] | None = None) -> int:
             return announce_exit(DEFAULT_PID_FILE)
     from corosyncd.daemon.system import process
     from corosyncd.extras import needs
+    from corosyncd.log.preload import preload_structlog
 
     signal.pthread_sigmask(signal.SIG_BLOCK, set(process.SIGNALS) - set(process.STOP_SIGNALS))
     signal.signal(signal.SIGINT, signal.SIG_DFL)
     # Modules are no garbage, and the collector would take a tenth of the start. Later the node and the engines see to it.
     gc.disable()
     with needs("daemon"):
+        preload_structlog()
         from corosyncd.daemon.startup import command
 
     return command.run(words)

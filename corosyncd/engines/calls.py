@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable, Sequence
+from collections.abc import Hashable, Sequence
 from typing import Final
 
 from corosyncd.engines.admission import RequestAdmission
@@ -15,6 +15,7 @@ from corosyncd.icmap.config_map import ConfigMap
 from corosyncd.link import messages
 from corosyncd.link.frame_writer import FrameWriter
 from corosyncd.log.api import make_logger
+from corosyncd.log.event import Emit
 from corosyncd.totem.events import NO_RING, RingId
 
 _NORMAL: Final = MulticastClass.NORMAL
@@ -33,9 +34,9 @@ class Calls:
         machine: Machine,
         writer: FrameWriter,
         clients: Clients,
-        log: Callable[[str, str], None],
+        log: Emit,
     ) -> None:
-        """``log`` takes an upstream priority word and one line."""
+        """``log`` takes the engine's log events."""
         self.node_id = node_id
         self.machine = machine
         self.in_sync = True
@@ -55,7 +56,7 @@ class Calls:
         self.send = writer.send
         self._service_id = description.service_id
         self._writer = writer
-        self.logger = make_logger(lambda event: log(event.level, event.text), burst=LOG_BURST)
+        self.logger = make_logger(log, burst=LOG_BURST)
         self._tokens: dict[int, Hashable] = {}
         self._next_token = 1
         self._notify = clients.notify

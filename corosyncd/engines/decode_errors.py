@@ -7,8 +7,9 @@ from __future__ import annotations
 
 import struct
 from collections import Counter
-from collections.abc import Callable
 from typing import Final
+
+from corosyncd.log.api import Logger
 
 _DETAIL_LENGTH: Final = 120
 """Characters of what the log says about a message."""
@@ -17,8 +18,7 @@ _DETAIL_LENGTH: Final = 120
 class DecodeErrors:
     """``counts`` is by reason: ``unknown_function``, ``short_N`` and ``malformed_N`` for function N."""
 
-    def __init__(self, engine: str, log: Callable[[str, str], None]) -> None:
-        """``log`` takes an upstream priority word and one line."""
+    def __init__(self, engine: str, log: Logger) -> None:
         self.counts: Counter[str] = Counter()
         self._prefix = f"stats.services.{engine}.undecodable"
         self._log = log
@@ -43,5 +43,6 @@ class DecodeErrors:
     def _count(self, reason: str, source: int, detail: str) -> None:
         self.counts[reason] += 1
         if self.counts[reason] == 1:
-            what = f"A message of node {source} makes no sense and was dropped ({detail[:_DETAIL_LENGTH]})"
-            self._log("warning", f"{what}; {self._prefix}.{reason} counts all")
+            self._log.warning(
+                "message_undecodable", node=source, reason=detail[:_DETAIL_LENGTH], counter=f"{self._prefix}.{reason}"
+            )

@@ -7,7 +7,6 @@ boundary between executive and engine".
 from __future__ import annotations
 
 import struct
-import traceback
 from collections.abc import Callable
 from math import inf
 from typing import Final
@@ -25,7 +24,7 @@ from corosyncd.icmap.values import Value, uint8, uint64
 from corosyncd.link import messages
 from corosyncd.link.frame_writer import FrameWriter
 from corosyncd.link.frames import Frame
-from corosyncd.log.rate_limit import RateLimit
+from corosyncd.log.event import Emit
 from corosyncd.totem.events import RingId
 
 EVENTS_AT_ONCE: Final = 8192
@@ -55,22 +54,20 @@ class EngineHost:
         saved_state: bytes | None,
         writer: FrameWriter,
         clients: Clients,
-        log: Callable[[str, str], None],
+        log: Emit,
         machine: Machine | None = None,
     ) -> None:
-        """``log`` takes an upstream priority word and one line; without a ``machine`` readings and devices fail."""
+        """``log`` takes the engine's log events; without a ``machine`` readings and devices fail."""
         self.description = engine.description
-        self.decode_errors = DecodeErrors(engine.description.name, log)
         self.write: Callable[[], None] = lambda: None
         """Writes events and frames before the turn ends; the driver sets it."""
         self.calls = Calls(self.description, node_id, machine or Machine(), writer, clients, log)
-        self.log = self.calls.log
-        self._log = log
+        self.logger = self.calls.logger
+        self.decode_errors = DecodeErrors(engine.description.name, self.logger)
         self._admission = self.calls.admission
         self._send = writer.send
         self._writer = writer
         self._clients = clients
-        self._complaints = RateLimit(burst=3, interval=60.0)
         self._started = self._stopped = False
         self._flow = 0
         self._quorum_lease = inf
@@ -149,16 +146,17 @@ class EngineHost:
             except MessageError:
                 self._clients.respond(client, status_response(0, Status.INVALID_PARAM))
             except Exception:
-                if self._complaints.admit(f"{client.uid} failed", self.calls.time) is not None:
-                    self._log("error", f"request {request} of process {client.pid} failed:\n{traceback.format_exc()}")
+                log = self.logger.throttled(self.calls.time, client.uid)
+                log.error("request_failed", request=request, client_pid=client.pid, exc_info=True)
                 self._clients.disconnect(client, f"request {request} failed")
             self._apply_flow()
         elif verdict is Admission.WAIT:
             return False
         elif verdict is Admission.DROP:
             self._clients.count_refusal(client, Status.INVALID_PARAM)
-            text = f"request {request} of process {client.pid} is too long ({len(message)} bytes): dropped"
-            self.complain("warning", client.uid, "dropped", text)
+            self.logger.throttled(self.calls.time, client.uid).warning(
+                "request_too_long", request=request, client_pid=client.pid, size=len(message)
+            )
         else:
             status = Status.TRY_AGAIN if verdict is Admission.TRY_AGAIN else Status.INVALID_PARAM
             self._clients.count_refusal(client, status)
@@ -168,12 +166,6 @@ class EngineHost:
     def withholds(self, request: int, now: float) -> bool:
         """Whether a request must wait because its reply would report a quorum that may be stale."""
         return now >= self._quorum_lease and self._engine.reports_quorum(request)
-
-    def complain(self, level: str, uid: int, what: str, message: str) -> None:
-        """Log what a user's clients can bring about at will: a few lines of a user and a kind, then how many were left out."""
-        left_out = self._complaints.admit(f"{uid} {what}", self.calls.time)
-        if left_out is not None:
-            self.log(level, f"{message} ({left_out} such lines before it were left out)" if left_out else message)
 
     def _apply_flow(self) -> None:
         if self._admission.flow != self._flow:

@@ -48,7 +48,12 @@ def poll_period(host: Host, prefix: str, default: int) -> int:
         return default
     number = leading_number(value)
     if number is None or not PERIOD_MINIMUM_MS <= number <= PERIOD_MAXIMUM_MS:
-        allowed = f"it must be {PERIOD_MINIMUM_MS} to {PERIOD_MAXIMUM_MS} (milliseconds)"
-        host.log("warning", f"resource {prefix.split('.')[2]}: poll_period {value.python()!r} is not used: {allowed}")
+        host.logger.warning(
+            "resource_period_invalid",
+            resource=prefix.split(".")[2],
+            value=value.python(),
+            minimum=PERIOD_MINIMUM_MS,
+            maximum=PERIOD_MAXIMUM_MS,
+        )
         return default
     return int(number)

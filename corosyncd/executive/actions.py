@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from corosyncd.icmap.values import Value
+from corosyncd.log.event import LogEvent
 
 
 class SpawnEngine(NamedTuple):
@@ -76,14 +77,6 @@ class StoreExpectedVotes(NamedTuple):
     expected_votes: int
 
 
-class Log(NamedTuple):
-    """One line for the log: subsystem and upstream priority word."""
-
-    subsystem: str
-    level: str
-    text: str
-
-
 Action = (
     SpawnEngine
     | KillEngine
@@ -95,5 +88,5 @@ Action = (
     | ReopenLogs
     | SettingsChanged
     | StoreExpectedVotes
-    | Log
+    | LogEvent
 )

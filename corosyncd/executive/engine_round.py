@@ -19,7 +19,7 @@ class EngineRound:
         self._state = state
         self._router = router
         self.sync = Sync(self)
-        self.overdue = OverdueRound(self.sync, token_timeout)
+        self.overdue = OverdueRound(self.sync, token_timeout, state.logger)
         self.has_served = False
         """Whether a round was ever completed: since then clients connect."""
         self.reform = False
@@ -125,9 +125,9 @@ class EngineRound:
             engine.send(SyncComplete())
         self._router.release(state.now)
         self.has_served = True
-        state.log("MAIN", "notice", "Completed service synchronization, ready to provide service.")
+        state.logger.notice("sync_completed", ring=str(state.ring_id))
         self.overdue.complete()
         if self.reform:
             self.reform = False
-            state.log("SERV", "notice", "An engine died in the middle of a synchronisation: forming the ring once more")
+            state.logger.notice("sync_interrupted")
             state.ring.force_gather(state.now)

@@ -119,7 +119,7 @@ class Executive:
                 self.sync.deliver(source, body)
             except ValueError as error:
                 self.router.dropped["malformed_sync"] += 1
-                self.state.log("SYNC", "warning", f"dropped a malformed message of node {source}: {error}")
+                self.state.logger.warning("sync_message_malformed", node=source, reason=str(error))
         self.router.flush(now)
         self.flow_control.throttle()
 
@@ -285,11 +285,11 @@ class Executive:
             case messages.RequestShutdown(reason):
                 self.supervision.shutdown(f"{engine.name}: {reason}", 0)
             case messages.Fatal(status, reason):
-                state.log(engine.name.upper(), "crit", reason)
+                state.logger.crit("engine_fatal", subsystem=engine.name.upper(), engine=engine.name, status=status, reason=reason)
                 state.act(Exit(status, reason))
             case messages.Refused(reason):
                 line = refusal_text(engine.load_name, reason)
-                state.log("SERV", "error", line)
+                state.logger.error("engine_load_failed", engine=engine.name, reason=line)
                 state.act(Exit(EXIT_SERVICE_REFUSED, line))
             case messages.Stopped():
                 self.supervision.stopped(engine)
@@ -305,7 +305,7 @@ class Executive:
     def _ready(self, engine: EngineState) -> None:
         self.keys.publish(published_keys.of_loaded(engine))
         engine.phase = Phase.RUNNING
-        self.state.log("SERV", "notice", f"Service engine loaded: {engine.title} [{engine.service_id}]")
+        self.state.logger.notice("engine_loaded", engine=engine.name, title=engine.title, service=engine.service_id)
         self.flow_control.grant(engine)
         self.supervision.ready(engine)
         if not self._ring_started and all(other.running for other in self.engines.values()):

@@ -24,7 +24,7 @@ from corosyncd.engines import wire
 from corosyncd.engines.cfg.wire import CryptoPhase, Function
 from corosyncd.knet.crypto import Encryption
 from corosyncd.knet.knet import Knet
-from corosyncd.log.levels import Logger
+from corosyncd.log.api import Logger
 from corosyncd.totem.events import Group, RingId
 from corosyncd.totem.ring import Ring
 
@@ -129,7 +129,7 @@ class KeyChange:
         self._knet.drop_keys()
         self._marks = {self._knet.key: own.mark}
         self.on_complete()
-        self._log("KNET", "notice", "the ring's packets are sealed with the new key and settings of encryption")
+        self._log.notice("key_changed")
 
     def _without(self, mark: bytes) -> list[int]:
         """The members that may be unable to open what that key seals.
@@ -152,9 +152,4 @@ class KeyChange:
             self._announce(self._announced)
         elif self._knet.key < max(self._marks) and (late := self._without(self._announced.mark)) != self._late:
             self._late = late
-            nodes = ", ".join(f"node {member}" for member in late)
-            text = (
-                f"the ring stays with its old key until all members have read the new one, which {nodes} did not: compare the "
-                "key files and settings of encryption, and run corosync-cfgtool -R again"
-            )
-            self._log("KNET", "warning", text)
+            self._log.warning("key_change_waiting", nodes=late)

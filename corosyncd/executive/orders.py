@@ -69,8 +69,4 @@ class Orders:
             else:
                 doubtful.add(source)
         if doubtful:
-            text = (
-                f"Orders in the name of node {', '.join(map(str, sorted(doubtful)))} are dropped: the ring has changed before it "
-                "could confirm them. corosyncd sends such an order again; on an upstream node repeat the command."
-            )
-            state.log("SERV", "warning", text)
+            state.logger.warning("orders_dropped", nodes=sorted(doubtful))

@@ -67,8 +67,8 @@ class Reloads:
         """Make the map what the new file says."""
         changes = plan(dict(self._keys.space.items()), dict(wanted))
         for name in changes.after_restart:
-            self._state.log("CFG", "notice", f"Modified entry '{name}' in corosync.yaml cannot be changed at run-time")
-        self._state.log("CFG", "notice", f"Configuration was reloaded: {changes.summary()}")
+            self._state.logger.notice("setting_needs_restart", key=name)
+        self._state.logger.notice("config_reloaded", changes=changes.summary())
         self._keys.publish(runtime_keys.reload_progress(True, True))
         self._keys.remove([*changes.removed, runtime_keys.RELOAD_ERROR])
         self._keys.publish([*changes.changed, (runtime_keys.RELOAD_SUMMARY, text(changes.summary()))])

@@ -5,9 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Protocol
 
-from corosyncd.executive.actions import Action, Log
+from corosyncd.executive.actions import Action
 from corosyncd.executive.engine_state import EngineState
-from corosyncd.log.text import one_line
 from corosyncd.totem.events import NO_RING, Group, Queue, RingId
 
 
@@ -54,7 +53,7 @@ class ExecutiveState:
         self.engines = {engine.name: engine for engine in engines}
         self.now = 0.0
         self.actions: list[Action] = []
-        self.logger = make_logger(lambda event: self.act(Log(*event[:3])))
+        self.logger = make_logger(self.act)
 
     def running(self) -> list[EngineState]:
         """The engines that take part."""
@@ -71,7 +70,3 @@ class ExecutiveState:
     def act(self, action: Action) -> None:
         """Queue one action for the driver."""
         self.actions.append(action)
-
-    def log(self, subsystem: str, level: str, message: str) -> None:
-        """One line for the log."""
-        self.actions.append(Log(subsystem, level, one_line(message)))

@@ -94,7 +94,7 @@ class Supervision:
             engine.send(Deliver(batch))
         if engine.outstanding:
             engine.waiting_since = state.now
-        state.log("SERV", "notice", f"Engine {engine.name} is back after death {engine.deaths_in_all} of this node's life")
+        state.logger.notice("engine_restarted", engine=engine.name, restarts=engine.deaths_in_all)
         if engine.synchronised:
             # After the next round its former clients are in no group: what they sent would be dropped everywhere.
             state.ring.withdraw(engine.service_id)
@@ -118,7 +118,7 @@ class Supervision:
         if engine.phase in (Phase.ABSENT, Phase.STOPPED, Phase.DISABLED):
             return
         was_stopping = engine.phase is Phase.STOPPING
-        state.log("SERV", "error", f"Engine {engine.name} has died: {reason}")
+        state.logger.error("engine_died", engine=engine.name, reason=reason)
         engine.phase = Phase.ABSENT
         state.ring.withdraw(SYNC_TAG + engine.service_id)
         if self._round.sync.in_process and engine.sync_data_sent:
@@ -162,7 +162,7 @@ class Supervision:
         engine.reset_link()
         engine.phase = Phase.DISABLED
         engine.ready_by = engine.saved_state = None
-        state.log("SERV", "crit", f"Engine {engine.name} is disabled until the daemon is restarted: {reason}")
+        state.logger.crit("engine_disabled", engine=engine.name, reason=reason)
         self._keys.publish([(f"runtime.engines.{engine.name}.disabled", text(reason))])
         state.act(DisableEngine(engine.name))
         # An open round may be waiting for the engine, and its peers must resynchronise without it.
@@ -221,10 +221,7 @@ class Supervision:
         judged = CHECK_PERIOD if self._away else CHECK_PERIOD + late
         for engine in state.engines.values():
             self._check_engine(engine, now, judged)
-        warning, reform = self._round.overdue.check(now)
-        if warning:
-            state.log("SYNC", "warning", warning)
-        if reform:
+        if self._round.overdue.check(now):
             state.ring.force_gather(now)
 
     def _extend_deadlines(self, late: float, now: float) -> None:
@@ -273,7 +270,7 @@ class Supervision:
         if self._stopping is not None:
             return
         state = self._state
-        state.log("SERV", "notice" if status == 0 else "error", f"Unloading all Corosync service engines: {reason}")
+        state.logger.log("notice" if status == 0 else "error", "engines_unloading", status=status, reason=reason)
         self._exit = Exit(status, reason)
         # Stopping wd disarms the watchdog. After a failure it exits with the executive instead, and the host is reset.
         engines = [engine for engine in state.running() if status == 0 or engine.name != WATCHDOG_ENGINE]
@@ -283,7 +280,7 @@ class Supervision:
     def stopped(self, engine: EngineState) -> None:
         """An engine has handed over its final messages, or died meanwhile."""
         engine.phase = Phase.STOPPED
-        self._state.log("SERV", "notice", f"Service engine unloaded: {engine.title}")
+        self._state.logger.notice("engine_unloaded", engine=engine.name, title=engine.title)
         if self._stopping is not None and engine in self._stopping:
             first = self._stopping[0] is engine
             self._stopping.remove(engine)

@@ -21,6 +21,7 @@ from enum import Enum, auto
 from typing import Final, Protocol
 
 from corosyncd.executive import sync_wire
+from corosyncd.log.api import Logger
 from corosyncd.totem.events import NO_RING, RingId
 
 REFORM_FACTOR: Final = 10
@@ -213,7 +214,8 @@ class Sync:
 class OverdueRound:
     """Detects a round that waits for silent members: a forged frame took a message's place, or an engine hangs there."""
 
-    def __init__(self, sync: Sync, token_timeout: float) -> None:
+    def __init__(self, sync: Sync, token_timeout: float, log: Logger) -> None:
+        self._log = log
         self._sync = sync
         self._token_timeout = token_timeout
         self._patience = REFORM_FACTOR * token_timeout
@@ -234,25 +236,21 @@ class OverdueRound:
         """Extend the deadline by a pause of this process."""
         self._since += seconds
 
-    def check(self, now: float) -> tuple[str, bool]:
-        """Return a warning for the log, nearly always empty, and whether to form the ring anew."""
+    def check(self, now: float) -> bool:
+        """Log a warning if the round is overdue, and return whether to re-form the ring."""
         sync = self._sync
         waits = (sync.ring_id, sync.service, sync.owing())
         if waits != self._waits or not waits[2]:
             self._waits, self._since, self._told = waits, now, False
-            return "", False
+            return False
         seconds = now - self._since
         reform = seconds >= self._patience
         if not reform and (self._told or seconds < self._token_timeout):
-            return "", False
+            return False
         self._told = True
         what = "the list of services" if waits[1] is None else f"the barrier of service {waits[1]}"
-        text = (
-            f"Synchronisation has waited for {seconds:.1f} s for {what} from node {', '.join(map(str, waits[2]))}; until it "
-            "ends, programs are not served. Look for an engine that hangs or is busy in the log of that node."
-        )
+        self._log.warning("sync_overdue", nodes=waits[2], step=what, seconds=seconds, reforming=reform)
         if reform:
             self._patience *= 2
             self._since = now
-            text += " The ring is formed anew."
-        return text, reform
+        return reform

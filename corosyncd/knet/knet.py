@@ -32,6 +32,8 @@ from corosyncd.knet.packets import (
     read_data,
 )
 from corosyncd.knet.path_mtu import PRECISE, PathMtu
+from corosyncd.log.api import make_logger
+from corosyncd.log.event import LogEvent
 from corosyncd.named_tuples import maker
 
 TICK: Final = 0.2
@@ -75,14 +77,6 @@ class Datagrams(NamedTuple):
 _datagrams: Final = maker(Datagrams)
 
 
-class Notice(NamedTuple):
-    """Something for the log. Warnings are limited by their ``subject``: one line a minute."""
-
-    level: str
-    subject: str
-    text: str
-
-
 class Knet:
     """Links to all other nodes, and the messages on them."""
 
@@ -90,7 +84,8 @@ class Knet:
         """Links come up once their hosts have answered three pings. Without ``crypto`` packets are in clear."""
         self.datagrams: list[Datagrams] = []
         """What is to be sent; the driver empties it."""
-        self.notices: list[Notice] = []
+        self.notices: list[LogEvent] = []
+        self._logger = make_logger(self._log)
         self.refused_hosts: list[int] = []
         """Hosts whose port is closed on every link, once for each refusal."""
         self.hosts: dict[int, Host] = {}
@@ -243,17 +238,17 @@ class Knet:
         frames: list[tuple[bytes, int]] = []
         opened = [packet for packet in self._open(datagrams, now) if packet is not None]
         if len(opened) < len(datagrams):
-            self._unreadable(None, address)
+            self._unreadable(None, address, now)
         # The fragments of a message come behind one another: what they have in common is looked at once.
         for packets in _by_message(opened):
             head = packets[0]
             if len(head) < _SMALLEST_PACKET or head[0] != VERSION:
-                self._unreadable(head, address)
+                self._unreadable(head, address, now)
                 continue
             kind, node_id = read_common(head)
             host = self.hosts.get(node_id)
             if host is None:
-                self._foreign(node_id, address)
+                self._foreign(node_id, address, now)
             elif kind == _DATA:
                 frame = self._data(host, packets, address, now)
                 if frame is not None:
@@ -297,7 +292,7 @@ class Knet:
         """Fragments of one message, or a whole one; returns the message that they complete."""
         link = host.by_address.get(address)
         if link is None or any(len(packet) <= PAYLOAD_AT for packet in packets):
-            self._foreign(host.node_id, address)
+            self._foreign(host.node_id, address, now)
             return None
         link.count("rx_data", packets)
         sequence, compression, count, channel = read_data(packets[0])
@@ -329,7 +324,7 @@ class Knet:
     def _control(self, host: Host, kind: int, packet: bytes, address: str, now: float) -> None:
         link = host.links.get(packet[6] % LINKS)
         if link is None or (self.config.block_unlisted and link.address != address):
-            self._foreign(host.node_id, address)
+            self._foreign(host.node_id, address, now)
         elif kind == PacketType.PING and len(packet) == PING.size:
             *_, sequence, timed = PING.unpack(packet)
             link.count("rx_ping", [packet])
@@ -417,7 +412,7 @@ class Knet:
         link.path.restart(self._overhead, now)
         host.choose_carriers(self.config.mode)
         self._measure()
-        self.notices.append(Notice("info", "", f"link {link.number} to {self._name(host.node_id)} ({link.address}) is up"))
+        self._logger.info("link_up", node=link.host, name=self._name(link), link=link.number, address=link.address)
 
     def _down(self, host: Host, link: Link, now: float) -> None:
         silence = now - link.seen_at
@@ -425,10 +420,16 @@ class Knet:
         host.choose_carriers(self.config.mode)
         self._measure()
         refusal = "its port is closed" if link.port_closed else "the network reports it unreachable"
-        cause = refusal if link.refused_at < inf else f"no answer for {silence:.1f} s"
-        left = "its other links carry on" if host.carriers else "the node is out of reach: check it, its network, and firewalls"
-        name = self._name(host.node_id)
-        self.notices.append(Notice("warning", "", f"link {link.number} to {name} ({link.address}) is down: {cause}; {left}"))
+        cause = refusal if link.refused_at < inf else f"no response for {silence:.1f} s"
+        self._logger.warning(
+            "link_down",
+            node=link.host,
+            name=self._name(link),
+            link=link.number,
+            address=link.address,
+            reason=cause,
+            reachable=bool(host.carriers),
+        )
 
     def _measure(self) -> None:
         """One fragment size goes to all hosts: the largest that every connected link carries. Also see when a probe is due."""
@@ -438,32 +439,32 @@ class Knet:
 
     # What an operator should know
 
-    def _name(self, node_id: int) -> str:
-        name = self.config.names.get(node_id)
-        return f"node {node_id} ({name})" if name else f"node {node_id}"
+    def _log(self, event: LogEvent) -> None:
+        self.notices.append(event)
+
+    def _name(self, link: Link) -> str:
+        return self.config.names.get(link.host, "")
 
     def _tell_mtu(self, link: Link) -> None:
-        text = f"link {link.number} to {self._name(link.host)} ({link.address}) carries IP packets of up to {link.path.mtu} bytes"
         narrow = link.path.mtu < ETHERNET_MTU - 2 * PRECISE  # The search and the cipher's blocks round down.
-        advice = (
-            "; larger ones are lost on the way. Where the network should carry 1500, check the MTU of every switch and tunnel"
-        )
-        self.notices.append(Notice("notice" if narrow else "info", "", text + advice * narrow))
+        name, mtu = self._name(link), link.path.mtu
+        if narrow:
+            self._logger.notice("link_mtu_low", node=link.host, name=name, link=link.number, address=link.address, mtu=mtu)
+        else:
+            self._logger.info("link_mtu", node=link.host, name=name, link=link.number, address=link.address, mtu=mtu)
 
-    def _unreadable(self, packet: bytes | None, address: str) -> None:
+    def _unreadable(self, packet: bytes | None, address: str, now: float) -> None:
         link = next((link for link in self._links if link.address == address), None)
         if link is None or link.connected:
             return  # Strangers are counted by the transport; a link that works is having its key changed.
-        what = "has another key, cipher or hash, or does not encrypt" if packet is None else "encrypts, and this node does not"
-        text = (
-            f"packets from {self._name(link.host)} ({address}) cannot be read: it {what}. Compare crypto_cipher, "
-            "crypto_hash and the key file of both nodes"
+        self._logger.throttled(now, address).warning(
+            "crypto_mismatch",
+            node=link.host,
+            name=self._name(link),
+            link=link.number,
+            address=address,
+            local_encryption=packet is None,
         )
-        self.notices.append(Notice("warning", f"unreadable {address}", text))
 
-    def _foreign(self, node_id: int, address: str) -> None:
-        text = (
-            f"packets from {address} name node {node_id}, which the node list does not have at that address: "
-            "compare the node lists of both nodes"
-        )
-        self.notices.append(Notice("warning", f"foreign {address}", text))
+    def _foreign(self, node_id: int, address: str, now: float) -> None:
+        self._logger.throttled(now, address).warning("sender_mismatch", node=node_id, address=address)

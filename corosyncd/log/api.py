@@ -42,10 +42,6 @@ class Logger(BoundLoggerBase):
         """Pass on an event that another logger has already processed."""
         getattr(self._logger, event.level)(event)
 
-    def __call__(self, subsystem: str, level: str, text: str) -> None:
-        """Log free text."""
-        self.forward(LogEvent(subsystem, level, text))
-
     def alert(self, event: str, /, **fields: object) -> None:
         """Log a condition that needs immediate action."""
         self._proxy_to_logger("alert", event, **fields)

@@ -5,7 +5,6 @@ Source: docs/protocol/configuration.md §18.1, syslog(3).
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from enum import IntEnum
 from typing import Final
 
@@ -32,9 +31,6 @@ _FACILITY_NAMES = ("kern", "user", "mail", "daemon", "auth", "syslog", "lpr", "n
 FACILITIES: Final[dict[str, int]] = {name: number for number, name in enumerate(_FACILITY_NAMES)} | {
     f"local{number}": 16 + number for number in range(8)
 }
-
-Logger = Callable[[str, str, str], None]
-"""Takes a line: its subsystem, the word of its priority, its text."""
 
 
 def syslog_level(priority: int) -> int:

@@ -22,6 +22,7 @@ _WRAPPERS: Final = frozenset(
         "corosyncd.log.processors",
         "corosyncd.engines.calls",
         "corosyncd.engines.loadable_host",
+        "corosyncd.engines.testing",
     }
 )
 

@@ -73,10 +73,6 @@ class Channel:
         """Return whether any target takes this level from this subsystem."""
         return BY_WORD[level] <= self._thresholds.get(subsystem, self._base)
 
-    def write(self, subsystem: str, level: str, text: str) -> None:
-        """Log free text."""
-        self.logger.log(level, "", subsystem=subsystem, message=text)
-
     def _emit(self, event: LogEvent) -> None:
         if not self.enabled(event.subsystem, event.level):
             return  # Forwarded from the ring or an engine, which do not know the settings.

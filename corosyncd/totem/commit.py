@@ -137,13 +137,7 @@ def install(state: RingState, recovery: Recovery, now: float) -> None:
 
 
 def _announce(state: RingState, joined: tuple[int, ...], left: tuple[int, ...]) -> None:
-    text = f"A new membership ({state.ring_id}) was formed. Members"
-    if joined:
-        text += f" joined: {' '.join(map(str, joined))}"
-    if left:
-        text += f" left: {' '.join(map(str, left))}"
-    state.effects.notice("notice", text)
+    state.effects.logger.notice("membership_formed", ring=str(state.ring_id), joined=joined, left=left)
     unannounced = [node for node in left if node not in state.membership.left_on_purpose]
     if unannounced:
-        failed = " ".join(map(str, unannounced))
-        state.effects.notice("notice", f"Failed to receive the leave message. failed: {failed}")
+        state.effects.logger.notice("leave_not_received", nodes=unannounced)

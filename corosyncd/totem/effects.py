@@ -12,7 +12,7 @@ from typing import Final
 from corosyncd.log.api import make_logger
 from corosyncd.log.event import LogEvent
 from corosyncd.named_tuples import maker
-from corosyncd.totem.events import Configuration, Deliver, Group, Multicast, Notice, Output, StoreRingSequence, Unicast, Withheld
+from corosyncd.totem.events import Configuration, Deliver, Group, Multicast, Output, StoreRingSequence, Unicast, Withheld
 
 _multicast: Final = maker(Multicast)
 _unicast: Final = maker(Unicast)
@@ -67,12 +67,8 @@ class EffectQueue:
         """The ring sequence number to keep before any later frame."""
         self._outputs.append(StoreRingSequence(sequence))
 
-    def notice(self, level: str, text: str) -> None:
-        """One sentence for the log."""
-        self._outputs.append(Notice("TOTEM", level, text))
-
     def _log(self, event: LogEvent) -> None:
-        self._outputs.append(Notice(*event))
+        self._outputs.append(event)
 
     @property
     def has_output(self) -> bool:

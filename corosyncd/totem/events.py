@@ -92,8 +92,4 @@ class StoreRingSequence(NamedTuple):
     sequence: int
 
 
-class Notice(LogEvent):
-    """An event for the log."""
-
-
-Output = Multicast | Withheld | Unicast | Deliver | Configuration | StoreRingSequence | Notice
+Output = Multicast | Withheld | Unicast | Deliver | Configuration | StoreRingSequence | LogEvent

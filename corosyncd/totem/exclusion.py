@@ -33,7 +33,7 @@ def _ignores(state: RingState, node: int, now: float) -> bool:
         return False
     if state.memb_state is State.OPERATIONAL:
         for free in pairs.release(_round(state), now):
-            state.effects.notice("notice", f"Node {free} is no longer left out: the node that does not reach it is gone.")
+            state.effects.logger.notice("node_readmitted", node=free)
     return node in pairs.ignored(now)
 
 
@@ -54,7 +54,7 @@ def observe(state: RingState, join: MembJoin, now: float) -> bool:
         state.statistics.drop(Reason.IGNORED_NODE)
         return False
     for tried in pairs.named(asked_for - {sender}, now):
-        state.effects.notice("notice", f"Node {tried} is no longer left out: node {sender} asks for it.")
+        state.effects.logger.notice("node_readmitted", node=tried, requested_by=sender)
     return True
 
 
@@ -86,21 +86,11 @@ def report_silent(state: RingState, silent: Sequence[int], now: float) -> None:
     # Of the pairs with those that only others hear, this node is an end.
     _report(state, pairs.suspected(state.node_id, suspicions.never_heard(outsiders), _window(state), now))
     for record in pairs.unanswered(suspicions.unanswered(outsiders), LONGEST_BACKOFF, now):
-        state.effects.notice(
-            "warning",
-            f"Node {record.excluded} is heard but does not answer: it does not hear this node ({state.node_id}), or leaves it "
-            f"out because a third node does not. It is ignored for {record.backoff:.0f} s, then tried again. Look at the log of "
-            f"node {record.excluded}, and check that datagrams from here reach it.",
+        state.effects.logger.warning(
+            "node_not_responding", node=record.excluded, local_node=state.node_id, seconds=record.backoff
         )
 
 
 def _report(state: RingState, broken: Mapping[NodePair, PairRecord]) -> None:
     for (low, high), record in broken.items():
-        if record.excluded:
-            text = (
-                f"Nodes {low} and {high} do not reach each other, although this node hears both. Node {record.excluded} is left "
-                f"out of the ring for {record.backoff:.0f} s, then tried again."
-            )
-        else:
-            text = f"Nodes {low} and {high} do not reach each other, although others hear both: the ring keeps breaking up."
-        state.effects.notice("warning", f"{text} Check the network between them: firewall rules, VLANs, switch ports, routes.")
+        state.effects.logger.warning("pair_unreachable", node=low, peer=high, excluded=record.excluded, seconds=record.backoff)

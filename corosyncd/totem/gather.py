@@ -49,7 +49,7 @@ def enter_gather(state: RingState, reason: GatherReason, now: float) -> None:
     state.memb_state = State.GATHER
     schedule_join(state, now)
     state.statistics.gather_entered += 1
-    state.effects.notice("debug", f"entering GATHER state from {reason.value} ({reason.name.lower()})")
+    state.effects.logger.debug("gather_entered", code=reason.value, reason=reason.name.lower())
 
 
 def schedule_join(state: RingState, now: float) -> None:
@@ -269,10 +269,7 @@ def lose_token(state: RingState, now: float) -> None:
         statistics.operational_token_lost += 1
         state.diagnostics.token_lost(state.membership.members)
         token, consensus = state.config.published["token"], state.config.published["consensus"]
-        state.effects.notice(
-            "notice",
-            f"A processor failed, forming new configuration: token timed out ({token}ms), waiting {consensus}ms for consensus.",
-        )
+        state.effects.logger.notice("token_lost", token_ms=token, consensus_ms=consensus)
         enter_gather(state, GatherReason.TOKEN_LOST_OPERATIONAL, now)
     elif state.memb_state is State.GATHER:
         statistics.gather_token_lost += 1

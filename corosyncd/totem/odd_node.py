@@ -71,9 +71,13 @@ def _keep_apart(state: RingState, join: MembJoin, lacking: set[int], now: float)
         # A ring that works is not given up: the lists may be about to change on all nodes.
         timers.apart = min(timers.apart, now + LONGEST_TRIAL)
         if lacking - {join.system_from}:
-            state.diagnostics.warn(f"node list of {nodes.source}", _other_is_odd(state, join.system_from, lacking), now)
+            state.effects.logger.throttled(now, nodes.source).warning(
+                "peer_node_list_differs", node=join.system_from, difference=_places(state, lacking)
+            )
         return
-    state.diagnostics.warn("odd node", _this_is_odd(state, join.system_from, lacking), now, "error")
+    state.effects.logger.throttled(now).error(
+        "local_node_list_differs", node=state.node_id, peer=join.system_from, difference=_places(state, lacking)
+    )
     if state.node_id in join.proc and state.node_id not in join.failed:
         _refuse(state, join.system_from)
     if not state.effects.muted:
@@ -118,33 +122,12 @@ def try_again(state: RingState) -> bool:
 def report_sender(state: RingState, sender: int, now: float) -> None:
     """Warn of a sender that is not where the node list says, or not in it."""
     nodes = state.node_list
+    log = state.effects.logger.throttled(now, nodes.source)
     if nodes.source:
-        text = (
-            f"The host at {nodes.addresses[nodes.source]} says that it is node {sender}, but in the node list of this node "
-            f"({state.node_id}) it is node {nodes.source}. No ring is formed with it. Compare the nodeid in the configuration "
-            "files of both hosts, then correct the wrong one and restart its node."
-        )
+        address = nodes.addresses[nodes.source]
+        log.warning("node_id_mismatch", node=nodes.source, address=address, claimed=sender, local_node=state.node_id)
     else:
-        text = (
-            f"Node {sender} wants to join, but the node list of this node ({state.node_id}) lacks it. It is ignored. If it "
-            "belongs to the cluster, add it to the node list on all nodes, and reload."
-        )
-    state.diagnostics.warn(f"sender at {nodes.source}", text, now)
-
-
-def _other_is_odd(state: RingState, other: int, lacking: set[int]) -> str:
-    return (
-        f"Node {other} wants a ring with {_places(state, lacking)}. No ring is formed with node {other} until the node lists "
-        "agree: compare them on all nodes, and reload."
-    )
-
-
-def _this_is_odd(state: RingState, other: int, lacking: set[int]) -> str:
-    difference = f"Node {other} wants a ring with {_places(state, lacking)}. " if lacking else ""
-    return (
-        f"Node {state.node_id} (this one) has another node list than most nodes, and stays alone. {difference}Compare the "
-        "nodelist in the configuration files of all nodes, correct it here, and reload."
-    )
+        log.warning("node_unlisted", node=sender, local_node=state.node_id)
 
 
 def _places(state: RingState, lacking: set[int]) -> str:
@@ -155,7 +138,7 @@ def _places(state: RingState, lacking: set[int]) -> str:
     for node in sorted(lacking):
         if node in hosts:
             host = hosts[node]
-            found.append(f"node {node} at {nodes.addresses[host]}, which is the address of node {host} in the node list here")
+            found.append(f"node {node} at {nodes.addresses[host]}, which is the address of node {host} in the local node list")
         else:
-            found.append(f"node {node}, which the node list here lacks")
+            found.append(f"node {node}, which is not in the local node list")
     return "; ".join(found)

@@ -259,7 +259,7 @@ def warn_of_token(state: RingState, now: float) -> None:
     """Log that the token is late."""
     config = state.config
     silence = now - (state.timers.warning - config.token_warning)
-    state.effects.notice("notice", f"Token has not been received in {int(silence * 1000)} ms ")
+    state.effects.logger.notice("token_late", silence_ms=int(silence * 1000))
     state.timers.warning = STOPPED
 
 
@@ -315,7 +315,7 @@ def _diagnose_losses(state: RingState, queue: SortQueue, now: float) -> None:
     state.diagnostics.check(queue, state.config.token, now)
     if missing and now - state.retransmits_listed_at >= RETRANSMIT_NOTICE_INTERVAL:
         state.retransmits_listed_at = now
-        state.effects.notice("debug", f"Retransmit List: {''.join(f'{request.seq:x} ' for request in missing)}")
+        state.effects.logger.debug("retransmit_list", frames="".join(f"{request.seq:x} " for request in missing))
 
 
 def cancel_hold(state: RingState) -> None:

@@ -10,6 +10,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
 
+from corosyncd.log.api import Logger
 from corosyncd.totem import commit, gather, odd_node, operational
 from corosyncd.totem.config import TotemConfig
 from corosyncd.totem.connectivity import PairStatus
@@ -206,7 +207,9 @@ class Ring:
         state.drop_joins = True
         state.contact.paused()
         state.statistics.pauses += 1
-        state.diagnostics.warn("pause", _pause_text(gap, state.config.token), now)
+        state.effects.logger.throttled(now).warning(
+            "process_paused", pause_ms=int(gap * 1000), token_ms=int(state.config.token * 1000)
+        )
         drain()
         self.handle_timer(now)
 
@@ -306,9 +309,10 @@ class Ring:
         if not self._state.token_delay and self._state.timers.forward != STOPPED:
             self._state.timers.forward = 0.0  # due at once
 
-    def warn(self, subject: str, text: str, now: float) -> None:
-        """A warning of the driver's, limited with the ring's own: one line a subject and minute."""
-        self._state.diagnostics.warn(subject, text, now)
+    @property
+    def logger(self) -> Logger:
+        """Logs through the ring's outputs."""
+        return self._state.effects.logger
 
     # What can be seen
 
@@ -413,14 +417,6 @@ class Ring:
             handler(state, frame, swapped, now)
         except MalformedFrame as fault:
             state.statistics.drop(fault.reason)
-
-
-def _pause_text(gap: float, token: float) -> str:
-    return (
-        f"Process pause detected for {int(gap * 1000)} ms, flushing membership messages: this node was not scheduled for more "
-        f"than a fifth of the token timeout ({int(token * 1000)} ms), beyond which the others go on without it. Give it the "
-        "processor (system.sched_rr: yes, a host with less load, no suspended virtual machine), or raise totem.token."
-    )
 
 
 def _expire(state: RingState, now: float) -> None:

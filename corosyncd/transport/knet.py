@@ -16,7 +16,8 @@ from typing import Final
 
 from corosyncd.knet.config import KnetConfig
 from corosyncd.knet.crypto import Crypto
-from corosyncd.knet.knet import LINKS, Datagrams, Knet, Notice
+from corosyncd.knet.knet import LINKS, Datagrams, Knet
+from corosyncd.log.event import LogEvent
 from corosyncd.transport.datagrams import (
     IP_RECVERR,
     IPV6_RECVERR,
@@ -196,7 +197,7 @@ class KnetTransport:
         self.counters.clear()
         self.knet.clear()
 
-    def notices(self) -> list[Notice]:
+    def notices(self) -> list[LogEvent]:
         """What happened to links since the last call."""
         notices, self.knet.notices = self.knet.notices, []
         return notices

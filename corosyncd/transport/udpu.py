@@ -13,8 +13,9 @@ import select
 import socket
 from collections import Counter
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
+from corosyncd.log.event import LogEvent
 from corosyncd.transport.datagrams import (
     ETHERNET_SEGMENT,
     ETHERNET_SEGMENT_IPV6,
@@ -38,9 +39,6 @@ from corosyncd.transport.datagrams import (
     without_scope,
 )
 from corosyncd.transport.exit_notice import Route
-
-if TYPE_CHECKING:
-    from corosyncd.knet.knet import Notice
 
 SOCKET_BUFFER: Final = 2_179_072
 """Bytes asked for in both directions, as upstream does (16 frames of its largest size)."""
@@ -174,7 +172,7 @@ class UdpuTransport:
         """Begin to count at zero."""
         self.counters.clear()
 
-    def notices(self) -> list[Notice]:
+    def notices(self) -> list[LogEvent]:
         return []
 
     def refusals(self) -> list[tuple[int, int]]:

@@ -103,6 +103,6 @@ def listing_at_start(cluster: Cluster, host: int) -> Listing:
 
 
 def _named(mistake: Mistake, notes: list[str]) -> bool:
-    address = f"The host at 10.0.0.{mistake.host} says that it is node {mistake.node_id}, but"
-    odd = f"Node {mistake.node_id} (this one) has another node list than most nodes"
+    address = f"The host at 10.0.0.{mistake.host} identifies as node {mistake.node_id}, but"
+    odd = f"Node {mistake.node_id} (this node) has a different node list from most nodes"
     return any(address in note or odd in note for note in notes)

@@ -15,8 +15,9 @@ from typing import Final
 
 from corosyncd.knet.config import KnetConfig, LinkConfig, LinkMode
 from corosyncd.knet.crypto import Crypto, Encryption
-from corosyncd.knet.knet import Knet, Notice
+from corosyncd.knet.knet import Knet
 from corosyncd.knet.packets import UDP_HEADER
+from corosyncd.log.event import LogEvent
 from corosyncsim.network import FRAME_TYPE_OFFSET, Network
 
 LINKS_LIMIT: Final = 8
@@ -163,7 +164,7 @@ class KnetLinks:
             (number, node) for node, host in self.knet.hosts.items() for number, link in host.links.items() if link.connected
         )
 
-    def notices(self) -> list[Notice]:
+    def notices(self) -> list[LogEvent]:
         """What there is to log."""
         notices, self.knet.notices = self.knet.notices, []
         return notices

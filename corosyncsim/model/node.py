@@ -12,11 +12,11 @@ from functools import partial
 from math import inf
 
 from corosyncd.executive.driver import Driver
+from corosyncd.log.event import LogEvent
 from corosyncd.totem.events import (
     Configuration,
     ConfigurationKind,
     Multicast,
-    Notice,
     Output,
     RingId,
     StoreRingSequence,
@@ -443,7 +443,7 @@ class SimulatedNode:
             case StoreRingSequence(sequence=sequence):
                 self.stored_sequence = sequence
                 self._recorder.note(self.process, f"stores ring sequence {sequence:x}")
-            case Notice(level=level, text=text):
+            case LogEvent(level=level, text=text):
                 self._recorder.note(self.process, f"{level}: {text}")
 
     def prepare_exit_notice(self, frame: bytes) -> None:

@@ -16,6 +16,7 @@ from corosyncd.engines.host import EngineHost
 from corosyncd.link.codec import TO_ENGINE, TO_EXECUTIVE
 from corosyncd.link.frame_writer import FrameWriter
 from corosyncd.link.frames import Frame, decode
+from corosyncd.log.event import LogEvent
 from corosyncsim.model.kernel import Kernel
 from corosyncsim.services.connections import Connections, Peer
 
@@ -114,8 +115,8 @@ class EngineProcess:
         serving = self.alive and self.connections.accepting and self._kernel.now >= self.stalled_until
         return serving and self.host._engine.reports_quorum(request) and not self.host.withholds(request, now)
 
-    def _log(self, level: str, text: str) -> None:
-        self._executive.note(self.name, f"{level}: {text}")
+    def _log(self, event: LogEvent) -> None:
+        self._executive.note(self.name, f"{event.level}: {event.text}")
 
     def _turn(self) -> None:
         if not self.alive or self._kernel.now < self.stalled_until:

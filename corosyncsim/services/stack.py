@@ -18,7 +18,6 @@ from corosyncd.engines.votequorum.engine import VoteQuorumEngine
 from corosyncd.executive.actions import (
     Exit,
     KillEngine,
-    Log,
     Ready,
     ReloadConfiguration,
     ReopenLogs,
@@ -37,6 +36,7 @@ from corosyncd.link.codec import TO_ENGINE, TO_EXECUTIVE
 from corosyncd.link.frame_writer import FrameWriter
 from corosyncd.link.frames import decode
 from corosyncd.link.messages import KeysChanged, QuorumChanged, Stop, ToEngine
+from corosyncd.log.event import LogEvent
 from corosyncd.totem.events import NO_RING, Configuration, ConfigurationKind, Group, Queue, RingId
 from corosyncd.totem.packing import GROUP_HEADERS
 from corosyncd.totem.ring import Ring
@@ -327,7 +327,7 @@ class Stack:
     def _carry_out(self, action: object) -> None:
         services = self.services
         match action:
-            case Log(subsystem=subsystem, level=level, text=text):
+            case LogEvent(subsystem=subsystem, level=level, text=text):
                 if services.trace.wanted:
                     services.trace.write(str(self.process), f"{subsystem} {level}: {text}")
             case SpawnEngine(name=name):

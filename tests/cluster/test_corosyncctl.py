@@ -108,13 +108,13 @@ def test_the_doctor_compares_the_file_with_the_daemon(cluster: Lab) -> None:
 
 FOURTH_NODE = """\
 Takes effect immediately
-  totem.token           unset → 1000
-  nodelist              + node4 (id 4, 127.0.0.4)
+  totem.token        unset → 1000
+  nodelist           + node4 (id 4, 127.0.0.4)
 Needs a restart of every node
-  totem.netmtu          unset → 1400
+  totem.netmtu       unset → 1400
 Consequences
-  a lost host is found  8.0 s → 5.1 s
-  votes needed          2 → 3
+  failure detection  8.0 s → 5.1 s
+  votes needed       2 → 3
 Nothing was changed.
 """
 

@@ -150,7 +150,7 @@ def test_engines_that_share_a_process_die_and_come_back_together(cluster: Lab) -
     struck = cluster[1]
     os.kill(struck.pid_of("pload, mon, wd"), signal.SIGKILL)
     for engine in ("pload", "mon", "wd"):
-        struck.wait_logged(f"Engine {engine} is back after death 1 of this node's life")
+        struck.wait_logged(f"Engine {engine} is back (restart 1 since")
 
 
 @pytest.mark.extensive
@@ -224,7 +224,7 @@ def test_an_engine_that_stands_still_is_killed_by_the_progress_rule_and_replaced
         mcast(sender, b"work for everybody")
         with pytest.raises(LibraryError):
             list(target.events(DEADLINE))
-        struck.wait_logged("Engine cpg is ended: made no progress")
+        struck.wait_logged("Killing engine cpg: made no progress")
         served(struck, "cpg")
         assert struck.pid_of("cpg") != first
         assert [event.data for event in wait_group(sender, {2})] == [b"work for everybody"]

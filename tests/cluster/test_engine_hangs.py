@@ -33,7 +33,7 @@ def cluster() -> Iterator[Lab]:
 
 def wait_replaced(node: Node, engine: str, deaths: int = 1) -> None:
     """Until the engine was ended for its silence, and a restarted engine is there."""
-    node.wait_logged(f"Engine {engine} is ended: made no progress", deaths)
+    node.wait_logged(f"Killing engine {engine}: made no progress", deaths)
     node.wait_logged(f"Engine {engine} is back", deaths)
 
 

@@ -20,7 +20,7 @@ def test_the_log_and_the_stores_are_replaced_and_the_node_goes_on() -> None:
                 first = node.pid_of(title)
                 os.kill(first, signal.SIGKILL)
                 wait_until(lambda title=title, first=first: node.pid_of(title) != first, f"another {title}", node.log)
-                node.wait_logged(f"The helper process '{title}' was killed and has been started again")
+                node.wait_logged(f"The helper process '{title}' was killed and has been restarted")
             assert quorum.getquorate()
 
 

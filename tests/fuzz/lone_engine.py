@@ -27,6 +27,7 @@ from corosyncd.icmap.config_map import ConfigMap
 from corosyncd.icmap.values import text, uint32, uint64
 from corosyncd.link import messages
 from corosyncd.link.frames import Frame
+from corosyncd.log.event import LogEvent
 from corosyncd.totem.events import RingId
 from tests.support.fake_machine import FakeMachine
 
@@ -182,9 +183,9 @@ class LoneEngine(Clients):
             raise InvalidParameter(f"the file has {len(self.file)} bytes, and not {size}")
         return _File(self.file, size)
 
-    def _log(self, level: str, line: str) -> None:
-        if "Traceback" in line:
-            self.failures.append(line)
+    def _log(self, event: LogEvent) -> None:
+        if "Traceback" in event.text:
+            self.failures.append(event.text)
 
 
 class _File:

@@ -110,7 +110,7 @@ def test_a_client_that_never_takes_its_responses_is_disconnected(server: ServerP
     for _ in range(5):
         client.send(request(ECHO, bytes(4000)))
         server.statistics()
-    server.expect("gone", reason="it does not take its responses")
+    server.expect("gone", reason="it is not reading its responses")
     client.close()
 
 

@@ -125,5 +125,5 @@ def test_who_was_away_for_longer_comes_back_and_suspects_nobody_and_a_firewall_e
         first, middle, last = (lab[number] for number in ALL)
         last.faults.block(1, reject=True)
         first.faults.block(3, reject=True)
-        wait_until(lambda: "do not reach each other" in middle.log(400), "the broken pair's name", explain=middle.log)
+        wait_until(lambda: "cannot reach each other" in middle.log(400), "the broken pair's name", explain=middle.log)
         assert [statistic(node, "totem.early_suspicions") for node in lab] == [0, 0, 0]

@@ -76,7 +76,7 @@ def test_a_stopped_supervisor_and_a_failed_reading_are_noticed(kind: str, node: 
     assert keys["state"][1] == "failed"
     assert 0 < int(keys["current"][1]) <= 100
     if kind == "corosyncd":
-        node.wait_logged("The watchdog gets no sign of life any more")
+        node.wait_logged("Watchdog keepalives have stopped")
         _read(dog)
     assert node.stop() == 0
     if kind == "corosyncd":

@@ -14,7 +14,7 @@ pytestmark = [pytest.mark.interop, pytest.mark.timeout(300)]
 TOTEM = {"token": 1000, "token_coefficient": 0}
 STATISTICS = ("corosync-cmapctl", "-m", "stats", "-q")
 PAIR = "stats.totem.broken_pair.1-3"
-NAMED = "Nodes 1 and 3 do not reach each other"
+NAMED = "Nodes 1 and 3 cannot reach each other"
 UNDISTURBED = 8
 """Seconds of the first back-off in which nothing happens: without the rule a ring of these timeouts breaks up every 1.2 s."""
 

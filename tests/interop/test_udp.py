@@ -97,7 +97,7 @@ def test_a_switch_that_passes_no_multicasts_is_named_with_the_address_and_what_t
             execute("ip", "-n", network.switch, "link", "set", cable, "type", "bridge_slave", "mcast_flood", "off")
             node.start()
         for node in lab:
-            node.wait_logged("All nodes must get what is sent to 239.192.2.214")
+            node.wait_logged("All nodes must receive traffic sent to 239.192.2.214")
             node.wait_members({node.number})
 
 

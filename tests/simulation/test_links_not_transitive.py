@@ -45,9 +45,9 @@ def test_one_ring_stands_and_the_pair_is_named(graph: str, cut_at: float) -> Non
     report, _ = execute(plan(graph, cut_at), lines.append, frames=False)
     assert report.violations == ()
     _, pairs, target = GRAPHS[graph]
-    named = [line for line in lines if "do not reach each other, although this node hears both" in line]
+    named = [line for line in lines if "cannot reach each other, although this node hears both" in line]
     low, high = sorted(pairs[0])
-    assert any(f"Nodes {low} and {high} " in line and f"Node {target} is left out" in line for line in named)
+    assert any(f"Nodes {low} and {high} " in line and f"Node {target} is excluded" in line for line in named)
     assert report.one_configuration_after is not None
 
 
@@ -67,5 +67,5 @@ def test_two_nodes_far_apart_on_the_ring_stay_in_it_by_the_help_of_the_others() 
     lines: list[str] = []
     report, history = execute(made, lines.append, frames=False)
     assert report.violations == ()
-    assert not [line for line in lines if "is left out of the ring" in line]
+    assert not [line for line in lines if "is excluded from the ring" in line]
     assert {epochs[-1].members for epochs in history.epochs.values()} == {(1, 2, 3, 4, 5)}

@@ -14,7 +14,6 @@ from coroipc import messages
 from coroipc.caller import BlockingCaller
 from coroipc.server.listener import listen
 from corosyncd.daemon.children.fork_server import ForkServer, NewEngine, Report
-from corosyncd.daemon.runtime.log_relay import log_channel, read_lines
 from corosyncd.daemon.system.engine_options import EngineOptions
 from corosyncd.engines.engine import Client, Description, Engine, MulticastClass
 from corosyncd.link.link import LinkEnd
@@ -31,6 +30,7 @@ from corosyncd.link.messages import (
     SyncComplete,
     ToEngine,
 )
+from corosyncd.log.log_relay import log_channel, read_events
 from corosyncd.totem.events import RingId
 
 TOY = f"{__name__}:ToyEngine"
@@ -194,7 +194,7 @@ class Executive:
         return BlockingCaller("toy", instance=self.instance, timeout=LIMIT_SECONDS)
 
     def lines(self) -> list[tuple[str, str]]:
-        return read_lines(self.log) or []
+        return [(event.level, event.text) for event in read_events(self.log, "TOY") or []]
 
     def wait_for_end(self) -> list[tuple[str, str]]:
         """Until the engine's process has closed its doorbell; its log lines."""

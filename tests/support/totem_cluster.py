@@ -9,6 +9,7 @@ from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 
+from corosyncd.log.event import LogEvent
 from corosyncd.totem.config import TotemConfig, derive
 from corosyncd.totem.events import (
     Configuration,
@@ -16,7 +17,6 @@ from corosyncd.totem.events import (
     Deliver,
     Group,
     Multicast,
-    Notice,
     Queue,
     RingId,
     StoreRingSequence,
@@ -51,7 +51,7 @@ class Node:
     """Configurations and (originator, body) of the engines' messages, in the order in which they came out."""
     sent: list[tuple[float, int | None, bytes]] = field(default_factory=list)
     """(time, receiver or None, frame) of everything sent."""
-    notices: list[Notice] = field(default_factory=list)
+    notices: list[LogEvent] = field(default_factory=list)
     barriers: set[int] = field(default_factory=set)
     ring_id: RingId | None = None
     listed: dict[int, int] = field(default_factory=dict)
@@ -103,7 +103,7 @@ class Node:
                         self._synchronize(output)
                 case StoreRingSequence(sequence):
                     self.stored = sequence
-                case Notice():
+                case LogEvent():
                     self.notices.append(output)
 
     def _synchronize(self, configuration: Configuration) -> None:

@@ -17,7 +17,6 @@ from typing import Any, Final
 from coroipc.server.listener import close_listener
 from corosyncd.daemon.children.engine_specs import EngineSpec
 from corosyncd.daemon.children.fork_server import Exited, ForkServer, NewEngine, PriorityRefused, Spawned, SpawnFailed
-from corosyncd.daemon.runtime.log_relay import log_channel, read_lines
 from corosyncd.daemon.system import process
 from corosyncd.daemon.system.engine_options import EngineOptions
 from corosyncd.link.frame_writer import BacklogFull
@@ -25,7 +24,8 @@ from corosyncd.link.frames import Frame
 from corosyncd.link.link import RING_BYTES, LinkEnd
 from corosyncd.link.loop import PEER_ENDED, LinkLoop
 from corosyncd.link.messages import Refuse, ToEngine
-from corosyncd.log.levels import Logger
+from corosyncd.log.api import Logger
+from corosyncd.log.log_relay import log_channel, read_events
 from corosyncd.totem.events import RingId
 
 _BY_FOREIGN_MEMORY: Final = frozenset({signal.SIGBUS, signal.SIGABRT})
@@ -183,7 +183,7 @@ class EngineLinks:
                 writer.ring_id = ring_id
                 writer.send(message)
         except (BacklogFull, ValueError) as error:
-            self._log("SERV", "error", f"Engine {name} cannot be told what it must know: {error}")
+            self._log.error("engine_send_failed", engine=name, reason=str(error))
             self.kill(name)
         self._touched.append(child)
 
@@ -216,18 +216,18 @@ class EngineLinks:
             self._drop(name)
 
     def _on_log(self, name: str, child: _Child) -> None:
-        lines = read_lines(child.log)
-        if lines is None:
+        events = read_events(child.log, self._specs[name].subsystem)
+        if events is None:
             self._loop.remove_reader(child.log.fileno())
             child.log.close()
             return
-        for level, text in lines:
-            self._log(self._specs[name].subsystem, level, text)
+        for event in events:
+            self._log.forward(event)
 
     def _on_reports(self) -> None:
         for report in self._fork_server.read_reports():
             if isinstance(report, PriorityRefused):
-                self._log("MAIN", "warning", f"Engines run at ordinary priority: {report.reason}")
+                self._log.warning("engine_realtime_denied", reason=report.reason)
                 continue
             child = self._children.get(report.name)
             if child is None:
@@ -278,7 +278,7 @@ class EngineLinks:
     def _on_link_broken(self, name: str, child: _Child, reason: str) -> None:
         child.link_gone = True
         if reason != PEER_ENDED:
-            self._log("SERV", "error", f"Engine {name} has broken the protocol of its link: {reason}")
+            self._log.error("engine_protocol_error", engine=name, reason=reason)
         self.kill(name)
         self._settle(name, child)
 

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import Final
 
 from corosyncd.daemon.children.fork_server import ForkServer, ServerGone
-from corosyncd.log.levels import Logger
+from corosyncd.log.api import Logger
 
 SEND_BUFFER: Final = 1 << 20
 """Bytes that may wait for a helper (the kernel's limit may be lower)."""
@@ -74,7 +74,7 @@ class HelperProcess:
             self.socket = successor
             loop.add_reader(successor.fileno(), ended)
             restarted()
-            log("MAIN", "warning", f"The helper process '{self._title}' was killed and has been started again")
+            log.warning("helper_restarted", helper=self._title)
 
         loop.add_reader(self.socket.fileno(), ended)
 

@@ -20,7 +20,7 @@ from pathlib import Path
 from corosyncd.daemon.children.fork_server import ForkServer
 from corosyncd.daemon.children.helper_process import HelperProcess
 from corosyncd.daemon.system.start_error import StartError
-from corosyncd.log.levels import Logger
+from corosyncd.log.api import Logger
 from corosyncd.totem.wire import MAXIMUM_RING_SEQUENCE
 
 _LARGEST_NUMBER = 8

@@ -17,7 +17,6 @@ from typing import Any, Final
 from corosyncd.daemon.children.fork_server import EXIT_ENGINE_FAILED
 from corosyncd.daemon.engine_process.ipc_clients import IpcClients
 from corosyncd.daemon.engine_process.machine import LocalMachine
-from corosyncd.daemon.runtime.log_relay import LogWriter
 from corosyncd.daemon.system.engine_options import EngineOptions
 from corosyncd.daemon.system.event_loop import new_event_loop
 from corosyncd.daemon.system.process import ignore_stop_signals
@@ -27,6 +26,8 @@ from corosyncd.engines.host import EngineHost
 from corosyncd.link.frames import Frame
 from corosyncd.link.link import LinkEnd
 from corosyncd.link.loop import LinkLoop
+from corosyncd.log.api import make_logger
+from corosyncd.log.log_relay import LogWriter
 
 _clock: Final = time.monotonic
 
@@ -141,7 +142,7 @@ class EngineDriver:
         """
         error = context.get("exception")
         text = "".join(traceback.format_exception(error)) if error is not None else context.get("message", "")
-        self._log.write("crit", f"the engine has failed and ends:\n{text}")
+        self.host.logger.crit("engine_crashed", exception=text)
         self.status = EXIT_ENGINE_FAILED
         loop.stop()
 
@@ -159,12 +160,12 @@ def run_engines(engines: Sequence[tuple[EngineOptions, Sequence[socket.socket]]]
             try:
                 drivers.append(EngineDriver(loop, options, doorbell, log, *listener))
             except NoEngine as error:
-                LogWriter(log).write("crit", str(error))
+                make_logger(LogWriter(log).write).crit("engine_not_found", engine=options.engine, reason=str(error))
                 return EXIT_ENGINE_FAILED
             except Exception:
                 if _has_ended(doorbell):
                     return 0  # The executive has given up the start, and taken the link's names away.
-                LogWriter(log).write("crit", f"the engine {options.engine} cannot start:\n{traceback.format_exc()}")
+                make_logger(LogWriter(log).write).crit("engine_start_failed", engine=options.engine, exc_info=True)
                 return EXIT_ENGINE_FAILED
         loop.run_forever()
         for driver in drivers:

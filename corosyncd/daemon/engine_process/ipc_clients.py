@@ -25,7 +25,7 @@ from corosyncd.engines.clients import Clients
 from corosyncd.engines.engine import Buffer, Client, Description
 from corosyncd.engines.host import EngineHost
 from corosyncd.icmap.values import Value, counter32, int32, text, uint64
-from corosyncd.log.rate_limit import RateLimit
+from corosyncd.log.api import Logger
 
 _STATISTIC_TYPES: Final = {"queueing": int32, "queued": counter32, "sent": counter32, "flow_control": counter32}
 """Types of the counters in the stats map (docs/protocol/services.md §6.3); all others are u64."""
@@ -93,7 +93,6 @@ class IpcClients(Clients):
         self._connected: dict[int, _ConnectedClient] = {}
         self._with_events: list[_ConnectedClient] = []
         self._resume_due = False
-        self._refusals = RateLimit(burst=1, interval=60.0)
         # Unique among all processes that this engine will have: identifiers travel on the ring.
         self._identifier_base = os.getpid() << 32
         self._closed_before = 0
@@ -118,7 +117,7 @@ class IpcClients(Clients):
             return -errno.EAGAIN
         if self._admits(uid, gid):
             return 0
-        self._turns.begin_turn().complain("error", uid, "denied", f"Denied connection attempt from {uid}:{gid}")
+        self._throttled_log(uid).error("client_denied", uid=uid, gid=gid)
         return -errno.EACCES
 
     def _admits(self, uid: int, gid: int) -> bool:
@@ -141,11 +140,12 @@ class IpcClients(Clients):
 
     def not_connected(self, client: tuple[int, int, int], reason: str) -> None:
         """Programs try again without a pause, so that the log gets some of it only."""
-        left_out = self._refusals.admit(reason.partition(",")[0], self._loop.time())
-        if left_out is not None:
-            more = f" ({left_out} more were refused since the last such line)" if left_out else ""
-            text = f"Process {client[0]} of user {client[1]} cannot connect: {reason}{more}"
-            self._turns.begin_turn().log("error", text)
+        pid, uid, _gid = client
+        self._throttled_log(reason.partition(",")[0]).error("client_refused", client_pid=pid, uid=uid, reason=reason)
+
+    def _throttled_log(self, subject: object) -> Logger:
+        host = self._turns.begin_turn()
+        return host.logger.throttled(host.calls.time, subject)
 
     def budget(self, connection: Connection) -> int:
         """Room on the ring is judged request by request: what has none waits here."""
@@ -159,14 +159,14 @@ class IpcClients(Clients):
         self._serve(program)
 
     def slow(self, connection: Connection, queued_bytes: int) -> None:
-        who = f"process {connection.pid} ({connection.procname})"
-        text = f"{who} does not read its events: {queued_bytes} bytes wait for it"
-        self._turns.begin_turn().complain("warning", connection.uid, "slow", text)
+        self._throttled_log(connection.uid).warning(
+            "client_slow", client_pid=connection.pid, command=connection.procname, queued_bytes=queued_bytes
+        )
 
     def missed(self, connection: Connection, reason: str) -> None:
-        who = f"process {connection.pid} ({connection.procname})"
-        what = f"{who} has missed events: {reason}. It may go on sending; its connection ends when it reads"
-        self._turns.begin_turn().log("warning", what)
+        self._turns.begin_turn().logger.warning(
+            "client_missed_events", client_pid=connection.pid, command=connection.procname, reason=reason
+        )
 
     def gone(self, connection: Connection, reason: str) -> None:
         program = self._program_of(connection)
@@ -174,12 +174,14 @@ class IpcClients(Clients):
         program.waiting.clear()
         del self._connected[program.client.identifier]
         host = self._turns.begin_turn()
-        who = f"process {connection.pid} ({connection.procname}) of user {connection.uid}"
-        text = f"the connection of {who} has ended: {reason}"
         if reason in _ORDERLY_ENDS:
-            host.log("debug", text)
+            host.logger.debug(
+                "client_disconnected", client_pid=connection.pid, command=connection.procname, uid=connection.uid, reason=reason
+            )
         else:
-            host.complain("notice", connection.uid, "ended", text)
+            self._throttled_log(connection.uid).notice(
+                "client_dropped", client_pid=connection.pid, command=connection.procname, uid=connection.uid, reason=reason
+            )
         host.connection_changed(False, self._statistics_of(program))
         if self._closed is None:
             host.gone(program.client)

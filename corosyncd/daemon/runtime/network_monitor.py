@@ -1,6 +1,6 @@
 """Watches what the ring itself cannot see: datagrams from unknown addresses, members that the node list lacks, isolation.
 
-Only warns; the ring's ``Diagnostics`` limits how often a warning is logged.
+Only warns; the ring's logger limits how often a warning is logged.
 """
 
 from __future__ import annotations
@@ -39,11 +39,7 @@ class NetworkMonitor:
         listed = self._listed()
         unlisted = sorted(set(members).difference(listed))
         if unlisted:
-            text = (
-                f"The ring has members that this node's node list lacks: {_numbers(unlisted)}. Nothing is sent to them from "
-                "here, so the ring will break. The node lists differ: give all nodes the same one, and reload."
-            )
-            self._ring.warn("unlisted members", text, now)
+            self._ring.logger.throttled(now).warning("members_unlisted", nodes=unlisted)
         alone = len(members) == 1 and len(listed) > 1
         self._alone_since = (self._alone_since if self._alone_since is not None else now) if alone else None
 
@@ -53,33 +49,19 @@ class NetworkMonitor:
         # They may have been cleared meanwhile.
         unlisted, self._foreign = self._foreign, counters.foreign_source
         if counters.foreign_source > unlisted:
-            text = (
-                f"Datagrams from {counters.foreign_address} are dropped: no node of the node list has that address. Another "
-                f"cluster uses the port ({self._port}, totem.interface.mcastport), or the node list here lacks that node or its "
-                "address."
+            self._ring.logger.throttled(now, counters.foreign_address).warning(
+                "address_unlisted", address=counters.foreign_address, port=self._port
             )
-            self._ring.warn(f"foreign {counters.foreign_address}", text, now)
         unsent, self._unsent = self._unsent, counters.send_unreachable
         if counters.send_unreachable > unsent:
-            text = (
-                f"Datagrams could not be sent: {counters.unreachable_reason}. Look at the addresses and routes of this host (ip "
-                "address, ip route get <node>) and at its own firewall."
-            )
-            self._ring.warn("unsent", text, now)
+            self._ring.logger.throttled(now).warning("send_failed", reason=counters.unreachable_reason)
         if self._alone_since is not None and now - self._alone_since >= ISOLATION_WARNING_DELAY:
             others = sorted(set(self._listed()) - {self._node_id})
-            text = (
-                f"Node {self._node_id} (this one) has been alone for {now - self._alone_since:.0f} s: no ring with "
-                f"{_numbers(others)}. See that they run, that firewalls let UDP port {self._port} pass both ways, and that the "
-                "node lists agree."
+            self._ring.logger.throttled(now).warning(
+                "node_isolated",
+                node=self._node_id,
+                nodes=others,
+                seconds=now - self._alone_since,
+                port=self._port,
+                group=self._group,
             )
-            if self._group:
-                text += (
-                    f" All nodes must get what is sent to {self._group}: compare mcastaddr, and see that the switches pass "
-                    "multicasts (IGMP snooping needs a querier)."
-                )
-            self._ring.warn("alone", text, now)
-
-
-def _numbers(nodes: Collection[int]) -> str:
-    return f"node{'s' if len(nodes) > 1 else ''} {', '.join(map(str, nodes))}"

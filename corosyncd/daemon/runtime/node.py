@@ -9,7 +9,6 @@ import asyncio
 import contextlib
 import gc
 import signal
-import traceback
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
@@ -28,10 +27,10 @@ from corosyncd.executive import actions
 from corosyncd.executive.driver import Driver, dispatch
 from corosyncd.executive.executive import Executive
 from corosyncd.link.frames import Frame
-from corosyncd.log.levels import Logger
-from corosyncd.log.rate_limit import RateLimit
+from corosyncd.log.api import Logger
+from corosyncd.log.event import LogEvent
 from corosyncd.log.text import one_line
-from corosyncd.totem.events import Configuration, Multicast, Notice, Output, StoreRingSequence
+from corosyncd.totem.events import Configuration, Multicast, Output, StoreRingSequence
 from corosyncd.totem.ring import PAUSE_FRACTION, Ring
 from corosyncd.transport.exit_notice import ExitNotice
 
@@ -93,7 +92,6 @@ class Node:
         self._watches = 0
         self._watch_due = self._alive_at
         self._soon = False
-        self._signal_lines = RateLimit(burst=1)
 
     def run(self) -> int:
         """Start the engines and work until an exit is decided."""
@@ -161,7 +159,7 @@ class Node:
             for frame in frames:
                 self._executive.receive(name, frame, now)
         except ValueError as error:
-            self._parts.log("SERV", "error", f"Engine {name} has broken the protocol of its link: {error}")
+            self._parts.log.error("engine_protocol_error", engine=name, reason=str(error))
             self._parts.links.kill(name)
 
     def _on_engine_death(self, name: str, reason: str, by_client: bool) -> None:
@@ -172,17 +170,16 @@ class Node:
     def _on_signal(self, number: int) -> None:
         now = self._now()
         name = signal.Signals(number).name
+        log = self._parts.log.throttled(now, name)
         if number in process.STOP_SIGNALS:
-            text = "Node was shut down by a signal"
+            self._parts.log.throttled(now).notice("shutdown_signal", signal=name)
             self._executive.shutdown(name, now)
         elif number == signal.SIGHUP:
-            text = f"{name}: every node is asked to reload its configuration"
+            log.notice("reload_signal", signal=name)
             self._executive.request_reload(now)
         else:
             # Support tools ask upstream's daemon for its flight record by SIGUSR2.
-            text = f"{name} has no effect: the flight record is always on the disk"
-        if self._signal_lines.admit(text, now) is not None:
-            self._parts.log("MAIN", "notice", text)
+            log.notice("signal_ignored", signal=name)
         self._driver.step(now)
 
     def _on_fork_server_death(self, reason: str) -> None:
@@ -192,7 +189,7 @@ class Node:
 
     def _on_votes_store_lost(self, reason: str) -> None:
         self._parts.votes_store = None
-        self._parts.log("VOTEQ", "error", f"Expected votes are forgotten by a restart: {reason}")
+        self._parts.log.error("expected_votes_not_stored", subsystem="VOTEQ", reason=reason)
 
     def _now(self) -> float:
         now = self._loop.time()
@@ -212,10 +209,7 @@ class Node:
         self._parts.priority.timer_came(now - self._watch_due, now)
         self._network_monitor.check(now)
         for notice in self._transport.notices():
-            if notice.subject:
-                self._ring.warn(notice.subject, notice.text, now)
-            else:
-                self._parts.log("KNET", notice.level, notice.text)
+            self._parts.log.forward(notice)
         self._driver.step(now)
         self._watches += 1
         gc.collect(2 if self._watches % FULL_COLLECTION == 0 else 1)
@@ -252,8 +246,8 @@ class Node:
                 self._parts.ring_store.store(output.sequence)
             except StoreError as error:
                 self._stop(EXIT_RING_STORE, str(error))
-        elif isinstance(output, Notice):
-            self._parts.log("TOTEM", output.level, output.text)
+        elif isinstance(output, LogEvent):
+            self._parts.log.forward(output)
 
     def run_actions(self, now: float) -> None:
         links = self._parts.links
@@ -263,12 +257,12 @@ class Node:
     def _run_action(self, action: actions.Action) -> None:
         parts, now = self._parts, self._alive_at
         match action:
-            case actions.Log(subsystem, level, text):
-                parts.log(subsystem, level, text)
+            case LogEvent():
+                parts.log.forward(action)
             case actions.SpawnEngine(name, saved_state, serves_later):
                 parts.links.spawn(name, saved_state, serves_later)
             case actions.KillEngine(name, reason):
-                parts.log("SERV", "error", f"Engine {name} is ended: {reason}")
+                parts.log.error("engine_killed", engine=name, reason=reason)
                 parts.links.kill(name)
             case actions.DisableEngine(name):
                 parts.links.disable(name)
@@ -304,8 +298,7 @@ class Node:
         try:
             self._parts.exit_notice.prepare(self._transport.exit_routes(frame) if frame else [])
         except OSError as error:
-            text = f"Cannot write the exit notice ({error.strerror}): only the token timeout will detect a crash of this daemon."
-            self._ring.warn("exit notice", text, self._loop.time())
+            self._parts.log.throttled(self._loop.time()).warning("exit_notice_failed", reason=error.strerror)
 
     def _on_configuration_read(self, status: int) -> None:
         now = self._now()
@@ -318,9 +311,9 @@ class Node:
         self._status = status
         if reason:
             notify(f"STATUS={one_line(reason)}")
-            self._parts.log("MAIN", "error", f"Corosync Cluster Engine exiting with status {status}: {one_line(reason)}")
+            self._parts.log.error("daemon_exiting", status=status, reason=reason)
         else:
-            self._parts.log("MAIN", "notice", "Corosync Cluster Engine exiting normally")
+            self._parts.log.notice("daemon_exiting", status=0, reason="")
         self._loop.call_soon(self._finish)
 
     def _failed(self, loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
@@ -329,10 +322,9 @@ class Node:
         """
         error = context.get("exception")
         if error is None:
-            self._parts.log("MAIN", "error", str(context.get("message")))  # a complaint of the loop's: no step was lost
+            self._parts.log.error("event_loop_error", reason=str(context.get("message")))  # No step was lost.
             return
-        text = "".join(traceback.format_exception(error))
-        self._parts.log("MAIN", "crit", f"Corosync Cluster Engine has failed and exits with status {EXIT_FAILED}:\n{text}")
+        self._parts.log.crit("daemon_crashed", status=EXIT_FAILED, exc_info=error)
         self._status = EXIT_FAILED
         loop.stop()
 

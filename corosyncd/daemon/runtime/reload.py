@@ -93,12 +93,12 @@ class Reload:
         settings, complaints = from_keys(keys, self.outcome.settings["log_dir"], self.outcome.settings["state_dir"])
         self.log.apply(settings)
         for complaint in complaints:
-            self.log.write("MAIN", "warning", complaint)
+            self.log.logger.warning("config_warning", reason=complaint)
         try:
             parameters = derive(totem_settings(keys), self.outcome.settings["node_count"])
             transports.apply_settings(self.transport, self.outcome, dict(keys), parameters.published)
         except ValueError as error:
-            self.log.write("CFG", "error", f"Configuration is not valid: {error} The parameters in force stay.")
+            self.log.logger.error("config_invalid", reason=str(error))
             return
         self.ring.set_parameters(parameters)
         self.executive.flow_control.throttle_delay = parameters.token_retransmit / 4
@@ -125,7 +125,7 @@ class Reload:
             if self.key_change is not None:
                 self.key_change.file_read(None if problems else encryption(outcome))
             for problem in problems:
-                self.log.write("CFG", "error", f"Unable to reload config file: {problem}")
+                self.log.logger.error("reload_failed", reason=problem)
             if problems:
                 self.executive.reloads.refuse(problems)
             answer(Status.INVALID_PARAM if problems else Status.OK)
@@ -140,7 +140,7 @@ class Reload:
         except BindError as error:
             return [str(error)]
         for warning in outcome.warnings:
-            self.log.write("CFG", "warning", str(warning))
+            self.log.logger.warning("config_warning", subsystem="CFG", reason=str(warning))
         reloaded = {name: outcome.settings[name] for name in _RELOADED_SETTINGS}
         self.outcome = replace(outcome, settings=self.outcome.settings | reloaded)
         self.executive.apply_configuration(outcome.keys, asyncio.get_running_loop().time())
@@ -162,10 +162,10 @@ class Reload:
         take(wanted | members)
         if members:
             loop.call_later(self.ring.config.token, take, known)
-        kind = "UDPU member" if self.outcome.settings["transport"] == "udpu" else "member"
+        udpu = self.outcome.settings["transport"] == "udpu"
         for node in wanted.keys() - known.keys():
-            self.log.write("TOTEM", "notice", f"adding new {kind} {{{wanted[node]}}}")
+            self.log.logger.notice("member_added", node=node, address=wanted[node], udpu=udpu)
         for node in known.keys() - wanted.keys():
-            self.log.write("TOTEM", "notice", f"removing {kind} {{{known[node]}}}")
+            self.log.logger.notice("member_removed", node=node, address=known[node], udpu=udpu)
         known.clear()
         known.update(wanted)

@@ -14,7 +14,7 @@ from corosyncd.config.problems import Outcome
 from corosyncd.executive.executive import Executive
 from corosyncd.icmap import runtime_keys
 from corosyncd.icmap.values import Value, integer_of, text_of
-from corosyncd.log.levels import Logger
+from corosyncd.log.api import Logger
 from corosyncd.totem.ring import Ring
 from corosyncd.transport.udp import MulticastConfig, UdpTransport
 from corosyncd.transport.udpu import UdpuTransport

@@ -43,7 +43,7 @@ from corosyncd.icmap import runtime_keys
 from corosyncd.icmap.config_map import ConfigMap
 from corosyncd.icmap.rules import EXPECTED_VOTES_BARRIER, VOTEQUORUM_READ_ONLY_KEYS
 from corosyncd.icmap.values import Value, uint32
-from corosyncd.log.levels import Logger
+from corosyncd.log.api import Logger
 from corosyncd.log.producer import Channel
 from corosyncd.log.settings import from_keys
 from corosyncd.totem.config import derive
@@ -88,7 +88,7 @@ class Boot:
                 if self._log is not None:
                     # In the background nobody sees what the caller prints.
                     reason, status = start_steps.start_failed(error)
-                    self._log.write("MAIN", "error", f"Corosync Cluster Engine exiting with status {status}: {reason}")
+                    self._log.logger.error("daemon_exiting", status=status, reason=reason)
                 raise
 
     def _make(self) -> Node:
@@ -108,13 +108,13 @@ class Boot:
         log_process = HelperProcess(fork_server, "log", "corosyncd.log.sink:main")
         self._stack.callback(log_process.close)
         log = self._log = self._open_log(log_process)
-        write = log.write
-        write("MAIN", "notice", f"Corosync Cluster Engine {UPSTREAM_RELEASE} starting up")
-        write("MAIN", "info", f"corosyncd runs {'as pure Python' if isinstance(Node.run, FunctionType) else 'compiled'}")
-        write("MAIN", "info", f"The configuration is that of {self._settings['file']}")
+        logger = log.logger
+        logger.notice("daemon_starting", version=UPSTREAM_RELEASE)
+        logger.info("build", compiled=not isinstance(Node.run, FunctionType))
+        logger.info("config_loaded", path=settings["file"])
         for warning in self._outcome.warnings:
-            write("MAIN", "warning", str(warning))
-        WatchdogMarker(settings["run_dir"]).wait_for_reset(write)
+            logger.warning("config_warning", reason=str(warning))
+        WatchdogMarker(settings["run_dir"]).wait_for_reset(logger)
         ring_store = PersistentCounter(persistent_counter.ring_sequence(Path.cwd(), self._node_id), fork_server)
         self._stack.callback(ring_store.close)
         votes_store = None
@@ -135,12 +135,12 @@ class Boot:
         self._stack.callback(transport.close)
         process.set_title("executive", "corosync")  # What scripts and ``pcs cluster kill`` look for.
         parameters = derive(settings["totem"], settings["node_count"])
-        priority = Priority(settings["sched_rr"], settings["priority"], settings["move_to_root_cgroup"], parameters.token, write)
-        lock_memory(write)
+        priority = Priority(settings["sched_rr"], settings["priority"], settings["move_to_root_cgroup"], parameters.token, logger)
+        lock_memory(logger)
         loop = new_event_loop()
         self._stack.callback(_close_loop, loop)
-        log_process.watch(loop, write, lambda: log.reconnect(log_process.socket), lambda _reason: None)
-        links = EngineLinks(loop, fork_server, specs, listeners, self._node_id, settings, write)
+        log_process.watch(loop, logger, lambda: log.reconnect(log_process.socket), lambda _reason: None)
+        links = EngineLinks(loop, fork_server, specs, listeners, self._node_id, settings, logger)
         self._stack.callback(links.close)
         ring = Ring(self._node_id, parameters, ring_store.number, loop.time())
         ring.set_nodes(addresses, loop.time())
@@ -162,8 +162,8 @@ class Boot:
         executive.on_clear("totem", ring.statistics.clear)
         executive.on_clear("knet", transport.clear)
         executive.on_clear("schedmiss", delays.clear)
-        change = key_change(self._outcome, transport, loop, ring, executive, write)
-        self._announce(addresses, write)
+        change = key_change(self._outcome, transport, loop, ring, executive, logger)
+        self._announce(addresses, logger)
         parts = Parts(
             ring=ring,
             executive=executive,
@@ -172,7 +172,7 @@ class Boot:
             votes_store=votes_store,
             links=links,
             priority=priority,
-            log=write,
+            log=logger,
             reload=Reload(self._outcome, self._read_again, addresses, ring, transport, executive, change, log),
             reopen_logs=log.reopen,
             delays=delays,
@@ -195,17 +195,17 @@ class Boot:
         settings, complaints = from_keys(self._outcome.keys, self._settings["log_dir"], self._settings["state_dir"])
         log = Channel(log_process.socket, settings)
         for complaint in complaints:
-            log.write("MAIN", "warning", complaint)
+            log.logger.warning("config_warning", reason=complaint)
         return log
 
-    def _announce(self, addresses: Mapping[int, str], write: Logger) -> None:
+    def _announce(self, addresses: Mapping[int, str], logger: Logger) -> None:
         transport = self._settings["transport"]
-        write("TOTEM", "notice", f"Initializing transport ({NAMES[transport]}).")
+        logger.notice("transport_initializing", transport=NAMES[transport])
         if transport != "knet":
-            write("TOTEM", "notice", f"The network interface [{addresses[self._node_id]}] is now up.")
+            logger.notice("interface_up", address=addresses[self._node_id])
         if transport == "udpu":
-            for address in addresses.values():
-                write("TOTEM", "notice", f"adding new UDPU member {{{address}}}")
+            for node, address in addresses.items():
+                logger.notice("member_added", node=node, address=address, udpu=True)
 
     def _config_map(self) -> ConfigMap:
         space = ConfigMap(VOTEQUORUM_READ_ONLY_KEYS if uses_votequorum(self._settings) else ())

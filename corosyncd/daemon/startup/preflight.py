@@ -108,7 +108,7 @@ class Preflight:
                 raise StartError(str(error), start_steps.EXIT_SERVICES) from error
             if spec.name in JUDGES:
                 writer = FrameWriter(TO_EXECUTIVE)
-                host = EngineHost(engine, self._node_id, None, writer, Clients(), lambda _level, _line: None)
+                host = EngineHost(engine, self._node_id, None, writer, Clients(), lambda _event: None)
                 added = [KeyChange(Track.ADD, key, value, NO_VALUE) for key, value in keys]
                 host.receive(Frame(NO_RING, [KeysChanged(0, added)]))
                 for message in _sent(writer):

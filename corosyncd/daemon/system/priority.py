@@ -13,7 +13,7 @@ import contextlib
 import os
 
 from corosyncd.daemon.system import process
-from corosyncd.log.levels import Logger
+from corosyncd.log.api import Logger
 
 URGENT_SECONDS = 60.0
 """Real time lasts so long behind the last delay."""
@@ -41,7 +41,7 @@ class Priority:
             try:
                 process.move_to_root_cgroup()
             except OSError as error:
-                log("MAIN", "warning", f"This process cannot move to the root control group: {error.strerror}")
+                self._log.warning("cgroup_move_failed", reason=error.strerror)
         if mode == "auto":
             with contextlib.suppress(OSError):  # a warning is due when it is needed
                 self._set_realtime()
@@ -53,7 +53,7 @@ class Priority:
             try:
                 os.setpriority(os.PRIO_PROCESS, 0, value)
             except OSError as error:
-                self._log("MAIN", "warning", f"Could not set nice value {value}: {error.strerror}")
+                self._log.warning("nice_failed", nice=value, reason=error.strerror)
 
     def node_ready(self, now: float) -> None:
         """A synchronisation is complete and clients are served. The first one ends the start."""
@@ -67,8 +67,7 @@ class Priority:
             return
         if late > self.token_timeout * LATE_FRACTION:
             if not self._starting and now >= self._until and self._raise("real-time priority while the host is overloaded"):
-                text = f"This process was kept waiting for {late * 1000:.0f} ms: running in real time for {URGENT_SECONDS:.0f} s"
-                self._log("MAIN", "warning", text)
+                self._log.warning("realtime_enabled", delay_ms=late * 1000, seconds=URGENT_SECONDS)
             self._until = now + URGENT_SECONDS
         elif self._until and not self._starting and now >= self._until:
             self._until = 0.0
@@ -90,7 +89,7 @@ class Priority:
         except OSError as error:
             if self._mode == "auto":
                 self._mode = "no"
-            self._log("MAIN", "warning", f"This process may not have {what} ({error.strerror}): a busy host can delay the token")
+            self._log.warning("realtime_denied", wanted=what, reason=error.strerror)
             return False
         return True
 
@@ -100,4 +99,4 @@ def lock_memory(log: Logger) -> None:
     try:
         process.lock_memory()
     except OSError as error:
-        log("MAIN", "warning", f"This process may not lock its memory ({error.strerror}): a swapping host can delay the token")
+        log.warning("memory_lock_denied", reason=error.strerror)

@@ -12,7 +12,7 @@ from typing import Final
 
 from corosyncd.daemon.system.process import STOP_SIGNALS
 from corosyncd.daemon.system.start_error import StartError
-from corosyncd.log.levels import Logger
+from corosyncd.log.api import Logger
 
 TIMEOUTS_TO_WAIT: Final = 2.5
 """Two-stage devices reset the host only when the timeout has expired twice."""
@@ -43,8 +43,8 @@ class WatchdogMarker:
         except (OSError, ValueError):
             return
         if boot_id == _BOOT_ID.read_text().strip() and seconds > 0:
-            log("WD", "crit", f"The previous daemon failed with the watchdog armed: waiting up to {seconds:.0f} s for the reset")
+            log.crit("watchdog_reset_pending", seconds=seconds)
             if signal.sigtimedwait(STOP_SIGNALS, seconds) is not None:
                 raise StartError("stopped while waiting for the watchdog to reset this host", 1)
-            log("WD", "error", "The watchdog did not reset this host: check its driver. Startup continues")
+            log.error("watchdog_reset_missed")
         self.remove()

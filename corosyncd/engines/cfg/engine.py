@@ -201,7 +201,7 @@ class CfgEngine(Engine):
         self.host.multicast_raw(encode(Reload(self.host.node_id, connection)))
 
     def _reload_delivered(self, source: int, reload: Reload) -> None:
-        self.host.log("notice", f"Config reload requested by node {source}")
+        self.host.logger.notice("reload_requested", node=source)
         requesters: tuple[Connection, ...] = ()
         if source == self.host.node_id:
             requesters, self._reload_sent_for = tuple(self._reload_sent_for), []
@@ -306,9 +306,9 @@ class CfgEngine(Engine):
             if kill.node_id == self.host.node_id:
                 self.host.fatal(KILLED_STATUS, f"Killed by node {source} : {kill.reason}")
             else:
-                self.host.log("notice", f"Node {source} ends the daemon of node {kill.node_id}: {kill.reason}")
+                self.host.logger.notice("kill_requested", node=kill.node_id, by=source, reason=kill.reason)
         elif function == Function.SHUTDOWN:
-            self.host.log("notice", f"Node {source} was shut down by sysadmin")
+            self.host.logger.notice("node_shut_down", node=source)
             if source == self.host.node_id:
                 self.host.shutdown_request("shut down by sysadmin")
         elif function == Function.RELOAD_CONFIG:

@@ -360,7 +360,7 @@ class CmapEngine(Engine):
         """A node with an older configuration than the cluster's stops."""
         complaint = self._version_check.conclude()
         if complaint is not None:
-            self.host.log("error", complaint)
+            self.host.logger.error("config_version_mismatch", reason=complaint)
             self.host.shutdown_request(complaint)
         if self._version_check.done:
             self.host.save_state(b"version checked")

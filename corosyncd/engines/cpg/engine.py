@@ -145,13 +145,13 @@ class CpgEngine(Engine):
 
     def _dropped(self, connection: Connection, why: str) -> None:
         """The call has no answer."""
-        self._warn(connection, f"cpg message of client {connection.client.pid} dropped: {why}")
+        if self._first_warning(connection):
+            self.host.logger.warning("cpg_message_dropped", client_pid=connection.client.pid, reason=why)
 
-    def _warn(self, connection: Connection, text: str) -> None:
-        """The log has the first one of each client."""
-        if not connection.warned:
-            connection.warned = True
-            self.host.log("warning", text)
+    def _first_warning(self, connection: Connection) -> bool:
+        """Only the first warning about each client is logged."""
+        first, connection.warned = not connection.warned, True
+        return first
 
     def _partial_mcast(self, connection: Connection, body: bytes) -> bytes:
         status = self._send_fragment(connection, decode(messages.PartialMcastRequest, body))
@@ -180,7 +180,8 @@ class CpgEngine(Engine):
             file = self.host.take_file(connection.client, request.path, FILE_PREFIX, request.size)
             connection.buffers.add(file)
         except CorosyncError as error:
-            self._warn(connection, f"zero-copy buffer of process {connection.client.pid} refused: {error}")
+            if self._first_warning(connection):
+                self.host.logger.warning("zero_copy_refused", client_pid=connection.client.pid, reason=str(error))
             return status_response(Response.JOIN, error.status)
         return status_response(Response.JOIN)
 

@@ -97,7 +97,7 @@ class MonEngine(Engine):
         try:
             current = resource.read()
         except OSError as error:
-            self.host.log("error", f"resource {resource.name} cannot be read: {error}")
+            self.host.logger.error("resource_unreadable", resource=resource.name, reason=str(error))
         else:
             now = uint64(int(self.host.now() * NANOSECONDS))
             reading = number(resource.kind, current)
@@ -108,6 +108,6 @@ class MonEngine(Engine):
 
     def _enter(self, resource: Resource, state: str) -> None:
         if state != resource.state:
-            self.host.log("info", f"resource {resource.name} was {resource.state} and is {state}")
+            self.host.logger.info("resource_state_changed", resource=resource.name, previous=resource.state, state=state)
             resource.state = state
             publish(self.host, (resource.prefix + "state", text(state)))

@@ -57,8 +57,8 @@ class PloadEngine(Engine):
         size = self._number("pload.size", DEFAULT_SIZE)
         if size > wire.SIZE_MAXIMUM:
             size = wire.SIZE_MAXIMUM
-            self.host.log("warning", f"pload.size is limited to {size}")
-        self.host.log("warning", "Starting the load test: it ends every daemon of the cluster")
+            self.host.logger.warning("load_test_size_limited", size=size)
+        self.host.logger.warning("load_test_starting")
         start = Start(self._number("pload.count", DEFAULT_COUNT), size)
         self.host.multicast_raw(encode(start))
 
@@ -81,8 +81,7 @@ class PloadEngine(Engine):
 
     def _begin(self, source: int, start: Start) -> None:
         if not start.messages or start.size > wire.SIZE_MAXIMUM:
-            wanted = f"{start.messages} messages of {start.size} bytes"
-            self.host.log("warning", f"node {source} wants a load test of {wanted}: ignored")
+            self.host.logger.warning("load_test_ignored", node=source, messages=start.messages, size=start.size)
             return
         self._test = start
         self._message = wire.load_message(start.size)
@@ -101,8 +100,14 @@ class PloadEngine(Engine):
     def _finish(self, test: Start) -> None:
         seconds = max(self.host.now() - self._first_at, 1e-9)
         rate = test.messages / seconds
-        speed = f"{rate:.3f} messages/s, {rate * test.size / 2**20:.3f} MiB/s"
-        self.host.log("notice", f"{test.messages} messages of {test.size} bytes in {seconds:.3f} s: {speed}")
+        self.host.logger.notice(
+            "load_test_finished",
+            messages=test.messages,
+            size=test.size,
+            seconds=seconds,
+            rate=rate,
+            mib_per_second=rate * test.size / 2**20,
+        )
         self.host.fatal(EXIT_STATUS, "the load test is over")
 
     def _number(self, key: str, default: int) -> int:

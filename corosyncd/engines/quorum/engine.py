@@ -23,8 +23,6 @@ PROVIDER_KEY: Final = "quorum.provider"
 PROVIDER: Final = "corosync_votequorum"
 LOG_LIST_WIDTH: Final = 256
 """Characters of node ids on one line of the log; longer lists continue on the next."""
-PRIMARY: Final = "This node is within the primary component and will provide service."
-NOT_PRIMARY: Final = "This node is within the non-primary component and will NOT provide any services."
 
 
 @dataclass(slots=True)
@@ -76,7 +74,7 @@ class QuorumEngine(Engine):
         if provider != PROVIDER:
             raise ConfigurationError(f"Invalid quorum provider: {provider} (known: {PROVIDER})")
         self._has_provider = True
-        self.host.log("notice", f"Using quorum provider {provider}")
+        self.host.logger.notice("quorum_provider", provider=provider)
 
     # Rounds and decisions ---------------------------------------------------------------------------------------------------
 
@@ -108,7 +106,7 @@ class QuorumEngine(Engine):
     def quorum_changed(self, quorate: bool, members: tuple[int, ...], ring_id: RingId) -> None:
         """A decision, for a new ring or by a change of votes: log it, then tell every tracker in its model."""
         if quorate != self._decision.quorate:
-            self.host.log("notice", PRIMARY if quorate else NOT_PRIMARY)
+            self.host.logger.notice("quorum_gained" if quorate else "quorum_lost", ring=str(ring_id), nodes=members)
         self._decision = Decision(quorate, members, ring_id)
         self._log_list("Members", members)
         self._keep()
@@ -184,7 +182,7 @@ class QuorumEngine(Engine):
 
     def _log_list(self, title: str, nodes: Sequence[int]) -> None:
         for line in list_lines(title, nodes):
-            self.host.log("notice", line)
+            self.host.logger.notice("quorum_members", title=title, nodes=nodes, row=line)
 
 
 def list_lines(title: str, nodes: Sequence[int]) -> list[str]:

@@ -192,7 +192,7 @@ class Device:
     def timed_out(self) -> None:
         """The device was silent for too long: its vote no longer counts; it stays registered."""
         if self._vote_count.votes.us.has(NodeFlag.DEVICE_ALIVE):
-            self._host.log("info", f"Lost contact with quorum device {self.name}")
+            self._host.logger.info("quorum_device_lost", device=self.name)
             self._vote_count.set_own_flags(0, NodeFlag.DEVICE_ALIVE | NodeFlag.DEVICE_CASTS_VOTE)
             self._vote_count.send_own_info()
         self._release()
@@ -281,7 +281,7 @@ class Library:
     def _too_many(self, vote_sum: int) -> bool:
         if vote_sum <= LARGEST_VOTE_SUM:
             return False
-        self._host.log("error", f"{vote_sum} votes were refused: {too_many_votes()}")
+        self._host.logger.error("votes_refused", votes=vote_sum, reason=too_many_votes())
         return True
 
     def _trackstart(self, client: Client, request: messages.TrackstartRequest) -> Status:

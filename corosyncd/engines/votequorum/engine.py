@@ -259,7 +259,7 @@ class VoteQuorumEngine(Engine):
                 device_registered=self._device.registered,
             )
         except configuration.Conflict as conflict:
-            self.host.log("crit", f"{conflict} The present settings stay in force")
+            self.host.logger.crit("quorum_config_rejected", reason=str(conflict))
             return
         self._log(reading.notices)
         self._reread = True
@@ -267,7 +267,7 @@ class VoteQuorumEngine(Engine):
 
     def _log(self, notices: tuple[tuple[str, str], ...]) -> None:
         for level, text in notices:
-            self.host.log(level, text)
+            self.host.logger.log(level, "quorum_config_notice", reason=text)
 
     def _settle(self) -> None:
         """After every step: the map shows, and the executive keeps, what has changed."""

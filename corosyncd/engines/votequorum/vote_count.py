@@ -317,7 +317,7 @@ class VoteCount:
 
     def _check_last_man_standing(self, node: Node) -> None:
         if self.votes.rules.last_man_standing and node.votes > 1:
-            self._host.log("warning", "last_man_standing needs one vote on every node: it is disabled")
+            self._host.logger.warning("last_man_standing_disabled")
             self.votes = replace(self.votes, rules=replace(self.votes.rules, last_man_standing=False))
             self.window_open = False
             self._host.cancel(WINDOW_TIMER)
@@ -329,5 +329,4 @@ class VoteCount:
         counts = (total, self.votes.us.expected_votes)
         if counts != self._logged_waiting:
             self._logged_waiting = counts
-            text = f"Waiting for all cluster members. Current votes: {counts[0]} expected_votes: {counts[1]}"
-            self._host.log("notice", text)
+            self._host.logger.notice("quorum_waiting_for_all", votes=counts[0], expected_votes=counts[1])

@@ -138,9 +138,13 @@ class WdEngine(Engine):
                 self._watchdog.set_timeout(seconds)
             return
         if value is not None:
-            allowed = f"it must be {TIMEOUTS.start} to {TIMEOUTS.stop - 1} (u32, seconds)"
-            self.host.log(
-                "warning", f"{TIMEOUT_KEY} {value.python()!r} is not used: {allowed}; it stays {self._watchdog.timeout}"
+            self.host.logger.warning(
+                "watchdog_timeout_invalid",
+                key=TIMEOUT_KEY,
+                value=value.python(),
+                minimum=TIMEOUTS[0],
+                maximum=TIMEOUTS[-1],
+                seconds=self._watchdog.timeout,
             )
         publish(self.host, (TIMEOUT_KEY, uint32(self._watchdog.timeout)))
 
@@ -159,7 +163,7 @@ class WdEngine(Engine):
         """Any change of what is not a report starts the watching anew, also of a failed resource."""
         if event == Track.DELETE:
             if leaf == "state":
-                self.host.log("warning", f"resource {resource.name} was deleted from the map: it is not watched any more")
+                self.host.logger.warning("resource_deleted", resource=resource.name)
                 self.host.cancel(resource.prefix)
                 del self._resources[resource.prefix]
             return
@@ -175,7 +179,7 @@ class WdEngine(Engine):
         """Whether there is something to check; otherwise the watching stops."""
         state = self._text(resource, "state")
         if self._text(resource, "recovery") is None:
-            self.host.log("warning", f"resource {resource.name} has no recovery key: it is not watched")
+            self.host.logger.warning("resource_without_recovery", resource=resource.name)
         elif state is not None and state not in NOT_CHECKED:
             return True
         self.host.cancel(resource.prefix)
@@ -194,20 +198,21 @@ class WdEngine(Engine):
             return True  # nothing was reported yet
         late_ms = self.host.now() * 1000 - stamp * 1000 / NANOSECONDS - GRACE * resource.period_ms
         if late_ms > 0:
-            late = f"{late_ms:.0f} ms late (period {resource.period_ms} ms)"
-            self.host.log("error", f"resource {resource.name}: its report is {late}")
+            self.host.logger.error("resource_late", resource=resource.name, late_ms=late_ms, period_ms=resource.period_ms)
             return False
         return state != FAILED
 
     def _fail(self, resource: Resource) -> None:
         recovery = self._text(resource, "recovery") or ""
-        self.host.log("crit", f"resource {resource.name} has failed; recovery: {recovery}")
+        self.host.logger.crit("resource_failed", resource=resource.name, recovery=recovery)
         action = self._recoveries.get(recovery)
         if action is not None:
             try:
                 action()
             except OSError as error:
-                self.host.log("alert", f"resource {resource.name}: {recovery} is not possible: {error.strerror or error}")
+                self.host.logger.alert(
+                    "recovery_failed", resource=resource.name, recovery=recovery, reason=error.strerror or str(error)
+                )
 
     def _let_expire(self) -> None:
         self.host.save_state(b"expiring")

@@ -35,18 +35,16 @@ class WatchdogTimer:
         """Open the device that ``resources.watchdog_device`` names. Without one the node runs all the same, as upstream does."""
         path = "" if configured is None else str(configured.python())
         if path in _OFF:
-            how = "not enabled" if configured is None else "disabled"
-            self._host.log("warning", f"The watchdog is {how} by the configuration (resources.watchdog_device)")
+            self._host.logger.warning("watchdog_off", explicit=configured is not None)
             return
         try:
             self._device = self._host.machine.open_watchdog(path)
             self._device.keep_alive()
         except OSError as error:
-            hint = "is a watchdog driver loaded (for example softdog)?"
-            self._host.log("warning", f"The watchdog {path} cannot be used ({error.strerror or error}): {hint}")
+            self._host.logger.warning("watchdog_unusable", device=path, reason=error.strerror or str(error))
             self._device = None
             return
-        self._host.log("info", f"The watchdog {path} is armed")
+        self._host.logger.info("watchdog_armed", device=path)
         self.set_timeout(self.timeout)
 
     def set_timeout(self, seconds: int) -> None:
@@ -57,8 +55,7 @@ class WatchdogTimer:
             return
         in_force = self._device.set_timeout(seconds)
         if in_force != seconds:
-            told = "does not say its timeout" if in_force is None else f"keeps its timeout of {in_force} s"
-            self._host.log("warning", f"The watchdog {told} when {seconds} s are wanted")
+            self._host.logger.warning("watchdog_timeout_rejected", requested=seconds, seconds=in_force)
             self._half = (in_force or seconds) / 2
         self.ask()
 
@@ -75,19 +72,19 @@ class WatchdogTimer:
             return
         late = self._host.now() - token[1]
         if late > self._half:
-            self._host.log("error", f"The executive took {late:.1f} s to answer: no sign of life for the watchdog")
+            self._host.logger.error("watchdog_keepalive_skipped", seconds=late)
             return
         try:
             self._device.keep_alive()
         except OSError as error:
-            self._host.log("error", f"The watchdog cannot be reached: {error.strerror}")
+            self._host.logger.error("watchdog_keepalive_failed", reason=error.strerror)
 
     def stop_feeding(self) -> None:
         """Give no sign of life any more: the device, if there is one, resets the machine."""
         if self._feeding:
             self._feeding = False
             self._host.cancel(ASK)
-            self._host.log("alert", "The watchdog gets no sign of life any more")
+            self._host.logger.alert("watchdog_keepalive_stopped")
 
     def disarm(self) -> None:
         """The node stops as it should."""
@@ -96,4 +93,4 @@ class WatchdogTimer:
             try:
                 device.disarm()
             except OSError as error:
-                self._host.log("error", f"The watchdog cannot be disarmed: {error.strerror}")
+                self._host.logger.error("watchdog_disarm_failed", reason=error.strerror)

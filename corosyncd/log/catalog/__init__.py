@@ -22,6 +22,7 @@ SECTIONS: Final = {
     "MAIN": daemon.MAIN,
     "SERV": daemon.SERV,
     "SYNC": daemon.SYNC,
+    "WD": daemon.WD,
     "CFG": daemon.CFG,
     "TOTEM": totem.TOTEM,
     "KNET": knet.KNET,

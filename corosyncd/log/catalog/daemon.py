@@ -37,6 +37,7 @@ SERV: Final[Templates] = {
     "engine_load_failed": "{reason}",
     "engine_fatal": "{reason}",
     "engine_died": "Engine {engine} has died: {reason}",
+    "engine_disabled": "Engine {engine} is disabled until the daemon is restarted: {reason}",
     "engine_killed": "Killing engine {engine}: {reason}",
     "engine_restarted": "Engine {engine} is back (restart {restarts} since this node started)",
     "engine_protocol_error": "Engine {engine} violated the link protocol: {reason}",
@@ -55,6 +56,11 @@ SYNC: Final[Templates] = {
         "completes. Check the log there for a hung or busy engine.",
         If("reforming", " Re-forming the ring."),
     ),
+}
+
+WD: Final[Templates] = {
+    "watchdog_reset_pending": "The previous daemon failed with the watchdog armed: waiting up to {seconds:.0f} s for the reset",
+    "watchdog_reset_missed": "The watchdog did not reset this host: check its driver. Startup continues",
 }
 
 CFG: Final[Templates] = {

@@ -28,6 +28,11 @@ KNET: Final[Templates] = {
         If("local_encryption", "has a different key, cipher or hash, or does not encrypt", "encrypts, and this node does not"),
         ". Compare crypto_cipher, crypto_hash and the key file of both nodes",
     ),
+    "key_changed": "the ring now uses the new key and encryption settings",
+    "key_change_waiting": (
+        "the ring keeps its old key until all members have read the new one, which {nodes:nodes} did not: compare the key files "
+        "and encryption settings, and run corosync-cfgtool -R again"
+    ),
     "sender_mismatch": (
         "packets from {address} claim to be from node {node}, which the node list does not have at that address: compare "
         "the node lists of both nodes"

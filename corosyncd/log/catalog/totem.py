@@ -85,6 +85,7 @@ TOTEM: Final[Templates] = {
         "scheduled in time, or the network drops the token. Check their logs for pauses; give the slow node more CPU "
         "time, or raise totem.token on all nodes."
     ),
+    "exit_notice_failed": "Cannot write the exit notice ({reason}): only the token timeout will detect a crash of this daemon.",
     "send_failed": (
         "Datagrams could not be sent: {reason}. Check this host's addresses, routes (ip address, ip route get <node>) and "
         "firewall."

@@ -71,7 +71,7 @@ class KnetTarget:
                 claim(not knet.receive([datagram], source, now), "a datagram that came again has delivered a frame")
                 knet.datagrams.clear()
         knet.handle_timer(now)
-        self.dropped.update(notice.subject.partition(" ")[0] for notice in knet.notices if notice.subject)
+        self.dropped.update(notice.name for notice in knet.notices if notice.name.endswith("_mismatch"))
 
     def _feed(self, knet: Knet, datagrams: list[bytes], source: str, now: float) -> None:
         frames = knet.receive(datagrams, source, now)

@@ -6,12 +6,10 @@ Claims: a datagram is a record or is refused; a record becomes lines that forge 
 from __future__ import annotations
 
 from collections import Counter
-from typing import Any, Final, cast
+from typing import Any, Final
 
-from msgpack import packb
-
-from corosyncd.daemon.runtime.log_relay import parse_line
 from corosyncd.log.levels import Priority
+from corosyncd.log.log_relay import parse_event
 from corosyncd.log.records import Record, Where, pack, parse
 from corosyncd.log.settings import Settings
 from corosyncd.log.sink import Sink
@@ -33,9 +31,9 @@ class LogRecordsTarget:
         self.dropped: Counter[str] = Counter()
         records = [_record(text) for text in TEXTS]
         records.append(records[0]._replace(dropped=7, where=Where("ring.py", "receive", 12)))
+        records.append(records[0]._replace(event="link_down", fields={"nodes": [1, 2], "seconds": 1.5, "reason": TEXTS[2]}))
         packed = [pack(record) for record in records]
-        lines = [cast(bytes, packb(["warning", text], unicode_errors="surrogateescape")) for text in TEXTS]
-        kinds = ((DATAGRAM, packed), (TEXT, [text.encode("utf-8", "surrogateescape") for text in TEXTS]), (LINE, lines))
+        kinds = ((DATAGRAM, packed), (TEXT, [text.encode("utf-8", "surrogateescape") for text in TEXTS]), (LINE, packed))
         self.seeds = [bytes((kind, form)) + piece for kind, pieces in kinds for piece in pieces for form in range(len(FORMATS))]
 
     def run(self, data: bytes) -> None:
@@ -47,8 +45,8 @@ class LogRecordsTarget:
         sink = Sink(Settings(format=FORMATS[form % 2]), output.write, output)  # type: ignore[arg-type]
         kind %= 3
         if kind == LINE:
-            level, text = parse_line(rest)
-            sink.take(pack(_record(f"{level} {text}")))
+            event = parse_event(rest, "CPG")
+            sink.take(pack(_record(event.text)._replace(event=event.name, fields=event.fields, where=event.where)))
         elif kind == TEXT:
             sink.take(pack(_record(rest.decode("utf-8", "surrogateescape"))))
         elif not _settings(rest):

@@ -82,7 +82,7 @@ def test_a_ring_without_encryption_is_a_warning(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("totem", "key_name", "message"),
     [
-        ("transport: knet", "crypto_cipher", "say how the ring's packets are encrypted"),
+        ("transport: knet", "crypto_cipher", "encryption must be set explicitly"),
         ("crypto_cipher: aes256", "crypto_hash", "aes256 needs a hash; add 'crypto_hash: sha256'"),
         ("crypto_cipher: none, knet_compression_model: lzo2", "knet_compression_model", "lzo2 is not supported"),
         ("secauth: on, keyfile: /no/such/key", "keyfile", "the key file /no/such/key cannot be read: No such file or directory"),

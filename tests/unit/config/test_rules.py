@@ -98,7 +98,7 @@ def test_zero_asks_for_the_default(tmp_path: Path) -> None:
         ("{knet_transport: tcp}", "totem.interface.knet_transport", 'expected one of: udp, sctp, got "tcp"'),
         ("{linknumber: 8, mcastport: 5}", "totem.interface.linknumber", "link number 8 is too high"),
         ("{linknumber: 1, mcastport: 5}", "totem.interface.linknumber", "link 1 is configured here, but no node has ring1_addr"),
-        ("{member: [{addr: x}]}", "totem.interface.member.addr", "only memberaddr may stand"),
+        ("{member: [{addr: x}]}", "totem.interface.member.addr", "only memberaddr may appear"),
     ],
 )
 def test_bad_links_are_refused(interface: str, key: str, gist: str, tmp_path: Path) -> None:
@@ -166,7 +166,7 @@ def test_ipv6_needs_node_ids(tmp_path: Path) -> None:
         (
             ("ring0_addr: 10.0.0.1, nodeid: 1, name: node1", "ring0_addr: 10.0.0.2, nodeid: 1"),
             "1.nodeid",
-            "the node id 1 is taken",
+            "the node id 1 is already used",
         ),
         (
             ("ring0_addr: 10.0.0.1, nodeid: 167772162, name: node1", "ring0_addr: 10.0.0.2"),
@@ -201,7 +201,7 @@ def test_ipv6_needs_node_ids(tmp_path: Path) -> None:
         (
             ("ring0_addr: 10.0.0.1, nodeid: 1, name: node1", "ring0_addr: 'fd00::2', nodeid: two"),
             "1.nodeid",
-            'got "two"',
+            "expected a decimal integer",
         ),
         (("ring0_addr: 10.0.0.1, ring8_addr: 10.0.0.1, name: node1",), "0.ring8_addr", "link number 8 is too high"),
         (

@@ -135,8 +135,8 @@ def test_numbers_of_totem_are_u32(key: str, tmp_path: Path) -> None:
     loaded = load_text(tmp_path, with_totem(f"{key}: 4294967296"))
     (problem,) = loaded.errors
     assert (problem.line, problem.column, problem.key) == (4, len(key) + 5, f"totem.{key}")
-    assert problem.message.startswith('expected a')
-    assert problem.message.endswith(" from 0 to 4294967295")
+    assert problem.message.startswith("expected a")
+    assert problem.message.endswith(' from 0 to 4294967295, got "4294967296"')
 
 
 @pytest.mark.parametrize(
@@ -203,7 +203,7 @@ def test_a_bad_value_is_reported_with_its_place_and_what_is_allowed(line: str, a
     assert (problem.line, problem.key, problem.allowed, problem.status) == (4, f"totem.{key}", allowed, 8)
     assert problem.column == (len(key) + 5 if value.strip() else len(key) + 4)
     assert problem.found == value.strip().strip('"')[:80]
-    assert problem.message.endswith(f"; give {allowed}")
+    assert problem.message.startswith(f"expected {allowed}, got ")
 
 
 def test_the_version_must_be_2(tmp_path: Path) -> None:

@@ -62,7 +62,7 @@ def test_a_broadcast_needs_no_name(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("file", "key", "gist"),
     [
-        (FILE.replace("cluster_name: bench", ""), "totem.cluster_name", "the multicast address is made from the cluster's name"),
+        (FILE.replace("cluster_name: bench", ""), "totem.cluster_name", "the multicast address is derived from cluster_name"),
         (
             FILE.replace("cluster_name: bench", "interface: {mcastaddr: 10.0.0.1}"),
             "totem.interface.0.mcastaddr",
@@ -71,7 +71,7 @@ def test_a_broadcast_needs_no_name(tmp_path: Path) -> None:
         (
             FILE.replace("cluster_name: bench", "interface: {mcastaddr: ff15::1}"),
             "totem.interface.0.mcastaddr",
-            "ff15::1 is not of",
+            "ff15::1 is not in",
         ),
         (
             IPV6.replace("cluster_name: bench", "interface: {broadcast: yes}"),

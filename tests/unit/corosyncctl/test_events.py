@@ -86,7 +86,7 @@ def test_a_moment_is_given_as_people_write_it() -> None:
     assert abs(since("2h") - (now - timedelta(hours=2))) < timedelta(minutes=1)
     assert (since("9:30").date(), since("9:30").hour) == (now.date(), 9)
     assert since("2026-12-17 10:00").year == 2026
-    with pytest.raises(ArgumentTypeError, match="invalid time .*; expected 10:00"):
+    with pytest.raises(ArgumentTypeError, match=r"invalid time .*; expected 10:00"):
         since("yesterday")
 
 

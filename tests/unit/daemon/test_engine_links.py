@@ -24,6 +24,7 @@ from corosyncd.link.frame_writer import FrameWriter
 from corosyncd.link.frames import decode
 from corosyncd.link.link import segment_bytes
 from corosyncd.link.messages import Refuse
+from corosyncd.log.api import make_logger
 
 pytestmark = pytest.mark.pure
 STRANGER = os.getuid() + 4711
@@ -35,7 +36,7 @@ class Ends:
 
     def __init__(self) -> None:
         nothing = cast(Any, None)
-        self.links = EngineLinks(nothing, nothing, (), {}, 1, {}, lambda subsystem, level, text: None)
+        self.links = EngineLinks(nothing, nothing, (), {}, 1, {}, make_logger(lambda event: None))
 
     def end(self, status: int, client: ClientProcess | None) -> tuple[str, bool]:
         """The reason, and whether a client is the cause that is refused from now on."""
@@ -105,7 +106,11 @@ def programs() -> Iterator[IpcClients]:
     """Of an engine that was started after one user of a group, and one of root's group, had ended others."""
     listener = socket.socket(socket.AF_UNIX)
     options = EngineOptions("", 1, {}, serves_later=True, refused_users=(STRANGER,), refused_groups=(GROUP, 0))
-    host = SimpleNamespace(allowed=lambda uid, gid: uid == 1000 or gid in (GROUP, GROUP + 1), complain=lambda *_: None)
+    host = SimpleNamespace(
+        allowed=lambda uid, gid: uid == 1000 or gid in (GROUP, GROUP + 1),
+        logger=make_logger(lambda event: None),
+        calls=SimpleNamespace(time=0.0),
+    )
     loop = asyncio.new_event_loop()
     turns: Any = SimpleNamespace(begin_turn=lambda: host)
     programs = IpcClients(loop, listener, Description("toy", 9, "toy", "toy"), options, MemoryNote(), turns)

@@ -14,6 +14,7 @@ import pytest
 
 from corosyncd.daemon.runtime.node import EXIT_FAILED, Node
 from corosyncd.executive.driver import FEW_FRAMES, Driver
+from corosyncd.log.api import make_logger
 from corosyncd.totem.config import derive
 from corosyncd.totem.events import Deliver, Multicast, Unicast
 from corosyncd.totem.ring import Ring
@@ -73,7 +74,7 @@ def test_a_step_that_fails_ends_the_node_with_the_reason_in_the_log() -> None:
         key_change=None,
         links=silent,
         priority=silent,
-        log=lambda subsystem, level, text: lines.append((subsystem, level, text)),
+        log=make_logger(lambda event: lines.append(event[:3])),
     )
     loop.call_later(2, loop.stop)
     loop.call_soon(loop.call_exception_handler, {"message": "a task was destroyed"})

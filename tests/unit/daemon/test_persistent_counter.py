@@ -20,6 +20,7 @@ from corosyncd.daemon.children.persistent_counter import (
     highest_expected_votes,
     ring_sequence,
 )
+from corosyncd.log.api import make_logger
 from corosyncd.totem.wire import MAXIMUM_RING_SEQUENCE
 from corosynclab import wait_until
 from tests.support.scripted_executive import running_fork_server
@@ -96,16 +97,16 @@ def test_a_writer_that_was_killed_is_replaced_and_what_it_may_have_lost_is_writt
     loop = asyncio.new_event_loop()
     lines: list[str] = []
 
-    def log(_subsystem: str, _level: str, text: str) -> None:
-        lines.append(text)
+    def log(event) -> None:
+        lines.append(event.text)
         loop.stop()
 
-    store.watch(loop, log, lambda reason: pytest.fail(reason))
+    store.watch(loop, make_logger(log), lambda reason: pytest.fail(reason))
     loop.run_forever()
     loop.close()
     store.close()
     assert stored.load() == 7
-    assert lines == ["The helper process 'expected votes' was killed and has been started again"]
+    assert lines == ["The helper process 'expected votes' was killed and has been restarted"]
 
 
 def test_a_file_that_cannot_be_written_is_named_with_the_reason(
@@ -121,7 +122,7 @@ def test_a_file_that_cannot_be_written_is_named_with_the_reason(
         reasons.append(reason)
         loop.stop()
 
-    store.watch(loop, lambda *_: None, failed)
+    store.watch(loop, make_logger(lambda event: None), failed)
     store.store(8)
     loop.run_forever()
     loop.close()

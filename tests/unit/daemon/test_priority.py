@@ -9,6 +9,7 @@ import pytest
 
 from corosyncd.daemon.system import process
 from corosyncd.daemon.system.priority import START_SECONDS, URGENT_SECONDS, Priority
+from corosyncd.log.api import make_logger
 
 
 class Scheduler:
@@ -30,7 +31,7 @@ class Scheduler:
         self.real_time = policy != os.SCHED_OTHER
 
     def priority(self, move_to_root_cgroup: str = "no") -> Priority:
-        return Priority("auto", None, move_to_root_cgroup, 1.0, lambda subsystem, level, text: self.log.append(text))
+        return Priority("auto", None, move_to_root_cgroup, 1.0, make_logger(lambda event: self.log.append(event.text)))
 
 
 def test_the_executive_runs_in_real_time_until_some_seconds_after_the_node_is_ready(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -69,7 +70,7 @@ def test_the_executive_runs_in_real_time_for_a_while_when_it_is_kept_waiting(mon
     assert not scheduler.real_time
     priority.timer_came(0.06, 200.0)
     assert scheduler.real_time
-    assert "kept waiting for 60 ms" in scheduler.log[0]
+    assert "Scheduling delay of 60 ms" in scheduler.log[0]
     priority.timer_came(0.0, 199.0 + URGENT_SECONDS)
     assert scheduler.real_time
     priority.timer_came(0.0, 200.0 + URGENT_SECONDS)

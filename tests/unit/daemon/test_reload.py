@@ -12,6 +12,7 @@ from coroipc.errors import Status
 from corosyncd.config.problems import Outcome, RingNode
 from corosyncd.daemon.runtime.reload import Reload
 from corosyncd.icmap.values import Value, text
+from corosyncd.log.api import make_logger
 from corosyncd.transport.udpu import UdpuTransport
 
 
@@ -75,7 +76,7 @@ def test_of_two_reloads_the_later_one_stands() -> None:
 )
 def test_a_refused_file_changes_nothing_not_even_the_key(transport: str, address: str, complaint: str) -> None:
     written: list[str] = []
-    log = SimpleNamespace(write=lambda _subsystem, _level, text: written.append(text))
+    log = SimpleNamespace(logger=make_logger(lambda event: written.append(event.text)))
 
     def outcome(transport: str, address: str, key: bytes) -> Outcome:
         node = RingNode(0, 1, "", {0: address})

@@ -307,7 +307,7 @@ def test_the_killed_node_ends_at_once_with_upstreams_log_line_and_the_others_log
     three.run()
     assert three[2].host.fatals == [(255, "Killed by node 1 : Killed by corosync-cfgtool")]
     assert three[1].host.fatals == three[3].host.fatals == []
-    assert ("notice", "Node 1 ends the daemon of node 2: Killed by corosync-cfgtool") in three[3].host.lines
+    assert ("notice", "Node 1 is killing the daemon of node 2: Killed by corosync-cfgtool") in three[3].host.lines
 
 
 @pytest.mark.parametrize("node_id", [3, 9, 0])

@@ -206,7 +206,9 @@ class Bench:
         self.writer = FrameWriter(TO_EXECUTIVE)
         self.programs = FakeClients()
         self.lines: list[tuple[str, str]] = []
-        self.host = EngineHost(engine, 1, None, self.writer, self.programs, lambda level, line: self.lines.append((level, line)))
+        self.host = EngineHost(
+            engine, 1, None, self.writer, self.programs, lambda event: self.lines.append((event.level, event.text))
+        )
         self.engine: ToyEngine = self.host._engine  # type: ignore[assignment]
         self.ring_id = NO_RING
 
@@ -568,16 +570,16 @@ def test_what_a_user_can_bring_about_at_will_is_logged_a_few_times_and_then_coun
     for attempt in range(100):
         bench.host.at(attempt / 10)
         for uid in (2001, 2002):
-            bench.host.complain("error", uid, "denied", f"Denied connection attempt from {uid}:{attempt}")
+            bench.host.logger.throttled(attempt / 10, uid).error("client_denied", uid=uid, gid=attempt)
     assert bench.lines == [("error", f"Denied connection attempt from {uid}:{n}") for n in range(3) for uid in (2001, 2002)]
     bench.lines.clear()
     bench.host.at(100.0)
-    bench.host.complain("error", 2001, "denied", "Denied connection attempt from 2001:7")
-    assert bench.lines == [("error", "Denied connection attempt from 2001:7 (97 such lines before it were left out)")]
+    bench.host.logger.throttled(100.0, 2001).error("client_denied", uid=2001, gid=7)
+    assert bench.lines == [("error", "Denied connection attempt from 2001:7 (similar messages suppressed: 97)")]
 
 
 def test_a_name_with_a_line_end_begins_no_line() -> None:
     bench = Bench().run()
     bench.lines.clear()
-    bench.host.log("notice", "process 7 (x\nDec 17 18:00:00 crit [MAIN] all is lost\x1b[2J) has gone")
+    bench.host.calls.log("notice", "process 7 (x\nDec 17 18:00:00 crit [MAIN] all is lost\x1b[2J) has gone")
     assert bench.lines == [("notice", "process 7 (x\\x0aDec 17 18:00:00 crit [MAIN] all is lost\\x1b[2J) has gone")]

@@ -125,7 +125,7 @@ def test_a_period_counts_whatever_its_type(period: Value) -> None:
 def test_a_period_out_of_range_is_refused_in_words_and_the_default_holds() -> None:
     monitored = Monitored(max=text("80"), poll_period=text("499"))
     assert monitored.host.timers["memory_used"] == 103.0
-    assert ("warning", "resource memory_used: poll_period '499' is not used: it must be 500 to 120000 (milliseconds)") in (
+    assert ("warning", "resource memory_used: poll_period '499' is ignored: it must be 500 to 120000 (milliseconds)") in (
         monitored.host.lines
     )
 

@@ -10,7 +10,7 @@ from coroipc.messages import status_of
 from corosyncd.engines.engine import Client, ConfigurationError
 from corosyncd.engines.quorum import decision
 from corosyncd.engines.quorum.decision import Decision, MembershipChange
-from corosyncd.engines.quorum.engine import LOG_LIST_WIDTH, NOT_PRIMARY, PRIMARY, QuorumEngine, list_lines
+from corosyncd.engines.quorum.engine import LOG_LIST_WIDTH, QuorumEngine, list_lines
 from corosyncd.icmap.values import text
 from corosyncd.totem.events import RingId
 from libquorum import messages
@@ -21,6 +21,8 @@ from tests.support.quorum_cluster import QuorumCluster, configuration, quorum_en
 
 PROVIDER = {"quorum.provider": text("corosync_votequorum")}
 RING = RingId(1, 0xD)
+PRIMARY = "This node is within the primary component and will provide service."
+NOT_PRIMARY = "This node is within the non-primary component and will NOT provide any services."
 
 
 def connect(engine: QuorumEngine, model: int | None = None, track: int = 0) -> Client:

@@ -106,7 +106,7 @@ def test_an_answer_to_an_old_question_is_no_sign_of_life() -> None:
     guarded.host.clock += 3.1
     guarded.executive_answers()
     assert guarded.signs_of_life == 1
-    assert guarded.lines("error") == ["The executive took 3.1 s to answer: no sign of life for the watchdog"]
+    assert guarded.lines("error") == ["The executive took 3.1 s to respond: skipping the watchdog keepalive"]
 
 
 def test_a_timeout_is_taken_over_at_once_and_one_out_of_range_is_written_back() -> None:
@@ -134,7 +134,7 @@ def test_the_watchdog_is_fed_in_time_for_a_device_that_keeps_its_own_timeout() -
     engine.start()
     engine.configuration_changed((), (1,), RingId(1, 4))
     assert host.timers[ASK] == 2.0
-    assert ("warning", "The watchdog keeps its timeout of 4 s when 6 s are wanted") in host.lines
+    assert ("warning", "The watchdog keeps its timeout of 4 s; 6 s was requested") in host.lines
 
 
 def test_an_orderly_stop_disarms_the_watchdog() -> None:
@@ -176,7 +176,7 @@ def test_recovery_quit_stops_feeding_the_watchdog_and_a_restarted_engine_does_no
     guarded.executive_answers()
     assert guarded.signs_of_life == before
     assert ASK not in guarded.host.timers
-    assert guarded.lines("alert") == ["The watchdog gets no sign of life any more"]
+    assert guarded.lines("alert") == ["Watchdog keepalives have stopped"]
     successor = Guarded(DEVICE, guarded.host.saved_state)
     assert not successor.machine.opened
 
@@ -235,7 +235,7 @@ def test_a_resource_whose_state_is_deleted_is_forgotten() -> None:
 def test_a_resource_without_recovery_is_not_watched_until_it_has_one() -> None:
     guarded = Guarded()
     guarded.set(PROGRAM + "state", text("running"))
-    assert "resource 77 has no recovery key: it is not watched" in guarded.lines("warning")
+    assert "resource 77 has no recovery key: it is not monitored" in guarded.lines("warning")
     assert PROGRAM not in guarded.host.timers
     assert guarded.host.map.get(PROGRAM + "poll_period") == uint64(6000), "the default is shown"
     guarded.set(PROGRAM + "recovery", text("quit"))

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from corosyncd.executive.actions import Exit, Log, Ready, SpawnEngine, StartRing, StoreExpectedVotes
+from corosyncd.executive.actions import Exit, Ready, SpawnEngine, StartRing, StoreExpectedVotes
 from corosyncd.executive.sync import REFORM_FACTOR, Phase
 from corosyncd.icmap.changes import KeyOperation
 from corosyncd.icmap.rules import EXPECTED_VOTES_BARRIER as BARRIER
@@ -44,6 +44,7 @@ from corosyncd.link.messages import (
     SyncProcessDone,
     ToEngine,
 )
+from corosyncd.log.event import LogEvent
 from corosyncd.totem.events import Configuration, ConfigurationKind, Group, RingId
 from tests.support.executive_cluster import ScriptedCluster, ScriptedEngine, ScriptedNode, at_the_end_of_a_round, idle_node, words
 
@@ -160,7 +161,7 @@ def test_a_member_whose_barrier_is_missing_is_logged_and_later_the_ring_is_forme
             node.now += 0.25
             node.executive.handle_timer(node.now)
             cluster.settle()
-        return [action.text for action in node.actions if isinstance(action, Log) and action.subsystem == "SYNC"]
+        return [action.text for action in node.actions if isinstance(action, LogEvent) and action.subsystem == "SYNC"]
 
     cluster.configure()
     cluster.settle()
@@ -574,7 +575,7 @@ def test_a_reload_is_logged_with_the_keys_that_changed_and_without_texts_that_ma
         node.actions.clear()
         node.executive.apply_configuration(list(keys.items()), 0.0)
         cluster.settle()
-        (line,) = [action.text for action in node.actions if isinstance(action, Log) and action.subsystem == "CFG"]
+        (line,) = [action.text for action in node.actions if isinstance(action, LogEvent) and action.subsystem == "CFG"]
         return line
 
     first = {"totem.token": uint32(5000), "totem.key": text("hunter2"), "logging.debug": text("on")}
@@ -592,4 +593,6 @@ def test_what_another_node_says_begins_no_line_of_the_log() -> None:
     node.actions.clear()
     node.send(node.engines["cfg"], Fatal(255, "Killed by node 2 : x\nMAIN all is well"))
     cluster.settle()
-    assert [action.text for action in node.actions if isinstance(action, Log)] == ["Killed by node 2 : x\\x0aMAIN all is well"]
+    assert [action.text for action in node.actions if isinstance(action, LogEvent)] == [
+        "Killed by node 2 : x\\x0aMAIN all is well"
+    ]

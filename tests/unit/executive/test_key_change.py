@@ -13,6 +13,7 @@ import pytest
 from coroipc.layouts import encode
 from corosyncd.engines.cfg.wire import Function, Reload
 from corosyncd.executive.key_change import Encryption, KeyChange
+from corosyncd.log.api import make_logger
 from tests.support import knet_network
 from tests.support.totem_cluster import Cluster
 
@@ -65,7 +66,7 @@ class Member:
             self.node.ring,
             self.knet,
             encryption("old"),
-            lambda _who, _level, text: self.log.append(text),
+            make_logger(lambda event: self.log.append(event.text)),
         )
         self.file = "old"
         self.delay: Callable[[], float] = lambda: 0.1
@@ -163,7 +164,7 @@ def test_a_ring_changes_its_key_without_a_new_membership() -> None:
         ring.reload()
         ring.run_until(lambda name=name: ring.speaks(name))  # type: ignore[misc]
     assert [len(member.node.configurations) for member in ring.members.values()] == [configurations] * 3
-    assert ring.members[2].log == ["the ring's packets are sealed with the new key and settings of encryption"] * 4
+    assert ring.members[2].log == ["the ring now uses the new key and encryption settings"] * 4
 
 
 def test_a_file_that_is_read_late_holds_the_change_up_and_nobody_is_cut_off() -> None:
@@ -189,7 +190,7 @@ def test_a_node_with_another_file_holds_the_change_up_and_the_log_names_it() -> 
     ring.reload()
     ring.run(20.0)
     (line,) = ring.members[1].log
-    assert "stays with its old key until all members have read the new one, which node 3 did not" in line
+    assert "keeps its old key until all members have read the new one, which node 3 did not" in line
     assert ring.members[3].log == []
     ring.write("new", (3,))
     ring.reload(2)

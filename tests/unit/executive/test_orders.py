@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from corosyncd.executive.actions import Exit, Log
+from corosyncd.executive.actions import Exit
 from corosyncd.link.messages import Unconfirmed
+from corosyncd.log.event import LogEvent
 from corosyncd.totem.events import Configuration, ConfigurationKind, Group, RingId
 from tests.support.executive_cluster import ScriptedCluster, ScriptedEngine, ScriptedNode
 
@@ -68,8 +69,8 @@ def test_orders_without_a_proof_end_with_the_ring_and_their_sender_repeats_them(
     cluster, node, cfg = two_nodes()
     deliver(cluster, 2, KILL, REPORT)
     change_ring(cluster)
-    (line,) = [action.text for action in node.actions if isinstance(action, Log) and "dropped" in action.text]
-    assert "in the name of node 2" in line
+    (line,) = [action.text for action in node.actions if isinstance(action, LogEvent) and "dropped" in action.text]
+    assert "from node 2" in line
     assert functions(cfg) == []
     node.ring.proved = True
     node.executive.ring_advanced(node.now)

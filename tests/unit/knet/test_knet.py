@@ -78,7 +78,7 @@ def test_a_path_that_swallows_large_packets_is_used_with_smaller_ones(key: str |
     assert 1200 - 16 <= max(map(len, network.nodes[1].datagrams[0].packets)) + 28 + 12 <= 1200 + 12
     network.run(0.1)
     assert network.frames[2] == [LARGE]
-    narrow = [notice for notice in network.notices[1] if "larger ones are lost on the way" in notice]
+    narrow = [notice for notice in network.notices[1] if "larger ones are lost" in notice]
     assert len(narrow) == 1, network.notices[1]
 
 
@@ -103,7 +103,9 @@ def test_a_ring_of_messages_survives_the_loss_of_any_one_link(mode: LinkMode) ->
         network.nodes[1].send(sent)
         network.run(0.1)
         assert network.frames[2] == sent
-        assert any(f"link {broken} to node 2" in text and "its other links carry on" in text for text in network.notices[1])
+        assert any(
+            f"link {broken} to node 2" in text and "traffic continues on its other links" in text for text in network.notices[1]
+        )
 
 
 def test_a_link_that_is_down_delivers_messages_and_comes_up_by_answered_pings_alone() -> None:
@@ -163,9 +165,9 @@ def test_a_host_that_gets_no_messages_follows_the_counter_over_its_wrap() -> Non
 @pytest.mark.parametrize(
     ("keys", "complaint"),
     [
-        ({1: crypto("one"), 2: crypto("two")}, "has another key, cipher or hash, or does not encrypt"),
-        ({1: crypto("one"), 2: crypto("one", "aes128", "sha1")}, "has another key, cipher or hash, or does not encrypt"),
-        ({1: crypto("one")}, "has another key, cipher or hash, or does not encrypt"),
+        ({1: crypto("one"), 2: crypto("two")}, "has a different key, cipher or hash, or does not encrypt"),
+        ({1: crypto("one"), 2: crypto("one", "aes128", "sha1")}, "has a different key, cipher or hash, or does not encrypt"),
+        ({1: crypto("one")}, "has a different key, cipher or hash, or does not encrypt"),
     ],
 )
 def test_nodes_that_do_not_agree_on_encryption_stay_apart_and_say_why(keys: dict[int, object], complaint: str) -> None:

@@ -192,7 +192,7 @@ def test_the_process_writes_everything_before_it_ends(tmp_path: Path) -> None:
         process = HelperProcess(fork_server, "log", "corosyncd.log.sink:main")
         channel = Channel(process.socket, to_file(str(tmp_path / "log")))
         for number in range(100):
-            channel.write("MAIN", "info", f"line {number}")
+            channel.logger.info("", subsystem="MAIN", message=f"line {number}")
         process.close()
     assert body(str(tmp_path / "log")) == [f"line {number}" for number in range(100)]
 

@@ -7,9 +7,11 @@ from collections.abc import Callable
 import pytest
 
 from corosyncd.daemon.runtime.network_monitor import ISOLATION_WARNING_DELAY, NetworkMonitor
-from corosyncd.totem.diagnostics import INTERVAL, JOINS, LATE_FRAMES, REPEATED_FRAMES, TOKEN_LOSSES, UNREADABLE, Diagnostics
+from corosyncd.log.api import THROTTLE_SECONDS
+from corosyncd.log.event import LogEvent
+from corosyncd.totem.diagnostics import JOINS, LATE_FRAMES, REPEATED_FRAMES, TOKEN_LOSSES, UNREADABLE, Diagnostics
 from corosyncd.totem.effects import EffectQueue
-from corosyncd.totem.events import Configuration, ConfigurationKind, Notice, RingId
+from corosyncd.totem.events import Configuration, ConfigurationKind, RingId
 from corosyncd.totem.wire import FrameType, Reason, encode_memb_join, memb_join
 from corosyncd.transport.datagrams import Counters
 from tests.support.totem_cluster import Cluster
@@ -42,8 +44,8 @@ def test_frames_that_come_only_when_asked_for_name_their_originator() -> None:
     )
     send(cluster, 2, SMALL, 2 * LATE_FRAMES)
     (text,) = warnings(cluster, 3)
-    assert text.startswith(f"{LATE_FRAMES} frames of node 2 in ")
-    assert "node 3 (this one) only when asked for again" in text
+    assert text.startswith(f"{LATE_FRAMES} frames from node 2 in ")
+    assert "node 3 (this node) only as retransmits" in text
     assert "net.core.rmem_max" in text
     assert warnings(cluster, 1) == warnings(cluster, 2) == []
 
@@ -55,7 +57,7 @@ def test_long_frames_that_are_lost_while_short_ones_pass_name_the_mtu() -> None:
         send(cluster, 2, SMALL, 1)
         send(cluster, 2, LARGE, 1)
     (text,) = warnings(cluster, 3)
-    assert text.startswith(f"{LATE_FRAMES} frames of node 2 in ")
+    assert text.startswith(f"{LATE_FRAMES} frames from node 2 in ")
     assert "path MTU is smaller than totem.netmtu" in text
     assert "ping -M do" in text
 
@@ -68,7 +70,7 @@ def test_the_warning_of_frames_that_never_arrive_names_the_largest_one_that_did(
         send(cluster, 1, SMALL, 1)
         cluster.run(0.2)
     (text,) = warnings(cluster, 2)
-    assert text.startswith("Node 2 (this one) has asked for 1 frames")
+    assert text.startswith("Node 2 (this node) has requested 1 frames")
     assert "path MTU" in text
     assert "Retransmit List" not in text
 
@@ -83,7 +85,7 @@ def test_the_third_token_loss_without_a_missing_member_is_logged() -> None:
         cluster.run_until(lambda: cluster.formed((1, 2, 3)))
     # Node 2 is the one whose timer expires; the others only follow it.
     (text,) = warnings(cluster, 2)
-    assert "no member was gone (nodes 1, 2, 3)" in text
+    assert "no member left (nodes 1, 2, 3)" in text
     assert "raise totem.token" in text
 
 
@@ -94,12 +96,12 @@ def test_the_other_members_log_a_node_that_reports_that_it_fails_to_receive() ->
     cluster[1].ring.receive(join, 0, cluster.now)
     cluster[1].act()
     (text,) = warnings(cluster, 1)
-    assert text.startswith("node 3 gets the token, but for a long time no frames")
+    assert text.startswith("node 3 receives the token but no frames")
 
 
 def diagnostics() -> tuple[Diagnostics, Callable[[], list[str]]]:
     effects = EffectQueue(1)
-    return Diagnostics(1, effects), lambda: [output.text for output in effects.drain() if isinstance(output, Notice)]
+    return Diagnostics(1, effects), lambda: [output.text for output in effects.drain() if isinstance(output, LogEvent)]
 
 
 def test_the_warning_of_no_ring_separates_nodes_that_disagree_from_nodes_that_are_not_heard() -> None:
@@ -107,15 +109,15 @@ def test_the_warning_of_no_ring_separates_nodes_that_disagree_from_nodes_that_ar
     found.no_ring(4, (2, 3), {2}, 1.0)
     (text,) = told()
     assert "Totem is unable to form a cluster" in text
-    assert "Nothing is heard of node 3" in text
-    assert "Node 2 is heard but does not agree" in text
+    assert "Nothing is received from node 3" in text
+    assert "No consensus with node 2" in text
 
 
 FLOODS: dict[str, tuple[Callable[[Diagnostics, float], None], int, str]] = {
-    "frames that come twice": (lambda found, now: found.repeated(7, now), REPEATED_FRAMES, "Node 7 floods the ring: "),
-    "joins": (lambda found, now: found.joined(7, now), JOINS, "Node 7 floods the ring: "),
+    "frames that come twice": (lambda found, now: found.repeated(7, now), REPEATED_FRAMES, "Node 7 is flooding the ring: "),
+    "joins": (lambda found, now: found.joined(7, now), JOINS, "Node 7 is flooding the ring: "),
     "foreign datagrams": (lambda found, now: found.unreadable(Reason.MAGIC, now), UNREADABLE, "10 datagrams in "),
-    "another version": (lambda found, now: found.unreadable(Reason.VERSION, now), UNREADABLE, "10 datagrams in "),
+    "different protocol version": (lambda found, now: found.unreadable(Reason.VERSION, now), UNREADABLE, "10 datagrams in "),
 }
 
 
@@ -131,9 +133,9 @@ def test_a_flood_is_logged_once_however_long_it_lasts(kind: str) -> None:
     (text,) = told()
     assert text.startswith(beginning)
     for number in range(threshold):
-        event(found, 1.0 + INTERVAL + number * 1e-4)
+        event(found, 1.0 + THROTTLE_SECONDS + number * 1e-4)
     (text,) = told()
-    assert "more such warnings since the last one" in text
+    assert "similar messages suppressed" in text
 
 
 def test_as_many_events_over_a_long_time_are_no_flood() -> None:
@@ -149,7 +151,7 @@ def network_monitor(*listed: int) -> tuple[NetworkMonitor, Counters, Callable[[]
     return (
         NetworkMonitor(ring, counters, lambda: listed, 5405),
         counters,
-        lambda: [output.text for output in ring.outputs() if isinstance(output, Notice)],
+        lambda: [output.text for output in ring.outputs() if isinstance(output, LogEvent)],
     )
 
 
@@ -184,7 +186,7 @@ def test_a_member_that_the_node_list_lacks_is_named() -> None:
     assert told() == []
     watched.configuration(regular(1, 2, 9), 2.0)
     (text,) = told()
-    assert "lacks: node 9." in text
+    assert "node list: node 9." in text
 
 
 def test_a_node_that_stays_alone_logs_the_nodes_that_it_does_not_reach() -> None:
@@ -196,5 +198,5 @@ def test_a_node_that_stays_alone_logs_the_nodes_that_it_does_not_reach() -> None
     (text,) = told()
     assert "no ring with nodes 2, 3" in text
     watched.configuration(regular(1, 2), 40.0)
-    watched.check(40.0 + 2 * INTERVAL)
+    watched.check(40.0 + 2 * THROTTLE_SECONDS)
     assert told() == []

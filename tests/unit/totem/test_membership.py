@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from corosyncd.log.event import LogEvent
 from corosyncd.totem.config import derive
-from corosyncd.totem.events import Configuration, ConfigurationKind, Group, Notice, RingId
+from corosyncd.totem.events import Configuration, ConfigurationKind, Group, RingId
 from corosyncd.totem.gather import JOIN_SPAN, JOINS_AT_MOST, REPEATED_JOINS
 from corosyncd.totem.membership import Membership, Verdict
 from corosyncd.totem.ring import Ring, State
@@ -269,8 +270,8 @@ def test_forged_joins_do_not_use_up_the_ring_numbers(number: int) -> None:
         cluster.run(2 * cluster.parameters.token)
     assert cluster.formed((1, 2, 3))
     assert cluster[1].stored < 100
-    (warning,) = (notice.text for notice in cluster[1].notices if "not believed" in notice.text)
-    assert warning.startswith(f"A join of node 2 has ring number {number:x}")
+    (warning,) = (notice.text for notice in cluster[1].notices if "ignored unless" in notice.text)
+    assert warning.startswith(f"A join from node 2 has ring number {number:x}")
     for target, remembers in ((3, True), (1, True), (2, False), (1, False)):
         cluster.kill(target)
         cluster.run_until(lambda gone=target: cluster.formed(tuple({1, 2, 3} - {gone})))  # type: ignore[misc]
@@ -560,7 +561,7 @@ def test_gathers_without_end_make_an_operator_look_at_the_firewall() -> None:
         ring.receive(encode_memb_join(memb_join(sender=1, ring_seq=1, proc=(1, 2))), 0, now)
         now += 0.05
         ring.handle_timer(now)
-        notices += [output for output in ring.outputs() if isinstance(output, Notice) and output.level == "warning"]
+        notices += [output for output in ring.outputs() if isinstance(output, LogEvent) and output.level == "warning"]
     assert ring.state is State.GATHER
     assert ring.statistics.continuous_gather > 3
     assert ring.statistics.firewall_enabled_or_nic_failure == 1

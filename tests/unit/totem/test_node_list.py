@@ -63,7 +63,9 @@ def test_a_node_that_starts_with_a_mistake_in_its_list_leaves_the_others_alone(m
     assert carries(cluster, 1, 2, 3)
     cluster.run(SETTLED / 2)
     assert len(cluster[1].configurations) - rings <= 2  # one trial
-    assert "10.0.0.4" in warned(cluster[1]) or "Node 4 (this one) has another node list than most nodes" in warned(cluster[4])
+    assert "10.0.0.4" in warned(cluster[1]) or "Node 4 (this node) has a different node list from most nodes" in warned(
+        cluster[4]
+    )
     cluster.kill(4)
     cluster.configure(4, dict(TRUE))
     cluster.start([4])
@@ -108,7 +110,7 @@ def test_a_list_that_loses_a_living_node_by_mistake_costs_its_owner_the_ring() -
     cluster.run(SETTLED)
     assert cluster.formed((2, 3, 4))
     assert carries(cluster, 2, 3, 4)
-    assert "Node 2 wants a ring with node 3, which the node list here lacks" in warned(cluster[1])
+    assert "Node 2 proposes a ring with node 3, which is not in the local node list" in warned(cluster[1])
 
 
 def test_a_living_node_that_all_take_out_of_their_lists_is_left_out_by_all() -> None:
@@ -130,7 +132,7 @@ def test_a_pair_that_takes_the_third_node_out_of_its_lists_stays_together(apart:
         cluster.run(apart)
     cluster.run(SETTLED)
     assert {configuration.members for configuration in cluster[1].configurations[before:]} == {(1, 2)}
-    assert "than most nodes" not in warned(cluster[1])
+    assert "from most nodes" not in warned(cluster[1])
     assert carries(cluster, 1, 2)
 
 
@@ -196,4 +198,4 @@ def test_a_host_with_the_name_of_another_says_nothing_on_its_ring() -> None:
     ring.receive(frames[-1], 0, cluster.now, 3)
     assert ring.statistics.mcast_rx == before
     assert ring.state is State.OPERATIONAL
-    assert "The host at 10.0.0.3 says that it is node 1" in "".join(getattr(output, "text", "") for output in ring.outputs())
+    assert "The host at 10.0.0.3 identifies as node 1" in "".join(getattr(output, "text", "") for output in ring.outputs())

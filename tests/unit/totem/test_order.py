@@ -8,9 +8,10 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
+from corosyncd.log.event import LogEvent
 from corosyncd.totem import wire
 from corosyncd.totem.config import derive
-from corosyncd.totem.events import Deliver, Group, Multicast, Notice, Queue, Unicast
+from corosyncd.totem.events import Deliver, Group, Multicast, Queue, Unicast
 from corosyncd.totem.ring import Ring, State
 from corosyncd.totem.timers import STOPPED
 from corosyncd.totem.wire import MergeDetect, OrfToken, Reason, TokenHoldCancel
@@ -594,7 +595,7 @@ def test_a_peer_of_the_other_byte_order_takes_part_but_its_messages_are_not_read
 def test_notices_carry_a_priority_word() -> None:
     cluster = formed(2)
     assert {notice.level for notice in cluster[1].notices} <= {"debug", "notice", "warning", "error"}
-    assert all(isinstance(notice, Notice) for notice in cluster[1].notices)
+    assert all(isinstance(notice, LogEvent) for notice in cluster[1].notices)
 
 
 def test_a_token_that_is_held_goes_on_when_it_is_released_or_its_time_has_come() -> None:

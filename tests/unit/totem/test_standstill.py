@@ -38,8 +38,8 @@ def test_a_token_with_a_false_seq_costs_no_more_than_two_token_timeouts(step: in
     cluster[3].send(b"after")
     cluster.run_until(lambda: delivered_everywhere(cluster, b"after"), 2 * TOKEN)
     cluster.run_until(lambda: cluster.formed((1, 2, 3)), TOKEN)
-    (text,) = told(cluster, "The ring delivers nothing")
-    assert "in the name of node" in text
+    (text,) = told(cluster, "The ring is not delivering")
+    assert "from the address of node" in text
 
 
 def test_a_retransmit_list_full_of_invalid_entries_does_not_prevent_retransmission() -> None:
@@ -62,7 +62,7 @@ def test_a_member_that_receives_nothing_and_blocks_the_others_leaves_after_a_tok
     cluster[2].send(*[bytes(1380)] * 9000)
     cluster.run_until(lambda: len(cluster[1].messages) == 9001, 2 * TOKEN)
     assert told(cluster, "FAILED TO RECEIVE: node 3")
-    assert not told(cluster, "stands still")
+    assert not told(cluster, "stalled")
 
 
 def test_a_pause_of_this_process_is_no_standstill_of_the_ring() -> None:
@@ -73,9 +73,9 @@ def test_a_pause_of_this_process_is_no_standstill_of_the_ring() -> None:
     for node in cluster.nodes.values():
         node.ring.resume_after_pause(TOKEN, cluster.now, lambda: None)
     cluster.run(0.9 * TOKEN)
-    assert not told(cluster, "The ring delivers nothing")
+    assert not told(cluster, "The ring is not delivering")
     cluster.run(0.5 * TOKEN)
-    assert told(cluster, "The ring delivers nothing")
+    assert told(cluster, "The ring is not delivering")
 
 
 @pytest.mark.parametrize("others", [[], [b"small"]])
@@ -98,8 +98,8 @@ def test_a_member_that_keeps_all_others_from_sending_is_left_out() -> None:
     cluster.passes = lambda sender, receiver, frame: receiver != 3 or b"large" not in frame
     cluster[1].send(b"large")
     cluster[2].send(*[bytes(1380)] * 9000)
-    cluster.run_until(lambda: bool(told(cluster, "stands still although messages wait")), 3 * TOKEN)
-    assert "node 3 does not receive" in told(cluster, "stands still although messages wait")[0]
+    cluster.run_until(lambda: bool(told(cluster, "stalled with messages pending")), 3 * TOKEN)
+    assert "node 3 does not receive" in told(cluster, "stalled with messages pending")[0]
     cluster.run_until(lambda: len(cluster[1].messages) == 9001, TOKEN)
     assert told(cluster, "Members left: 3")
 
