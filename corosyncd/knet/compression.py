@@ -18,12 +18,26 @@ LIMIT: Final = LARGEST_MESSAGE + HEADER_SIZE
 """Bytes that a message may have when it is unpacked."""
 
 
+class CompressionCounters:
+    """Messages that were compressed in one direction, and their bytes before and after."""
+
+    def __init__(self) -> None:
+        self.packets = self.original_bytes = self.size_bytes = 0
+
+    def add(self, original: bytes, packed: bytes) -> None:
+        """Count one message."""
+        self.packets += 1
+        self.original_bytes += len(original)
+        self.size_bytes += len(packed)
+
+
 class Compression:
     """What this node sends with."""
 
     def __init__(self, model: str, threshold: int, level: int) -> None:
         """``level`` must be valid for the model; 0 is its default. Raises ImportError if the library is not installed."""
         self._number = NUMBERS[model]
+        self.enabled = self._number != 0
         self._threshold = threshold or DEFAULT_THRESHOLD
         self._pack = _packer(model, level)
 

@@ -12,7 +12,7 @@ import struct
 from math import inf
 from typing import Final, NamedTuple
 
-from corosyncd.knet.compression import Compression, decompress
+from corosyncd.knet.compression import Compression, CompressionCounters, decompress
 from corosyncd.knet.config import KnetConfig, LinkMode
 from corosyncd.knet.crypto import Crypto
 from corosyncd.knet.host import Host
@@ -93,6 +93,9 @@ class Knet:
         """When ``handle_timer`` wants to be called."""
         self.sealed_packets = 0
         self.opened_packets = 0
+        self.uncompressed_packets = 0
+        self.compressed = CompressionCounters()
+        self.decompressed = CompressionCounters()
         self._tick_at = now
         self._sequence = 0
         self._payload = 0
@@ -164,7 +167,8 @@ class Knet:
 
     def clear(self) -> None:
         """Begin to count at zero."""
-        self.sealed_packets = self.opened_packets = 0
+        self.sealed_packets = self.opened_packets = self.uncompressed_packets = 0
+        self.compressed, self.decompressed = CompressionCounters(), CompressionCounters()
         for link in self._links:
             link.clear()
 
@@ -211,6 +215,10 @@ class Knet:
             for link in self._links:
                 self._ping(link, 0.0, timed=False)
         number, content = self._compression.compress(message)
+        if number:
+            self.compressed.add(message, content)
+        elif self._compression.enabled:
+            self.uncompressed_packets += 1
         return fragments(content, self._sequence, self.config.node_id, payload=self._payload, to_all=to_all, compression=number)
 
     def _seal(self, messages: list[list[bytes]]) -> list[list[bytes]]:
@@ -309,7 +317,11 @@ class Knet:
             return None
         message = host.assembly.add(sequence, count, packets)
         if message is not None and compression:
-            message = decompress(compression, message)
+            packed, message = message, decompress(compression, message)
+            if message is None:
+                self._logger.throttled(now, host.node_id).error("decompression_failed", node=host.node_id, algorithm=compression)
+            else:
+                self.decompressed.add(message, packed)
         if message is None or not self._is_for_this_node(message):
             return None
         return message
@@ -342,6 +354,7 @@ class Knet:
             link.count("rx_pmtu", [packet])
             if link.path.answered(int.from_bytes(packet[7:9], "little"), now):
                 self._tell_mtu(link)
+            host.choose_carriers(self.config.mode)
             self._measure()
 
     def _answer(self, link: Link, kind: PacketType, packet: bytes, what: str) -> None:
@@ -379,6 +392,8 @@ class Knet:
 
     def _probe(self, link: Link, now: float) -> None:
         size, plain = link.path.probe(now, link.config.ping_timeout)
+        if not link.path.usable:
+            self.hosts[link.host].choose_carriers(self.config.mode)
         head = PMTUD.pack(VERSION, PacketType.PMTUD, self.config.node_id, link.number, size.to_bytes(2, "little"))
         self._put_control(link, "tx_pmtu", head.ljust(plain, b"\0"))
 
@@ -388,6 +403,12 @@ class Knet:
             if link.number == number and link.address == address:
                 link.path.refused(largest, now)
         self._measure()
+
+    def send_failed(self, number: int, address: str) -> None:
+        """Count a datagram that this host could not send."""
+        for link in self._links:
+            if link.number == number and link.address == address:
+                link.send_errors += 1
 
     def port_refused(self, number: int, address: str, now: float, *, by_host: bool = True) -> None:
         """An ICMP error for that address: its link goes down unless a ping is answered soon.

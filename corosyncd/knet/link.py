@@ -68,6 +68,7 @@ class Link:
 
     def clear(self) -> None:
         """Begin to count at zero."""
+        self.send_errors = 0
         self._traffic = {f"{way}_{kind}": _Traffic() for way in ("tx", "rx") for kind in KINDS}
 
     @property

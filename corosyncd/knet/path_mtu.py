@@ -43,6 +43,8 @@ class PathMtu:
     def restart(self, overhead: Overhead, now: float) -> None:
         """Forget what was found: until a probe has arrived the smallest MTU is in force."""
         self._overhead = overhead
+        self.usable = True
+        """False while even probes of about the smallest MTU are lost."""
         self.mtu = self._arrived = SMALLEST_PATH + self._headers
         """``mtu`` is the size in force."""
         self._lost = LARGEST_PACKET + 1
@@ -63,6 +65,7 @@ class PathMtu:
         It counts as lost without an answer for ``timeout`` seconds, or PROBE_TIMEOUT where that is longer.
         """
         if self._tries == TRIES:
+            self.usable = self._size > SMALLEST_PATH + self._headers + PRECISE or self.mtu > self._size
             self._too_large(self._size)
             self._try((self._arrived + self._lost) // 2)
         self._tries += 1
@@ -73,6 +76,7 @@ class PathMtu:
         """A probe of that size has arrived. True when this ends a search with another result than the one before."""
         if size != self._size or self._fixed:
             return False  # An answer that came late: the search has gone on.
+        self.usable = True
         self.mtu = self._arrived = size
         if self._lost - size <= PRECISE:
             # Found. The next search begins at the top again: an interface may have grown, or the path become narrower.

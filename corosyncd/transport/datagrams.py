@@ -93,6 +93,8 @@ class Counters:
         """Sends that this host could not carry out."""
         self.unreachable_reason = ""
         """Why the last of them failed, in the kernel's words."""
+        self.multicast_failures = 0
+        """Consecutive multicasts that could not be sent, with the udp transport."""
         self.send_full = 0
         """Datagrams not sent because the socket's buffer was full: the ring asks for them again."""
 

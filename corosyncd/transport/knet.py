@@ -340,6 +340,7 @@ class KnetTransport:
                 if error.errno in (errno.EAGAIN, errno.ENOBUFS):
                     break
         self._unsent(failure)
+        self.knet.send_failed(datagrams.link, datagrams.address)
         return False
 
     def _unsent(self, error: OSError) -> None:

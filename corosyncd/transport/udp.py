@@ -155,11 +155,15 @@ class UdpTransport(UdpuTransport):
 
     def send(self, frames: list[bytes], target: int = 0, token: bytes | None = None) -> None:
         """Send frames to all nodes, and behind them a token to one."""
+        unsent = self.counters.send_unreachable
         if frames and self._group is not None:
             self._send(self._group[1], trains(frames, self._largest_segment))
         elif frames:
             self.counters.send_unreachable += 1
             self.counters.unreachable_reason = f"no interface has the address {self._own}"
+        if frames:
+            failed = self.counters.send_unreachable > unsent
+            self.counters.multicast_failures = self.counters.multicast_failures + 1 if failed else 0
         if token is not None:
             super().send([], target, token)
 

@@ -14,11 +14,6 @@ from corosyncd.knet.link import KINDS, Link
 from corosyncd.knet.packets import LARGEST_PACKET, Overhead
 from corosyncd.knet.path_mtu import PathMtu
 
-_HANDLE: Final = (
-    "tx_uncompressed_packets",
-    *(f"{way}_compressed_{what}" for way in ("tx", "rx") for what in ("packets", "original_bytes", "size_bytes")),
-    "tx_crypt_byte_overhead",
-)
 _TIMED: Final = ("tx_compress", "rx_compress", "tx_crypt", "rx_crypt")
 """Upstream measures these; here they stay as they are before the first measurement."""
 _NEVER: Final = (1 << 64) - 1
@@ -29,12 +24,18 @@ def knet_keys(knet: Knet) -> dict[str, Value]:
     own = f"stats.knet.node{knet.config.node_id}.link0."
     keys = _link_keys(own, Link(knet.config.node_id, 0, "", LinkConfig(1.0, 1.0), PathMtu(0, Overhead(), 1.0, 0, 0.0), 0.0))
     keys |= {own + "connected": uint8(1), own + "up_count": uint32(1), own + "mtu": uint32(LARGEST_PACKET)}
+    keys[own + "down_count"] = uint32(0)
     for host in knet.hosts.values():
         for link in host.links.values():
             keys |= _link_keys(f"stats.knet.node{host.node_id}.link{link.number}.", link)
-    handle = dict.fromkeys((*_HANDLE, *(f"{timed}_time_{what}" for timed in _TIMED for what in ("ave", "max"))), 0)
+    handle = dict.fromkeys(
+        ("tx_crypt_byte_overhead", *(f"{timed}_time_{what}" for timed in _TIMED for what in ("ave", "max"))), 0
+    )
     handle |= {f"{timed}_time_min": _NEVER for timed in _TIMED}
     handle |= {"tx_crypt_packets": knet.sealed_packets, "rx_crypt_packets": knet.opened_packets}
+    handle["tx_uncompressed_packets"] = knet.uncompressed_packets
+    for way, counted in (("tx", knet.compressed), ("rx", knet.decompressed)):
+        handle |= {f"{way}_compressed_{what}": getattr(counted, what) for what in ("packets", "original_bytes", "size_bytes")}
     handle |= {"key_number": knet.key, "key_fingerprint": knet.fingerprint}
     return keys | {f"stats.knet.handle.{name}": uint64(value) for name, value in handle.items()}
 
@@ -46,7 +47,7 @@ def _link_keys(prefix: str, link: Link) -> dict[str, Value]:
         for way in ("tx", "rx")
         for what in ("packets", "bytes")
     }
-    u64 = counters | totals | {"tx_total_errors": 0, "rx_total_retries": 0}
+    u64 = counters | totals | {"tx_total_errors": link.send_errors, "rx_total_retries": 0}
     u32 = {f"tx_{kind}_{what}": 0 for kind in KINDS for what in ("errors", "retries")} | {
         "mtu": link.path.payload,
         "latency_min": link.latency_min,

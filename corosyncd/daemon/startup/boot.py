@@ -216,6 +216,7 @@ class Boot:
 
 def _own_statistics(ring: Ring, transport: Transport, delays: Delays, now: float) -> dict[str, Value]:
     ring.statistics.refresh(now)
+    ring.statistics.continuous_sendmsg_failures = transport.counters.multicast_failures
     links = link_keys(ring.broken_pairs(now)) | link_statistics(transport)
     return ring_keys(ring.statistics) | links | transport_keys(transport.counters) | delays.keys()
 

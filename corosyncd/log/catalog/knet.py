@@ -33,6 +33,10 @@ KNET: Final[Templates] = {
         "the ring keeps its old key until all members have read the new one, which {nodes:nodes} did not: compare the key files "
         "and encryption settings, and run corosync-cfgtool -R again"
     ),
+    "decompression_failed": (
+        "a message from node {node} cannot be decompressed (algorithm {algorithm}): compare knet_compression_model on both "
+        "nodes. lzo2 is not supported; lz4 and zstd need the extra 'compression'"
+    ),
     "sender_mismatch": (
         "packets from {address} claim to be from node {node}, which the node list does not have at that address: compare "
         "the node lists of both nodes"

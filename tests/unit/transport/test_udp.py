@@ -96,6 +96,14 @@ def test_an_interface_that_was_replaced_gets_new_sockets(monkeypatch: pytest.Mon
             each.close()
 
 
+def test_consecutive_multicast_failures_are_counted(nodes: list[UdpTransport]) -> None:
+    for _ in range(2):
+        nodes[0].send([bytes(70_000)])
+    assert nodes[0].counters.multicast_failures == 2
+    nodes[0].send([b"frame"])
+    assert nodes[0].counters.multicast_failures == 0
+
+
 def test_an_address_that_is_no_group_is_named() -> None:
     with pytest.raises(BindError, match=r"cannot use 127\.0\.0\.9 port \d+ from 127\.0\.0\.1 for multicasts"):
         UdpTransport(1, MEMBERS, free_port(), MulticastConfig("127.0.0.9"), lambda: 0.0)
