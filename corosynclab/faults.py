@@ -2,18 +2,23 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 from corosynclab.namespaces import Namespaces
 
-if TYPE_CHECKING:
-    from corosynclab.node import Node
+
+class FaultTarget(Protocol):
+    """What faults need from a ``Node``."""
+
+    number: int
+
+    def run(self, *command: str) -> object: ...
 
 
 class Faults:
     """Rules of the node's own firewall, until ``clear``; and its cable. Used as ``node.faults``."""
 
-    def __init__(self, node: Node, network: Namespaces) -> None:
+    def __init__(self, node: FaultTarget, network: Namespaces) -> None:
         self._node = node
         self._network = network
 

@@ -13,19 +13,17 @@ import time
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import AbstractContextManager
 from pathlib import Path
-from typing import IO, TYPE_CHECKING, Any, Final, TypeVar
+from typing import IO, Any, Final, Protocol, TypeVar
 
 import corosyncd
 from coroipc.errors import CorosyncError, LibraryError, TryAgain
 from corosynclab import processes
 from corosynclab.faults import Faults
+from corosynclab.loopback import Loopback
 from corosynclab.namespaces import Namespaces
 from corosynclab.processes import remove_shared_files
 from corosynclab.waiting import DEADLINE, LabError, execute, wait_until
 from libquorum import Quorum, QuorumNotification, Track
-
-if TYPE_CHECKING:
-    from corosynclab.lab import Lab
 
 T = TypeVar("T")
 
@@ -34,10 +32,21 @@ PACKAGES: Final = Path(corosyncd.__path__[0]).resolve().parent
 LOG_LINES: Final = 60
 
 
+class NodeOwner(Protocol):
+    """What a node needs from its ``Lab``."""
+
+    name: str
+    folder: Path
+    packages: Path
+    network: Loopback | Namespaces
+
+    def logs(self) -> str: ...
+
+
 class Node:
     """Made by a ``Lab``, as ``lab[NUMBER]``; the number is the node id too. Nothing runs before ``start``."""
 
-    def __init__(self, lab: Lab, number: int, *, upstream: bool) -> None:
+    def __init__(self, lab: NodeOwner, number: int, *, upstream: bool) -> None:
         """``upstream``: it runs the distribution's corosync."""
         self.lab = lab
         self.number = number

@@ -57,7 +57,10 @@ class Cluster:
         self.recorder = Recorder(self.kernel, self.trace, self.parameters, names_messages=plan.services is None)
         if plan.knet is not None and plan.conditions == plan.conditions.calm():
             self.recorder.history.reliable_links = plan.knet.links
-        self.hosts = (*plan.node_ids, *(mistake.host for mistake in plan.mistakes if mistake.host not in plan.node_ids))
+        self.hosts: tuple[int, ...] = (
+            *plan.node_ids,
+            *(mistake.host for mistake in plan.mistakes if mistake.host not in plan.node_ids),
+        )
         """Every machine of the network, those with node lists that no ring can be formed with among them."""
         self.key_file = encryption(plan.seed) if plan.knet and plan.knet.encrypted else None
         """What a node reads at startup and at a reload."""
@@ -85,7 +88,9 @@ class Cluster:
                 listing_at_start(self, host),
             )
 
-        self.nodes = {node_id: make(node_id, self.recorder, self.programs.upper) for node_id in sorted(plan.node_ids)}
+        self.nodes: dict[int, SimulatedNode] = {
+            node_id: make(node_id, self.recorder, self.programs.upper) for node_id in sorted(plan.node_ids)
+        }
         self.odd_nodes = OddNodes(self, make)
         self._machines = self.nodes | self.odd_nodes.nodes
         if not plan.mistakes:  # Node lists that differ allow two quorums.

@@ -10,15 +10,13 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from math import inf
 from random import Random
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from corosyncsim.model.knet import KnetOptions
+from corosyncsim.model.listing import Mistake
 from corosyncsim.network import Conditions
 from corosyncsim.record.wiretap import TYPE_NAMES
 from corosyncsim.services.options import Options
-
-if TYPE_CHECKING:
-    from corosyncsim.injection.node_lists import Mistake
 
 CRASH, CRASH_IN_STEP, LOSE_STORAGE, LEAVE, ROLLING, PAUSE, SLOW, CLOCK, GATHER, HOST_DOWN, REBUILD = (
     "crash",

@@ -7,12 +7,14 @@ difference, and those that a running node reads, are made by members of the clus
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Sequence
+from dataclasses import replace
 from random import Random
 from typing import Final
 
 from corosyncsim.injection.faults import Fault, Load, Plan
+from corosyncsim.model.listing import Listing as Listing
+from corosyncsim.model.listing import Mistake as Mistake
 
 OWN_ID, OTHER_ID, OWN_SWAPPED, OTHERS_SWAPPED, ADDRESS, MISSING, EXTRA, ORDER = (
     "its own id is wrong",
@@ -31,36 +33,6 @@ NOBODY: Final = 60
 """Above every node id, and every number of a host, that simulated nodes have."""
 STEADY: Final = Load(pause=0.1, burst=1, large=0.0, largest=0, answers=0.0)
 """Messages come all the time, so that a ring that stands still shows."""
-
-
-@dataclass(frozen=True, slots=True)
-class Listing:
-    """A node list: node ids to hosts, which are known by the node ids that they ought to have."""
-
-    hosts: Mapping[int, int]
-
-    def owner(self, host: int) -> int | None:
-        """The node at a host's address; 0 where several share it, None where the list lacks it."""
-        nodes = [node for node, where in self.hosts.items() if where == host]
-        return None if not nodes else nodes[0] if len(nodes) == 1 else 0
-
-    def addresses(self) -> dict[int, str]:
-        """As the ring takes it."""
-        return {node: f"10.0.0.{host}" for node, host in self.hosts.items()}
-
-
-@dataclass(frozen=True, slots=True)
-class Mistake:
-    """What one node has in its file."""
-
-    host: int
-    kind: str
-    node_id: int
-    """The node's id by that file."""
-    listing: Listing
-
-    def __str__(self) -> str:
-        return f"node {self.host}: {self.kind}"
 
 
 def true_listing(hosts: Sequence[int]) -> Listing:

@@ -4,18 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from random import Random
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from corosyncsim.injection.faults import Fault
 from corosyncsim.injection.node_lists import HARMLESS, RELOAD, Listing, Mistake, true_listing
 from corosyncsim.model.bare import Bare
 from corosyncsim.model.node import SimulatedNode
 from corosyncsim.model.ring_user import RingCore
+from corosyncsim.model.world import World
 from corosyncsim.record.history import NodeLists
 from corosyncsim.record.recorder import Recorder
-
-if TYPE_CHECKING:
-    from corosyncsim.cluster import Cluster
 
 PAUSE: Final = 0.1
 """Seconds between two messages that an odd node sends on whatever ring it has."""
@@ -29,9 +27,7 @@ PATIENCE: Final = 2.0
 class OddNodes:
     """``nodes`` are the hosts that no ring can be formed with from the start. What one with a wrong id does is not judged."""
 
-    def __init__(
-        self, cluster: Cluster, make: Callable[[int, Recorder, Callable[[SimulatedNode, RingCore], Bare]], SimulatedNode]
-    ):
+    def __init__(self, cluster: World, make: Callable[[int, Recorder, Callable[[SimulatedNode, RingCore], Bare]], SimulatedNode]):
         """``make`` puts a node together from its host, its recorder and what uses its ring."""
         plan = cluster.plan
         cluster.recorder.suspicions.odd_nodes.update(mistake.host for mistake in plan.mistakes)
@@ -94,7 +90,7 @@ class OddNodes:
         return [[note.text for note in recorder.history.notes] for recorder in recorders]
 
 
-def listing_at_start(cluster: Cluster, host: int) -> Listing:
+def listing_at_start(cluster: World, host: int) -> Listing:
     """What a host's file says when it starts."""
     plan = cluster.plan
     reloading = {fault.nodes[0] for fault in plan.faults if fault.kind == RELOAD}

@@ -4,17 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from random import Random
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from corosyncsim.injection.faults import Fault, Load
 from corosyncsim.model.bare import Bare
 from corosyncsim.model.node import SimulatedNode
 from corosyncsim.model.payload import SMALLEST
 from corosyncsim.model.ring_user import RingCore
+from corosyncsim.model.world import World
 from corosyncsim.record.history import Message, Process
-
-if TYPE_CHECKING:
-    from corosyncsim.cluster import Cluster
 
 WAITING_LIMIT: Final = 60
 """Messages of one node that may wait for their delivery; its programs hold back above it."""
@@ -27,7 +25,7 @@ FAREWELL_SIZE: Final = 100
 class Programs:
     """Submits messages at every node until ``stop``."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: World) -> None:
         """Nothing happens before ``start``."""
         self._cluster = cluster
         self._kernel = cluster.kernel

@@ -16,22 +16,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from functools import cached_property
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from corosyncd.totem.events import ConfigurationKind, RingId
-
-if TYPE_CHECKING:
-    from corosyncsim.record.journal import Journal
-
-
-class Process(NamedTuple):
-    """One life of a node; lives count from 1."""
-
-    node_id: int
-    incarnation: int
-
-    def __str__(self) -> str:
-        return f"{self.node_id}.{self.incarnation}"
+from corosyncsim.record.journal import Journal
+from corosyncsim.record.process import Process as Process
 
 
 class Message(NamedTuple):

@@ -12,7 +12,7 @@ from zlib import crc32
 from coroipc.messages import status_of
 from corosyncd.totem.events import RingId
 from corosyncsim.model.kernel import Kernel
-from corosyncsim.record.history import Process
+from corosyncsim.record.process import Process
 from corosyncsim.record.trace import Trace
 from libcmap.session import KeyChange
 from libcpg.messages import ConfigurationChange, Deliver, TotemConfiguration

@@ -7,15 +7,13 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from corosyncsim.record.journal import ClientJournal, Place
 from corosyncsim.services.program import Park, Program, ReadEvent, Script, patiently
+from corosyncsim.services.services import Services
 from libcpg.messages import ConfigurationChange, Deliver
 from libcpg.session import Event, Session
-
-if TYPE_CHECKING:
-    from corosyncsim.services.services import Services
 
 AGAIN: Final = 0.01
 """Seconds before a call that was told to try again is repeated."""

@@ -9,13 +9,14 @@ from __future__ import annotations
 from collections.abc import Callable
 from random import Random
 from struct import Struct
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from coroipc.errors import Interrupted, NotExist, TryAgain
 from coroipc.library import Sleep, call
 from coroipc.map_values import ValueType
 from corosyncsim.model.node import Power, SimulatedNode
 from corosyncsim.model.ring_user import RingCore
+from corosyncsim.model.world import World
 from corosyncsim.record.history import Message, Process
 from corosyncsim.record.journal import Changed, ClientJournal, Heard, Place
 from corosyncsim.services.member import AGAIN, Member
@@ -31,9 +32,6 @@ from libcpg import messages as cpg
 from libcpg.session import Session as GroupSession
 from libquorum import messages as quorum
 from libvotequorum import messages as votequorum
-
-if TYPE_CHECKING:
-    from corosyncsim.cluster import Cluster
 
 GROUPS: Final = (b"red", b"green", b"blue", b"yellow")
 QUESTIONS: Final = ("quorum_getquorate", "votequorum_getinfo")
@@ -51,7 +49,7 @@ TEND_PERIOD: Final = 0.3
 class Population:
     """Fills every node with programs until ``stop``; the full stack's counterpart of ``corosyncsim.model.load.Programs``."""
 
-    def __init__(self, cluster: Cluster, options: Options) -> None:
+    def __init__(self, cluster: World, options: Options) -> None:
         """Nothing happens before ``start``."""
         self.services = Services(cluster, options)
         self.strikes = ServiceFaultInjector(self.services).by_kind

@@ -10,16 +10,14 @@ from collections.abc import Callable
 from dataclasses import replace
 from math import inf
 from random import Random
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from corosyncd.icmap.values import uint32
 from corosyncsim.injection.faults import DISTANCES, Fault, Plan
 from corosyncsim.model.node import Power
 from corosyncsim.services.options import BATCHES, Options
+from corosyncsim.services.services import Services
 from corosyncsim.services.stack import ENGINES, SETTINGS_PREFIX
-
-if TYPE_CHECKING:
-    from corosyncsim.services.services import Services
 
 KILL, KILL_IN_FRAME, KILL_BETWEEN, STALL, PROGRAM_STALL, MACHINE_PAUSE, RELOAD = (
     "kill an engine",

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from corosyncd.engines.engine import Engine
 from corosyncd.icmap import runtime_keys
@@ -17,6 +17,7 @@ from corosyncd.knet.crypto import Encryption
 from corosyncsim.model.knet import encryption
 from corosyncsim.model.node import Power, SimulatedNode
 from corosyncsim.model.ring_user import RingCore
+from corosyncsim.model.world import World
 from corosyncsim.record.history import Process
 from corosyncsim.record.journal import ClientJournal, Journal, NodeEvent
 from corosyncsim.services.connections import Peer
@@ -24,9 +25,6 @@ from corosyncsim.services.options import Options
 from corosyncsim.services.program import Program, ReadEvent, Script
 from corosyncsim.services.round_watch import RoundWatch
 from corosyncsim.services.stack import Stack
-
-if TYPE_CHECKING:
-    from corosyncsim.cluster import Cluster
 
 FIRST_PID: Final = 1000
 PIDS: Final = 40
@@ -36,7 +34,7 @@ PIDS: Final = 40
 class Services:
     """The stacks of the nodes that are up, and every program of the run."""
 
-    def __init__(self, cluster: Cluster, options: Options) -> None:
+    def __init__(self, cluster: World, options: Options) -> None:
         """Nothing happens before a node starts."""
         self.kernel = cluster.kernel
         self.trace = cluster.trace

@@ -6,8 +6,8 @@ What the executive says to an engine goes out as frames, and an engine's death i
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Final
+from collections.abc import Callable, Mapping, Sequence
+from typing import Final, Protocol
 
 from corosyncd.engines.cfg.engine import CfgEngine
 from corosyncd.engines.cmap.engine import CmapEngine
@@ -32,26 +32,30 @@ from corosyncd.executive.key_change import KeyChange
 from corosyncd.icmap import runtime_keys
 from corosyncd.icmap.config_map import ConfigMap
 from corosyncd.icmap.rules import VOTEQUORUM_READ_ONLY_KEYS
+from corosyncd.icmap.values import Value
+from corosyncd.knet.crypto import Encryption
 from corosyncd.link.codec import TO_ENGINE, TO_EXECUTIVE
 from corosyncd.link.frame_writer import FrameWriter
 from corosyncd.link.frames import decode
 from corosyncd.link.messages import KeysChanged, QuorumChanged, Stop, ToEngine
 from corosyncd.log.event import LogEvent
+from corosyncd.totem.config import TotemConfig
 from corosyncd.totem.events import NO_RING, Configuration, ConfigurationKind, Group, Queue, RingId
 from corosyncd.totem.packing import GROUP_HEADERS
 from corosyncd.totem.ring import Ring
+from corosyncsim.model.kernel import Kernel
 from corosyncsim.model.knet import salts
 from corosyncsim.model.node import Power, SimulatedNode
 from corosyncsim.model.ring_user import RingCore
 from corosyncsim.record.history import Process
-from corosyncsim.record.journal import Death, Decided, Departed, GivenUp, Keyed, Reloaded, Synchronised
+from corosyncsim.record.journal import Death, Decided, Departed, GivenUp, Journal, Keyed, NodeEvent, Reloaded, Synchronised
+from corosyncsim.record.trace import Trace
 from corosyncsim.services.connections import Peer
 from corosyncsim.services.engine_process import EngineProcess
+from corosyncsim.services.options import Options
+from corosyncsim.services.round_watch import RoundWatch
 from libquorum.messages import Request as QuorumRequest
 from libvotequorum.messages import Request as VotesRequest
-
-if TYPE_CHECKING:
-    from corosyncsim.services.services import Services
 
 ENGINES: Final[tuple[type[Engine], ...]] = (CmapEngine, CfgEngine, CpgEngine, VoteQuorumEngine, QuorumEngine)
 """In the order of loading."""
@@ -123,10 +127,31 @@ class Port:
         self._core.leave(now)
 
 
+class StackOwner(Protocol):
+    """What a stack needs from ``corosyncsim.services.services.Services``, which documents these members."""
+
+    kernel: Kernel
+    trace: Trace
+    parameters: TotemConfig
+    options: Options
+    journal: Journal
+    rounds: RoundWatch
+    addresses: Mapping[int, str]
+    engine: Callable[[int, type[Engine]], type[Engine]]
+
+    def keys(self, node_id: int) -> list[tuple[str, Value]]: ...
+    def key_file(self) -> Encryption | None: ...
+    def delay(self) -> float: ...
+    def start_delay(self) -> float: ...
+    def happened(self, process: Process, event: NodeEvent) -> None: ...
+    def exits(self, stack: Stack, status: int, reason: str) -> None: ...
+    def ended(self, stack: Stack, *, machine: bool) -> None: ...
+
+
 class Stack:
     """What uses the ring in one life of a node (``corosyncsim.model.node.RingUser``)."""
 
-    def __init__(self, services: Services, node: SimulatedNode, core: RingCore) -> None:
+    def __init__(self, services: StackOwner, node: SimulatedNode, core: RingCore) -> None:
         """Nothing runs before ``start``."""
         self.node = node
         self.process: Process = node.process

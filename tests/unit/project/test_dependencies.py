@@ -4,6 +4,7 @@ import re
 import subprocess
 import sys
 import tomllib
+from graphlib import TopologicalSorter
 from pathlib import Path
 
 import grimp
@@ -15,6 +16,13 @@ PROJECT = tomllib.loads((Path(__file__).parents[3] / "pyproject.toml").read_text
 @pytest.fixture(scope="module")
 def graph():
     return grimp.build_graph(*PROJECT["tool"]["importlinter"]["root_packages"], include_external_packages=True, cache_dir=None)
+
+
+def test_there_is_no_import_cycle(graph):
+    """Imports inside functions and under TYPE_CHECKING count too. CycleError lists the modules."""
+    imports = {module: graph.find_modules_directly_imported_by(module) for module in graph.modules}
+    order = list(TopologicalSorter(imports).static_order())
+    assert order.index("corosyncsim.model.load") < order.index("corosyncsim.cluster")
 
 
 @pytest.mark.parametrize(
