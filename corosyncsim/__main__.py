@@ -65,6 +65,7 @@ def _parser() -> argparse.ArgumentParser:
     run.add_argument("--seeds", type=_range(1, SEEDS_LIMIT), default=(1, 100), metavar="FIRST-LAST")
     run.add_argument("--jobs", type=_jobs, default=1, metavar="N", help="number of worker processes")
     run.add_argument("--no-shrink", action="store_true", help="do not shrink a failing seed to a short scenario")
+    run.add_argument("--digest", action="store_true", help="trace every run and print a digest, to compare builds (slower)")
     replay = commands.add_parser("replay", help="print the trace of one seed, or play a scenario")
     replay.add_argument("seed", metavar="SEED|FILE", help="a seed, or a file with a scenario")
     replay.add_argument("--frames", action="store_true", help="show every frame on the wire, too")
@@ -146,7 +147,7 @@ def _run(options: argparse.Namespace) -> int:
     reports = [run.result for run in runs if run.result is not None]
     if not (options.no_shrink or options.node_lists or interrupted):
         _print_shrunk(options, reports)
-    for line in summary(reports, Spent(sum(run.processor for run in runs), elapsed, options.jobs)):
+    for line in summary(reports, Spent(sum(run.processor for run in runs), elapsed, options.jobs), digest=options.digest):
         print(line)
     failed = [str(run.of) for run in runs if run.result is None]
     if failed:
@@ -162,7 +163,8 @@ def _judged(options: argparse.Namespace, seeds: range) -> Generator[Done[int, Re
     def judge(seed: int) -> Report:
         plan = _plan(options, seed)
         adapt, prepare = changes(_mutant(plan, options.defect))
-        return execute(plan, adapt=adapt, prepare=prepare)[0]
+        sink = (lambda _line: None) if options.digest else None  # Without a sink, nothing is traced.
+        return execute(plan, sink=sink, adapt=adapt, prepare=prepare)[0]
 
     return each(judge, seeds, options.jobs)
 

@@ -23,7 +23,7 @@ class Spent:
     jobs: int = 1
 
 
-def summary(reports: Sequence[Report], spent: Spent) -> Iterator[str]:
+def summary(reports: Sequence[Report], spent: Spent, *, digest: bool = False) -> Iterator[str]:
     """What was run, what it cost, and what was found; nothing but that where no run has ended."""
     simulated = sum(report.simulated for report in reports)
     actions = sum(report.actions for report in reports)
@@ -41,7 +41,8 @@ def summary(reports: Sequence[Report], spent: Spent) -> Iterator[str]:
     faults: Counter[str] = sum((report.faults for report in reports), Counter())
     yield f"{faults.total():,} faults: " + ", ".join(f"{count:,} × {kind}" for kind, count in sorted(faults.items()))
     yield from _longest(reports)
-    yield f"trace digest {_digest(reports)}"
+    if digest:
+        yield f"trace digest {_digest(reports)}"
     judged = frozenset[int]().union(*(report.properties for report in reports))
     yield f"properties checked: {', '.join(f'{number} {PROPERTIES[number]}' for number in sorted(judged))}"
     yield _verdict(reports)

@@ -18,7 +18,7 @@ from corosyncsim.cluster import Cluster
 from corosyncsim.injection import faults
 from corosyncsim.injection.faults import Fault, Load, Plan
 from corosyncsim.injection.injector import Injector
-from corosyncsim.model.knet import KnetOptions, crypto
+from corosyncsim.model.knet import KnetOptions, encryption, salts
 from corosyncsim.model.node import Power
 from corosyncsim.network import Conditions
 from corosyncsim.services.options import Options
@@ -114,7 +114,7 @@ def run(kind: str, seed: int) -> Run:
     if kind == KILL:
         kill(cluster, *struck)
     elif kind == OTHER_KEY:
-        cluster.spoilt_links[node] = lambda knet: _give_key(knet, crypto(seed + 1, f"node {node}"))
+        cluster.spoilt_links[node] = lambda knet: _give_key(knet, encryption(seed + 1).crypto(salts(seed + 1, f"node {node}")))
         Injector(cluster).strike(Fault(cluster.kernel.now, faults.LEAVE, length, struck))
         cluster.run(length + 2 * round_seconds)
         return Run(cluster, struck, node, witness, dict(recorders.records))
@@ -128,7 +128,7 @@ def run(kind: str, seed: int) -> Run:
     return Run(cluster, struck, node, witness, dict(recorders.records))
 
 
-def _give_key(knet: Knet, other: Crypto) -> None:
+def _give_key(knet: Knet, other: Crypto | None) -> None:
     """The node starts with another key than the others."""
     knet.use_key(knet.add_key(other), knet.next_timer)
     knet.drop_keys()

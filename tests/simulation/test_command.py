@@ -74,6 +74,13 @@ def test_several_processes_find_what_one_finds_in_the_same_order(arguments: list
     assert what_was_found([*arguments, "--jobs", "3"]) == (status, lines)
 
 
+def test_digest_identifies_the_runs(capsys: pytest.CaptureFixture[str]) -> None:
+    for seed in "112":
+        assert main(["run", "--digest", "--seeds", seed, "--nodes", "2", "--minutes", "0.01"]) == 0
+    first, same, other = (line for line in capsys.readouterr().out.splitlines() if line.startswith("trace digest"))
+    assert first == same != other
+
+
 def test_a_run_that_cannot_be_judged_costs_no_other_seed(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
