@@ -7,12 +7,12 @@ from collections.abc import Mapping, Sequence
 from coroipc.layouts import decode, encode
 from corosyncd.engines.engine import KeyChange
 from corosyncd.engines.quorum.engine import QuorumEngine
+from corosyncd.engines.testing import Cluster, FakeHost, Node, Ring
 from corosyncd.engines.votequorum.engine import VoteQuorumEngine
 from corosyncd.engines.votequorum.vote_count import VoteCount
 from corosyncd.icmap.values import Value, text, uint8, uint32
 from corosyncd.totem.events import NO_RING, RingId
 from libvotequorum import messages
-from tests.support.fake_host import Cluster, FakeHost, Node, Ring
 
 
 def configuration(nodes: Sequence[int] = (), votes: Mapping[int, int] | None = None, **options: int | str) -> dict[str, Value]:

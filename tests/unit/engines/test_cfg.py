@@ -14,6 +14,7 @@ from corosyncd.engines.cfg import wire
 from corosyncd.engines.cfg.engine import REQUESTS_OPEN, CfgEngine
 from corosyncd.engines.cfg.wire import CryptoPhase, Function, KillNode, Reload
 from corosyncd.engines.engine import Client, KeyChange
+from corosyncd.engines.testing import Cluster, Node
 from corosyncd.icmap.values import Value, text, uint8, uint32
 from libcfg.messages import (
     GetNodeAddrsRequest,
@@ -39,7 +40,6 @@ from libcfg.messages import (
     decode_event,
 )
 from tests.support import ring_vectors as captured
-from tests.support.fake_host import Cluster, Node
 
 
 def keys(own: int = 1, transport: str = "udpu") -> dict[str, Value]:

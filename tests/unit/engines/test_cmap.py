@@ -20,6 +20,7 @@ from corosyncd.engines.cmap.engine import (
 from corosyncd.engines.cmap.notifier import CONTINUE, TURN_BYTES
 from corosyncd.engines.cmap.tracking import TRACKERS_OF_ONE_CLIENT, TRACKERS_OF_ONE_USER
 from corosyncd.engines.engine import Client, KeyOperation
+from corosyncd.engines.testing import Node
 from corosyncd.icmap.values import Value, text, uint32, uint64
 from libcmap.messages import (
     AdjustRequest,
@@ -42,7 +43,6 @@ from libcmap.messages import (
     TrackDeleteResponse,
     decode_event,
 )
-from tests.support.fake_host import Node
 
 KEYS = {
     "totem.cluster_name": text("ipcref"),

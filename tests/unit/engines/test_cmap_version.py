@@ -11,9 +11,9 @@ from corosyncd.engines import wire as ring
 from corosyncd.engines.cmap import wire
 from corosyncd.engines.cmap.engine import CmapEngine
 from corosyncd.engines.engine import KeyChange, MulticastClass
+from corosyncd.engines.testing import Cluster, Node
 from corosyncd.icmap.values import NO_VALUE, Value, uint32, uint64
 from tests.support import ring_vectors as captured
-from tests.support.fake_host import Cluster, Node
 
 VERSION = "totem.config_version"
 

@@ -14,6 +14,7 @@ from corosyncd.engines.cpg import wire
 from corosyncd.engines.cpg.connection import JOIN, LEAVE, State
 from corosyncd.engines.cpg.engine import CpgEngine
 from corosyncd.engines.engine import Client, MulticastClass
+from corosyncd.engines.testing import Cluster, Node
 from libcpg.messages import (
     ATOMIC_MESSAGE_LIMIT,
     Address,
@@ -38,7 +39,6 @@ from libcpg.messages import (
     WireEvent,
     decode_event,
 )
-from tests.support.fake_host import Cluster, Node
 
 
 class Program:

@@ -11,6 +11,7 @@ from coroipc.layouts import decode, encode
 from coroipc.messages import status_of
 from corosyncd.engines.cpg.engine import CpgEngine
 from corosyncd.engines.engine import Client
+from corosyncd.engines.testing import Cluster, Ring
 from libcpg.messages import (
     ConfigurationChange,
     Deliver,
@@ -21,7 +22,6 @@ from libcpg.messages import (
     MembershipResponse,
     decode_event,
 )
-from tests.support.fake_host import Cluster, Ring
 
 NODES = (1, 2, 3)
 GROUPS = (b"red", b"blue")

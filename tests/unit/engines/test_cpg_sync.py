@@ -11,6 +11,7 @@ from corosyncd.engines.cpg import wire
 from corosyncd.engines.cpg.engine import CpgEngine
 from corosyncd.engines.cpg.wire import Function
 from corosyncd.engines.engine import Client, MulticastClass
+from corosyncd.engines.testing import Cluster, Node
 from corosyncd.totem.events import RingId
 from libcpg.messages import (
     LIST_LIMIT,
@@ -26,7 +27,6 @@ from libcpg.messages import (
     WireEvent,
     decode_event,
 )
-from tests.support.fake_host import Cluster, Node
 
 Places = list[tuple[int, int]]
 

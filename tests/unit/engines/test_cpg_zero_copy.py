@@ -12,6 +12,7 @@ from coroipc.messages import status_of
 from coroipc.server.shared_file import ZERO_COPY_PREFIX
 from corosyncd.engines.cpg.engine import CpgEngine
 from corosyncd.engines.cpg.zero_copy import BUFFERS_OF_ONE_CLIENT
+from corosyncd.engines.testing import Cluster, FakeFile
 from libcpg.messages import ATOMIC_MESSAGE_LIMIT, Deliver, JoinRequest, McastRequest, decode_event
 from libcpg.zero_copy import (
     ADDRESS,
@@ -23,7 +24,6 @@ from libcpg.zero_copy import (
     ExecuteRequest,
     FreeRequest,
 )
-from tests.support.fake_host import Cluster, FakeFile
 
 PATH = b"/dev/shm/corosync_zerocopy-aB3dE9"
 SIZE = DATA_OFFSET + 1000

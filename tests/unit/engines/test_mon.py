@@ -6,8 +6,8 @@ import pytest
 
 from coroipc.map_values import ValueType
 from corosyncd.engines.mon.engine import MonEngine
+from corosyncd.engines.testing import FakeHost
 from corosyncd.icmap.values import Value, text, uint32, uint64
-from tests.support.fake_host import FakeHost
 from tests.support.fake_machine import FakeMachine
 
 MEMORY, LOAD = "resources.system.memory_used.", "resources.system.load_15min."

@@ -10,9 +10,9 @@ from corosyncd.engines.engine import MulticastClass
 from corosyncd.engines.pload import wire
 from corosyncd.engines.pload.engine import BURST, START_VALUE, PloadEngine
 from corosyncd.engines.pload.wire import Function, Start
+from corosyncd.engines.testing import FakeHost
 from corosyncd.engines.wire import decode
 from corosyncd.icmap.values import Value, text, uint32
-from tests.support.fake_host import FakeHost
 
 
 def idle(**keys: Value) -> tuple[FakeHost, PloadEngine]:

@@ -7,16 +7,16 @@ import pytest
 from coroipc.errors import Status
 from coroipc.layouts import decode, encode, status_response
 from coroipc.messages import status_of
+from corosyncd.engines import testing
 from corosyncd.engines.engine import Client, ConfigurationError
 from corosyncd.engines.quorum import decision
 from corosyncd.engines.quorum.decision import Decision, MembershipChange
 from corosyncd.engines.quorum.engine import LOG_LIST_WIDTH, QuorumEngine, list_lines
+from corosyncd.engines.testing import FakeHost
 from corosyncd.icmap.values import text
 from corosyncd.totem.events import RingId
 from libquorum import messages
 from libquorum.messages import Model, Provider, Request, Track
-from tests.support import fake_host
-from tests.support.fake_host import FakeHost
 from tests.support.quorum_cluster import QuorumCluster, configuration, quorum_engine
 
 PROVIDER = {"quorum.provider": text("corosync_votequorum")}
@@ -38,7 +38,7 @@ def connect(engine: QuorumEngine, model: int | None = None, track: int = 0) -> C
 
 def answers(engine: QuorumEngine, host: FakeHost, client: Client, body: bytes) -> bytes:
     host.take_responses(client)
-    (response,) = fake_host.answers(engine, host, client, body)
+    (response,) = testing.answers(engine, host, client, body)
     return response
 
 

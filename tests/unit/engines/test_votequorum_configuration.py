@@ -9,11 +9,11 @@ import pytest
 
 from coroipc.map_values import ValueType
 from corosyncd.engines.engine import ConfigurationError
+from corosyncd.engines.testing import FakeHost
 from corosyncd.engines.votequorum import configuration
 from corosyncd.engines.votequorum.configuration import Conflict, Settings
 from corosyncd.engines.votequorum.votes import LARGEST_VOTE_SUM, TieBreaker
 from corosyncd.icmap.values import Value, int32, number, text
-from tests.support.fake_host import FakeHost
 from tests.support.quorum_cluster import configuration as keys_of
 
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
+from corosyncd.engines.testing import FakeHost
 from corosyncd.engines.wd.engine import WdEngine
 from corosyncd.engines.wd.watchdog_timer import ASK
 from corosyncd.icmap.values import Value, text, uint32, uint64
 from corosyncd.totem.events import RingId
-from tests.support.fake_host import FakeHost
 from tests.support.fake_machine import FakeMachine
 
 DEVICE = {"resources.watchdog_device": text("/dev/watchdog")}

@@ -1,3 +1,0 @@
-"""Use ``corosyncd.engines.testing``."""
-
-from corosyncd.engines.testing import *  # noqa: F403
