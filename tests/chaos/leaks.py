@@ -39,6 +39,7 @@ class Life(NamedTuple):
 class Ledger:
     """The holdings of our nodes' processes, from quiet moment to quiet moment."""
 
+    memory_growth_kib: int = MEMORY_GROWTH_KIB
     first: dict[Life, tuple[int, str, Holding]] = field(default_factory=dict)
     """Node, title, and what it held at its first quiet moment."""
     last: dict[Life, Holding] = field(default_factory=dict)
@@ -58,7 +59,7 @@ class Ledger:
                 self.last[life] = holding
                 if holding.descriptors > before.descriptors + DESCRIPTORS_GROWTH:
                     yield f"node {node.number}, {title}: {before.descriptors} descriptors have become {holding.descriptors}"
-                if holding.memory_kib > before.memory_kib + MEMORY_GROWTH_KIB:
+                if holding.memory_kib > before.memory_kib + self.memory_growth_kib:
                     yield f"node {node.number}, {title}: {before.memory_kib} KiB have become {holding.memory_kib} KiB"
 
     def largest_growth(self) -> str:

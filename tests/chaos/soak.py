@@ -38,6 +38,8 @@ MEMORY_SAMPLES: Final = 20
 """Rounds needed to judge whether memory levels off."""
 MEMORY_GROWTH_KIB: Final = 1024
 """Allowed growth of a node's median anonymous memory from the third quarter of the run to the fourth."""
+RETAINED_HEAP_KIB: Final = 32 << 10
+"""A process keeps up to this much free heap once its queues have been full, which the warm-up does not achieve."""
 
 
 class Soak(Trial):
@@ -47,6 +49,7 @@ class Soak(Trial):
 
     def __init__(self, plan: Plan, results: Path, say: Callable[[str], None]) -> None:
         super().__init__(plan, results, say)
+        self._ledger.memory_growth_kib = RETAINED_HEAP_KIB
         self._required_cycles = int(plan.minutes * CYCLES_PER_HOUR / 60)
         self._memory: dict[int, list[int]] = {number: [] for number in SURVIVORS}
 
