@@ -17,10 +17,10 @@ from setuptools.command.build_ext import build_ext
 # Engine, and an interpreted class cannot derive from a compiled one.
 HOT = {
     # Receive the token and frames, put messages in order, pack the next ones.
-    "corosyncd/totem": "assembly config contact delivery effects operational ordering packing ring "
-    "sequence state statistics timers wire",
+    "corosyncd/totem": "assembly config contact delivery effects loss operational ordering packing "
+    "ring sequence state statistics timers wire",
     # Packets, encryption, sockets.
-    "corosyncd/knet": "assembly compression crypto host knet link packets",
+    "corosyncd/knet": "assembly compression crypto host knet link packets quality survey",
     "corosyncd/transport": "datagrams knet udp udpu",
     # Between the executive and its engines.
     "corosyncd/executive": "config_map_owner driver engine_state executive flow_control orders quorum_lease "

@@ -179,7 +179,7 @@ class Cluster:
         own_id = node_id if node_id in self.nodes else self.odd_nodes.own_id(node_id)
         if self.plan.aged:
             stored_sequence = stored_sequence or ageing.AGED_RING_SEQUENCE
-        ring = Ring(own_id, self.parameters, stored_sequence, now)
+        ring = Ring(own_id, self.parameters, stored_sequence, now, fragmenting=self.plan.knet is not None)
         ring._state.ordering.this_seqno = self.parameters.first_sequence
         ring.set_nodes(self._machines[node_id].listing.addresses(), now)
         return ring

@@ -131,6 +131,7 @@ class Totem(Section):
     block_unlisted_ips = live(YesElseNo)
     cancel_token_hold_on_retransmit = live(YesElseNo)
     fast_failover = live(YesNo)
+    segment_offload = live(YesNo)
 
 
 class Interface(Section):

@@ -28,6 +28,8 @@ class Host:
         """A link has changed its state: choose anew. What is known of the host's messages ends with its last link."""
         connected = [link for _number, link in sorted(self.links.items()) if link.connected]
         connected = [link for link in connected if link.path.usable] or connected
+        if mode is not LinkMode.ACTIVE:
+            connected = [link for link in connected if not link.quality.lossy] or connected
         if mode is LinkMode.PASSIVE and connected:
             connected = [max(connected, key=lambda link: (link.config.priority, -link.number))]
         if self.carriers and not connected:

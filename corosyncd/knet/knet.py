@@ -32,6 +32,8 @@ from corosyncd.knet.packets import (
     read_data,
 )
 from corosyncd.knet.path_mtu import PRECISE, PathMtu
+from corosyncd.knet.quality import BURST
+from corosyncd.knet.survey import Survey
 from corosyncd.log.api import make_logger
 from corosyncd.log.event import LogEvent
 from corosyncd.named_tuples import maker
@@ -42,7 +44,11 @@ COUNTER_PING: Final = 8191
 """Every so many messages an extra ping tells the counter to hosts that get none of them."""
 EXIT_SEQUENCE: Final = 0xC000
 """Sequence number of an exit notice, which is sealed long before it is sent."""
-EXIT_COPIES: Final = 3
+NOTICE_COPIES: Final = 3
+COPY_TICKS: Final = 2
+"""Ticks after persistent loss during which the fragments of large messages are sent twice."""
+COPIED_FROM: Final = 8
+"""Fragments. At 5 % loss, 47 fragments all arrive one time in eleven, and nine times in ten if each is sent twice."""
 LINKS: Final = 8
 ETHERNET_MTU: Final = 1500
 TARGET: Final = 9
@@ -99,6 +105,8 @@ class Knet:
         self._tick_at = now
         self._sequence = 0
         self._payload = 0
+        self._copy_ticks = 0
+        self._survey = Survey()
         self._links: list[Link] = []
         self._crypto = crypto
         """Seals what is sent."""
@@ -187,6 +195,8 @@ class Knet:
         else:
             receiver = None
         messages = self._seal(messages)
+        if self._copy_ticks:
+            messages = [packets * 2 if len(packets) >= COPIED_FROM else packets for packets in messages]
         if self._in_turn:
             for host in reachable:
                 self._carry_in_turn(host, messages if host is receiver or receiver is None else messages[:-1])
@@ -206,7 +216,7 @@ class Knet:
         """
         node_id = self.config.node_id
         ping = PING.pack(VERSION, PacketType.PING, node_id, link, bytes(TIME.size), EXIT_SEQUENCE ^ 0x8000, False)
-        packets = [ping, *fragments(frame, EXIT_SEQUENCE, node_id, payload=len(frame), to_all=True) * EXIT_COPIES]
+        packets = [ping, *fragments(frame, EXIT_SEQUENCE, node_id, payload=len(frame), to_all=True) * NOTICE_COPIES]
         return self._crypto.seal(packets) if self._crypto else packets
 
     def _fragments(self, message: bytes, *, to_all: bool) -> list[bytes]:
@@ -345,7 +355,9 @@ class Knet:
         elif kind == PacketType.PONG and len(packet) == PING.size:
             seconds, nanoseconds = TIME.unpack_from(packet, 7)
             link.count("rx_pong", [packet])
-            if link.pong(seconds + nanoseconds / 1e9, now):
+            if seconds < 0:
+                link.quality.unanswered -= int(seconds == self._survey.stamp and link.quality.unanswered > 0)
+            elif link.pong(seconds + nanoseconds / 1e9, now):
                 self._up(host, link, now)
         elif kind == PacketType.PMTUD and len(packet) >= PMTUD.size:
             link.count("rx_pmtu", [packet])
@@ -376,19 +388,48 @@ class Knet:
     def handle_timer(self, now: float) -> None:
         """Send the pings and probes that are due, and notice links that have fallen silent."""
         if now >= self._tick_at:
-            self._tick_at = now + TICK
+            late, self._tick_at = now - self._tick_at, now + TICK
+            self._copy_ticks = max(self._copy_ticks - 1, 0)
+            if len(self.config.links) > 1 and self.config.mode is not LinkMode.ACTIVE:
+                self._compare_links(now)
             for host in self.hosts.values():
                 host.assembly.tick()
                 for link in host.links.values():
+                    if late > TICK and not link.in_doubt:  # This process was stalled, so it sent no ping to be answered.
+                        link.seen_at = min(now, link.seen_at + late)
                     if link.silent(now):
                         self._down(host, link, now)
-                    if now >= link.ping_at or (link.connected and link.refused_at < inf):
+                    if now >= link.ping_at or link.in_doubt:
                         link.ping_at = now + link.config.ping_interval
+                        link.pinged_at = now
                         self._ping(link, now, timed=True)
         for link in self._links:
             if link.connected and now >= link.path.due:
                 self._probe(link, now)
         self._measure()
+
+    def packet_loss(self, persistent: bool, now: float) -> None:
+        """The ring is losing packets: look for a better link and, if retransmits are lost too, for a smaller path MTU."""
+        self._survey.loss_seen(now)
+        if persistent:
+            self._copy_ticks = COPY_TICKS
+            for host in self.hosts.values():
+                for link in host.carriers:
+                    link.path.verify(link.latency / 1e6, now)
+            self._measure()
+
+    def _compare_links(self, now: float) -> None:
+        for link in self._survey.judge(now):
+            if link in self._links:  # A reload may have removed it.
+                self.hosts[link.host].choose_carriers(self.config.mode)
+                peer = self._logger.bind(node=link.host, name=self._name(link), link=link.number, address=link.address)
+                if link.quality.lossy:
+                    peer.warning("link_lossy")
+                else:
+                    peer.notice("link_clean")
+        for link in self._survey.next_burst(self.hosts.values(), now):
+            for _ in range(BURST):
+                self._ping(link, float(self._survey.stamp), timed=True)
 
     def _probe(self, link: Link, now: float) -> None:
         size, plain = link.path.probe(now, link.config.ping_timeout)

@@ -10,6 +10,7 @@ from typing import Final
 
 from corosyncd.knet.config import LinkConfig
 from corosyncd.knet.path_mtu import PathMtu
+from corosyncd.knet.quality import LinkQuality
 
 TOLERANCE: Final = 10
 """How many times the configured timeout a new link may stay silent; it falls by 1 a second."""
@@ -37,6 +38,7 @@ class Link:
         self.address = address
         self.config = config
         self.path = path
+        self.quality = LinkQuality()
         self.connected = False
         self.refused_at = inf
         """When the first ICMP error arrived; infinite if anything has come since."""
@@ -45,7 +47,7 @@ class Link:
         """Whether the last ICMP error was "port unreachable" from the host itself."""
         self.pongs = 0
         """Answers since the link was last down."""
-        self.seen_at = 0.0
+        self.seen_at = self.pinged_at = 0.0
         self.latency = 0
         """Mean, in microseconds, like the next two."""
         self.latency_min = NO_LATENCY
@@ -81,6 +83,11 @@ class Link:
     def timeout(self) -> float:
         """How long the link may stay silent now."""
         return self.config.ping_timeout * self._tolerance + 2 * self.latency / 1e6
+
+    @property
+    def in_doubt(self) -> bool:
+        """Whether to ping on every tick. At the default interval, a single lost ping would take the link down."""
+        return self.connected and (self.refused_at < inf or self.seen_at < self.pinged_at)
 
     def pong(self, sent_at: float, now: float) -> bool:
         """An answer to a ping of ``sent_at``. Returns whether it brought the link up."""

@@ -15,6 +15,8 @@ TRIES: Final = 3
 """Probes of one size without an answer before it counts as too large."""
 PROBE_TIMEOUT: Final = 0.5
 """Seconds, at least, that a probe waits for its answer."""
+VERIFY_TIMEOUT: Final = 0.1
+"""Seconds, at least, for each probe of ``verify``."""
 PRECISE: Final = 16
 """Bytes between the largest size that arrived and the smallest that did not: near enough."""
 
@@ -43,6 +45,7 @@ class PathMtu:
     def restart(self, overhead: Overhead, now: float) -> None:
         """Forget what was found: until a probe has arrived the smallest MTU is in force."""
         self._overhead = overhead
+        self._verify_timeout = 0.0
         self.usable = True
         """False while even probes of about the smallest MTU are lost."""
         self.mtu = self._arrived = SMALLEST_PATH + self._headers
@@ -59,17 +62,28 @@ class PathMtu:
         """Bytes of a message in the largest fragment that fits the MTU in force."""
         return self._overhead.largest_payload(self.mtu - self._headers)
 
+    def verify(self, round_trip: float, now: float) -> None:
+        """Large frames are stalling: probe the size in force now, with a short timeout, instead of at the next search."""
+        if not self._fixed and not self._verify_timeout and self._size >= LARGEST_PACKET - PRECISE and self._found == self.mtu:
+            self._verify_timeout = VERIFY_TIMEOUT + 4 * round_trip
+            self._lost = self.mtu + 1
+            self._try(self.mtu)
+            self.due = now
+
     def probe(self, now: float, timeout: float) -> tuple[int, int]:
         """The probe to send now: its size, and the length of the plain packet that becomes so large.
 
         It counts as lost without an answer for ``timeout`` seconds, or PROBE_TIMEOUT where that is longer.
         """
         if self._tries == TRIES:
+            if self._verify_timeout:  # Perhaps only loss or a slow peer: the search must be able to find this size again.
+                self.restart(self._overhead, now)
+                return self.probe(now, timeout)
             self.usable = self._size > SMALLEST_PATH + self._headers + PRECISE or self.mtu > self._size
             self._too_large(self._size)
             self._try((self._arrived + self._lost) // 2)
         self._tries += 1
-        self.due = now + max(timeout, PROBE_TIMEOUT)
+        self.due = now + (self._verify_timeout or max(timeout, PROBE_TIMEOUT))
         return self._size, self._overhead.largest_payload(self._size - self._headers) + HEADER_SIZE
 
     def answered(self, size: int, now: float) -> bool:
@@ -77,6 +91,7 @@ class PathMtu:
         if size != self._size or self._fixed:
             return False  # An answer that came late: the search has gone on.
         self.usable = True
+        self._verify_timeout = 0.0
         self.mtu = self._arrived = size
         if self._lost - size <= PRECISE:
             # Found. The next search begins at the top again: an interface may have grown, or the path become narrower.

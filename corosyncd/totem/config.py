@@ -6,7 +6,7 @@ Source: docs/protocol/totem.md §3.1, docs/protocol/configuration.md §3 and §3
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from types import MappingProxyType
 from typing import Final
 
@@ -77,6 +77,8 @@ class TotemConfig:
     """Bytes of payload in an ordinary frame, behind the mcast header."""
     published: Mapping[str, int]
     """The raw values for ``runtime.config.totem.*``, milliseconds where they are times."""
+    adaptive_retransmit: bool = True
+    """Whether a late token is retransmitted before ``token_retransmit``; off where that timer is configured."""
     first_sequence: int = 0
     """Where each ring's frame and token numbers start. The protocol requires 0; only the simulator starts near the wrap."""
 
@@ -94,7 +96,7 @@ def derive(settings: Mapping[str, int], node_count: int) -> TotemConfig:
     values["hold"] = settings.get("hold", 0) or int(values["token_retransmit"] * 0.8 - 10)
     values["consensus"] = settings.get("consensus", 0) or int(1.2 * token)
     _check(values, bool(retransmit))
-    return _parameters(values | _usable(values))
+    return replace(_parameters(values | _usable(values)), adaptive_retransmit=not retransmit)
 
 
 def _usable(values: Mapping[str, int]) -> dict[str, int]:

@@ -54,6 +54,7 @@ class Diagnostics:
     _on_time: dict[int, int] = field(default_factory=dict)
     """Originator to the largest frame that came by itself, among those seen beside the late ones."""
     _looked_at: float = 0.0
+    may_blame_mtu: bool = True
     until: float = 0.0
     """Until when ``check`` must be called on each visit."""
     _lost_with: tuple[int, ...] = ()
@@ -104,6 +105,7 @@ class Diagnostics:
                 frames=len(lacking),
                 seconds=patience,
                 largest_received=max(self._on_time.values(), default=0),
+                mtu_suspected=self.may_blame_mtu,
             )
 
     def _came_late(self, node: int, size: int, now: float) -> None:
@@ -125,7 +127,7 @@ class Diagnostics:
             seconds=spell,
             smallest_lost=smallest,
             largest_received=on_time,
-            mtu_suspected=0 < on_time < smallest,
+            mtu_suspected=self.may_blame_mtu and 0 < on_time < smallest,
         )
 
     def failed_to_receive(self, node: int, now: float) -> None:

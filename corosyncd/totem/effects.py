@@ -12,7 +12,17 @@ from typing import Final
 from corosyncd.log.api import make_logger
 from corosyncd.log.event import LogEvent
 from corosyncd.named_tuples import maker
-from corosyncd.totem.events import Configuration, Deliver, Group, Multicast, Output, StoreRingSequence, Unicast, Withheld
+from corosyncd.totem.events import (
+    Configuration,
+    Deliver,
+    Group,
+    Multicast,
+    Output,
+    PacketLoss,
+    StoreRingSequence,
+    Unicast,
+    Withheld,
+)
 
 _multicast: Final = maker(Multicast)
 _unicast: Final = maker(Unicast)
@@ -62,6 +72,10 @@ class EffectQueue:
         """Close the deliveries of the configuration so far."""
         self._close_deliveries()
         self._outputs.append(configuration)
+
+    def packet_loss(self, persistent: bool) -> None:
+        """Tell the transport, ahead of the frames that follow."""
+        self._outputs.append(PacketLoss(persistent))
 
     def store(self, sequence: int) -> None:
         """The ring sequence number to keep before any later frame."""

@@ -86,10 +86,16 @@ class Configuration(NamedTuple):
     left: tuple[int, ...]
 
 
+class PacketLoss(NamedTuple):
+    """A hint for the transport that packets are being lost; ``persistent`` if their retransmits are lost too."""
+
+    persistent: bool
+
+
 class StoreRingSequence(NamedTuple):
     """Keep this ring sequence number where a restart finds it, before any frame that comes out later is sent."""
 
     sequence: int
 
 
-Output = Multicast | Withheld | Unicast | Deliver | Configuration | StoreRingSequence | LogEvent
+Output = Multicast | Withheld | Unicast | Deliver | Configuration | PacketLoss | StoreRingSequence | LogEvent

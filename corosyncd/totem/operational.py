@@ -37,6 +37,7 @@ from corosyncd.totem.wire import (
 
 RETRANSMIT_NOTICE_INTERVAL: Final = 1.0
 """Seconds between two ``Retransmit List`` lines; a lossy network would write thousands."""
+CANCEL_AT_RETRY: Final = 3
 STANDSTILL_VISITS: Final = 5
 """Visits without progress that a standstill takes at least, beyond those after which missing frames are asked for: where the
 token is slow, a token timeout alone proves nothing."""
@@ -189,6 +190,7 @@ def token(state: RingState, frame: bytes, swapped: bool, now: float) -> None:
     if ((visitor.seq - queue.high_seq) & MASK) >= WINDOW:
         _impossible_seq(state, visitor, queue, now)
         return
+    state.rotation.returned(now)
     state.contact.token_received(queue.members, now)
     representative = queue.ring_id[0] == state.node_id
     timers = state.timers
@@ -198,6 +200,8 @@ def token(state: RingState, frame: bytes, swapped: bool, now: float) -> None:
         timers.merge = now + state.config.merge
     source: FrameSource = recovery if recovery is not None else NOTHING if state.delivery.installing else state.packer
     frames, visitor = ordering.visit(visitor, queue, source, state.target, recovery is None)
+    if arrived.rtr or ordering.missing or state.frame_loss.adapting:
+        _adapt_to_loss(state, bool(arrived.rtr or ordering.missing), frames, now)
     if frames:
         statistics.mcast_rx += len(frames)
         state.effects.multicast(frames)
@@ -214,6 +218,17 @@ def token(state: RingState, frame: bytes, swapped: bool, now: float) -> None:
     statistics.token_received(ordering.backlog_reported, now)
     if recovery is not None and recovery.complete:
         install(state, recovery, now)
+
+
+def _adapt_to_loss(state: RingState, requested: bool, frames: list[bytes], now: float) -> None:
+    ordering, loss = state.ordering, state.frame_loss
+    loss.visit(requested, frames[0] if ordering.retransmits else b"")
+    state.packer.resize(loss.frame_size)
+    ordering.sends_copies = loss.persistent
+    if requested and not ordering.standstill:
+        ordering.seq_unchanged, ordering.held = 0, False  # Retransmits are getting through: this ring is not idle.
+    if requested and loss.should_report(now):
+        state.effects.packet_loss(loss.persistent)
 
 
 def _impossible_seq(state: RingState, token: OrfToken, queue: SortQueue, now: float) -> None:
@@ -245,8 +260,31 @@ def _pass_on(state: RingState, frame: bytes, keep: bool, now: float) -> None:
         state.effects.unicast(state.target, frame)
         state.statistics.orf_token_tx += 1
     state.start_token_timers(now)
+    if not state.ordering.held and not state.token_delay:
+        state.rotation.sent(now)
+        _expect_token(state, now)
     if config.heartbeat:
         timers.heartbeat = STOPPED if keep else now + config.heartbeat
+
+
+def _expect_token(state: RingState, now: float) -> None:
+    """Start the timer for a late token, unless the regular retransmit timer is as fast."""
+    timeout = state.rotation.timeout()
+    useful = state.config.adaptive_retransmit and timeout < state.config.token_retransmit and state.target != state.node_id
+    state.timers.late = now + timeout if useful else STOPPED
+
+
+def token_late(state: RingState, now: float) -> None:
+    """Retransmit the token, and the hold cancel in case that was what got lost."""
+    rotation = state.rotation
+    rotation.retries += 1
+    if state.frame_loss.should_report(now):
+        state.effects.packet_loss(state.frame_loss.persistent)
+    state.send_stored_token()
+    _expect_token(state, now)
+    # Upstream counts duplicates as idle visits, so an upstream representative may hold the token before anybody expects it.
+    if state.memb_state is State.OPERATIONAL and (rotation.cancelling or rotation.retries == CANCEL_AT_RETRY):
+        cancel_hold(state)
 
 
 def token_discarded(state: RingState, frame: bytes, swapped: bool, now: float) -> None:
@@ -321,6 +359,7 @@ def _diagnose_losses(state: RingState, queue: SortQueue, now: float) -> None:
 def cancel_hold(state: RingState) -> None:
     """Ask the representative, which may be this node, to release the token: there are messages to send."""
     state.ordering.held = False
+    state.rotation.cancelling = True
     cancel = TokenHoldCancel(0, state.node_id, 0, *state.ring_id)
     state.effects.multicast_and_loop(encode_token_hold_cancel(cancel))
     state.statistics.token_hold_cancel_tx += 1
@@ -339,6 +378,8 @@ def hold_cancel(state: RingState, frame: bytes, swapped: bool, now: float) -> No
         timers.hold = STOPPED
         state.send_stored_token()
         timers.retransmit = now + state.config.token_retransmit
+    if timers.late == timers.forward == STOPPED and state.memb_state is State.OPERATIONAL and not state.waiting_token:
+        _expect_token(state, now)
 
 
 def ignore_hold_cancel(state: RingState, frame: bytes, swapped: bool, now: float) -> None:

@@ -128,6 +128,10 @@ class Ordering:
     """The list after the visit before."""
     standstill: int = 0
     """Visits in a row on which neither this node's aru nor the token's had moved."""
+    retransmits: int = 0
+    """Frames retransmitted during the last visit."""
+    sends_copies: bool = False
+    """Whether the transport may be sending retransmits twice; half as many leave then, to keep the load the same."""
     _own_aru: int = 0
     _misses: dict[int, int] = field(default_factory=dict)
     """Frame to the visits that missed it. What the list has no room for keeps its count, or a long gap would take five times
@@ -185,8 +189,8 @@ class Ordering:
         allowed = self._allowed(token, backlog)
         requests, frames = token.rtr, []
         if requests:
-            requests, frames = self._retransmit(requests, queue, allowed)
-        sent = len(frames)
+            requests, frames = self._retransmit(requests, queue, (allowed + 1) // 2 if self.sends_copies else allowed)
+        sent = self.retransmits = len(frames)
         if queue.aru != seq:
             requests = self._request(requests, queue, seq)
         elif self._misses:

@@ -122,6 +122,10 @@ class Packer:
         self._kept: list[tuple[bytes, bytes]] = []
         """The last frame of a large message, and the message's body."""
 
+    def resize(self, net_mtu: int) -> None:
+        """Set the payload size of the frames that are built from now on."""
+        self._room = net_mtu - PACKED.size
+
     def use(self, queue: Queue) -> None:
         """From now on frames are made of this queue's messages; the other one waits."""
         self.in_use = queue

@@ -94,9 +94,13 @@ class Ring:
 
     __slots__ = ("_deliver_later", "_now", "_silent", "_state")
 
-    def __init__(self, node_id: int, config: TotemConfig, stored_sequence: int, now: float) -> None:
-        """``stored_sequence``: the last ``StoreRingSequence`` of an earlier life, 0 for a node without one."""
+    def __init__(self, node_id: int, config: TotemConfig, stored_sequence: int, now: float, *, fragmenting: bool = False) -> None:
+        """``stored_sequence``: the last ``StoreRingSequence`` of an earlier life, 0 for a node without one.
+
+        ``fragmenting``: the transport fits frames to the path MTU, so the size of a lost frame says nothing about that.
+        """
         self._state = RingState(node_id, config, stored_sequence)
+        self._state.diagnostics.may_blame_mtu = not fragmenting
         self._now = now
         self._silent = False
         self._deliver_later = False
@@ -431,6 +435,8 @@ def _expire(state: RingState, now: float) -> None:
     if timers.retransmit <= now:
         state.send_stored_token()
         timers.retransmit = now + state.config.token_retransmit
+    if timers.late <= now:
+        operational.token_late(state, now)
     if timers.merge <= now:
         timers.merge = STOPPED
         gather.detect_merge(state)

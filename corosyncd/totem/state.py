@@ -16,13 +16,14 @@ from corosyncd.totem.delivery import Delivery
 from corosyncd.totem.diagnostics import Diagnostics
 from corosyncd.totem.effects import EffectQueue
 from corosyncd.totem.events import RingId
+from corosyncd.totem.loss import FrameLoss, RotationTimer
 from corosyncd.totem.membership import Membership
 from corosyncd.totem.node_list import NodeList
 from corosyncd.totem.ordering import Ordering, SortQueue
 from corosyncd.totem.packing import Packer
 from corosyncd.totem.recovery import Recovery
 from corosyncd.totem.statistics import Statistics
-from corosyncd.totem.timers import Timers
+from corosyncd.totem.timers import STOPPED, Timers
 
 
 class State(IntEnum):
@@ -56,6 +57,8 @@ class RingState:
     diagnostics: Diagnostics = field(init=False)
     no_join_before: float = -inf
     """No join is sent before this time: the join of a reporter must be heard first."""
+    rotation: RotationTimer = field(default_factory=RotationTimer)
+    frame_loss: FrameLoss = field(init=False)
     contact: Contact = field(init=False)
     node_list: NodeList = field(init=False)
     queue: SortQueue = field(init=False)
@@ -101,6 +104,7 @@ class RingState:
         self.suspicions = Suspicions(node_id)
         self.broken_pairs = BrokenPairs(node_id)
         self.diagnostics = Diagnostics(node_id, self.effects)
+        self.frame_loss = FrameLoss(config.net_mtu)
         self.contact = Contact(node_id)
         self.node_list = NodeList(node_id)
         self.queue = SortQueue(self.ring_id, (node_id,), node_id, config.first_sequence)
@@ -114,6 +118,7 @@ class RingState:
         """The token has been here, or ought to come."""
         timers, config = self.timers, self.config
         timers.token = now + config.token
+        timers.late = STOPPED
         timers.retransmit = now + config.token_retransmit
         if config.token_warning:
             timers.warning = now + config.token_warning

@@ -22,6 +22,8 @@ class Timers:
     """The token is late enough for a line in the log."""
     retransmit: float = STOPPED
     """The stored token is sent again."""
+    late: float = STOPPED
+    """The token has taken much longer than a rotation usually does."""
     heartbeat: float = STOPPED
     """The token is lost, sooner than ``token`` tells."""
     hold: float = STOPPED
@@ -48,7 +50,7 @@ class Timers:
     def stop_ring(self) -> None:
         """Stop what only a rotating token needs."""
         self.token = self.warning = self.retransmit = self.heartbeat = STOPPED
-        self.hold = self.forward = self.merge = STOPPED
+        self.late = self.hold = self.forward = self.merge = STOPPED
 
     def stop_gather(self) -> None:
         """Stop what only a round of joins needs."""
@@ -58,6 +60,6 @@ class Timers:
         """The next deadline."""
         # In pairs, which a compiled build compares without making objects of them.
         loss = min(min(self.token, self.warning), min(self.retransmit, self.heartbeat))
-        rest = min(min(self.hold, self.forward), self.merge)
+        rest = min(min(self.hold, self.forward), min(self.merge, self.late))
         gather = min(min(self.join, self.send_join), min(self.consensus, self.apart))
         return min(min(loss, rest), gather)

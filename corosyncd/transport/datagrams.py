@@ -11,6 +11,7 @@ import select
 import socket
 import struct
 from contextlib import suppress
+from time import monotonic
 from typing import Final, NamedTuple
 
 SOL_UDP: Final = 17
@@ -50,6 +51,8 @@ _PORT_UNREACHABLE: Final = frozenset({(2, 3, 3), (3, 1, 4)})
 """(origin, type, code): from ICMP, and from ICMPv6."""
 _OFFENDER: dict[int, tuple[int, int]] = {socket.AF_INET: (4, 8), socket.AF_INET6: (8, 24)}
 """Where the address begins and ends in the socket address of who sent the error."""
+OFFLOAD_SUSPENSION: Final = 10.0
+"""Seconds."""
 NO_SEGMENTATION: Final = frozenset({errno.EINVAL, errno.EMSGSIZE, errno.EIO, errno.EOPNOTSUPP, errno.ENOPROTOOPT})
 
 
@@ -97,6 +100,25 @@ class Counters:
         """Consecutive multicasts that could not be sent, with the udp transport."""
         self.send_full = 0
         """Datagrams not sent because the socket's buffer was full: the ring asks for them again."""
+
+
+class SegmentOffload:
+    """Whether trains are sent with UDP_SEGMENT. Some drivers and hypervisors lose them without reporting an error."""
+
+    def __init__(self) -> None:
+        self.enabled = True
+        """``totem.segment_offload``."""
+        self._suspended_until = 0.0
+
+    def suspend(self) -> None:
+        """Retransmits are being lost: send single datagrams for a while."""
+        self._suspended_until = monotonic() + OFFLOAD_SUSPENSION
+
+    def trains(self, frames: list[bytes], largest_segment: int) -> list[tuple[int, list[bytes]]]:
+        """As the function ``trains``, but only single datagrams while offload is off."""
+        if self._suspended_until and monotonic() >= self._suspended_until:
+            self._suspended_until = 0.0
+        return trains(frames, largest_segment if self.enabled and not self._suspended_until else 0)
 
 
 def trains(frames: list[bytes], largest_segment: int) -> list[tuple[int, list[bytes]]]:

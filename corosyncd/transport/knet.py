@@ -31,12 +31,12 @@ from corosyncd.transport.datagrams import (
     BindError,
     Counters,
     Receiver,
+    SegmentOffload,
     bind,
     ends_with_token,
     send_errors,
     set_traffic_class,
     socket_address,
-    trains,
     without_scope,
 )
 from corosyncd.transport.exit_notice import Route
@@ -72,6 +72,7 @@ class KnetTransport:
         Raises BindError.
         """
         self.counters = Counters()
+        self.offload = SegmentOffload()
         self.knet = Knet(config, clock(), crypto)
         self._clock = clock
         self._largest_segment = LARGEST_TRAIN // 2
@@ -192,6 +193,12 @@ class KnetTransport:
         self.knet.handle_timer(now)
         self._flush()
 
+    def packet_loss(self, persistent: bool, now: float) -> None:
+        """React to a ``PacketLoss`` of the ring."""
+        self.knet.packet_loss(persistent, now)
+        if persistent:
+            self.offload.suspend()
+
     def clear(self) -> None:
         """Begin to count at zero."""
         self.counters.clear()
@@ -300,7 +307,7 @@ class KnetTransport:
         plan: list[tuple[int, list[bytes]]] = []
         for each in datagrams:
             if each.packets is not planned:
-                planned, plan = each.packets, trains(each.packets, self._largest_segment)
+                planned, plan = each.packets, self.offload.trains(each.packets, self._largest_segment)
             self._send(each, plan)
 
     def _send(self, datagrams: Datagrams, plan: list[tuple[int, list[bytes]]]) -> None:

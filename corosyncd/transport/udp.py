@@ -19,7 +19,6 @@ from corosyncd.transport.datagrams import (
     BindError,
     Receiver,
     set_traffic_class,
-    trains,
     without_scope,
 )
 from corosyncd.transport.udpu import UdpuTransport
@@ -157,7 +156,7 @@ class UdpTransport(UdpuTransport):
         """Send frames to all nodes, and behind them a token to one."""
         unsent = self.counters.send_unreachable
         if frames and self._group is not None:
-            self._send(self._group[1], trains(frames, self._largest_segment))
+            self._send(self._group[1], self.offload.trains(frames, self._largest_segment))
         elif frames:
             self.counters.send_unreachable += 1
             self.counters.unreachable_reason = f"no interface has the address {self._own}"

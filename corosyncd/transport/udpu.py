@@ -30,12 +30,12 @@ from corosyncd.transport.datagrams import (
     BindError,
     Counters,
     Receiver,
+    SegmentOffload,
     bind,
     ends_with_token,
     send_errors,
     set_traffic_class,
     socket_address,
-    trains,
     without_scope,
 )
 from corosyncd.transport.exit_notice import Route
@@ -53,6 +53,7 @@ class UdpuTransport:
     ) -> None:
         """Opens and binds the sockets; 0 leaves the source ports to the kernel. Raises BindError."""
         self.counters = Counters()
+        self.offload = SegmentOffload()
         self._node_id = node_id
         self._own = members[node_id]
         self.port = port
@@ -168,6 +169,11 @@ class UdpuTransport:
     def handle_timer(self, now: float) -> None:
         """Never due."""
 
+    def packet_loss(self, persistent: bool, now: float) -> None:
+        """React to a ``PacketLoss`` of the ring."""
+        if persistent:
+            self.offload.suspend()
+
     def clear(self) -> None:
         """Begin to count at zero."""
         self.counters.clear()
@@ -238,8 +244,8 @@ class UdpuTransport:
                     self._send_one(sock, token)
                 return
             if sock is not None:
-                self._send(sock, trains([*frames, token], self._largest_segment))
-        plan = trains(frames, self._largest_segment)
+                self._send(sock, self.offload.trains([*frames, token], self._largest_segment))
+        plan = self.offload.trains(frames, self._largest_segment)
         for peer, sock in self._peers.items():
             if token is None or peer != target:
                 self._send(sock, plan)

@@ -18,6 +18,7 @@ from corosyncd.totem.events import (
     ConfigurationKind,
     Multicast,
     Output,
+    PacketLoss,
     RingId,
     StoreRingSequence,
     Unicast,
@@ -440,6 +441,8 @@ class SimulatedNode:
                 self._recorder.installed(self.process, output, len(self.listing.hosts))
                 if output.kind is ConfigurationKind.REGULAR:
                     self.configuration = output
+            case PacketLoss(persistent=persistent) if self.links is not None:
+                self.links.knet.packet_loss(persistent, now)
             case StoreRingSequence(sequence=sequence):
                 self.stored_sequence = sequence
                 self._recorder.note(self.process, f"stores ring sequence {sequence:x}")

@@ -30,7 +30,7 @@ from corosyncd.link.frames import Frame
 from corosyncd.log.api import Logger
 from corosyncd.log.event import LogEvent
 from corosyncd.log.text import one_line
-from corosyncd.totem.events import Configuration, Multicast, Output, StoreRingSequence
+from corosyncd.totem.events import Configuration, Multicast, Output, PacketLoss, StoreRingSequence
 from corosyncd.totem.ring import PAUSE_FRACTION, Ring
 from corosyncd.transport.exit_notice import ExitNotice
 
@@ -241,6 +241,8 @@ class Node:
     def ring_event(self, output: Output, now: float) -> None:
         if isinstance(output, Configuration):
             self._network_monitor.configuration(output, now)
+        elif isinstance(output, PacketLoss):
+            self._transport.packet_loss(output.persistent, now)
         elif isinstance(output, StoreRingSequence):
             try:
                 self._parts.ring_store.store(output.sequence)

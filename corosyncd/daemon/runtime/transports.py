@@ -37,7 +37,12 @@ def open_transport(outcome: Outcome) -> Transport:
     """Open and bind the sockets. Raises BindError."""
     transport = _open(outcome)
     transport.set_dscp(outcome.settings["ip_dscp"])
+    transport.offload.enabled = _offloads(dict(outcome.keys))
     return transport
+
+
+def _offloads(keys: Mapping[str, Value]) -> bool:
+    return text_of(keys.get("totem.segment_offload")) != "no"
 
 
 def _open(outcome: Outcome) -> Transport:
@@ -81,6 +86,7 @@ def apply_settings(transport: Transport, outcome: Outcome, keys: Mapping[str, Va
         config = knet_config(replace(outcome, settings=outcome.settings | {"knet": knet}))
         transport.configure(replace(config, block_unlisted=block_unlisted), addresses, ports)
     transport.set_dscp(integer_of(keys.get("totem.ip_dscp"), 0))
+    transport.offload.enabled = _offloads(keys)
 
 
 def settings_in_force(transport: Transport, ring_settings: Mapping[str, int]) -> dict[str, Value]:

@@ -142,7 +142,7 @@ class Boot:
         log_process.watch(loop, logger, lambda: log.reconnect(log_process.socket), lambda _reason: None)
         links = EngineLinks(loop, fork_server, specs, listeners, self._node_id, settings, logger)
         self._stack.callback(links.close)
-        ring = Ring(self._node_id, parameters, ring_store.number, loop.time())
+        ring = Ring(self._node_id, parameters, ring_store.number, loop.time(), fragmenting=settings["transport"] == "knet")
         ring.set_nodes(addresses, loop.time())
         delays = Delays(parameters.token, time.time)
         space = self._config_map()

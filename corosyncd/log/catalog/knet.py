@@ -14,6 +14,8 @@ KNET: Final[Templates] = {
         " is down: {reason}; ",
         If("reachable", "traffic continues on its other links", "the node is unreachable: check it, its network, and firewalls"),
     ),
+    "link_lossy": ("link {link} to ", _PEER, " is losing packets; traffic moves to another link. Check its cables and switches"),
+    "link_clean": ("link {link} to ", _PEER, " no longer loses packets"),
     "link_mtu": ("link {link} to ", _PEER, " carries IP packets of up to {mtu} bytes"),
     "link_mtu_low": (
         "link {link} to ",

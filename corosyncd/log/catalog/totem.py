@@ -59,7 +59,11 @@ TOTEM: Final[Templates] = {
     "frames_missing": (
         "Node {node} (this node) has requested {frames} frames for {seconds:.1f} s without success, although the token arrives. ",
         If("largest_received", _LARGEST),
-        _MTU_ADVICE,
+        If(
+            "mtu_suspected",
+            _MTU_ADVICE,
+            "Packets are being lost: check the interfaces for errors and drops (ip -s link), and totem.knet_mtu if it is set.",
+        ),
     ),
     "frames_retransmitted": (
         "{frames} frames from node {node} in {seconds:.1f} s reached node {local_node} (this node) only as retransmits. ",
@@ -98,7 +102,7 @@ TOTEM: Final[Templates] = {
         "The ring is not delivering: frame {first:x} is missing on this and other nodes, although the token announces "
         "frames up to {last:x} and has circulated for {seconds:.1f} s. Re-forming the ring. The token ",
         _FORGED,
-        " Otherwise the sender's large datagrams are being lost: compare the path MTU with totem.netmtu.",
+        " Otherwise the sender's large datagrams are being lost: check for packet loss, and the path MTU.",
     ),
     "frame_forged": (
         "Received a frame that no member can have sent. Re-forming the ring, and discarding any requests to stop nodes or "

@@ -36,6 +36,14 @@ def test_refused_link_stays_up_if_the_firewall_reopens_within_the_grace_period()
     assert link.connected
 
 
+def test_own_stall_takes_no_link_down():
+    network = Network()
+    network.run(15.1)
+    network.now += 3.0
+    network.run(0.1)
+    assert network.nodes[1].hosts[2].links[0].connected
+
+
 def test_compressed_messages_are_counted():
     network = Network(keys={1: crypto(), 2: crypto()}, compression="zlib")
     network.run(2.0)

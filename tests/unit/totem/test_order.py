@@ -322,7 +322,7 @@ def test_a_cancel_lets_the_token_of_its_own_ring_go_and_of_no_other() -> None:
 
 
 def test_a_token_that_a_cancel_let_go_is_sent_again_one_retransmit_time_later() -> None:
-    cluster = formed(2)
+    cluster = formed(2, {"token_retransmit": 700})
     cluster.run(3)
     cluster.run_until(lambda: held(cluster[1]))
     cluster.run(cluster.parameters.hold / 2)

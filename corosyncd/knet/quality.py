@@ -1,0 +1,41 @@
+"""Finds a link that loses packets while another link to the same host does not, by bursts of ordinary pings."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+BURST: Final = 8
+"""Pings per link and burst; the replies are counted at the next heartbeat tick."""
+LOSSY_BURSTS: Final = 3
+"""Consecutive bursts in which a link must lose pings while another loses none."""
+CLEAN_BURSTS: Final = 5
+"""Consecutive bursts without loss after which it is used again."""
+HOLD_DOWN: Final = 30.0
+"""Seconds after its last loss before a lossy link is tested again."""
+
+
+class LinkQuality:
+    """The verdict on one link."""
+
+    def __init__(self) -> None:
+        self.lossy = False
+        self.retest_at = 0.0
+        self.unanswered = 0
+        """Pings of the last burst."""
+        self._streak = 0
+
+    def judge(self, others: Sequence[LinkQuality], now: float) -> bool:
+        """Take the result of a burst on all links to a host; returns whether the verdict has changed."""
+        if self.unanswered:
+            self.retest_at = now + HOLD_DOWN
+        if self.lossy:
+            contradicted = now >= self.retest_at
+        else:
+            contradicted = self.unanswered > 0 and any(not other.unanswered for other in others)
+        self._streak = self._streak + 1 if contradicted else 0
+        if self._streak < (CLEAN_BURSTS if self.lossy else LOSSY_BURSTS):
+            return False
+        self.lossy = not self.lossy
+        self._streak = 0
+        return True
