@@ -11,6 +11,7 @@ from coroipc.errors import Status
 from corosyncd.config.problems import Outcome
 from corosyncd.config.schema import setting_of
 from corosyncd.daemon.runtime import transports
+from corosyncd.daemon.runtime.member_removal import remove_members
 from corosyncd.daemon.runtime.transports import Transport, encryption
 from corosyncd.executive.executive import Executive
 from corosyncd.executive.reload_plan import refusals
@@ -77,6 +78,7 @@ class Reload:
     """With knet."""
     log: Channel
     _reading: asyncio.Lock = field(default_factory=asyncio.Lock)
+    _removal: asyncio.Task[None] | None = None
     _tasks: set[asyncio.Task[None]] = field(default_factory=set)
 
     def start(self, answer: Callable[[int], None]) -> None:
@@ -149,19 +151,18 @@ class Reload:
     def _take_nodes(self, wanted: dict[int, str]) -> None:
         """Let nodes of another node list in, and those that it lacks out. Raises BindError.
 
-        A member of the ring stays for one token timeout: the others need time to read their files, too.
+        Members of the ring stay until ``remove_members`` excludes them.
         """
         loop = asyncio.get_running_loop()
         known = self.addresses
         members = {node: known[node] for node in self.ring.members if node in known and node not in wanted}
-
-        def take(nodes: dict[int, str]) -> None:
-            self.transport.set_members(nodes)
-            self.ring.set_nodes(nodes, loop.time())
-
-        take(wanted | members)
+        self.transport.set_members(wanted | members)
+        self.ring.set_nodes(wanted | members, loop.time())
+        if self._removal is not None:
+            self._removal.cancel()
         if members:
-            loop.call_later(self.ring.config.token, take, known)
+            self._removal = loop.create_task(remove_members(self.ring, self.transport, self.executive.keys.space, wanted))
+            self._removal.add_done_callback(self._done)
         udpu = self.outcome.settings["transport"] == "udpu"
         for node in wanted.keys() - known.keys():
             self.log.logger.notice("member_added", node=node, address=wanted[node], udpu=udpu)
