@@ -83,6 +83,7 @@ soak: $(STAMP)  ## five encrypted nodes under load, packet loss and kills: MINUT
 	$(BIN)/python -m tests.chaos.soak --minutes $(or $(MINUTES),60) --seed $(or $(SEED),1) $(if $(BUILD),--build $(BUILD))
 
 reconfigure: $(STAMP)  ## the same random reloads on corosyncd, upstream and mixed rings, compared: STEPS=300 SEED=1; needs what interop needs
+	$(BIN)/python -m pytest -m extensive tests/interop/test_reconfiguration.py
 	$(BIN)/python -m tests.reconfigure.differential --steps $(or $(STEPS),300) --seed $(or $(SEED),1)
 
 bounds: $(STAMP)  ## two real nodes with each numeric setting at its bounds; needs what interop needs

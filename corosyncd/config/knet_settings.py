@@ -18,7 +18,7 @@ MINIMUM_MTU: Final = 448
 """Bytes. A 64 KiB frame must fit into 255 fragments, even with IPv6 and the longest hash."""
 MAXIMUM_MTU: Final = 65535
 MAXIMUM_PONG_COUNT: Final = 20
-MAXIMUM_PING_INTERVAL_MS: Final = 10_000
+MAXIMUM_LINK_UP_MS: Final = 20_000
 """A link comes up only after ``knet_pong_count`` intervals."""
 PING_TICK_MS: Final = 200
 """Pings are sent no more often than this, so a link with a shorter timeout would flap."""
@@ -54,7 +54,7 @@ def _link(keys: Mapping[str, Value], link: int, token_ms: int) -> dict[str, int]
     prefix = f"totem.interface.{link}.knet_"
     pongs = _number(keys, prefix + "pong_count", DEFAULT_PONG_COUNT, MAXIMUM_PONG_COUNT)
     timeout = max(_number(keys, prefix + "ping_timeout", token_ms // pongs), PING_TICK_MS + 50)
-    interval = _number(keys, prefix + "ping_interval", token_ms // (pongs * 2), MAXIMUM_PING_INTERVAL_MS)
+    interval = _number(keys, prefix + "ping_interval", token_ms // (pongs * 2), MAXIMUM_LINK_UP_MS // pongs)
     return {
         "knet_link_priority": _number(keys, prefix + "link_priority", 1),
         # Otherwise a healthy link would time out between two pings.

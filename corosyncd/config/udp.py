@@ -6,6 +6,7 @@ Source: corosync.conf(5); docs/protocol/totem.md §4, docs/protocol/configuratio
 from __future__ import annotations
 
 import os
+from ipaddress import ip_address
 from typing import Any
 
 from corosyncd.config.addresses import BROADCAST
@@ -55,8 +56,12 @@ def settings(document: Document, own_address: str, port: int) -> dict[str, Any]:
         document.store(prefix + "mcastaddr", text(address), place)
     if prefix + "mcastport" not in document.values:
         document.store(prefix + "mcastport", uint16(port), place)
+    ttl = document.number(prefix + "ttl", 1)
+    if not ttl and not ip_address(own_address).is_loopback:
+        document.warning(prefix + "ttl", "with 0, multicasts would not reach other hosts; using 1", found="0")
+        ttl = 1
     return {
         "address": address,
-        "ttl": document.number(prefix + "ttl", 1),
+        "ttl": ttl,
         "interface_check": (document.number("totem.downcheck") or DEFAULTS["downcheck"]) / 1000,
     }

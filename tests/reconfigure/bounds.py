@@ -34,11 +34,16 @@ NUMERIC = {
     for name, kind in section.kinds().items()
     if isinstance(kind, Whole | Dscp) and path != "engines"  # A service id needs an engine to load.
 }
+CLEAR = {"totem.crypto_cipher": "none", "totem.crypto_hash": "none"}
+UDP = CLEAR | {"totem.transport": "udp", "totem.cluster_name": "bounds"}
 COMPANIONS = {
     "totem.knet_compression_level": [{"totem.knet_compression_model": model} for model in COMPRESSION_LEVELS],
     "totem.knet_compression_threshold": [{"totem.knet_compression_model": "zlib"}],
     "totem.max_network_delay": [{"totem.heartbeat_failures_allowed": 2}],
-    "totem.netmtu": [{}, {"totem.transport": "udpu", "totem.crypto_cipher": "none", "totem.crypto_hash": "none"}],
+    "totem.netmtu": [{}, CLEAR | {"totem.transport": "udpu"}],
+    "totem.downcheck": [UDP],
+    "totem.interface.ttl": [UDP],
+    "totem.interface.mcastport": [{}, UDP],
     "quorum.last_man_standing_window": [{"quorum.last_man_standing": 1}],
     **{key: [{"quorum.device.model": "net"}] for key in NUMERIC if key.startswith("quorum.device.")},
 }
@@ -69,9 +74,9 @@ def extreme(key, limit, others):
     """Return the accepted value that is nearest to ``limit``, by bisection."""
     if accepted(others | {key: limit}):
         return limit
-    good = next(value for value in (2, 100, 2000, 1 << 20, 0) if accepted(others | {key: value}))
+    good = next(value for value in (2, 100, 2000, 1 << 20, 1, 0) if accepted(others | {key: value}))
     while abs(limit - good) > 1:
-        middle = (good + limit) // 2
+        middle = min((good + limit) // 2, 4 * good + 1)  # Most limits are far below that of the type.
         good, limit = (middle, limit) if accepted(others | {key: middle}) else (good, middle)
     return good
 

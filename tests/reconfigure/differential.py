@@ -100,25 +100,35 @@ def check_prediction(prediction, before, after):
     assert list(consequences.values()) == ([f"{new / 1000:.1f} s"] if new != old else []), prediction
 
 
-def run(seed, steps):
-    random, first = Random(seed), edits.Configuration()
+def schedule(seed, steps):
+    """Yield each step's edit, requesting node, and the configurations before and after. All kinds of edit take turns."""
+    random, configuration, deck = Random(seed), edits.Configuration(), []
+    for _ in range(steps):
+        deck = deck or random.sample(edits.EDITS, len(edits.EDITS))
+        edit, requester = deck.pop(), random.choice(edits.PERMANENT)
+        new = edits.edited(random, configuration, edit)
+        yield edit, requester, configuration, new
+        if edit not in edits.REFUSED:
+            configuration = new
+
+
+def run(seed, steps, start=1):
+    planned = list(schedule(seed, steps))[start - 1 :]
+    _edit, _requester, first, _new = planned[0]
     with ExitStack() as stack:
         rings = {name: stack.enter_context(started(upstream, first)) for name, upstream in UPSTREAM_NODES.items()}
         trial = Trial(rings, stack.enter_context(ThreadPoolExecutor(len(rings))), first)
         trial.compare()
-        deck = []
-        for number in range(1, steps + 1):
-            deck = deck or random.sample(edits.EDITS, len(edits.EDITS))
-            edit, requester = deck.pop(), random.choice(edits.PERMANENT)
-            new = edits.edited(random, trial.configuration, edit)
+        for number, (edit, requester, _old, new) in enumerate(planned, start):
             print(f"step {number}: {edit.__name__} from node {requester}: {new}", flush=True)
             trial.step(new, requester, edit not in edits.REFUSED)
         messages = sum(sum(ring.traffic.sent.values()) for ring in rings.values())
-    print(f"seed {seed}: {steps} steps agreed, under {messages} messages")
+    print(f"seed {seed}: steps {start} to {steps} agreed, under {messages} messages")
 
 
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--steps", type=int, default=300)
     parser.add_argument("--seed", type=int, default=1)
+    parser.add_argument("--start", type=int, default=1, help="skip to this step, to reproduce a failure")
     run(**vars(parser.parse_args()))

@@ -134,5 +134,5 @@ def started(upstream, configuration):
         for node in lab:
             node.run("mount", "--bind", hosts, "/etc/hosts")
         write(lab, configuration)
-        lab.start(*PERMANENT)
+        lab.start(*configuration.running)
         yield Ring(lab, Traffic(lab, stack))

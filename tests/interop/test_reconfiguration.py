@@ -1,0 +1,80 @@
+"""Reloads beside upstream nodes and under Pacemaker, and short runs of ``make reconfigure`` and ``make bounds``."""
+
+import json
+import sys
+from contextlib import ExitStack
+
+import pytest
+
+from corosynclab import Lab, wait_until
+from tests.interop.pacemaker import Pacemaker
+from tests.interop.test_pacemaker import PRIMITIVE, Cluster
+from tests.reconfigure import bounds, differential
+from tests.reconfigure.edits import Configuration
+from tests.reconfigure.ring import started, write
+from tests.support.series import series
+
+pytestmark = [pytest.mark.interop, pytest.mark.timeout(600)]
+
+CTL = (sys.executable, "-m", "corosyncctl")
+WAITS = ("token", "token_coefficient", "token_retransmit", "token_retransmits_before_loss_const", "join", "consensus")
+"""Each is tested alone by ``make bounds``. At their bounds together, they leave no way to recover from one late packet."""
+
+
+def test_random_edits_have_the_same_results_as_upstream():
+    differential.run(seed=1, steps=6)
+
+
+@pytest.mark.parametrize("upstream", series([(2, 4), (3,), ()]))
+def test_removing_a_running_node_evicts_no_other(upstream):
+    four, three = Configuration(votes=dict.fromkeys((1, 2, 3, 4), 1)), Configuration()
+    with started(upstream, four) as ring:
+        ring.prepare(three)
+        assert ring.reload(three, requester=2)  # Its traffic fails if a remaining node leaves.
+        wait_until(
+            lambda: {ring.observe(node).get("expected_votes") for node in (1, 2, 3)} == {"3"}, "three votes", ring.lab.logs
+        )
+
+
+@pytest.mark.parametrize("bound", series(["smallest", "largest"]))
+def test_numbers_at_their_bounds_start_reload_and_carry_a_large_message(bound):
+    values = {"totem.knet_compression_model": "zlib"}
+    for key, (_low, high) in bounds.NUMERIC.items():
+        if key.removeprefix("totem.") not in (*WAITS, "interface.linknumber"):
+            values[key] = bounds.extreme(key, high if bound == "largest" else 1, values)
+    bounds.check(values)
+
+
+@pytest.mark.parametrize("upstream", [pytest.param((), marks=pytest.mark.extensive), (3,)], ids=["corosyncd", "mixed"])
+def test_a_pacemaker_cluster_moves_to_a_new_network_without_a_membership_change(upstream):
+    """Follows "Moving to a new network" in docs/reconfiguration.md."""
+    with Lab(3, namespaces=True, links=2, upstream=upstream) as lab, ExitStack() as stack:
+        write(lab, Configuration())
+        lab.start()
+        cluster = Cluster({node.name: node for node in map(Pacemaker, lab)}, ())
+        for node in cluster.nodes.values():
+            stack.callback(node.close)
+            node.start()
+        cluster.wait_online()
+        lab[1].run("cibadmin", "--create", "--scope", "resources", "--xml-text", PRIMITIVE)
+
+        def state():
+            return cluster.wait_settled(), [(each.node.membership(), each.processes()) for each in cluster.nodes.values()]
+
+        before = state()
+        for networks in ({0: 0, 1: 1}, {1: 1}, {0: 1, 1: 1}, {0: 1}):
+            write(lab, Configuration(networks=networks))
+            assert "Warning" not in lab[1].run(*CTL, "reload", "--dry-run").stdout
+            results = json.loads(lab[1].run(*CTL, "reload", "--json").stdout)["nodes"]
+            assert [each["status"] for each in results] == ["unknown" if node.upstream else "applied" for node in lab]
+            for node in lab:
+                links = 2 * len(networks)
+                node.poll(
+                    ["corosync-cfgtool", "-n"], lambda output, links=links: output.count(" connected") == links, "all links"
+                )
+        for node in lab:
+            node.run("ip", "address", "delete", f"{node.address}/24", "dev", "eth0")
+        assert state() == before
+        target = cluster.others(before[0])[0].name
+        cluster.send(target)
+        assert state() == (target, before[1])
