@@ -5,6 +5,7 @@ import pytest
 from corosynclab import DEADLINE, Lab
 from libcmap import Cmap
 from libcpg import Cpg, Deliver
+from tests.support.live_settings import observes
 
 pytestmark = pytest.mark.interop
 
@@ -30,6 +31,7 @@ def loses_a_train(lab):
 
 
 @pytest.mark.parametrize("transport", ["knet", "udpu"])
+@observes("totem", "segment_offload")
 def test_offload_can_be_switched_off_and_falls_back_by_itself(transport):
     with Lab(2, namespaces=True, totem={"transport": transport, "crypto_cipher": "none", "segment_offload": "no"}) as lab:
         lab.start()

@@ -465,7 +465,8 @@ def test_the_monitor_of_quorum_shows_the_present_state_at_once(pair: Pair) -> No
 # The whole map.
 
 ONLY_COROSYNCD = {
-    r"system\.(log|run|state)_dir$": "the lab gives our nodes folders of their own by name, upstream ones by mounts"
+    r"system\.(log|run|state)_dir$": "the lab gives our nodes folders of their own by name, upstream ones by mounts",
+    r"runtime\.services\.votequorum\.4\.": "the quorum device's extra information, which is newer than 3.1.7",
 }
 ONLY_COROSYNCD_STATISTICS = {
     r"stats\.srp\.dropped\.": "frames and messages that were dropped, by reason",
@@ -478,7 +479,10 @@ COUNTERS = {
     r"runtime\.services\..*\.[rt]x$": "messages that depend on how many rings were formed at the start",
     r"runtime\.members\.\d+\.join_count$": "the same",
 }
-RELOADED = {r"totem\.interface\.0\.bindnetaddr$": "upstream forgets what it derived from the node list at the first reload"}
+RELOADED = {
+    r"totem\.interface\.0\.bindnetaddr$": "upstream forgets what it derived from the node list at the first reload",
+    r"runtime\.reload\.": "each node's result",
+}
 _KEY = re.compile(r"(\S+) \((\w+)\)(?: = (.*))?")
 
 
