@@ -310,5 +310,13 @@ def test_nothing_that_a_daemon_makes_is_for_others_to_write_to_although_its_umas
     node.wait_logged("ready to provide service")
     wait_until((node.state / "fdata-events-0.jsonl").exists, "the flight record", node.log)
     found = [made.parent, made, log, *made.iterdir(), *node.state.iterdir()]
-    assert {path.name for path in found} == {"made", "here", "corosync.pid", "corosync.log", "fdata-events-0.jsonl", "ringid_1"}
+    assert {path.name for path in found} == {
+        "made",
+        "here",
+        "corosync.pid",
+        "corosync.pid.exit",
+        "corosync.log",
+        "fdata-events-0.jsonl",
+        "ringid_1",
+    }
     assert [path for path in found if path.stat().st_mode & 0o022] == []
