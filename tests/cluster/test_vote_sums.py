@@ -51,6 +51,7 @@ def test_too_many_votes_are_refused_to_programs_operators_and_a_changed_file() -
             node.wait_logged(f"quorum.expected_votes is {TOO_MANY}: {REASON}", 1)
             cmap.delete("quorum.expected_votes")
             cluster.configure(node, quorum={"expected_votes": TOO_MANY})
-            cfg.reload_configuration()
+            with pytest.raises(InvalidParameter):
+                cfg.reload_configuration()
             node.wait_logged(f"quorum.expected_votes is {TOO_MANY}: {REASON}", 2)
             assert votequorum.getinfo() == before
