@@ -105,6 +105,7 @@ class ForkServer:
         own, other = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         sys.stdout.flush()
         sys.stderr.flush()
+        _keep_pages_shared()
         parent = os.getpid()
         pid = os.fork()
         if pid == 0:
@@ -191,6 +192,18 @@ class ForkServer:
         return self._status
 
 
+def _keep_pages_shared() -> None:
+    """Prepare for a fork, so that the processes copy fewer of the pages that they share.
+
+    The collector writes to every object that it visits, and evicting an entry from the type cache writes to the entry's name.
+    """
+    gc.freeze()
+    if sys.version_info >= (3, 13):
+        sys._clear_internal_caches()
+    else:
+        sys._clear_type_cache()
+
+
 class _Server:
     """The forked side: a request forks a process, and a dead one is reaped and reported."""
 
@@ -207,7 +220,7 @@ class _Server:
         ignore_stop_signals()
         die_with_parent(self._parent)
         set_title("fork server")
-        gc.freeze()
+        _keep_pages_shared()
         self._poll.register(self._control, select.POLLIN)
         serving = True
         while serving:
@@ -241,7 +254,7 @@ class _Server:
         for module in (_HOST, *modules):
             with suppress(Exception):  # The engine's own process fails again, and logs it.
                 importlib.import_module(module)
-        gc.freeze()
+        _keep_pages_shared()
 
     def _fork(self, kind: int, names: list[str], detail: Any, descriptors: list[int]) -> None:
         """``detail``: whether an engine runs in real time, or what a helper runs."""
