@@ -87,7 +87,7 @@ class Keeper:
         """Do it to all, or to none where one is not as it has to be."""
         for node in nodes:
             if (node.process is not None) != runs:
-                raise WrongCommand(f"node {node.number} {'does not run' if runs else 'runs already'}")
+                raise WrongCommand(f"node {node.number} {'is not running' if runs else 'is already running'}")
         for node in nodes:
             action(node)
 

@@ -142,7 +142,7 @@ def test_a_dry_run_says_what_the_reload_then_does(cluster: Lab) -> None:
 @pytest.mark.parametrize(
     ("changes", "reason"),
     [
-        ({"totem": {"token": "many"}}, 'totem.token: found "many"'),
+        ({"totem": {"token": "many"}}, 'got "many"'),
         ({"totem": {"transport": "udp"}}, "cannot change its transport from knet to udp"),
         ({"nodelist": {"node": [{"nodeid": 1, "ring0_addr": "127.0.0.8"}]}}, "addr changed from 127.0.0.1 to 127.0.0.8"),
     ],
