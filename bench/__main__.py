@@ -90,7 +90,8 @@ def _options() -> argparse.Namespace:
     parser.add_argument(
         "--sched-rr",
         choices=("yes", "no"),
-        help="system.sched_rr of both daemons (default: each its own, corosyncd auto, upstream yes)",
+        default="no",
+        help="system.sched_rr of both daemons (no)",
     )
     parser.add_argument("--json", type=_writable, metavar="FILE", help="write all samples there as well")
     parser.add_argument(

@@ -3,6 +3,7 @@
  *
  *   cpg_load throughput GROUP SIZE SECONDS   send as fast as the daemon takes it, deliver everything, then say "stop"
  *   cpg_load latency GROUP SIZE COUNT        send one, wait for its delivery, and again
+ *            [PAUSE_MS SECONDS]              with a pause before each, and for so long at most
  *   cpg_load witness GROUP                   deliver until a sender says "stop"
  *
  * Every message bears its sender's counter and a pattern that follows from it; a gap, a repeat or a wrong byte ends the program
@@ -230,7 +231,15 @@ int main(int argc, char **argv)
 	if (strcmp(argv[1], "latency") == 0) {
 		size_t count = amount < 1 ? 1 : (size_t)amount;
 		double *samples = malloc(count * sizeof(double));
+		useconds_t pause = argc > 6 ? 1000 * atoi(argv[5]) : 0;
+		double end = argc > 6 ? now() + atof(argv[6]) : 0;
 		for (size_t i = 0; i < count; i++) {
+			if (pause) {
+				usleep(pause);
+			}
+			if (end && now() >= end) {
+				count = i + 1;
+			}
 			fill(message, iov.iov_len, sent, i + 1 == count ? STOP : 0);
 			double start = now();
 			while ((error = cpg_mcast_joined(handle, CPG_TYPE_AGREED, &iov, 1)) == CS_ERR_TRY_AGAIN) {

@@ -1,6 +1,6 @@
 """How soon the survivors of a killed daemon are a ring again: ``make failover``, or ``python -m bench.failover --help``.
 
-In a ring of three with the default timeouts each node's daemon is killed in turn (SIGKILL of the main process, and everything of
+In an encrypted ring of three with the default timeouts each node's daemon is killed in turn (SIGKILL of the main process, and everything of
 the node dies with it), on an idle ring and on a busy one, where a program on each node multicasts all the time. Measured is the
 time from the kill until the last survivor has formed the new ring, by the time stamps of the survivors' own logs.
 """
@@ -27,8 +27,8 @@ NODES: Final = (1, 2, 3)
 LOADS: Final = ("idle", "busy")
 KILLS: Final = {"corosyncd": 20, "upstream": 2}
 """How often each node is killed; an upstream ring takes the token timeout and the consensus timeout, about 8 s, each time."""
-APART: Final = 4.0
-"""Seconds between two kills at least: twice the token timeout lies between two deaths of one node, and hosts may answer again."""
+APART: Final = 1.0
+"""Seconds between two kills, in which an idle ring comes to rest."""
 LINES: Final = 4000
 _FORMED: Final = re.compile(
     r"^(\w+ +\d+ [\d:.]+) .*A new membership \(\S+\) was formed\. Members(?: joined: [\d ]+)? ?left: ([\d ]+)$"
@@ -67,7 +67,7 @@ def main() -> int:
 
 def measure(side: str, load: str, kills: int, times: Times) -> None:
     """Kill every node of a ring of that side ``kills`` times. Raises LabError."""
-    with Lab(len(NODES), namespaces=True, upstream=() if side == COROSYNCD else NODES, totem={"transport": "udpu"}) as lab:
+    with Lab(len(NODES), namespaces=True, upstream=() if side == COROSYNCD else NODES) as lab:
         lab.start()
         busy = [lab[number] for number in NODES if load == "busy"]
         for node in busy:

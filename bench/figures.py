@@ -50,9 +50,11 @@ class Figure:
 
 FIGURES: Final = (
     Figure("small_rate", "messages of 64 bytes, a second"),
+    Figure("medium_rate", "messages of 1 KB, per second"),
     Figure("bulk_rate", "messages of 1 MB, MB a second", 1),
     Figure("round_trip_p50", "round trip of a message, median, µs"),
     Figure("round_trip_p99", "round trip of a message, 99th percentile, µs"),
+    Figure("after_idle_p50", "first message after 150 ms of idle, median, µs"),
     Figure("cmap_p50", "cmap_get, median, µs", windows=(UDPU,)),
     Figure("notification_p50", "cmap_set until its notification, median, µs", windows=(UDPU,)),
     Figure("idle_cpu", "processor time of an idle node, % of a core", 2, windows=AT_REST),

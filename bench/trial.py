@@ -12,15 +12,17 @@ from typing import Any, Final
 from bench.figures import AT_REST, COMPILED, PURE, UDPU, UPSTREAM, Window
 from bench.programs import BenchError, Client, Programs
 from bench.usage import processor_share, processor_time, proportional_set_size
-from corosynclab import DEADLINE, Lab, Node, wait_until
+from corosynclab import DEADLINE, Lab, Node
 from corosynclab.node import PACKAGES
 
 SENDER: Final = 1
 WITNESSES: Final = (2, 3)
 NODES: Final = (SENDER, *WITNESSES)
 SMALL: Final = 64
+MEDIUM: Final = 1000
 BULK: Final = 1_000_000
 """Sizes of messages in bytes."""
+IDLE_PAUSE_MS: Final = 150
 KEY, VALUE = "totem.cluster_name", "lab"
 """What is read from the map: the lab's configuration sets it."""
 TRACKED_KEY: Final = "bench.tracked"
@@ -37,7 +39,7 @@ class Plan:
     windows: tuple[Window, ...]
     repeats: int
     together: bool
-    sched_rr: str | None
+    sched_rr: str
     load_seconds: float
     idle_seconds: float
     round_trips: int
@@ -95,20 +97,20 @@ def measure(ring: Cluster, programs: Programs, plan: Plan) -> Measured:
     realtime = ring.realtime()
     ring.wait_formed()
     start = max(processor_time(ring.daemon(number)) for number in NODES)
-    if ring.side != UPSTREAM and plan.sched_rr != "yes":
-        # corosyncd's main process has real-time priority at first, so that nothing delays a start. Three of them on one host then
-        # leave little to the programs: its usual state is what comes after that.
-        wait_until(lambda: True not in ring.realtime(), "the end of the start", ring.lab.logs)
     figures = {}
     if ring.window in AT_REST:
         figures = {"start_cpu": start * 1000} | _idle(ring, plan.idle_seconds)
     if ring.window is UDPU:
         figures |= _map(ring, programs, plan.load_seconds)
     small = run_load(ring, programs, "throughput", SMALL, plan.load_seconds)
+    medium = run_load(ring, programs, "throughput", MEDIUM, plan.load_seconds)
+    after_idle = run_load(ring, programs, "latency", SMALL, plan.round_trips, str(IDLE_PAUSE_MS), str(plan.load_seconds))
     bulk = run_load(ring, programs, "throughput", BULK, plan.load_seconds)
     round_trip = run_load(ring, programs, "latency", SMALL, plan.round_trips)
     figures |= {
         "small_rate": small["per_second"],
+        "medium_rate": medium["per_second"],
+        "after_idle_p50": after_idle["p50_us"],
         "bulk_rate": bulk["megabytes_per_second"],
         "round_trip_p50": round_trip["p50_us"],
         "round_trip_p99": round_trip["p99_us"],
@@ -116,10 +118,11 @@ def measure(ring: Cluster, programs: Programs, plan: Plan) -> Measured:
     return Measured(figures, realtime | ring.realtime())
 
 
-def run_load(ring: Cluster, programs: Programs, mode: str, size: int, amount: float) -> dict[str, Any]:
+def run_load(ring: Cluster, programs: Programs, mode: str, size: int, amount: float, *pacing: str) -> dict[str, Any]:
     """One sender's report, once witnesses on the other nodes have seen the same messages in the same order.
 
-    ``amount`` is seconds or, for round trips, their number. The programs check every message's content and counter.
+    ``amount`` is seconds or, for round trips, their number; ``pacing`` is the client's PAUSE_MS and SECONDS.
+    The programs check every message's content and counter.
     """
     ring.wait_formed()
     group = f"bench-{mode}-{size}"
@@ -132,7 +135,7 @@ def run_load(ring: Cluster, programs: Programs, mode: str, size: int, amount: fl
     for witness in witnesses.values():
         witness.wait_ready()
     limit = DEADLINE + (amount if mode == "throughput" else 0)
-    sent = start(SENDER, mode, group, str(size), str(amount)).result(limit)
+    sent = start(SENDER, mode, group, str(size), str(amount), *pacing).result(limit)
     for number, witness in witnesses.items():
         seen = witness.result()
         different = [what for what in ("messages", "bytes", "order") if seen[what] != sent[what]]
