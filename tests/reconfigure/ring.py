@@ -90,7 +90,7 @@ class Ring:
             accepted = False
         if self._is_surplus(configuration):
             lab.wait_ring(PERMANENT)
-            lab[OPTIONAL].discard()
+            lab[OPTIONAL].kill()
         self.traffic.wait_delivery()
         if OPTIONAL in configuration.votes and lab[OPTIONAL].process is None:
             lab.start(OPTIONAL)
