@@ -1,8 +1,8 @@
 """How soon the survivors of a killed daemon are a ring again: ``make failover``, or ``python -m bench.failover --help``.
 
-In an encrypted ring of three with the default timeouts each node's daemon is killed in turn (SIGKILL of the main process, and everything of
-the node dies with it), on an idle ring and on a busy one, where a program on each node multicasts all the time. Measured is the
-time from the kill until the last survivor has formed the new ring, by the time stamps of the survivors' own logs.
+In an encrypted ring of three with the default timeouts, each node's main process is killed in turn (SIGKILL), on an idle ring
+and on one where a client on each node multicasts continuously. The result is the time until the last survivor has formed the new
+ring, by the timestamps in the survivors' logs.
 """
 
 from __future__ import annotations
