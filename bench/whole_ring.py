@@ -17,6 +17,7 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from coroipc.layouts import encode
+from corosyncd.config.settings import EngineProcessSettings
 from corosyncd.daemon.children.engine_links import EngineLinks
 from corosyncd.daemon.children.engine_specs import UPSTREAM_ENGINES
 from corosyncd.daemon.children.fork_server import ForkServer, NewEngine, Report
@@ -107,7 +108,13 @@ class WholeRing:
         config = derive(totem, len(MEMBERS))
         port = FIRST_PORT + os.getpid() % PORTS
         cpg = next(spec for spec in UPSTREAM_ENGINES if spec.name == "cpg")
-        settings = {"link_semaphores": "posix", "client_queue_limit": None, "user_connection_limit": None, "sched_rr": "no"}
+        settings: EngineProcessSettings = {
+            "run_dir": "",
+            "link_semaphores": "posix",
+            "client_queue_limit": None,
+            "user_connection_limit": None,
+            "sched_rr": "no",
+        }
         self.loop = loop
         self.executives: dict[int, Executive] = {}
         self.rings: dict[int, Ring] = {}

@@ -144,7 +144,7 @@ def _occupied_ports(loaded: Outcome, known: Links) -> Iterator[str]:
     present = known.get(loaded.local.node_id)
     for link, address in loaded.local.links.items():
         if present and link not in present:
-            port = loaded.settings["knet"]["links"][link]["mcastport"]
+            port = loaded.knet["links"][link]["mcastport"]
             try:
                 with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET, socket.SOCK_DGRAM) as sock:
                     bind(sock, address, port)

@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 from corosyncd.config import schema
 from corosyncd.config.problems import Place, Problems
 from corosyncd.config.reader import Fields, Reader, quoted
+from corosyncd.config.settings import EngineSettings
 from corosyncd.config.tree import Mapping, Node, Scalar
 from corosyncd.icmap.values import text, uint8
 
@@ -50,7 +51,7 @@ class Document(Reader):
     nodes: list[NodeEntry] = field(default_factory=list)
     links: dict[int, Place] = field(default_factory=dict)
     """Links that have keys of their own in ``totem.interface``, and where."""
-    engines: list[dict[str, str | int]] = field(default_factory=list)
+    engines: list[EngineSettings] = field(default_factory=list)
     users: list[tuple[str, Scalar]] = field(default_factory=list)
     """("uid" or "gid", name or number) in file order."""
 
@@ -231,7 +232,7 @@ def _read_engines(document: Document, node: Node) -> None:
                 document.error(f"engines.{name}", message, found="", place=mapping.place)
         document.store_fields(fields, f"system.engines.{position}.")
         document.unknown_sections(fields, f"system.engines.{position}")
-        engine: dict[str, str | int] = {
+        engine: EngineSettings = {
             "name": fields.text("name"),
             "import": fields.text("import"),
             "id": fields.number("id"),

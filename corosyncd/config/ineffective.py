@@ -5,16 +5,16 @@ None of them is an error, even with ``system.strict``: Corosync starts with thes
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
-from typing import Any
+from collections.abc import Iterator
 
 from corosyncd.config import knet, schema
 from corosyncd.config.document import Document
 from corosyncd.config.setting import OnReload
+from corosyncd.config.settings import DaemonSettings
 from corosyncd.totem.config import derive
 
 
-def check(document: Document, settings: Mapping[str, Any]) -> None:
+def check(document: Document, settings: DaemonSettings) -> None:
     """Warn once about each such key. ``settings`` is ``Outcome.settings`` of a document without errors."""
     reported = {problem.key for problem in document.problems.warnings}
     for key, reason in (*_declared(document, settings["transport"]), *_overridden(document, settings)):
@@ -38,7 +38,7 @@ def _declared(document: Document, transport: str) -> Iterator[tuple[str, str]]:
             yield key, f"it applies to the {' and '.join(setting.transports)} transport, not to {transport}"
 
 
-def _overridden(document: Document, settings: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
+def _overridden(document: Document, settings: DaemonSettings) -> Iterator[tuple[str, str]]:
     """Yield the keys that other settings make pointless, whether or not the file has them."""
     if knet.encryption(document)[1] == "none":
         yield "totem.key", "encryption is off"
@@ -65,7 +65,7 @@ def _overridden(document: Document, settings: Mapping[str, Any]) -> Iterator[tup
         yield "quorum.device.votes", "quorum.device.model is not set"
 
 
-def _effective_numbers(settings: Mapping[str, Any]) -> dict[str, int]:
+def _effective_numbers(settings: DaemonSettings) -> dict[str, int]:
     published = derive(settings["totem"], settings["node_count"]).published
     # The token timeout grows with the nodelist by design.
     numbers = {f"totem.{name}": value for name, value in published.items() if name != "token"}

@@ -7,8 +7,9 @@ Source: corosync.conf(5); docs/protocol/configuration.md §3 and §4.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any, Final
+from typing import Final
 
+from corosyncd.config.settings import KnetSettings
 from corosyncd.icmap.values import Value, integer_of, text_of
 
 DEFAULT_PONG_COUNT: Final = 2
@@ -34,7 +35,7 @@ COMPRESSION_LEVELS: Final = {
 _LARGEST: Final = 0xFFFFFFFF
 
 
-def derive(keys: Mapping[str, Value], ports: Mapping[int, int], token_ms: int) -> dict[str, Any]:
+def derive(keys: Mapping[str, Value], ports: Mapping[int, int], token_ms: int) -> KnetSettings:
     """Return all settings except encryption, for the links in ``ports`` (link number to port). Link timers are milliseconds."""
     model = text_of(keys.get("totem.knet_compression_model")) or "none"
     level = integer_of(keys.get("totem.knet_compression_level"), 0)

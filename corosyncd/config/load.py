@@ -12,7 +12,6 @@ import socket
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
 
 from corosyncd.config import ineffective, knet, knet_settings, local_node, rules, source, udp
 from corosyncd.config.addresses import interface_addresses, is_elsewhere
@@ -22,6 +21,7 @@ from corosyncd.config.nodelist import ip_version, nodes_on_link_0, port_of_link,
 from corosyncd.config.problems import STATUS_TOTEM, Outcome, Place, Problems, RingNode
 from corosyncd.config.reader import quoted
 from corosyncd.config.resolver import Resolver, SystemResolver
+from corosyncd.config.settings import DaemonSettings, KnetSettings, MulticastSettings
 from corosyncd.icmap import runtime_keys
 from corosyncd.totem.config import derive
 
@@ -74,7 +74,7 @@ def load(path: str = "", *, strict: bool = False, hint: str = "", host: HostFact
     key = knet.read_key(document) if knet.used(document) else b""
     port = port_of_link(document, next(iter(local.links))) if local else 0
     multicast = udp.settings(document, local.address, port) if udp.used(document) and local else None
-    settings = _settings(document, state_directory, nodes) | {"port": port, "udp": multicast}
+    settings = _settings(document, state_directory, nodes, port, multicast)
     if not problems.errors:
         ineffective.check(document, settings)
     document.values.pop("totem.key", None)  # Programs may read the map.
@@ -188,11 +188,10 @@ def _check_own_addresses(document: Document, node: RingNode, nodes: list[RingNod
         document.problems.warning(written.place, key, message, found=written.text, allowed="an address of this host")
 
 
-def _settings(document: Document, state_directory: str, nodes: list[RingNode]) -> dict[str, Any]:
-    """What the daemon needs before it has a map, with defaults filled in.
-
-    ``priority`` None: leave the nice value; a limit of None: the IPC server's own.
-    """
+def _settings(
+    document: Document, state_directory: str, nodes: list[RingNode], port: int, multicast: MulticastSettings | None
+) -> DaemonSettings:
+    """What the daemon needs before it has a map, with defaults filled in."""
     text, number = document.text, document.number
     node_count = nodes_on_link_0(document)
     return {
@@ -215,11 +214,13 @@ def _settings(document: Document, state_directory: str, nodes: list[RingNode]) -
         "totem": rules.totem_settings(document),
         "node_count": node_count,
         "knet": _knet_settings(document, nodes, node_count),
+        "port": port,
+        "udp": multicast,
         "engines": document.engines,
     }
 
 
-def _knet_settings(document: Document, nodes: list[RingNode], node_count: int) -> dict[str, Any] | None:
+def _knet_settings(document: Document, nodes: list[RingNode], node_count: int) -> KnetSettings | None:
     """None with another transport."""
     if not knet.used(document) or not nodes or document.problems.errors:
         return None

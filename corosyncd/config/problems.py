@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import Any, NamedTuple
+from typing import NamedTuple, cast
 
+from corosyncd.config.settings import DaemonSettings, KnetSettings
 from corosyncd.icmap.values import Value
 
 STATUS_LOGGING = 7
@@ -80,9 +81,16 @@ class Outcome:
     """The one that is this host."""
     nodes: list[RingNode] = field(default_factory=list)
     """Every node of the ring, in the order of the nodelist."""
-    settings: dict[str, Any] = field(default_factory=dict)
+    settings: DaemonSettings = field(default_factory=lambda: cast(DaemonSettings, {}))
+    """Empty if the file could not be parsed."""
     knet_key: bytes = field(default=b"", repr=False)
     """The ring's key; apart from the settings, which are handed to engines."""
+
+    @property
+    def knet(self) -> KnetSettings:
+        """The knet settings of a valid configuration that uses knet."""
+        assert self.settings["knet"] is not None
+        return self.settings["knet"]
 
     @property
     def addresses(self) -> dict[int, str]:

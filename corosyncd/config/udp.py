@@ -7,10 +7,10 @@ from __future__ import annotations
 
 import os
 from ipaddress import ip_address
-from typing import Any
 
 from corosyncd.config.addresses import BROADCAST
 from corosyncd.config.document import Document
+from corosyncd.config.settings import MulticastSettings
 from corosyncd.icmap.values import text, uint16
 from corosyncd.totem.config import DEFAULTS
 
@@ -34,7 +34,7 @@ def group_of_cluster(name: str, family: int) -> str:
     return f"ff15::{number:x}" if family == 6 else f"239.192.{number >> 8}.{number % 255}"
 
 
-def settings(document: Document, own_address: str, port: int) -> dict[str, Any]:
+def settings(document: Document, own_address: str, port: int) -> MulticastSettings:
     """What the transport is made of, beside the nodes. As with upstream, the map shows the address and the port."""
     prefix = "totem.interface.0."
     name, family = document.text("totem.cluster_name"), 6 if ":" in own_address else 4

@@ -12,9 +12,10 @@ import signal
 import socket
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
-from typing import Any, Final
+from typing import Final
 
 from coroipc.server.listener import close_listener
+from corosyncd.config.settings import EngineProcessSettings
 from corosyncd.daemon.children.engine_specs import EngineSpec
 from corosyncd.daemon.children.fork_server import Exited, ForkServer, NewEngine, PriorityRefused, Spawned, SpawnFailed
 from corosyncd.daemon.system import process
@@ -63,7 +64,7 @@ class EngineLinks:
         specs: Iterable[EngineSpec],
         listeners: Mapping[str, socket.socket],
         node_id: int,
-        settings: Mapping[str, Any],
+        settings: EngineProcessSettings,
         log: Logger,
     ) -> None:
         """``listeners``: the sockets of engines that serve clients. ``settings`` are the daemon's: the kind of the links, the
@@ -112,7 +113,7 @@ class EngineLinks:
             refused_groups=self._refused_groups(),
             client_queue_limit=self._settings["client_queue_limit"],
             user_connection_limit=self._settings["user_connection_limit"],
-            run_dir=self._settings.get("run_dir"),
+            run_dir=self._settings["run_dir"],
         )
         listener = self._listeners.get(name)
         engine = NewEngine(name, options, (doorbell, writer) if listener is None else (doorbell, writer, listener))

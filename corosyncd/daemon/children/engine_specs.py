@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Final
 
+from corosyncd.config.settings import DaemonSettings
 from corosyncd.link.link import RING_BYTES, SMALL_RING_BYTES
 
 
@@ -45,12 +45,12 @@ UPSTREAM_ENGINES: Final = (
 """In the order of loading. Clients' messages go through cpg and loaded engines: the others do with small rings."""
 
 
-def uses_votequorum(settings: Mapping[str, Any]) -> bool:
+def uses_votequorum(settings: DaemonSettings) -> bool:
     """Whether votes decide about quorum."""
     return bool(settings["quorum_provider"] == "corosync_votequorum")
 
 
-def engine_specs(settings: Mapping[str, Any]) -> list[EngineSpec]:
+def engine_specs(settings: DaemonSettings) -> list[EngineSpec]:
     """Every engine of a node with these settings, in the order of loading."""
     specs = [spec for spec in UPSTREAM_ENGINES if spec.name != "votequorum" or uses_votequorum(settings)]
     for loaded in settings["engines"]:

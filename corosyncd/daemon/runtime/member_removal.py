@@ -11,10 +11,10 @@ import asyncio
 from collections.abc import Mapping
 from typing import Final
 
-from corosyncd.daemon.runtime.transports import Transport
 from corosyncd.icmap.config_map import ConfigMap
 from corosyncd.icmap.runtime_keys import RELOAD_REPORTS
 from corosyncd.totem.ring import Ring
+from corosyncd.transport.protocol import Transport
 
 CHECKS_PER_TOKEN_TIMEOUT: Final = 2
 """A node that reads its file slowly delays the token, and thus the reports, by up to half the timeout."""

@@ -19,7 +19,6 @@ from corosyncd.daemon.children.persistent_counter import EXIT_RING_STORE, Persis
 from corosyncd.daemon.runtime.network_monitor import NetworkMonitor
 from corosyncd.daemon.runtime.reload import Reload
 from corosyncd.daemon.runtime.statistics_keys import Delays
-from corosyncd.daemon.runtime.transports import Transport
 from corosyncd.daemon.system import process
 from corosyncd.daemon.system.notify import notify
 from corosyncd.daemon.system.priority import Priority
@@ -33,6 +32,7 @@ from corosyncd.log.text import one_line
 from corosyncd.totem.events import Configuration, Multicast, Output, PacketLoss, StoreRingSequence
 from corosyncd.totem.ring import PAUSE_FRACTION, Ring
 from corosyncd.transport.exit_notice import ExitNotice
+from corosyncd.transport.protocol import Transport
 
 if TYPE_CHECKING:
     from corosyncd.executive.key_change import KeyChange

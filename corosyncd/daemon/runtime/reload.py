@@ -10,9 +10,8 @@ from typing import TYPE_CHECKING, Any, Final
 from coroipc.errors import Status
 from corosyncd.config.problems import Outcome
 from corosyncd.config.schema import setting_of
-from corosyncd.daemon.runtime import transports
 from corosyncd.daemon.runtime.member_removal import remove_members
-from corosyncd.daemon.runtime.transports import Transport, encryption
+from corosyncd.daemon.runtime.transports import TransportControl, set_socket_options
 from corosyncd.executive.executive import Executive
 from corosyncd.executive.reload_plan import refusals
 from corosyncd.icmap import runtime_keys
@@ -27,8 +26,6 @@ if TYPE_CHECKING:
     from corosyncd.executive.key_change import KeyChange
 
 _TOTEM_SETTINGS: Final = frozenset((*DEFAULTS, "token_retransmit", "hold", "consensus"))
-_RELOADED_SETTINGS: Final = ("totem", "knet", "node_count", "ip_dscp")
-"""The other entries of ``Outcome.settings`` keep their values from startup."""
 _FLAGS: Final = {"yes": 1, "no": 0}
 
 
@@ -72,7 +69,7 @@ class Reload:
     addresses: dict[int, str]
     """Of the present node list; the executive looks here, too."""
     ring: Ring
-    transport: Transport
+    control: TransportControl
     executive: Executive
     key_change: KeyChange | None
     """With knet."""
@@ -98,10 +95,11 @@ class Reload:
             self.log.logger.warning("config_warning", reason=complaint)
         try:
             parameters = derive(totem_settings(keys), self.outcome.settings["node_count"])
-            transports.apply_settings(self.transport, self.outcome, dict(keys), parameters.published)
+            self.control.apply_settings(self.outcome, dict(keys), parameters.published)
         except ValueError as error:
             self.log.logger.error("config_invalid", reason=str(error))
             return
+        set_socket_options(self.control.transport, dict(keys))
         self.ring.set_parameters(parameters)
         self.executive.flow_control.throttle_delay = parameters.token_retransmit / 4
         self.publish()
@@ -109,7 +107,7 @@ class Reload:
     def publish(self) -> None:
         """Update ``runtime.config.`` and the members' addresses from the running ring and transport."""
         owner = self.executive.keys
-        keys = transports.settings_in_force(self.transport, self.ring.config.published) | file_keys(self.outcome)
+        keys = self.control.settings_in_force(self.ring.config.published) | file_keys(self.outcome)
         owner.remove([name for name, _ in owner.space.items("runtime.config.") if name not in keys])
         owner.publish([*keys.items(), *self.executive.members.set_links(self.outcome.links)])
 
@@ -125,7 +123,7 @@ class Reload:
             outcome = await self.read()
             problems = self._take(outcome)
             if self.key_change is not None:
-                self.key_change.file_read(None if problems else encryption(outcome))
+                self.key_change.file_read(None if problems else self.control.encryption(outcome))
             for problem in problems:
                 self.log.logger.error("reload_failed", reason=problem)
             if problems:
@@ -137,14 +135,15 @@ class Reload:
         if problems := refusals(outcome, dict(self.executive.keys.space.items()), self.outcome.links, self.ring.members):
             return problems
         try:
-            transports.set_links(self.transport, outcome)
+            self.control.set_links(outcome)
             self._take_nodes(outcome.addresses)
         except BindError as error:
             return [str(error)]
         for warning in outcome.warnings:
             self.log.logger.warning("config_warning", subsystem="CFG", reason=str(warning))
-        reloaded = {name: outcome.settings[name] for name in _RELOADED_SETTINGS}
-        self.outcome = replace(outcome, settings=self.outcome.settings | reloaded)
+        new, settings = outcome.settings, self.outcome.settings.copy()  # The other settings need a restart.
+        settings.update({"totem": new["totem"], "knet": new["knet"], "node_count": new["node_count"], "ip_dscp": new["ip_dscp"]})
+        self.outcome = replace(outcome, settings=settings)
         self.executive.apply_configuration(outcome.keys, asyncio.get_running_loop().time())
         return []
 
@@ -156,12 +155,12 @@ class Reload:
         loop = asyncio.get_running_loop()
         known = self.addresses
         members = {node: known[node] for node in self.ring.members if node in known and node not in wanted}
-        self.transport.set_members(wanted | members)
+        self.control.transport.set_members(wanted | members)
         self.ring.set_nodes(wanted | members, loop.time())
         if self._removal is not None:
             self._removal.cancel()
         if members:
-            self._removal = loop.create_task(remove_members(self.ring, self.transport, self.executive.keys.space, wanted))
+            self._removal = loop.create_task(remove_members(self.ring, self.control.transport, self.executive.keys.space, wanted))
             self._removal.add_done_callback(self._done)
         udpu = self.outcome.settings["transport"] == "udpu"
         for node in wanted.keys() - known.keys():

@@ -29,7 +29,7 @@ from corosyncd.daemon.children.persistent_counter import PersistentCounter
 from corosyncd.daemon.runtime.node import Node, Parts
 from corosyncd.daemon.runtime.reload import Reload
 from corosyncd.daemon.runtime.statistics_keys import Delays, link_keys, ring_keys, transport_keys
-from corosyncd.daemon.runtime.transports import NAMES, Transport, key_change, link_statistics, open_transport
+from corosyncd.daemon.runtime.transports import NAMES, TransportControl, open_transport
 from corosyncd.daemon.startup import background, start_steps
 from corosyncd.daemon.system import process
 from corosyncd.daemon.system.event_loop import new_event_loop
@@ -131,7 +131,8 @@ class Boot:
                 self._stack.callback(close_listener, listeners[spec.name])
         start_steps.check_shared_memory(specs, settings)
         addresses = self._outcome.addresses
-        transport = open_transport(self._outcome)
+        control = open_transport(self._outcome)
+        transport = control.transport
         self._stack.callback(transport.close)
         process.set_title("executive", "corosync")  # What scripts and ``pcs cluster kill`` look for.
         parameters = derive(settings["totem"], settings["node_count"])
@@ -154,7 +155,7 @@ class Boot:
             space,
             [EngineState(spec.name, spec.crash_policy) for spec in specs],
             addresses,
-            lambda: _own_statistics(ring, transport, delays, loop.time()),
+            lambda: _own_statistics(ring, control, delays, loop.time()),
             parameters.token_retransmit / 4,
             parameters.token,
         )
@@ -162,7 +163,9 @@ class Boot:
         executive.on_clear("totem", ring.statistics.clear)
         executive.on_clear("knet", transport.clear)
         executive.on_clear("schedmiss", delays.clear)
-        change = key_change(self._outcome, transport, loop, ring, executive, logger)
+        change = control.key_change(self._outcome, loop.time, ring, logger)
+        if change is not None:
+            executive.router.watchers["cfg"] = change.delivered
         self._announce(addresses, logger)
         parts = Parts(
             ring=ring,
@@ -173,7 +176,7 @@ class Boot:
             links=links,
             priority=priority,
             log=logger,
-            reload=Reload(self._outcome, self._read_again, addresses, ring, transport, executive, change, log),
+            reload=Reload(self._outcome, self._read_again, addresses, ring, control, executive, change, log),
             reopen_logs=log.reopen,
             delays=delays,
             exit_notice=exit_notice,
@@ -214,11 +217,11 @@ class Boot:
         return space
 
 
-def _own_statistics(ring: Ring, transport: Transport, delays: Delays, now: float) -> dict[str, Value]:
+def _own_statistics(ring: Ring, control: TransportControl, delays: Delays, now: float) -> dict[str, Value]:
     ring.statistics.refresh(now)
-    ring.statistics.continuous_sendmsg_failures = transport.counters.multicast_failures
-    links = link_keys(ring.broken_pairs(now)) | link_statistics(transport)
-    return ring_keys(ring.statistics) | links | transport_keys(transport.counters) | delays.keys()
+    ring.statistics.continuous_sendmsg_failures = control.transport.counters.multicast_failures
+    links = link_keys(ring.broken_pairs(now)) | control.link_statistics()
+    return ring_keys(ring.statistics) | links | transport_keys(control.transport.counters) | delays.keys()
 
 
 def _close_loop(loop: asyncio.AbstractEventLoop) -> None:

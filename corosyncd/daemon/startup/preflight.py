@@ -81,7 +81,7 @@ class Preflight:
                 if spec.serves_clients:
                     self._check_socket(spec.name, stack)
         start_steps.check_shared_memory(specs, self._settings)
-        open_transport(self._outcome).close()
+        open_transport(self._outcome).transport.close()
 
     def _check_socket(self, name: str, stack: ExitStack) -> None:
         """One in the file system would take the place of another daemon's: there only the folder is looked at."""

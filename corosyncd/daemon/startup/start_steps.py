@@ -8,14 +8,15 @@ from __future__ import annotations
 import errno
 import os
 import socket
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 from coroipc.liveness import is_dead
 from coroipc.mapping import shortage
 from coroipc.server import files, listener, shared_file
 from corosyncd.config.problems import Outcome
+from corosyncd.config.settings import DaemonSettings
 from corosyncd.daemon.children.engine_specs import EngineSpec, uses_votequorum
 from corosyncd.daemon.system.pid_lock import EXIT_RUNNING
 from corosyncd.daemon.system.start_error import StartError
@@ -40,7 +41,7 @@ def start_failed(error: StartError | BindError) -> tuple[str, int]:
     return str(error), error.status if isinstance(error, StartError) else EXIT_TOTEM
 
 
-def pid_file(settings: Mapping[str, Any], lock_file: Path | None) -> Path:
+def pid_file(settings: DaemonSettings, lock_file: Path | None) -> Path:
     """The lock file that the command line names, or else upstream's."""
     return lock_file or Path(settings["run_dir"]) / "corosync.pid"
 
@@ -49,7 +50,7 @@ def _make_folder(folder: Path) -> None:
     folder.mkdir(parents=True, exist_ok=True)
 
 
-def prepare_folders(settings: Mapping[str, Any], make: Callable[[Path], None] = _make_folder) -> None:
+def prepare_folders(settings: DaemonSettings, make: Callable[[Path], None] = _make_folder) -> None:
     """Make the folders that are missing, and work in the state directory. Raises StartError."""
     for name in ("state_dir", "run_dir", "log_dir"):
         folder = Path(settings[name])
@@ -80,7 +81,7 @@ def tracks_expected_votes(outcome: Outcome) -> bool:
     )
 
 
-def listen(name: str, settings: Mapping[str, Any]) -> socket.socket:
+def listen(name: str, settings: DaemonSettings) -> socket.socket:
     """The socket at which clients of an engine connect. Raises StartError."""
     try:
         return listener.listen(name, instance=settings["instance"] or None, directory=settings["socket_dir"] or None)
@@ -101,7 +102,7 @@ def no_socket(name: str, instance: str, error: OSError | ValueError) -> StartErr
     return StartError(f"the socket {where} cannot be created: {reason}; correct system.socket_dir", EXIT_SERVICES)
 
 
-def check_shared_memory(specs: Iterable[EngineSpec], settings: Mapping[str, Any]) -> None:
+def check_shared_memory(specs: Iterable[EngineSpec], settings: DaemonSettings) -> None:
     """Check once what would make every link fail later. Raises StartError."""
     needed = sum(segment_bytes(spec.ring_bytes) for spec in specs)
     room = os.statvfs(files.DEFAULT_DIRECTORY)

@@ -13,7 +13,6 @@ from corosyncd.config.problems import Outcome, RingNode
 from corosyncd.daemon.runtime.reload import Reload
 from corosyncd.icmap.values import Value, text
 from corosyncd.log.api import make_logger
-from corosyncd.transport.udpu import UdpuTransport
 
 
 def test_of_two_reloads_the_later_one_stands() -> None:
@@ -45,7 +44,7 @@ def test_of_two_reloads_the_later_one_stands() -> None:
         taken.append(str(keys[0][1].python()))
 
     executive = SimpleNamespace(apply_configuration=take, keys=SimpleNamespace(space={"totem.transport": text("udpu")}))
-    transport = Mock(UdpuTransport)
+    transport = Mock()
     ring = SimpleNamespace(set_nodes=lambda nodes, now: None, members=(1,))
     reload = Reload(outcome("start"), read, {1: "127.0.0.1"}, ring, transport, executive, None, None)  # type: ignore[arg-type]
 

@@ -1,0 +1,68 @@
+"""The settings that the daemon needs before it has a configuration map, with defaults applied.
+
+These are typed dictionaries because the helper process sends them as msgpack, possibly to a daemon of an earlier release.
+"""
+
+from typing import NotRequired, TypedDict
+
+EngineSettings = TypedDict("EngineSettings", {"name": str, "import": str, "id": int, "crash_policy": str})
+
+
+class MulticastSettings(TypedDict):
+    """Settings of the udp transport."""
+
+    address: str
+    ttl: int
+    interface_check: float
+    """Seconds."""
+
+
+class KnetSettings(TypedDict):
+    """Settings of the knet transport. Those derived from the running map have no ``cipher`` and ``hash``."""
+
+    links: dict[int, dict[str, int]]
+    """By link number, then by the name of the ``totem.interface`` key."""
+    mode: str
+    mtu: int
+    pmtud_interval: int
+    compression: str
+    compression_threshold: int
+    compression_level: int
+    cipher: NotRequired[str]
+    hash: NotRequired[str]
+
+
+class EngineProcessSettings(TypedDict):
+    """Settings for starting engine processes. A limit of None selects the IPC server's default."""
+
+    run_dir: str
+    link_semaphores: str
+    sched_rr: str
+    client_queue_limit: int | None
+    user_connection_limit: int | None
+
+
+class DaemonSettings(EngineProcessSettings):
+    """All settings of one node."""
+
+    file: str
+    instance: str
+    state_dir: str
+    log_dir: str
+    socket_dir: str
+    priority: str | None
+    """None leaves the nice value unchanged."""
+    move_to_root_cgroup: str
+    quorum_provider: str
+    transport: str
+    ip_version: str
+    ip_dscp: int
+    port: int
+    """The UDP port of the first link."""
+    totem: dict[str, int]
+    """By the name of the ``totem`` key."""
+    node_count: int
+    knet: KnetSettings | None
+    """None with another transport, or if the configuration has errors."""
+    udp: MulticastSettings | None
+    engines: list[EngineSettings]

@@ -1,0 +1,88 @@
+"""Configures the knet transport."""
+
+from __future__ import annotations
+
+import os
+import time
+from collections.abc import Callable, Mapping
+from dataclasses import replace
+
+from corosyncd.config import knet_settings
+from corosyncd.config.problems import Outcome
+from corosyncd.config.settings import KnetSettings
+from corosyncd.daemon.runtime.knet_keys import knet_keys, settings_keys
+from corosyncd.executive.key_change import KeyChange
+from corosyncd.icmap import runtime_keys
+from corosyncd.icmap.values import Value, text_of
+from corosyncd.knet.compression import is_available
+from corosyncd.knet.config import KnetConfig, LinkConfig, LinkMode
+from corosyncd.knet.crypto import Encryption
+from corosyncd.log.api import Logger
+from corosyncd.totem.ring import Ring
+from corosyncd.transport.knet import KnetTransport
+
+
+class KnetControl:
+    """The ``TransportControl`` of knet."""
+
+    def __init__(self, outcome: Outcome) -> None:
+        crypto = self.encryption(outcome).crypto(os.urandom)
+        self.transport = KnetTransport(_config(outcome, outcome.knet), crypto, *_own_links(outcome), time.monotonic)
+
+    def set_links(self, outcome: Outcome) -> None:
+        self.transport.configure(_config(outcome, outcome.knet), *_own_links(outcome))
+
+    def apply_settings(self, outcome: Outcome, keys: Mapping[str, Value], ring_settings: Mapping[str, int]) -> None:
+        addresses, ports = _own_links(outcome)
+        knet = knet_settings.derive(keys, ports, ring_settings["token"])
+        if not is_available(knet["compression"]):
+            raise ValueError(f"The compression model {knet['compression']!r} is not available.")
+        block_unlisted = text_of(keys.get("totem.block_unlisted_ips")) != "no"
+        self.transport.configure(replace(_config(outcome, knet), block_unlisted=block_unlisted), addresses, ports)
+
+    def settings_in_force(self, ring_settings: Mapping[str, int]) -> dict[str, Value]:
+        config = self.transport.knet.config
+        common = runtime_keys.totem_parameters({**ring_settings, "block_unlisted_ips": config.block_unlisted})
+        return {name: value for name, value in common if ".knet_" not in name} | settings_keys(config)
+
+    def link_statistics(self) -> dict[str, Value]:
+        return knet_keys(self.transport.knet)
+
+    def encryption(self, outcome: Outcome) -> Encryption:
+        return Encryption(outcome.knet["cipher"], outcome.knet["hash"], outcome.knet_key)
+
+    def key_change(self, outcome: Outcome, clock: Callable[[], float], ring: Ring, log: Logger) -> KeyChange:
+        return KeyChange(clock, os.urandom, ring, self.transport.knet, self.encryption(outcome), log)
+
+
+def _own_links(outcome: Outcome) -> tuple[dict[int, str], dict[int, int]]:
+    """This node's address and port on each link."""
+    assert outcome.local is not None
+    return outcome.local.links, {number: link["mcastport"] for number, link in outcome.knet["links"].items()}
+
+
+def _config(outcome: Outcome, knet: KnetSettings) -> KnetConfig:
+    """The settings of knet, in the units that it uses."""
+    assert outcome.local is not None
+    return KnetConfig(
+        node_id=outcome.local.node_id,
+        links={
+            number: LinkConfig(
+                ping_interval=link["knet_ping_interval"] / 1000,
+                ping_timeout=link["knet_ping_timeout"] / 1000,
+                pong_count=link["knet_pong_count"],
+                precision=link["knet_ping_precision"],
+                priority=link["knet_link_priority"],
+            )
+            for number, link in knet["links"].items()
+        },
+        hosts={node.node_id: node.links for node in outcome.nodes if node != outcome.local},
+        mode=LinkMode(knet["mode"]),
+        mtu=knet["mtu"],
+        pmtud_interval=float(knet["pmtud_interval"]),
+        block_unlisted=bool(outcome.settings["totem"]["block_unlisted_ips"]),
+        compression=knet["compression"],
+        compression_threshold=knet["compression_threshold"],
+        compression_level=knet["compression_level"],
+        names={node.node_id: node.name for node in outcome.nodes},
+    )

@@ -1,0 +1,48 @@
+"""Configures the udpu and udp transports."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Mapping
+
+from corosyncd.config.problems import Outcome
+from corosyncd.icmap import runtime_keys
+from corosyncd.icmap.values import Value, text_of
+from corosyncd.log.api import Logger
+from corosyncd.totem.ring import Ring
+from corosyncd.transport.udp import MulticastConfig, UdpTransport
+from corosyncd.transport.udpu import UdpuTransport
+
+
+class UdpControl:
+    """The ``TransportControl`` of the transports with one link and no encryption."""
+
+    def __init__(self, outcome: Outcome) -> None:
+        assert outcome.local is not None
+        node_id, members, settings = outcome.local.node_id, outcome.addresses, outcome.settings
+        port, block_unlisted = settings["port"], bool(settings["totem"]["block_unlisted_ips"])
+        self._multicast: UdpTransport | None = None
+        if settings["udp"] is not None:
+            config = MulticastConfig(**settings["udp"])
+            self._multicast = UdpTransport(node_id, members, port, config, time.monotonic, block_unlisted=block_unlisted)
+        self.transport = self._multicast or UdpuTransport(node_id, members, port, block_unlisted=block_unlisted)
+
+    def set_links(self, outcome: Outcome) -> None:
+        """A reload cannot change the only link."""
+
+    def apply_settings(self, outcome: Outcome, keys: Mapping[str, Value], ring_settings: Mapping[str, int]) -> None:
+        self.transport.block_unlisted = text_of(keys.get("totem.block_unlisted_ips")) != "no"
+        if self._multicast is not None:
+            self._multicast.config = self._multicast.config._replace(interface_check=ring_settings["downcheck"] / 1000)
+
+    def settings_in_force(self, ring_settings: Mapping[str, int]) -> dict[str, Value]:
+        return dict(runtime_keys.totem_parameters({**ring_settings, "block_unlisted_ips": self.transport.block_unlisted}))
+
+    def link_statistics(self) -> dict[str, Value]:
+        return {}
+
+    def encryption(self, outcome: Outcome) -> None:
+        return None
+
+    def key_change(self, outcome: Outcome, clock: Callable[[], float], ring: Ring, log: Logger) -> None:
+        return None
