@@ -17,6 +17,7 @@ from setuptools.command.build_ext import build_ext
 # Engine, and an interpreted class cannot derive from a compiled one.
 HOT = {
     # Receive the token and frames, put messages in order, pack the next ones.
+    "corosyncd": "wire_layout",
     "corosyncd/totem": "assembly config contact delivery effects loss operational ordering packing "
     "ring sequence state statistics timers wire",
     # Packets, encryption, sockets.

@@ -12,12 +12,15 @@ from typing import Final
 from coroipc import layouts
 from coroipc.errors import MessageError
 from coroipc.layouts import M
+from corosyncd.wire_layout import Layout
 
 MESSAGE: Final = "<i4xi4x"
 """Header of a ring message: id (service << 16 | function), size of the whole message."""
 HEADER: Final = struct.Struct(MESSAGE)
 HEADER_SIZE: Final[int] = HEADER.size
 _pack_header: Final = HEADER.pack
+MESSAGE_ID: Final = Layout(("function", "H"), ("service", "H"))
+"""The two halves of the id that starts the header."""
 
 CPG_NAME_MAX: Final = 128
 """Bytes of the name of a closed process group."""

@@ -8,17 +8,20 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Final
 
+from corosyncd.engines.wire import HEADER_SIZE, MESSAGE_ID
 from corosyncd.executive.engine_state import EngineState
 from corosyncd.icmap.values import Value, uint64
 from corosyncd.link.messages import RingMessage
 
-MINIMUM_MESSAGE: Final = 16
+_SERVICE_AT: Final[int] = MESSAGE_ID.offsets["service"]
+_FUNCTION_AT: Final[int] = MESSAGE_ID.offsets["function"]
+MINIMUM_MESSAGE: Final[int] = HEADER_SIZE
 """Bytes of the header (id, size) that every engine message begins with."""
 
 
 def _service_and_function(body: bytes) -> tuple[int, int]:
     """Read byte by byte, for which a compiled build makes no objects."""
-    return body[2] | body[3] << 8, body[0] | body[1] << 8
+    return body[_SERVICE_AT] | body[_SERVICE_AT + 1] << 8, body[_FUNCTION_AT] | body[_FUNCTION_AT + 1] << 8
 
 
 class Router:

@@ -8,7 +8,6 @@ Source: docs/protocol/knet.md §2 (data path), §3 (heartbeat), §4 (path MTU).
 
 from __future__ import annotations
 
-import struct
 from math import inf
 from typing import Final, NamedTuple
 
@@ -18,6 +17,8 @@ from corosyncd.knet.crypto import Crypto
 from corosyncd.knet.host import Host
 from corosyncd.knet.link import Link
 from corosyncd.knet.packets import (
+    COMMON,
+    LINK_AT,
     NUMBER_AT,
     PAYLOAD_AT,
     PING,
@@ -25,6 +26,7 @@ from corosyncd.knet.packets import (
     SMALLEST_PATH,
     TIME,
     VERSION,
+    VERSION_AT,
     Overhead,
     PacketType,
     fragments,
@@ -260,7 +262,7 @@ class Knet:
         # The fragments of a message come behind one another: what they have in common is looked at once.
         for packets in _by_message(opened):
             head = packets[0]
-            if len(head) < _SMALLEST_PACKET or head[0] != VERSION:
+            if len(head) < _SMALLEST_PACKET or head[VERSION_AT] != VERSION:
                 self._unreadable(head, address, now)
                 continue
             kind, node_id = read_common(head)
@@ -344,7 +346,7 @@ class Knet:
     # Heartbeat and path MTU
 
     def _control(self, host: Host, kind: int, packet: bytes, address: str, now: float) -> None:
-        link = host.links.get(packet[6] % LINKS)
+        link = host.links.get(packet[LINK_AT] % LINKS)
         if link is None or (self.config.block_unlisted and link.address != address):
             self._foreign(host.node_id, address, now)
         elif kind == PacketType.PING and len(packet) == PING.size:
@@ -364,14 +366,14 @@ class Knet:
             self._answer(link, PacketType.PMTUD_REPLY, packet[: PMTUD.size], "")
         elif kind == PacketType.PMTUD_REPLY and len(packet) >= PMTUD.size:
             link.count("rx_pmtu", [packet])
-            if link.path.answered(int.from_bytes(packet[7:9], "little"), now):
+            if link.path.answered(int.from_bytes(PMTUD.unpack_from(packet)[-1], "little"), now):
                 self._tell_mtu(link)
             host.choose_carriers(self.config.mode)
             self._measure()
 
     def _answer(self, link: Link, kind: PacketType, packet: bytes, what: str) -> None:
         """The packet itself goes back, with another type and host."""
-        answer = struct.pack(">BBH", VERSION, kind, self.config.node_id) + packet[4:]
+        answer = COMMON.pack(VERSION, kind, self.config.node_id) + packet[COMMON.size :]
         self._put_control(link, what, answer)
 
     def _put_control(self, link: Link, what: str, packet: bytes) -> None:

@@ -9,6 +9,8 @@ from enum import IntEnum
 from struct import Struct
 from typing import Final, NamedTuple
 
+from corosyncd.wire_layout import Layout
+
 VERSION: Final = 1
 LARGEST_MESSAGE: Final = 65536
 HEADER_SIZE: Final = 26
@@ -19,17 +21,39 @@ LARGEST_PACKET: Final = 65535
 SMALLEST_PATH: Final = 576 - 40 - 28
 """UDP payload that every path carries: libknet counts the headers of IPv6 and SCTP."""
 
-DATA: Final = Struct(">BBHxxHBxBBBb")
-"""version, type, source host, sequence, compression, to all hosts, number of fragments, fragment, channel."""
-NUMBER_AT: Final = 12
+COMMON_LAYOUT: Final = Layout(("version", "B"), ("type", "B"), ("host", "H"))
+DATA_LAYOUT: Final = Layout(
+    *COMMON_LAYOUT.fields,
+    ("padding", "2x"),
+    ("sequence", "H"),
+    ("compression", "B"),
+    ("reserved", "x"),
+    ("to_all", "B"),
+    ("fragments", "B"),
+    ("fragment", "B"),
+    ("channel", "b"),
+)
+CONTROL_LAYOUT: Final = Layout(*COMMON_LAYOUT.fields, ("padding", "2x"), ("link", "B"))
+"""The start of every ping, path MTU probe and reply."""
+
+COMMON: Final = COMMON_LAYOUT.big
+DATA: Final = DATA_LAYOUT.big
+VERSION_AT: Final[int] = COMMON_LAYOUT.offsets["version"]
+_TYPE_AT: Final[int] = COMMON_LAYOUT.offsets["type"]
+_HOST_AT: Final[int] = COMMON_LAYOUT.offsets["host"]
+LINK_AT: Final[int] = CONTROL_LAYOUT.offsets["link"]
+_SEQUENCE_AT: Final[int] = DATA_LAYOUT.offsets["sequence"]
+_COMPRESSION_AT: Final[int] = DATA_LAYOUT.offsets["compression"]
+_FRAGMENTS_AT: Final[int] = DATA_LAYOUT.offsets["fragments"]
+_CHANNEL_AT: Final[int] = DATA_LAYOUT.offsets["channel"]
+NUMBER_AT: Final[int] = DATA_LAYOUT.offsets["fragment"]
 """Where a fragment has its number; what stands before it is the same in all fragments of a message."""
 PAYLOAD_AT: Final[int] = DATA.size
 _NUMBERED: Final = [bytes((number, 0)) for number in range(256)]
 """The rest of a fragment's header: its number, and channel 0."""
-PING: Final = Struct(">BBHxxB16sHB")
-"""version, type, source host, link, time, sequence, timed."""
-PMTUD: Final = Struct(">BBHxxB2s")
-"""version, type, source host, link, size of the IP packet in the prober's byte order."""
+PING: Final = Layout(*CONTROL_LAYOUT.fields, ("time", "16s"), ("sequence", "H"), ("timed", "B")).big
+PMTUD: Final = Layout(*CONTROL_LAYOUT.fields, ("size", "2s")).big
+"""``size`` is that of the IP packet, in the prober's byte order."""
 TIME: Final = Struct("=qq")
 """Seconds and nanoseconds; only the pinging node reads them."""
 
@@ -69,12 +93,13 @@ class Overhead(NamedTuple):
 # Byte by byte: a compiled build makes no objects for that.
 def read_common(packet: bytes) -> tuple[int, int]:
     """Type and source host, which stand behind the version in every packet."""
-    return packet[1], packet[2] << 8 | packet[3]
+    return packet[_TYPE_AT], packet[_HOST_AT] << 8 | packet[_HOST_AT + 1]
 
 
 def read_data(packet: bytes) -> tuple[int, int, int, int]:
     """Sequence, compression, number of fragments and channel of a packet that begins with ``DATA``."""
-    return packet[6] << 8 | packet[7], packet[8], packet[11], packet[13]
+    sequence = packet[_SEQUENCE_AT] << 8 | packet[_SEQUENCE_AT + 1]
+    return sequence, packet[_COMPRESSION_AT], packet[_FRAGMENTS_AT], packet[_CHANNEL_AT]
 
 
 def fragments(message: bytes, sequence: int, host: int, *, payload: int, to_all: bool, compression: int = 0) -> list[bytes]:

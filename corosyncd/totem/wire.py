@@ -13,6 +13,7 @@ from typing import Final, NamedTuple
 
 from corosyncd.named_tuples import maker
 from corosyncd.totem.events import RingId
+from corosyncd.wire_layout import Layout as Layout
 
 MAGIC: Final = 0xC070
 VERSION: Final = 3
@@ -79,33 +80,6 @@ class MalformedFrame(ValueError):
     def __init__(self, reason: Reason) -> None:
         super().__init__(reason.value)
         self.reason = reason
-
-
-class Layout:
-    """A packed structure: field names with their struct codes, in both byte orders."""
-
-    __slots__ = ("big", "fields", "little", "offsets", "size")
-
-    def __init__(self, *fields: tuple[str, str]) -> None:
-        codes = "".join(code for _, code in fields)
-        self.fields = fields
-        self.little = Struct("<" + codes)
-        self.big = Struct(">" + codes)
-        self.size = self.little.size
-        self.offsets: dict[str, int] = {}
-        offset = 0
-        for name, code in fields:
-            self.offsets[name] = offset
-            offset += Struct("<" + code).size
-
-    def order(self, swapped: bool) -> Struct:
-        """The structure in this host's byte order, or in the other one."""
-        return self.big if swapped else self.little
-
-    def partial(self, *names: str, swapped: bool = False) -> Struct:
-        """A structure of the same size that reads these fields only, in the order of the layout."""
-        codes = "".join(code if name in names else f"{Struct('<' + code).size}x" for name, code in self.fields)
-        return Struct((">" if swapped else "<") + codes)
 
 
 HEADER_FIELDS: Final = (
@@ -296,7 +270,7 @@ def header_fault(frame: bytes) -> Reason:
         return Reason.SHORT_HEADER
     if int.from_bytes(frame[:2], "little") != MAGIC and int.from_bytes(frame[:2], "big") != MAGIC:
         return Reason.MAGIC
-    if frame[2] != VERSION:
+    if frame[HEADER.offsets["version"]] != VERSION:
         return Reason.VERSION
     return Reason.TYPE
 

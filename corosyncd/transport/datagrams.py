@@ -14,6 +14,8 @@ from contextlib import suppress
 from time import monotonic
 from typing import Final, NamedTuple
 
+from corosyncd.totem.wire import HEADER, FrameType
+
 SOL_UDP: Final = 17
 UDP_SEGMENT: Final = 103
 UDP_GRO: Final = 104
@@ -38,8 +40,8 @@ RECEIVE_BATCH: Final = 64
 ERROR_BATCH: Final = 64
 """Entries of one socket's error queue read at a time."""
 
-TOKEN_TYPE: Final = 0
-TYPE_OFFSET: Final = 3
+TOKEN_TYPE: Final[int] = FrameType.ORF_TOKEN.value
+TYPE_OFFSET: Final[int] = HEADER.offsets["type"]
 """Where a frame of the ring has its type."""
 
 SEGMENT_SIZE: Final = struct.Struct("=H")
