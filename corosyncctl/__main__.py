@@ -48,7 +48,8 @@ def main(arguments: list[str] | None = None) -> int:
         os.environ["COROSYNC_INSTANCE"] = chosen.instance
     if not words or (words[0].startswith("-") and words[0] not in ("-h", "--help")):
         words.insert(0, "status")
-    options = parser(words[0]).parse_args(words)
+    with needs("ctl"):
+        options = parser(words[0]).parse_args(words)
     deadline = time.monotonic() + PATIENCE
     while True:
         try:

@@ -42,8 +42,8 @@ def in_force(loaded: Outcome) -> dict[str, tuple[str, str | None]]:
     for name in ("to_stderr", "to_syslog"):
         found.setdefault(f"logging.{name}", "yes" if getattr(log, name) else "no")
     found |= {"logging.timestamp": log.timestamp, "logging.format": log.format}
-    for key in ("state_dir", "run_dir", "log_dir", "sched_rr", "move_to_root_cgroup"):
-        found[f"system.{key}"] = settings[key]
+    shown = ("state_dir", "run_dir", "log_dir", "sched_rr", "move_to_root_cgroup")
+    found |= {f"system.{name}": str(value) for name, value in settings.items() if name in shown}
     votes = _votes(loaded)
     if votes is not None:
         rules = votes.settings.rules

@@ -67,7 +67,7 @@ def _check(options: argparse.Namespace) -> int:
         print(f"{counted(len(errors), 'error')}: the daemon would not start, and a reload would be refused")
         return BAD
     warned = f", {counted(len(loaded.warnings), 'warning')}" if loaded.warnings else ""
-    print(f"{file} is good: {counted(len(loaded.nodes), 'node')}{warned}")
+    print(f"{file} is valid: {counted(len(loaded.nodes), 'node')}{warned}")
     return 0
 
 

@@ -93,7 +93,7 @@ def configuration(facts: Facts) -> Finding:
             return Finding(Severity.WARN, f"{printable(node.name)} refused the last reload", "Correct its file, then reload.")
     if facts.warnings:
         return Finding(Severity.WARN, facts.warnings[0], "corosyncctl config check lists all problems.")
-    return Finding(Severity.PASS, f"{facts.file} is good" + (", and in effect" if facts.snapshot else ""))
+    return Finding(Severity.PASS, f"{facts.file} is valid" + (", and in effect" if facts.snapshot else ""))
 
 
 def timeouts(facts: Facts) -> Finding:

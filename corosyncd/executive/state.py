@@ -7,6 +7,7 @@ from typing import Protocol
 
 from corosyncd.executive.actions import Action
 from corosyncd.executive.engine_state import EngineState
+from corosyncd.log.api import make_logger
 from corosyncd.totem.events import NO_RING, Group, Queue, RingId
 
 
@@ -46,8 +47,6 @@ class ExecutiveState:
 
     def __init__(self, ring: RingPort, engines: Iterable[EngineState]) -> None:
         """``engines`` are in the order of loading."""
-        from corosyncd.log.api import make_logger  # corosyncctl imports this module, and does not require structlog.
-
         self.ring = ring
         self.ring_id: RingId = NO_RING
         self.engines = {engine.name: engine for engine in engines}

@@ -98,7 +98,7 @@ def test_the_doctor_compares_the_file_with_the_daemon(cluster: Lab) -> None:
     # Whether there is a warning depends on the host, for example on its clock.
     assert status == any(finding["severity"] == "warn" for finding in found.values())
     assert found["cluster"]["measured"] == "quorate: 3 votes of 3, 2 needed"
-    assert found["configuration"]["measured"] == f"{node.file} is good, and in effect"
+    assert found["configuration"]["measured"] == f"{node.file} is valid, and in effect"
     assert found["timeouts"]["measured"] == "a failed host stalls the cluster for 8.0 s"
     assert found["encryption"]["severity"] == "pass"
     cluster.configure(node, totem={"token": 2000})

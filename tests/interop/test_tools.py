@@ -241,7 +241,7 @@ def test_corosyncctl_shows_the_same_on_either_daemon(pair: Pair) -> None:
 def test_the_doctor_finds_the_same_on_either_daemon(pair: Pair) -> None:
     def findings(node: Node) -> str:
         text = run(node, own(("corosyncctl", "doctor", "-c", str(node.file))))
-        return re.sub(r"/\S+ is good|(?:round trip|priority|memory|losses) .*|\d+ MiB", "", text)
+        return re.sub(r"/\S+ is valid|(?:round trip|priority|memory|losses) .*|\d+ MiB", "", text)
 
     upstream, corosyncd = pair.both(findings)
     assert "configuration  , and in effect" in upstream

@@ -298,7 +298,7 @@ def good(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 def test_check_names_every_problem(good: Path, capsys: pytest.CaptureFixture[str]) -> None:
     capsys.readouterr()
     assert run("check", good, "--node", "a") == 0
-    assert capsys.readouterr().out == f"{good} is good: 3 nodes\n"
+    assert capsys.readouterr().out == f"{good} is valid: 3 nodes\n"
     good.write_text(good.read_text().replace("nodeid: 2", "nodeid: 1").replace("version: 2", "version: 3"))
     assert run("check", good, "--node", "a") == 1
     lines = capsys.readouterr().out.splitlines()

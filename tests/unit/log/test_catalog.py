@@ -23,14 +23,17 @@ def calls():
     found = []
     for path in SOURCE.rglob("*.py"):
         source = path.read_text()
+        bound = {}
         for node in ast.walk(ast.parse(source)) if "log" in source else ():
             match node:
-                case ast.Call(ast.Attribute(logger, method), [*_, name]) if method in (*WORDS, "log") and "log" in ast.unparse(
-                    logger
-                ):
-                    names = [name.body, name.orelse] if isinstance(name, ast.IfExp) else [name]
-                    fields = {keyword.arg for keyword in node.keywords} - {"subsystem"}
-                    found += [(each.value, fields) for each in names if "message" not in fields]
+                case ast.Assign([ast.Name(variable)], ast.Call(ast.Attribute(attr="bind"), [], keywords)):
+                    bound[variable] = keywords
+                case ast.Call(ast.Attribute(receiver, method), [*_, name], keywords) if method in (*WORDS, "log"):
+                    logger = ast.unparse(receiver)
+                    fields = {keyword.arg for keyword in keywords + bound.get(logger, [])} - {"subsystem"}
+                    if ("log" in logger or logger in bound) and "message" not in fields:
+                        names = [name.body, name.orelse] if isinstance(name, ast.IfExp) else [name]
+                        found += [(each.value, fields) for each in names]
     return found
 
 
