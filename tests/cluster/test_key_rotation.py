@@ -109,7 +109,7 @@ def test_all_nodes_get_the_new_key_and_the_ring_stays(cluster: Cluster) -> None:
     ring = cluster.lab[1].membership()
     status, text = cluster.rotate()
     assert text == (
-        "1 new key written next to the old one    3 of 3 nodes\n"
+        "1 new key written next to the old one   3 of 3 nodes\n"
         "2 checksums compared                    equal\n"
         "3 moved into place                      3 of 3 nodes\n"
         "4 reload                                every node uses the new key\n"

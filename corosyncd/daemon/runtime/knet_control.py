@@ -6,6 +6,7 @@ import os
 import time
 from collections.abc import Callable, Mapping
 from dataclasses import replace
+from typing import Self
 
 from corosyncd.config import knet_settings
 from corosyncd.config.problems import Outcome
@@ -25,9 +26,14 @@ from corosyncd.transport.knet import KnetTransport
 class KnetControl:
     """The ``TransportControl`` of knet."""
 
-    def __init__(self, outcome: Outcome) -> None:
-        crypto = self.encryption(outcome).crypto(os.urandom)
-        self.transport = KnetTransport(_config(outcome, outcome.knet), crypto, *_own_links(outcome), time.monotonic)
+    def __init__(self, transport: KnetTransport) -> None:
+        self.transport = transport
+
+    @classmethod
+    def open(cls, outcome: Outcome) -> Self:
+        """Open and bind the sockets. Raises BindError."""
+        crypto = cls.encryption(outcome).crypto(os.urandom)
+        return cls(KnetTransport(_config(outcome, outcome.knet), crypto, *_own_links(outcome), time.monotonic))
 
     def set_links(self, outcome: Outcome) -> None:
         self.transport.configure(_config(outcome, outcome.knet), *_own_links(outcome))
@@ -48,7 +54,8 @@ class KnetControl:
     def link_statistics(self) -> dict[str, Value]:
         return knet_keys(self.transport.knet)
 
-    def encryption(self, outcome: Outcome) -> Encryption:
+    @staticmethod
+    def encryption(outcome: Outcome) -> Encryption:
         return Encryption(outcome.knet["cipher"], outcome.knet["hash"], outcome.knet_key)
 
     def key_change(self, outcome: Outcome, clock: Callable[[], float], ring: Ring, log: Logger) -> KeyChange:

@@ -54,9 +54,9 @@ def open_transport(outcome: Outcome) -> TransportControl:
     if outcome.settings["transport"] == "knet":
         from corosyncd.daemon.runtime.knet_control import KnetControl  # Other nodes save the memory of knet's modules.
 
-        control = KnetControl(outcome)
+        control = KnetControl.open(outcome)
     else:
-        control = UdpControl(outcome)
+        control = UdpControl.open(outcome)
     set_socket_options(control.transport, dict(outcome.keys))
     return control
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Mapping
+from typing import Self
 
 from corosyncd.config.problems import Outcome
 from corosyncd.icmap import runtime_keys
@@ -17,23 +18,27 @@ from corosyncd.transport.udpu import UdpuTransport
 class UdpControl:
     """The ``TransportControl`` of the transports with one link and no encryption."""
 
-    def __init__(self, outcome: Outcome) -> None:
+    def __init__(self, transport: UdpuTransport) -> None:
+        self.transport = transport
+
+    @classmethod
+    def open(cls, outcome: Outcome) -> Self:
+        """Open and bind the sockets. Raises BindError."""
         assert outcome.local is not None
         node_id, members, settings = outcome.local.node_id, outcome.addresses, outcome.settings
         port, block_unlisted = settings["port"], bool(settings["totem"]["block_unlisted_ips"])
-        self._multicast: UdpTransport | None = None
         if settings["udp"] is not None:
             config = MulticastConfig(**settings["udp"])
-            self._multicast = UdpTransport(node_id, members, port, config, time.monotonic, block_unlisted=block_unlisted)
-        self.transport = self._multicast or UdpuTransport(node_id, members, port, block_unlisted=block_unlisted)
+            return cls(UdpTransport(node_id, members, port, config, time.monotonic, block_unlisted=block_unlisted))
+        return cls(UdpuTransport(node_id, members, port, block_unlisted=block_unlisted))
 
     def set_links(self, outcome: Outcome) -> None:
         """A reload cannot change the only link."""
 
     def apply_settings(self, outcome: Outcome, keys: Mapping[str, Value], ring_settings: Mapping[str, int]) -> None:
         self.transport.block_unlisted = text_of(keys.get("totem.block_unlisted_ips")) != "no"
-        if self._multicast is not None:
-            self._multicast.config = self._multicast.config._replace(interface_check=ring_settings["downcheck"] / 1000)
+        if isinstance(self.transport, UdpTransport):
+            self.transport.config = self.transport.config._replace(interface_check=ring_settings["downcheck"] / 1000)
 
     def settings_in_force(self, ring_settings: Mapping[str, int]) -> dict[str, Value]:
         return dict(runtime_keys.totem_parameters({**ring_settings, "block_unlisted_ips": self.transport.block_unlisted}))

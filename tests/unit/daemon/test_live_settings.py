@@ -15,8 +15,9 @@ import yaml
 from coroipc.layouts import encode
 from corosyncd.config import schema
 from corosyncd.config.setting import OnReload
-from corosyncd.daemon.runtime import transports
+from corosyncd.daemon.runtime.knet_control import KnetControl
 from corosyncd.daemon.runtime.reload import file_keys, totem_settings
+from corosyncd.daemon.runtime.udp_control import UdpControl
 from corosyncd.executive.reload_plan import plan, refusals
 from corosyncd.executive.sync import OverdueRound
 from corosyncd.icmap.values import text, uint64
@@ -332,7 +333,7 @@ LINK = [
 def reload_knet(file, network, totem):
     published = file.reload(totem=totem).published
     transport = Mock(configure=lambda config, *_: network.nodes[1].configure(config, network.now))
-    transports.apply_settings(transport, file.outcome, file.keys, published)
+    KnetControl(transport).apply_settings(file.outcome, file.keys, published)
 
 
 @observes("totem", *(name for settings, *_ in KNET for name in settings))
@@ -362,7 +363,7 @@ def test_downcheck(file):
     transport = UdpTransport(1, {1: "127.0.0.1"}, 20_000 + os.getpid() % 10_000, MulticastConfig("239.192.7.7", 0), lambda: 0.0)
     try:
         published = file.reload(totem={"downcheck": 7000}).published
-        transports.apply_settings(transport, file.outcome, file.keys, published)
+        UdpControl(transport).apply_settings(file.outcome, file.keys, published)
         transport.handle_timer(1.0)
         assert transport.next_timer == 8.0
     finally:
