@@ -32,6 +32,7 @@ COMPRESSION_LEVELS: Final = {
     "zstd": range(-131072, 23),
 }
 """Level 0 selects the model's default."""
+_INT32: Final = range(-(1 << 31), 1 << 31)
 _LARGEST: Final = 0xFFFFFFFF
 
 
@@ -47,7 +48,7 @@ def derive(keys: Mapping[str, Value], ports: Mapping[int, int], token_ms: int) -
         "pmtud_interval": _number(keys, "totem.knet_pmtud_interval", DEFAULT_PMTUD_INTERVAL),
         "compression": model,
         "compression_threshold": _number(keys, "totem.knet_compression_threshold", 0),
-        "compression_level": level if level in COMPRESSION_LEVELS.get(model, ()) else 0,
+        "compression_level": level if level in COMPRESSION_LEVELS.get(model, _INT32) else 0,
     }
 
 

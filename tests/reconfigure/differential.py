@@ -1,21 +1,22 @@
 """Applies the same random edits to a corosyncd ring, an upstream ring and a mixed ring, and compares them after each step.
 
 ``python -m tests.reconfigure.differential --steps 300 --seed 1``. What is not compared is listed under
-"Differences from Corosync" in docs/reconfiguration.md.
+"Differences from Corosync" in docs/howto/reconfiguration.md.
 """
 
 import argparse
 import re
+import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from random import Random
 
-from corosynclab import wait_until
 from tests.reconfigure import edits
 from tests.reconfigure.ring import started
 
 UPSTREAM_NODES = {"corosyncd": (), "upstream": (1, 2, 3, 4), "mixed": (2, 4)}
 SETTLE_SECONDS = 40
+POLL_SECONDS = 0.5
 
 
 def differs_by_intent(key, configuration):
@@ -52,6 +53,9 @@ class Trial:
         verdicts = self._everywhere(lambda ring: ring.reload(new, requester)) | {"dry run": not prediction["refused"]}
         assert set(verdicts.values()) == {valid}, f"{verdicts}\n{self._logs()}"
         same_members = new.running == self.configuration.running
+        if sum(votes != self.configuration.votes.get(node, votes) for node, votes in new.votes.items()) > 1:
+            # Upstream can leave expected votes at the sum that it saw between two nodes' changes.
+            self._everywhere(lambda ring: ring is ours or ring.reload(new, requester))
         if valid:
             self.configuration = new
         else:
@@ -68,15 +72,13 @@ class Trial:
     def compare(self):
         """Wait until all rings agree: links come up and votes travel after the reload has returned."""
         for node in self.configuration.running:
-            wait_until(
-                lambda node=node: not self._differences(node),
-                f"agreement on node {node}",
-                lambda node=node: f"{self._differences(node)}\n{self._logs()}",
-                SETTLE_SECONDS,
-            )
+            deadline = time.monotonic() + SETTLE_SECONDS
+            while differences := self._differences(node):
+                assert time.monotonic() < deadline, f"node {node}: {differences}\n{self._logs()}"
+                time.sleep(POLL_SECONDS)
 
     def _differences(self, node):
-        seen = {name: ring.observe(node) for name, ring in self.rings.items()}
+        seen = self._everywhere(lambda ring: ring.observe(node))
         facts, found = required(self.configuration), {}
         for key in set(facts).union(*seen.values()):
             values = {name: each.get(key) for name, each in seen.items()}

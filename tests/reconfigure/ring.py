@@ -20,7 +20,7 @@ MAP_PREFIXES = ("totem.", "nodelist.", "quorum.", "runtime.config.")
 
 
 class Traffic:
-    """Each permanent node multicasts five messages per second, and verifies everything that it receives."""
+    """Each permanent node multicasts while ``active``, five times per second, and verifies everything that it receives."""
 
     def __init__(self, lab, stack):
         self._lab = lab
@@ -30,6 +30,7 @@ class Traffic:
         wait_until(lambda: len(cpg.membership("traffic")) == len(PERMANENT), "the group", lab.logs)
         self.sent = dict.fromkeys(PERMANENT, 0)
         self._received = {(node, sender): 0 for node in PERMANENT for sender in PERMANENT}
+        self.active = False
         self._stop = threading.Event()
         self._task = stack.enter_context(ThreadPoolExecutor(1)).submit(self._run)
         stack.callback(self._stop.set)
@@ -41,7 +42,7 @@ class Traffic:
     def _run(self):
         while not self._stop.wait(0.2):
             for node, cpg in self._clients.items():
-                self.sent[node] += succeeds(cpg.mcast, self._content(self.sent[node]))
+                self.sent[node] += self.active and succeeds(cpg.mcast, self._content(self.sent[node]))
                 for event in cpg.events(0.0):
                     if isinstance(event, Deliver):
                         assert event.data == self._content(self._received[node, event.nodeid]), "lost or corrupt message"
@@ -82,6 +83,8 @@ class Ring:
     def reload(self, configuration, requester):
         """Reload from one node, start or stop the optional node, and return whether the reload was accepted."""
         lab = self.lab
+        self.traffic.active = True
+        self.traffic.wait_delivery()
         try:
             with lab[requester].connect(Cfg) as cfg:
                 wait_until(lambda: succeeds(cfg.reload_configuration), "the reload", lab.logs)
@@ -92,6 +95,7 @@ class Ring:
             lab.wait_ring(PERMANENT)
             lab[OPTIONAL].kill()
         self.traffic.wait_delivery()
+        self.traffic.active = False
         if OPTIONAL in configuration.votes and lab[OPTIONAL].process is None:
             lab.start(OPTIONAL)
         return accepted
