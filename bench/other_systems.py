@@ -2,7 +2,7 @@
 
 ``python -m bench.other_systems`` needs etcd (package etcd-server) and ``pip install grpcio pysyncobj``.
 Each system keeps its usual settings, but for PySyncObj's batches, which would delay every write by 100 ms.
-docs/performance.md says what a write is worth in each.
+docs/reference/performance.md says what a write is worth in each.
 """
 
 from __future__ import annotations
@@ -257,7 +257,7 @@ def main() -> None:
     parser.add_argument("--member", choices=("confirm", "listen"), help=argparse.SUPPRESS)
     parser.add_argument("--follower", nargs=1 + len(NODES), help=argparse.SUPPRESS)
     options = parser.parse_args()
-    logging.basicConfig(level=logging.CRITICAL)  # PySyncObj warns of every entry that it truncates: docs/performance.md.
+    logging.basicConfig(level=logging.CRITICAL)  # PySyncObj warns of every entry that it truncates: docs/reference/performance.md.
     if options.member:
         take_part(confirm=options.member == "confirm")
     elif options.follower:

@@ -9,7 +9,7 @@
         lab.cut(3)
         lab.heal()
 
-docs/testing_clusters.md is the guide.
+docs/howto/testing.md is the guide.
 """
 
 from importlib import import_module

@@ -2,7 +2,7 @@
 
 An application's replica runs unchanged on every node: it joins its closed process group, gets libcpg's own events, and answers
 with messages. The test cuts links, kills nodes and lets time pass; a second of the cluster costs milliseconds, and a seed means
-one history. ``docs/testing_replicas.md`` walks through an example.
+one history. ``docs/howto/testing.md`` walks through an example.
 """
 
 from __future__ import annotations

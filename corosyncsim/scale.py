@@ -2,7 +2,7 @@
 
 Unlike the swarm's nodes these are never unlucky; what they have is cost. A node works on one packet at a time; sending to n peers
 is n system calls, one behind the other, as over udpu; a token waits until the datagrams before it are read. ``Costs`` are
-measured by ``python -m bench.packet_costs``; ``python -m bench.scale`` draws the study in docs/scale.md.
+measured by ``python -m bench.packet_costs``; ``python -m bench.scale`` draws the study in docs/reference/performance.md.
 
 Programs and engines run on other processor cores than the executive; a message costs it only the hand-over to the link.
 """

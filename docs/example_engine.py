@@ -1,6 +1,6 @@
 """A loadable engine: a line that one program says is written to the log of every node, in the same order everywhere.
 
-docs/loadable_engine.md walks through it.
+docs/howto/engines.md walks through it.
 """
 
 from __future__ import annotations

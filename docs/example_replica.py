@@ -1,6 +1,6 @@
 """A replicated ledger on a closed process group: every replica has the same entries in the same order, also across partitions.
 
-docs/testing_replicas.md walks through it. The ledger never takes its own delivery for proof that others have an entry; an entry
+docs/howto/testing.md walks through it. The ledger never takes its own delivery for proof that others have an entry; an entry
 is acknowledged when every replica of a view of the majority has said that it has it.
 """
 

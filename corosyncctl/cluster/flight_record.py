@@ -1,6 +1,6 @@
 """What the flight recorder of this node's daemon has written: where its files are, and what an entry says.
 
-Source: docs/operating.md; docs/protocol/tools.md §8.
+Source: docs/start/install.md; docs/protocol/tools.md §8.
 """
 
 import json

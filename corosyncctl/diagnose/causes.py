@@ -4,7 +4,7 @@ What happened is a separation: a ring without the node is formed at a witness, w
 The node's own record tells what became of it: the first thing that it says afterwards is that it stopped, that it did not run,
 that it starts anew, or that it misses the others, too. Only that record makes an explanation certain.
 
-The events are those of ``corosyncd.log.catalog``; see also docs/network_trouble.md; docs/failover.md.
+The events are those of ``corosyncd.log.catalog``; see also docs/howto/troubleshooting.md; docs/reference/failover.md.
 """
 
 from __future__ import annotations

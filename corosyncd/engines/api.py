@@ -1,4 +1,4 @@
-"""The public API for loadable service engines (docs/loadable_engine.md). Test doubles are in ``corosyncd.engines.testing``."""
+"""The public API for loadable service engines (docs/howto/engines.md). Test doubles are in ``corosyncd.engines.testing``."""
 
 from coroipc.errors import CorosyncError, MessageError, Status
 from coroipc.layouts import status_response

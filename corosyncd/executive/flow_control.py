@@ -1,4 +1,4 @@
-"""How the ring and the engines slow each other down: docs/design.md "Limits".
+"""How the ring and the engines slow each other down: docs/internals/architecture.md "Limits".
 
 Each engine has credit for what it sends, as far as the ring's queue has room. Engines that do not keep up delay the token.
 """

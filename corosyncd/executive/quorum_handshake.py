@@ -1,7 +1,7 @@
 """The hand-over of a quorum decision: every engine learns it before votequorum's own programs do.
 
 votequorum sends ``SetQuorate``; all engines are told; the quorum engine confirms; only then may votequorum tell its programs.
-See docs/design.md "A round of synchronisation", step 5.
+See docs/internals/architecture.md "A round of synchronisation", step 5.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The quorum lease: until when the engines may report the last decision as "quorate".
 
 Engines are separate processes, so they would keep answering while the executive is stopped or cut off. The lease ends before
-other nodes can have formed a quorum without this one; queries then wait. See docs/failover.md.
+other nodes can have formed a quorum without this one; queries then wait. See docs/reference/failover.md.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """The statistics map: a snapshot of every process's counters, at most 100 ms old.
 
-Names and types: docs/protocol/client-api.md §2.5, and docs/statistics.md for those that upstream does not have. Engines are asked
+Names and types: docs/protocol/client-api.md §2.5, and docs/howto/monitoring.md for those that upstream does not have. Engines are asked
 for theirs; the core's are read in place.
 """
 

@@ -1,6 +1,6 @@
 """The engines' life cycle: start, timeout, death, restart, and the orderly stop.
 
-See docs/design.md "What happens when something dies" and "Life cycle".
+See docs/internals/architecture.md "Failure recovery" and "Life cycle".
 """
 
 from __future__ import annotations

@@ -66,7 +66,7 @@ VOTEQUORUM_READ_ONLY_KEYS = frozenset(
 )
 
 PROTECTION_KEY = "system.protect_settings"
-"""``no`` lets every program that may connect change what ``is_setting`` names (docs/authorised_users.md)."""
+"""``no`` lets every program that may connect change what ``is_setting`` names (docs/howto/security.md)."""
 _SETTINGS = (
     "cfg.",
     "config.",

@@ -1,4 +1,4 @@
-"""Adaptation to packet loss: when a token counts as late, and how large new frames may be. See docs/links.md.
+"""Adaptation to packet loss: when a token counts as late, and how large new frames may be. See docs/howto/networks.md.
 
 Nothing here changes a frame's format or a failure timeout. Every node, upstream included, drops duplicate tokens.
 """

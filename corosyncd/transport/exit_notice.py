@@ -1,7 +1,7 @@
 """The file in which a daemon prepares the announcement of its own death, for whichever process outlives it.
 
 The datagrams are stored sealed, so the sender needs no key. Every process of the daemon inherits the file's lock, so
-acquiring it proves that all of them have exited. See docs/failover.md.
+acquiring it proves that all of them have exited. See docs/reference/failover.md.
 """
 
 from __future__ import annotations

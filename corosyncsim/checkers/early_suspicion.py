@@ -9,7 +9,7 @@ it may be the end of a broken pair that is left out, and have died just then), i
 after the node has told new sets.
 
 Judged by what the network brought and what left, never by the core's word. Times are those of the node's own clock. Source:
-docs/failover.md.
+docs/reference/failover.md.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Property 21, engine death: it costs the engine's own programs their connections, and nobody else anything.
 
 An executive gives an engine up for a silence through which it was itself awake. What a restarted engine knows is what the cluster
-agrees on: at the end every node answers the same questions alike. Source: docs/design.md "What happens when something dies".
+agrees on: at the end every node answers the same questions alike. Source: docs/internals/architecture.md "Failure recovery".
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Property 26: an excluded live node stops reporting quorum at most a second after a majority has continued without it.
 
 The nodes are asked while the run goes on, including those whose executive is stopped. Only majorities that follow the node's
-configuration count, as seen by a process that was in both. Source: docs/failover.md.
+configuration count, as seen by a process that was in both. Source: docs/reference/failover.md.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Property 16, sync barrier: on a new ring nobody is told a message before every service is synchronised there.
 
 The data of a round is delivered on that round's ring or not at all: an aborted synchronisation leaves no residue. Source:
-docs/design.md "A round of synchronisation"; docs/protocol/services.md §2.2.
+docs/internals/architecture.md "A round of synchronisation"; docs/protocol/services.md §2.2.
 """
 
 from __future__ import annotations

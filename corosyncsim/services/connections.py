@@ -1,7 +1,7 @@
 """One engine's client connections on virtual time: what the IPC server and the engine host's process do in a daemon.
 
 Requests that cannot be served yet are kept in order, and nothing more is read from their client; events are gathered for a turn
-and become visible together. Source: docs/protocol/ipc.md §4.6 to §4.9, docs/design.md "Limits".
+and become visible together. Source: docs/protocol/ipc.md §4.6 to §4.9, docs/internals/architecture.md "Limits".
 """
 
 from __future__ import annotations

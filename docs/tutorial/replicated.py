@@ -1,6 +1,6 @@
 """A replicated dictionary that survives partitions: a majority writes, and a confirmed change is never lost.
 
-docs/tutorial.md builds it step by step. It has no I/O: events go in, messages go out through ``send``.
+docs/start/tutorial.md builds it step by step. It has no I/O: events go in, messages go out through ``send``.
 """
 
 from __future__ import annotations

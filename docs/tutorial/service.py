@@ -1,6 +1,6 @@
 """The replicated dictionary as a program: reads KEY=VALUE lines, and says whether each change is safe.
 
-docs/tutorial.md explains it. The argument is the number of replicas that there are in all.
+docs/start/tutorial.md explains it. The argument is the number of replicas that there are in all.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """The simplest replicated dictionary: every program applies the same changes in the same order.
 
-docs/tutorial.md explains it, and what a partition does to it.
+docs/start/tutorial.md explains it, and what a partition does to it.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""corosynclab as its users meet it: the session of docs/testing_clusters.md, the fixture, and the end by a signal."""
+"""corosynclab as its users meet it: the session of docs/howto/testing.md, the fixture, and the end by a signal."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ import libcpg
 from corosynclab import DEADLINE, Lab, LabError
 from tests.support.series import series
 
-PAGE = (Path(__file__).resolve().parents[2] / "docs/testing_clusters.md").read_text()
+PAGE = (Path(__file__).resolve().parents[2] / "docs/howto/testing.md").read_text()
 PROMPT = "lab> "
 
 

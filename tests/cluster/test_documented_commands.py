@@ -1,4 +1,4 @@
-"""The commands of docs/operating.md and docs/monitoring.md, each run on a cluster as the page has it."""
+"""The commands of docs/start/install.md and docs/howto/monitoring.md, each run on a cluster as the page has it."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ def test_a_command_of_the_documentation(cluster: Lab, command: str, tmp_path: Pa
 
 
 def test_the_keys_that_the_page_on_monitoring_names_are_counted(cluster: Lab) -> None:
-    named = set(re.findall(r"`(stats\.\w+\.\w+)`", (ROOT / "docs/monitoring.md").read_text()))
+    named = set(re.findall(r"`(stats\.\w+\.\w+)`", (ROOT / "docs/howto/monitoring.md").read_text()))
     with cluster[1].connect(Cmap, Map.STATS) as statistics:
         assert named
         assert named <= {key for key, _ in statistics.items()}

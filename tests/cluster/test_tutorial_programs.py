@@ -1,4 +1,4 @@
-"""The programs of docs/tutorial.md run as the page says."""
+"""The programs of docs/start/tutorial.md run as the page says."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""docs/c_functions.md against the installed C headers and the Python libraries: no function is missing, nothing is invented."""
+"""docs/reference/c_functions.md against the installed C headers and the Python libraries: no function is missing, nothing is invented."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ pytestmark = pytest.mark.interop
 
 HEADERS = ("cpg", "cmap", "cfg", "quorum", "votequorum", "sam")
 INCLUDE = Path("/usr/include/corosync")
-PAGE = Path(__file__).resolve().parents[2] / "docs" / "c_functions.md"
+PAGE = Path(__file__).resolve().parents[2] / "docs/reference/c_functions.md"
 NOTHING = "—"
 
 _COMMENT = re.compile(r"/\*.*?\*/|//[^\n]*", re.DOTALL)

@@ -1,7 +1,7 @@
 """An engine of our node dies in a ring with two upstream nodes: its own programs get an error, nobody else loses anything.
 
 What upstream programs may see is one membership event with the same members and a new ring id, and the dead engine's processes
-leaving their groups. Source: docs/design.md "What happens when something dies".
+leaving their groups. Source: docs/internals/architecture.md "Failure recovery".
 """
 
 from __future__ import annotations

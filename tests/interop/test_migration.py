@@ -1,4 +1,4 @@
-"""docs/migrating.md, done for real: an encrypted Corosync cluster with Pacemaker moves to corosyncd node by node, and back."""
+"""docs/howto/migrating.md, done for real: an encrypted Corosync cluster with Pacemaker moves to corosyncd node by node, and back."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def cluster() -> Iterator[Cluster]:
 
 
 def replace_daemon(cluster: Cluster, name: str, *, upstream: bool) -> None:
-    """The steps of docs/migrating.md on one node. The others keep quorum and the resource, and the file stays as it is."""
+    """The steps of docs/howto/migrating.md on one node. The others keep quorum and the resource, and the file stays as it is."""
     moved, other = cluster.nodes[name], cluster.others(name)[0]
     file = moved.node.file.read_text()
     other.run("crm_attribute", "--node", name, "--name", "standby", "--update", "on")

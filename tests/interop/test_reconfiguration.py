@@ -47,7 +47,7 @@ def test_numbers_at_their_bounds_start_reload_and_carry_a_large_message(bound):
 
 @pytest.mark.parametrize("upstream", [pytest.param((), marks=pytest.mark.extensive), (3,)], ids=["corosyncd", "mixed"])
 def test_a_pacemaker_cluster_moves_to_a_new_network_without_a_membership_change(upstream):
-    """Follows "Moving to a new network" in docs/reconfiguration.md."""
+    """Follows "Moving to a new network" in docs/howto/reconfiguration.md."""
     with Lab(3, namespaces=True, links=2, upstream=upstream) as lab, ExitStack() as stack:
         write(lab, Configuration())
         lab.start()

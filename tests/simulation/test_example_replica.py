@@ -1,4 +1,4 @@
-"""The ledger of docs/testing_replicas.md, tested as its author would: with the fixture ``simulated_cluster``."""
+"""The ledger of docs/howto/testing.md, tested as its author would: with the fixture ``simulated_cluster``."""
 
 from __future__ import annotations
 

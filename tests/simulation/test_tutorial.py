@@ -1,4 +1,4 @@
-"""The dictionaries of docs/tutorial.md, in simulated clusters."""
+"""The dictionaries of docs/start/tutorial.md, in simulated clusters."""
 
 from __future__ import annotations
 

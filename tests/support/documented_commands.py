@@ -4,7 +4,7 @@ import re
 from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
-PAGES = ("docs/operating.md", "docs/monitoring.md")
+PAGES = ("docs/start/install.md", "docs/howto/monitoring.md")
 
 
 def commands():

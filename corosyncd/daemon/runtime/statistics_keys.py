@@ -1,6 +1,6 @@
 """The executive's part of the statistics map: counters of the ring, of the transport and of the scheduler, as typed values.
 
-Names and types: docs/protocol/totem.md §7, docs/protocol/client-api.md §2.5; docs/statistics.md for those that upstream does not
+Names and types: docs/protocol/totem.md §7, docs/protocol/client-api.md §2.5; docs/howto/monitoring.md for those that upstream does not
 have.
 """
 

@@ -36,7 +36,7 @@ class SavedState:
     """What a restarted engine goes on with, so that the vote count does not change.
 
     The executive holds it as long as the node lives; it never reaches a disk, so wait_for_all begins again after a restart of the
-    node, as on upstream nodes. See docs/design.md "What happens when something dies".
+    node, as on upstream nodes. See docs/internals/architecture.md "Failure recovery".
     """
 
     votes: Votes

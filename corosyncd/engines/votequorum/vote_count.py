@@ -3,7 +3,7 @@
 Everything in ``VoteCount`` happens in total order on every node; what one node's own device or clients wish reaches it as
 messages. ``QuorumNotifier`` makes a decision known: first to the node and the quorum API's clients, then to votequorum's own.
 
-Source: docs/protocol/services.md §4.3 to §4.5 and §4.8; docs/design.md "A round of synchronisation", step 5.
+Source: docs/protocol/services.md §4.3 to §4.5 and §4.8; docs/internals/architecture.md "A round of synchronisation", step 5.
 """
 
 from __future__ import annotations

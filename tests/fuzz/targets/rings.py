@@ -21,7 +21,7 @@ LIES: Final = (0, 7, WORDS, 0x7FFFFFFF, 0x80000000)
 HEADER_WORDS: Final = (0, 1, 2, REFERENCE_COUNT, SEMAPHORE_OFFSET // 4, USER_WORD)
 """Those that mean something: pointers, word count, reference count, the semaphore's value, user word.
 
-Not the semaphore's inner words, by which the C library ends the process: docs/architecture.md, "When something dies".
+Not the semaphore's inner words, by which the C library ends the process: docs/internals/architecture.md, "Failure recovery".
 """
 
 

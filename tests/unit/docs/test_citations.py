@@ -1,6 +1,6 @@
 """Every citation of a document leads somewhere: to a file that exists, and to a section, pitfall or title that it has.
 
-The forms are ``docs/protocol/totem.md §3.4``, ``docs/protocol/services.md §8 P12`` and ``docs/design.md "Limits"``.
+The forms are ``docs/protocol/totem.md §3.4``, ``docs/protocol/services.md §8 P12`` and ``docs/internals/architecture.md "Limits"``.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ SUFFIXES = {".py", ".md", ".txt", ".toml", ".c", ".yaml", ".example", ".service"
 
 DOCUMENT = re.compile(r"(?<![\w/.(-])docs/[\w/-]+\.\w+")
 CITATION = re.compile(
-    r"(?<![\w/])(?:docs/)?(?:protocol/)?(?P<page>[\w-]+)\.md"
+    r"(?<![\w/])(?:docs/)?(?:\w+/)?(?P<page>[\w-]+)\.md"
     r"(?P<targets>(?:(?:,|,? and| to| or)? (?:§\d+(?:\.\d+)*|[PV]\d+\b|\"[^\"]+\"))+)"
 )
 """A page, and the sections, pitfalls, vectors or titles that are named behind it."""
@@ -65,7 +65,7 @@ def anchors(page: Path) -> set[str]:
 
 def find_page(name: str, citing: Path) -> Path | None:
     """The page of that name: beside the file that cites it, or in one of the folders of ``docs``."""
-    folders = (citing.parent, ROOT / "docs", PROTOCOL)
+    folders = (citing.parent, PROTOCOL, *(ROOT / "docs").glob("*/"))
     return next((folder / f"{name}.md" for folder in folders if (folder / f"{name}.md").is_file()), None)
 
 
@@ -127,7 +127,7 @@ def test_every_relative_link_between_pages_leads_to_a_file_and_a_title() -> None
         "docs/protocol/totem.md §3.4, §99",
         "docs/protocol/totem.md §3.4\n    # and §3.99",
         "docs/protocol/services.md §8 P99",
-        'docs/design.md "No such title"',
+        'docs/internals/architecture.md "No such title"',
         "configuration.md §99",
         "reference totem",
         "services\n    section 2.2",
@@ -143,7 +143,7 @@ def test_a_citation_that_leads_nowhere_is_found(text: str) -> None:
     [
         "docs/protocol/totem.md §3.4",
         "docs/protocol/totem.md §3.1 to §3.4 and §6, docs/protocol/services.md §8 P12 and P13",
-        'docs/design.md "Limits" and\n    "Who owns the map"',
+        'docs/internals/architecture.md "Limits" and\n    "Who owns the map"',
     ],
 )
 def test_a_citation_that_leads_somewhere_is_not(text: str) -> None:

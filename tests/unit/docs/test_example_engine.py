@@ -1,4 +1,4 @@
-"""The example of docs/loadable_engine.md does what that page says."""
+"""The example of docs/howto/engines.md does what that page says."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from coroipc.messages import status_of
 from corosyncd.engines.testing import Cluster
 from docs.example_engine import LINE_LIMIT, SAY, Example
 
-PAGE = Path(__file__).parents[3] / "docs" / "loadable_engine.md"
+PAGE = Path(__file__).parents[3] / "docs/howto/engines.md"
 
 
 def send(line: bytes) -> bytes:

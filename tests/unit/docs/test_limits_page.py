@@ -1,4 +1,4 @@
-"""docs/limits.md against the code: every row's number is its constant's, and no limit of what programs can take is missing."""
+"""docs/reference/limits.md against the code: every row's number is its constant's, and no limit of what programs can take is missing."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ LIMIT = re.compile(r"MAXIMUM_\w+|\w+_(LIMIT|OF_ONE_CLIENT|OF_ONE_USER)")
 
 def rows() -> list[tuple[str, str]]:
     """(constant, limit) as the page has them."""
-    lines = (CHECKOUT / "docs" / "limits.md").read_text().splitlines()
+    lines = (CHECKOUT / "docs/reference/limits.md").read_text().partition("\n## ")[0].splitlines()
     cells = [[cell.strip() for cell in line.strip("|").split("|")] for line in lines if line.startswith("|")]
     return [(row[3].strip("`"), row[1]) for row in cells[2:]]
 

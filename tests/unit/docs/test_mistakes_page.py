@@ -1,4 +1,4 @@
-"""docs/configuration_file.md: each typical mistake gets the message that the page says."""
+"""docs/reference/configuration_file.md: each typical mistake gets the message that the page says."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import pytest
 
 from tests.support.config_files import load_text
 
-PAGE = (Path(__file__).parents[3] / "docs" / "configuration_file.md").read_text().partition("## Typical mistakes")[2]
+PAGE = (Path(__file__).parents[3] / "docs/reference/configuration_file.md").read_text().partition("## Typical mistakes")[2]
 FILES = re.findall(r"^```(yaml)?\n(.*?)^```\n\n(.*?)(?:\n\n|\Z)", PAGE, re.MULTILINE | re.DOTALL)
 ROW = re.compile(r"^\| `(.+?)` \| (?:`(.+?)`|nothing) \| (.+) \|$", re.MULTILINE)
 MISTAKES = [

@@ -14,12 +14,13 @@ def without_indentation(program: str) -> str:
     return "".join(line.lstrip(" ") for line in program.splitlines(keepends=True))
 
 
-PAGES = "".join((CHECKOUT / "docs" / name).read_text() for name in ("tutorial.md", "testing_clusters.md"))
+PAGES = "".join((CHECKOUT / "docs" / name).read_text() for name in ("start/tutorial.md", "howto/testing.md"))
 BLOCKS = re.findall(r"```python\n(.*?)```", PAGES, re.DOTALL)
 FILES = (
     *(CHECKOUT / "docs/tutorial").glob("*.py"),
     CHECKOUT / "tests/simulation/test_tutorial.py",
     CHECKOUT / "tests/cluster/test_corosynclab.py",
+    CHECKOUT / "tests/simulation/test_example_replica.py",
 )
 
 

@@ -1,4 +1,4 @@
-"""Pins the API that docs/api.md declares stable. After an addition, run this file as a script to update the list."""
+"""Pins the API that docs/reference/api.md declares stable. After an addition, run this file as a script to update the list."""
 
 import inspect
 from enum import Enum
@@ -63,7 +63,7 @@ def test_no_pinned_name_or_signature_has_changed():
 
 
 def test_every_public_module_is_documented():
-    page = (ROOT / "docs/api.md").read_text()
+    page = (ROOT / "docs/reference/api.md").read_text()
     assert [module for module in MODULES if f"`{module}`" not in page] == []
 
 
