@@ -4,6 +4,9 @@ VENV   ?= .venv
 BIN    := $(VENV)/bin
 STAMP  := $(VENV)/.installed
 COMPILED := build/compiled
+# argparse wraps usage lines to COLUMNS.
+SPHINX := COLUMNS=72 $(BIN)/sphinx-build --quiet --fail-on-warning --doctree-dir build/docs/doctrees
+FRESH  ?= --fresh-env
 
 MINUTES ?=
 BUILD   ?=
@@ -20,7 +23,7 @@ SECONDS ?= 1800
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help setup demo lab test extensive pythons compiled lint types imports check interop packages chaos soak reconfigure bounds fuzz mutate bench failover deb wheel format clean
+.PHONY: help setup demo lab test extensive pythons compiled lint types imports docs man check interop packages chaos soak reconfigure bounds fuzz mutate bench failover deb wheel format clean
 
 help:  ## this list
 	@grep -hE '^[a-z]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /\t/' | expand -t 12
@@ -68,7 +71,15 @@ types: $(STAMP)  ## mypy --strict
 imports: $(STAMP)  ## who may import whom
 	$(BIN)/lint-imports
 
-check: lint types imports test extensive  ## everything that needs neither root nor packages
+docs: $(STAMP)  ## the manual, in build/docs/html; FRESH= rebuilds only the changed pages
+	$(SPHINX) $(FRESH) --builder html docs build/docs/html
+	$(SPHINX) --builder man docs build/docs/man
+	@diff -ruw corosyncctl/data/man build/docs/man || { echo 'The man pages are out of date: run make man.'; exit 1; }
+
+man: $(STAMP)  ## regenerate the committed man pages
+	$(SPHINX) $(FRESH) --builder man docs corosyncctl/data/man
+
+check: lint types imports docs test extensive  ## everything that needs neither root nor packages
 
 interop: $(STAMP)  ## against the distribution's corosync: needs root, iproute2 and corosync (see tests/interop)
 	$(BIN)/python -m pytest -m 'not extensive' --numprocesses 3 --dist loadfile tests/interop  # they wait for timers most of the time

@@ -16,7 +16,7 @@ _MOVES = (
     (
         "corosyncctl",
         "corosyncctl.commands",
-        "administration config convert dry_run groups install key manual map new_cluster quorum status",
+        "administration config convert dry_run groups install key map new_cluster quorum status",
     ),
     ("corosyncctl", "corosyncctl.compat", "blackbox cfgtool cmapctl cpgtool keygen quorumtool"),
     ("corosyncctl", "corosyncctl.diagnose", "causes doctor events explain facts rules"),

@@ -8,7 +8,6 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from dataclasses import dataclass
-from functools import cache
 from importlib.resources import files
 from pathlib import Path
 from typing import Final
@@ -129,7 +128,6 @@ def _documentation(root: Path) -> Iterator[Item]:
     import shtab
 
     from corosyncctl.__main__ import parser
-    from corosyncctl.commands.manual import command_page, configuration_page, subcommands
 
     whole = parser(None)
     shells = {"bash": "usr/share/bash-completion/completions/corosyncctl", "zsh": "usr/share/zsh/vendor-completions/_corosyncctl"}
@@ -137,19 +135,10 @@ def _documentation(root: Path) -> Iterator[Item]:
         text = shtab.complete(whole, shell)
         first, _, rest = text.partition("\n")  # zsh wants its #compdef on the first line
         yield Item(root / path, f"{first}\n# {MARK}\n{rest}")
-    yield Item(root / "usr/share/man/man5/corosync.yaml.5", f'.\\" {MARK}\n{configuration_page()}')
-    yield Item(root / "usr/share/man/man5/corosync.conf.5", f'.\\" {MARK}\n.so man5/corosync.yaml.5\n')
-    for name, summary in COMMANDS.items():
-        more = {command.upper(): each.format_help() for command, each in subcommands(whole)} if name == "corosyncctl" else {}
-        text = command_page(name, summary, _help(name), more)
-        yield Item(root / "usr/share/man/man8" / f"{name}.8", f'.\\" {MARK}\n{text}')
-
-
-@cache
-def _help(command: str) -> str:
-    folder = Path(sys.prefix) / "bin"
-    done = subprocess.run([folder / command, "-h"], capture_output=True, text=True, check=False)
-    return (done.stdout or done.stderr).replace(f"{folder}/", "")  # Some print the name that they were called by.
+    pages = {page.name: page.read_text("utf-8") for page in (files("corosyncctl") / "data" / "man").iterdir()}
+    pages |= {"corosync.conf.5": ".so man5/corosync.yaml.5\n", "corosync.8": ".so man8/corosyncd.8\n"}
+    for name, text in sorted(pages.items()):
+        yield Item(root / f"usr/share/man/man{name[-1]}" / name, f'.\\" {MARK}\n{text}')
 
 
 def package_of(path: Path) -> str | None:

@@ -24,12 +24,12 @@ options:
 \t-b, --brief\twith -s: one character for each node (3 up, 1 down, n this node)
 \t-i, --if\twith -s: accepted, has no effect
 \t-n, --nodes\tthe reachable nodes, link by link
-\t-R, --reload\tlet every node of the cluster read its configuration file again
-\t-L, --reopen\tlet this node open its log files anew, after they were rotated
-\t-k, --kill\tend the daemon of the node with this id
+\t-R, --reload\treload the configuration on every node
+\t-L, --reopen\treopen this node's log files after rotation
+\t-k, --kill\tkill the daemon on the node with this id
 \t-a, --address\tthe addresses of the node with this id
-\t-H, --shutdown\tstop this node's daemon, unless a program objects
-\t    --force\twith -H: whatever programs say
+\t-H, --shutdown\tstop this node's daemon, unless a client vetoes it
+\t    --force\twith -H: ignore vetoes
 """
 LONG_OPTIONS: Final = {
     "if=": "-i",

@@ -26,9 +26,9 @@ usage:  corosync-cmapctl [-b] [-DdghsqTCt] [-p filename] [-m map] [params...]
     -D prefix...            delete every key that starts with one of the prefixes
     -t key...               print changes of these keys until "q" is typed
     -T prefix...            print changes of every key that starts with one of the prefixes
-    -p filename             carry out the lines of a file: "key type value" sets, "^key" and "^^prefix" delete
+    -p filename             apply a file: "key type value" sets, "^key" and "^^prefix" delete
     -C knet|ipc|totem|schedmiss|all
-                            set these statistics back to zero
+                            reset these statistics
     -m icmap|stats          choose the configuration (icmap, the default) or the statistics
     -b                      print binary values, too
     -q                      print values without their keys

@@ -21,7 +21,7 @@ USAGE: Final = """\
 Lists the process groups of the cluster and their members.
 options:
 \t-d\tone line for each member, with this character between its fields
-\t-e\tprint group names as they are, unprintable bytes too
+\t-e\tdo not escape unprintable bytes in group names
 \t-n\tprint only the names of the groups
 \t-h\tprint this text
 """

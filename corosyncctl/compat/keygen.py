@@ -22,14 +22,19 @@ class _Parser(argparse.ArgumentParser):
         sys.exit(1)
 
 
-def main(arguments: list[str] | None = None) -> int:
-    """Write the key; 0, or 1 for a bad option or random source, 2 to 5 for the step of the writing that failed."""
-    parser = _Parser(prog="corosync-keygen", usage=USAGE, description="Make a key for the cluster, and copy it to every node.")
-    parser.add_argument("-k", "--key-file", default=KEY_FILE, metavar="FILE", help=f"where the key goes (default: {KEY_FILE})")
-    parser.add_argument("-r", "--random-file", default="/dev/urandom", metavar="FILE", help="where random bytes come from")
+def build_parser() -> argparse.ArgumentParser:
+    """Return the parser, which also generates the manual's option list."""
+    parser = _Parser(prog="corosync-keygen", usage=USAGE, description="Generate the cluster's encryption key.")
+    parser.add_argument("-k", "--key-file", default=KEY_FILE, metavar="FILE", help=f"output file (default: {KEY_FILE})")
+    parser.add_argument("-r", "--random-file", default="/dev/urandom", metavar="FILE", help="source of random bytes")
     parser.add_argument("-s", "--size", type=int, default=256, help=f"bytes, {SMALLEST_KEY} to {LARGEST_KEY} (default: 256)")
     parser.add_argument("-l", "--less-secure", action="store_true", help="accepted and ignored")
-    options = parser.parse_args(arguments)
+    return parser
+
+
+def main(arguments: list[str] | None = None) -> int:
+    """Write the key; 0, or 1 for a bad option or random source, 2 to 5 for the step of the writing that failed."""
+    options = build_parser().parse_args(arguments)
     if not SMALLEST_KEY <= options.size <= LARGEST_KEY:
         print(f"corosync-keygen: Unsupported key size (supported <{SMALLEST_KEY},{LARGEST_KEY}>)\n", file=sys.stderr)
         return 1

@@ -28,22 +28,22 @@ USAGE: Final = """\
 usage:
 {} <options>
 
-  -s             quorum, votes and members (without options, too)
-  -m             the same, now and after every change
+  -s             show quorum, votes and members (the default)
+  -m             monitor: repeat -s after every change
   -l             members only
   -a             every name or address of each node
-  -i             addresses in place of names
+  -i             addresses instead of names
   -H             node ids in hexadecimal
-  -p             always with the column of the quorum device, for programs
+  -p             always include the quorum device column, for scripts
   -o <a|n|i>     order of the nodes: the daemon's (default), by name, by node id
   -v <votes>     set the votes of this node (*)
-  -n <nodeid>    with -v: of this node instead
-  -e <expected>  set the votes that the cluster expects (*)
-  -f             end the registration of the quorum device: quorum may be lost (*)
+  -n <nodeid>    with -v: the node to change
+  -e <expected>  set the expected votes (*)
+  -f             unregister the quorum device: quorum may be lost (*)
   -V             print the version
   -h             print this text
 
-  (*) only where votequorum is the provider
+  (*) requires the votequorum provider
 """
 NOT_QUORATE: Final = 2
 VOTEQUORUM: Final = "corosync_votequorum"

@@ -5,7 +5,7 @@ with another list, would enter a ring that cannot carry messages; upstream lets 
 membership is compared with the list. The sender must be listed, at the address that the datagram came from, and must not ask for
 nodes that the list lacks; otherwise the frame is dropped. Names and the order of entries have no effect.
 
-What a node does about those who differ is in ``gather``. See docs/howto/troubleshooting.md, "Node lists that differ".
+What a node does about those who differ is in ``gather``. See docs/internals/membership.md, "Node lists that differ".
 """
 
 from __future__ import annotations

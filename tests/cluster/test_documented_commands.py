@@ -1,4 +1,4 @@
-"""The commands of docs/start/install.md and docs/howto/monitoring.md, each run on a cluster as the page has it."""
+"""Runs the commands of the operator guides on a cluster, as written."""
 
 from __future__ import annotations
 

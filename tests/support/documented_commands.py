@@ -4,12 +4,14 @@ import re
 from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
-PAGES = ("docs/start/install.md", "docs/howto/monitoring.md")
+PAGES = ("docs/start/install.md", "docs/howto/monitoring.md", "docs/howto/troubleshooting.md", "docs/howto/reconfiguration.md")
 
 
 def commands():
     """Every distinct command line that starts with a Corosync tool, the exporter or curl."""
-    lines = (line for page in PAGES for line in (ROOT / page).read_text().splitlines())
+    texts = [(ROOT / page).read_text().partition("## Rotating the key")[0] for page in PAGES]  # Rotation needs ssh.
+    texts.append((ROOT / "docs/howto/migrating.md").read_text().split("## Rolling restart")[1])
+    lines = (line for text in texts for line in text.splitlines())
     found = (re.fullmatch(r" {4}((?:corosync|ha_cluster_exporter|curl).*?)(?: +#.*)?", line) for line in lines)
     return list(dict.fromkeys(match[1] for match in found if match))
 

@@ -44,6 +44,11 @@ class _Help(argparse.Action):
 
 def parse(arguments: list[str]) -> Options:
     """Raises SystemExit(1) with a text on standard error for -h and for a wrong command line."""
+    return build_parser().parse_args(arguments, Options())
+
+
+def build_parser() -> argparse.ArgumentParser:
+    """Return the parser, which also generates the manual's option list."""
     parser = _Parser(prog="corosyncd", description="Corosync's cluster engine.", add_help=False)
     parser.add_argument("-h", action=_Help, nargs=0, default=argparse.SUPPRESS, help="show this help")
     parser.add_argument(
@@ -63,7 +68,7 @@ def parse(arguments: list[str]) -> Options:
     parser.add_argument(
         "--announce-exit", action="store_true", help="notify the other nodes that the daemon was killed (for init systems)"
     )
-    return parser.parse_args(arguments, Options())
+    return parser
 
 
 def _absolute(path: str) -> Path:

@@ -10,7 +10,6 @@ import pytest
 
 from corosyncctl.__main__ import main
 from corosyncctl.commands.install import COMMANDS, Item, package_of
-from corosyncctl.commands.manual import page
 
 
 def test_everything_is_put_in_place_and_removed_again(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -69,7 +68,3 @@ def test_a_page_that_a_package_has_compressed_belongs_to_it(tmp_path: Path, monk
     monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
     (tmp_path / "corosync.8.gz").touch()
     assert package_of(tmp_path / "corosync.8") == "corosync"
-
-
-def test_text_that_roff_would_take_for_a_request_or_an_escape_is_shown_as_it_is() -> None:
-    assert page("x", 8, "does x", {"SYNOPSIS": ".conf\n'a' \\n -h\n"}).endswith(".nf\n\\&.conf\n\\&'a' \\en \\-h\n.fi\n")

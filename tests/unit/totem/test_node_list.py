@@ -1,4 +1,4 @@
-"""Node lists that differ: the nodes that agree keep their ring, and the log names the odd one (docs/howto/troubleshooting.md)."""
+"""Node lists that differ: the nodes that agree keep their ring, and the log names the odd one (docs/internals/membership.md)."""
 
 from __future__ import annotations
 

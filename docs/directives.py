@@ -1,0 +1,123 @@
+"""Sphinx extension that fills the reference pages from the code."""
+
+from __future__ import annotations
+
+import argparse
+import inspect
+import re
+from importlib import import_module
+from typing import Any, Final
+
+from docutils import nodes
+from sphinx.application import Sphinx
+from sphinx.environment import BuildEnvironment
+from sphinx.util import logging
+from sphinx.util.docutils import SphinxDirective
+
+from corosyncctl.__main__ import parser
+from corosyncd import TRANSPORTS
+from corosyncd.config import schema
+from corosyncd.config.kinds import Text
+from corosyncd.config.setting import Setting
+
+_FULL_RANGE: Final = re.compile(r" from 0 to (4294967295|18446744073709551615)$")
+_LEGACY_SECTIONS: Final = ("totem.interface.member", "logging.logging_daemon", "nozzle")
+
+
+class Settings(SphinxDirective):
+    """A definition list of one section's keys, completed with the schema's types and reload behaviour."""
+
+    required_arguments = 1
+    has_content = True
+
+    def run(self) -> list[nodes.Node]:
+        self.env.note_dependency(schema.__file__)
+        section = self.arguments[0]
+        declared = schema.SECTIONS[section].settings()
+        result = nodes.definition_list(classes=["settings"])
+        for item in self.parse_content_to_nodes()[0].children:
+            heading, definition = item.children
+            assert isinstance(definition, nodes.definition)
+            keys = heading.astext().split(", ")
+            term = nodes.term("", "", nodes.literal(text=heading.astext()))
+            for key in keys:
+                name = f"{section}.{key}"
+                if key not in declared:
+                    raise self.error(f"{name} is not in the schema")
+                term["ids"].append(name)
+                self.env.domains.standard_domain.note_object("confval", name, name)
+            definition += nodes.paragraph(text=_facts(declared[keys[0]]), classes=["setting-facts"])
+            result += nodes.definition_list_item("", term, definition)
+        return [result]
+
+
+def _facts(setting: Setting) -> str:
+    kind = setting.kind
+    allowed = "a string" if isinstance(kind, Text) and not kind.described else _FULL_RANGE.sub("", kind.allowed)
+    note = f" ({setting.note})" if setting.note else ""
+    transports = "" if setting.transports == TRANSPORTS else f" Transport: {', '.join(setting.transports)}."
+    return f"Value: {allowed.removeprefix('one of: ')}. Reload: {setting.on_reload.value}{note}.{transports}"
+
+
+def _check_settings(_app: Sphinx, env: BuildEnvironment) -> None:
+    documented = {name for kind, name in env.domains.standard_domain.objects if kind == "confval"}
+    documented |= {f"logging.logger_subsys.{key}" for key in schema.Subsystem.settings()}
+    for path, section in schema.SECTIONS.items():
+        for key in section.settings().keys() - section.obsolete.keys():
+            if path not in _LEGACY_SECTIONS and f"{path}.{key}" not in documented:
+                logging.getLogger(__name__).warning("%s.%s is not documented", path, key, location="reference/settings")
+
+
+def corosyncctl_parser() -> argparse.ArgumentParser:
+    """Return the parser with every subcommand loaded."""
+    return parser(None)
+
+
+class Usage(SphinxDirective):
+    """The help text of a Corosync-compatible command. These use getopt, so there is no parser to inspect."""
+
+    required_arguments = 1
+
+    def run(self) -> list[nodes.Node]:
+        command = self.arguments[0]
+        module = import_module(f"corosyncctl.compat.{command.removeprefix('corosync-')}")
+        self.env.note_dependency(inspect.getfile(module))
+        text = module.USAGE.replace("{}", command).strip().expandtabs()
+        return [nodes.literal_block(text, text)]
+
+
+class Members(SphinxDirective):
+    """A module's public names, except those listed after it, with the exceptions last."""
+
+    required_arguments = 1
+    final_argument_whitespace = True
+
+    def run(self) -> list[nodes.Node]:
+        path, *excluded = self.arguments[0].split()
+        module = import_module(path)
+        entries = []
+        for name in set(module.__all__) - set(excluded):
+            member = getattr(module, name)
+            if inspect.isclass(member) and issubclass(member, Exception):
+                entries.append(f".. autoexception:: {name}\n   :class-doc-from: class\n   :no-members:\n   :no-undoc-members:")
+            elif inspect.isclass(member):
+                entries.append(f".. autoclass:: {name}\n   :class-doc-from: class")
+            elif inspect.isfunction(member):
+                entries.append(f".. autofunction:: {name}")
+            else:
+                entries.append(f".. data:: {name}\n   :value: {member!r}")
+        return self.parse_text_to_nodes("\n\n".join(sorted(entries, key=lambda entry: ("autoexception" in entry, entry))))
+
+
+def _drop_field_alias(_app: Sphinx, _what: str, _name: str, _member: Any, _options: Any, lines: list[str]) -> None:
+    """Remove the placeholder docstrings that Python gives to named tuples."""
+    if lines and lines[0].startswith(("Alias for field number", "Create new instance of")):
+        lines.clear()
+
+
+def setup(app: Sphinx) -> None:
+    app.add_directive("settings", Settings)
+    app.add_directive("members", Members)
+    app.add_directive("usage", Usage)
+    app.connect("env-updated", _check_settings)
+    app.connect("autodoc-process-docstring", _drop_field_alias)
