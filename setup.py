@@ -1,6 +1,6 @@
 """Which modules mypyc compiles to C where COROSYNCD_COMPILE=1 asks for it; without it, the package is pure Python.
 
-Every module runs interpreted as well and does the same then. docs/operating.md says how to install the compiled build.
+Every module runs interpreted as well and does the same then. docs/start/install.md says how to install the compiled build.
 """
 
 import os

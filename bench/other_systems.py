@@ -257,7 +257,7 @@ def main() -> None:
     parser.add_argument("--member", choices=("confirm", "listen"), help=argparse.SUPPRESS)
     parser.add_argument("--follower", nargs=1 + len(NODES), help=argparse.SUPPRESS)
     options = parser.parse_args()
-    logging.basicConfig(level=logging.CRITICAL)  # PySyncObj warns of every entry that it truncates: docs/reference/performance.md.
+    logging.basicConfig(level=logging.CRITICAL)  # PySyncObj warns of every truncation: docs/reference/performance.md.
     if options.member:
         take_part(confirm=options.member == "confirm")
     elif options.follower:

@@ -1,6 +1,6 @@
 """How far one ring goes: rings of 3 to 128 nodes on virtual time, measured and drawn (python -m bench.scale).
 
-Writes the table and the plots of docs/reference/performance.md. Everything follows from the costs of packets, measured by
+Writes plots, and the table of docs/reference/performance.md. Everything follows from the costs of packets, measured by
 ``python -m bench.packet_costs`` (``--measure`` measures them here first), and from the seed.
 """
 

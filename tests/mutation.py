@@ -1,8 +1,8 @@
 """Mutation testing of the protocol core and the IPC server: ``make mutate``, or ``python -m tests.mutation --help``.
 
 A mutant is the code with one small change: a comparison that is off by one, a condition that never holds, a statement left out.
-A mutant that no test notices ("survives") shows a rule that no test checks. ``docs/internals/verification.md`` says how to read the
-result.
+A mutant that no test notices ("survives") shows a rule that no test checks. ``docs/internals/verification.md`` says how to read
+the result.
 
 pytest collects the unit tests once, and a first run records which test calls which function. Every mutant is then a fork of this
 process that replaces the code of one function and runs the tests that call it, fastest first, until one fails. No file changes.

@@ -1,7 +1,7 @@
 """Admission of client requests, by the state of synchronisation and the credit for ring messages.
 
-Source: docs/protocol/services.md §1.3, docs/protocol/ipc.md §4.6; docs/internals/architecture.md "Limits". Upstream drops a multicast that it
-cannot take; here it waits in its client's ring.
+Source: docs/protocol/services.md §1.3, docs/protocol/ipc.md §4.6; docs/internals/architecture.md "Limits". Upstream drops a
+multicast that it cannot take; here it waits in its client's ring.
 """
 
 from __future__ import annotations

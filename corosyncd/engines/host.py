@@ -1,7 +1,7 @@
 """What drives an engine, without I/O: the executive's messages and the clients' requests become calls of the engine.
 
-The daemon's engine process and the simulator feed it with frames, requests, connections and the time. See docs/internals/architecture.md "The
-boundary between executive and engine".
+The daemon's engine process and the simulator feed it with frames, requests, connections and the time. See
+docs/internals/architecture.md "The boundary between executive and engine".
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
 """The owner of the configuration map: changes go through here, to every engine that tracks them.
 
-A client's change is answered when every other engine that tracks it has confirmed it (docs/internals/architecture.md "Who owns the map").
+A client's change is answered when every other engine that tracks it has confirmed it (docs/internals/architecture.md "Who owns
+the map").
 """
 
 from __future__ import annotations

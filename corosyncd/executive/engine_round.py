@@ -1,4 +1,4 @@
-"""A round inside this node: what ``Sync`` asks of the engines. See docs/internals/architecture.md "A round of synchronisation"."""
+"""A round in this node: what ``Sync`` asks of the engines. See docs/internals/architecture.md "A round of synchronisation"."""
 
 from __future__ import annotations
 

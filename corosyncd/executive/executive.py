@@ -2,8 +2,8 @@
 come out.
 
 The driver feeds ring outputs (``configuration``, ``deliver``), frames of engines (``receive``) and the time; after each step it
-takes ``actions()`` and every engine's ``pending_messages``. See docs/internals/architecture.md "The boundary between executive and engine" and
-"Failure recovery".
+takes ``actions()`` and every engine's ``pending_messages``. See docs/internals/architecture.md "The boundary between executive
+and engine" and "Failure recovery".
 """
 
 from __future__ import annotations

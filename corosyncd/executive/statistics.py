@@ -1,7 +1,7 @@
 """The statistics map: a snapshot of every process's counters, at most 100 ms old.
 
-Names and types: docs/protocol/client-api.md §2.5, and docs/howto/monitoring.md for those that upstream does not have. Engines are asked
-for theirs; the core's are read in place.
+Names and types: docs/protocol/client-api.md §2.5, and docs/reference/statistics.md for those that upstream does not have. Engines
+are asked for theirs; the core's are read in place.
 """
 
 from __future__ import annotations

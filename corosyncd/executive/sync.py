@@ -1,8 +1,8 @@
 """The synchronisation round: every service in turn, a barrier of all members behind each.
 
-Source: docs/protocol/services.md §2.2, docs/internals/architecture.md "A round of synchronisation". A member that owes a barrier holds the whole
-ring, so every barrier is answered, also for services that this node lacks. Upstream waits for ever; here ``OverdueRound`` ends
-the wait.
+Source: docs/protocol/services.md §2.2, docs/internals/architecture.md "A round of synchronisation". A member that owes a barrier
+holds the whole ring, so every barrier is answered, also for services that this node lacks. Upstream waits for ever; here
+``OverdueRound`` ends the wait.
 
 A round at one node::
 

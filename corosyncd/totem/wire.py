@@ -220,7 +220,7 @@ EXIT_MARK: Final = 0x45
 
 
 def exit_notice(*, sender: int, ring_seq: int) -> MembJoin:
-    """A leave sent on behalf of a daemon that has died; see docs/failover.md."""
+    """A leave sent on behalf of a daemon that has died; see docs/reference/failover.md."""
     return MembJoin(EXIT_MARK, 0, 0, sender, ring_seq, (), (sender,))
 
 

@@ -1,4 +1,4 @@
-"""docs/reference/c_functions.md against the installed C headers and the Python libraries: no function is missing, nothing is invented."""
+"""docs/reference/c_functions.md against the installed C headers and the Python libraries."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""docs/howto/migrating.md, done for real: an encrypted Corosync cluster with Pacemaker moves to corosyncd node by node, and back."""
+"""docs/howto/migrating.md: an encrypted Corosync cluster with Pacemaker moves to corosyncd node by node, and back."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The model behind docs/reference/performance.md: real cores with priced packets form, order, fail over, and do it alike every time."""
+"""The model behind docs/reference/performance.md: real cores with priced packets form, order, fail over, deterministically."""
 
 from __future__ import annotations
 

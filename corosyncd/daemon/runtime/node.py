@@ -1,6 +1,6 @@
 """The executive's process: sockets, links and timers around the core, on one asyncio loop.
 
-It supplies the I/O of ``corosyncd.executive.driver``, which decides the order of steps. See docs/design.md.
+It supplies the I/O of ``corosyncd.executive.driver``, which decides the order of steps. See docs/internals/architecture.md.
 """
 
 from __future__ import annotations

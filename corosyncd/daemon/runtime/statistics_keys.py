@@ -1,7 +1,7 @@
 """The executive's part of the statistics map: counters of the ring, of the transport and of the scheduler, as typed values.
 
-Names and types: docs/protocol/totem.md §7, docs/protocol/client-api.md §2.5; docs/howto/monitoring.md for those that upstream does not
-have.
+Names and types: docs/protocol/totem.md §7, docs/protocol/client-api.md §2.5; docs/reference/statistics.md for those that upstream
+does not have.
 """
 
 from __future__ import annotations

@@ -1,10 +1,10 @@
 """The executive's scheduling priority: real time always, never, or only while the host is overloaded.
 
 Upstream runs in real time always. A token visit costs a Python process more of the processor than it costs upstream, and a busy
-ring rotates without a pause: in real time it would take the programs' share on a small host (docs/internals/decisions.md). So the default,
-``auto``, is ordinary priority until the kernel keeps the executive waiting, and real time for a while after that. The first of
-these delays can last seconds. Hosts are busiest when they start, so the executive also starts in real time, and keeps it for a
-while after the node is ready.
+ring rotates without a pause: in real time it would take the programs' share on a small host (docs/internals/decisions.md). So the
+default, ``auto``, is ordinary priority until the kernel keeps the executive waiting, and real time for a while after that. The
+first of these delays can last seconds. Hosts are busiest when they start, so the executive also starts in real time, and keeps it
+for a while after the node is ready.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
 """Every citation of a document leads somewhere: to a file that exists, and to a section, pitfall or title that it has.
 
-The forms are ``docs/protocol/totem.md §3.4``, ``docs/protocol/services.md §8 P12`` and ``docs/internals/architecture.md "Limits"``.
+The forms are ``docs/protocol/totem.md §3.4``, ``docs/protocol/services.md §8 P12`` and ``docs/internals/architecture.md
+"Limits"``.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""docs/reference/limits.md against the code: every row's number is its constant's, and no limit of what programs can take is missing."""
+"""docs/reference/limits.md against the code: every row's number is its constant's, and no limit is missing."""
 
 from __future__ import annotations
 
