@@ -30,7 +30,7 @@ class AsyncLibrary(Generic[E]):
         max_message_size: int = SMALL_MESSAGES,
         **daemon: Unpack[Daemon],
     ) -> None:
-        """The arguments are those of ``BlockingLibrary``; nothing happens before ``connect``."""
+        """Takes the same arguments as ``BlockingLibrary``, but does not connect yet."""
         self._event = event
         self._closing = closing
         self._opening = opening
@@ -51,9 +51,9 @@ class AsyncLibrary(Generic[E]):
         return self._caller.fileno()
 
     async def next_event(self, timeout: float | None = None) -> E | None:
-        """The next event; None where none came within ``timeout`` seconds (None: wait for ever).
+        """Return the next event, or None after ``timeout`` seconds. A timeout of None waits indefinitely.
 
-        Raises LibraryError when the daemon has gone, MessageError for an event that is none, BadHandle after ``aclose``.
+        Raises LibraryError if the connection is lost, MessageError for a malformed event, BadHandle after ``aclose``.
         """
         deadline = deadline_after(timeout)
         while True:
@@ -66,7 +66,7 @@ class AsyncLibrary(Generic[E]):
             timeout = remaining(deadline)
 
     async def events(self, timeout: float | None = None) -> AsyncIterator[E]:
-        """Events as they come, until none came for ``timeout`` seconds (0: those that wait now) or ``aclose``.
+        """Yield events until none arrives for ``timeout`` seconds or the connection is closed. 0 yields only pending events.
 
         Raises LibraryError, MessageError.
         """
@@ -92,7 +92,7 @@ class AsyncLibrary(Generic[E]):
         return self.events()
 
     async def aclose(self) -> None:
-        """End the connection (C: <service>_finalize). A second call does nothing."""
+        """Close the connection (C: <service>_finalize). Idempotent."""
         try:
             if self._closing is not None:
                 await self._run(self._closing())

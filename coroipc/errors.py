@@ -11,7 +11,7 @@ from typing import ClassVar
 
 
 class Status(IntEnum):
-    """cs_error_t, without the CS_ and CS_ERR_ prefixes."""
+    """cs_error_t, without the ``CS_`` and ``CS_ERR_`` prefixes."""
 
     OK = 1
     LIBRARY = 2
@@ -46,7 +46,7 @@ class Status(IntEnum):
 
 
 class CorosyncError(Exception):
-    """Root of every error that a client call raises; ``status`` is the code a C caller would get."""
+    """Base class of all client errors. ``status`` is the corresponding C error code."""
 
     status: ClassVar[Status]
     advice: ClassVar[str]
@@ -57,7 +57,7 @@ class CorosyncError(Exception):
 
 
 class LibraryError(CorosyncError):
-    """CS_ERR_LIBRARY."""
+    """The connection to the daemon failed or was lost (CS_ERR_LIBRARY)."""
 
     status = Status.LIBRARY
     advice = "the connection to the daemon is broken or cannot be made; check that corosyncd is running, then reconnect"
@@ -78,105 +78,105 @@ class InitError(CorosyncError):
 
 
 class TimedOut(CorosyncError):
-    """CS_ERR_TIMEOUT."""
+    """The operation timed out (CS_ERR_TIMEOUT)."""
 
     status = Status.TIMEOUT
     advice = "the operation timed out"
 
 
 class TryAgain(CorosyncError):
-    """CS_ERR_TRY_AGAIN."""
+    """The daemon is synchronising or congested; retry after a short delay (CS_ERR_TRY_AGAIN)."""
 
     status = Status.TRY_AGAIN
     advice = "the daemon is busy (synchronising or overloaded); retry after a short pause"
 
 
 class InvalidParameter(CorosyncError):
-    """CS_ERR_INVALID_PARAM."""
+    """An argument is invalid (CS_ERR_INVALID_PARAM)."""
 
     status = Status.INVALID_PARAM
     advice = "an argument is invalid"
 
 
 class NoMemory(CorosyncError):
-    """CS_ERR_NO_MEMORY."""
+    """There is not enough memory (CS_ERR_NO_MEMORY)."""
 
     status = Status.NO_MEMORY
     advice = "there is not enough memory"
 
 
 class BadHandle(CorosyncError):
-    """CS_ERR_BAD_HANDLE."""
+    """The handle is closed or was never opened (CS_ERR_BAD_HANDLE)."""
 
     status = Status.BAD_HANDLE
     advice = "the handle was closed or never opened"
 
 
 class Busy(CorosyncError):
-    """CS_ERR_BUSY."""
+    """An earlier operation is still in progress (CS_ERR_BUSY)."""
 
     status = Status.BUSY
     advice = "an earlier operation is still in progress; wait for its event, then retry"
 
 
 class AccessDenied(CorosyncError):
-    """CS_ERR_ACCESS."""
+    """The user or the configuration does not permit the operation (CS_ERR_ACCESS)."""
 
     status = Status.ACCESS
     advice = "not permitted: the key is read-only, or this user is not in the daemon's uidgid list"
 
 
 class NotExist(CorosyncError):
-    """CS_ERR_NOT_EXIST."""
+    """The key, node or membership does not exist (CS_ERR_NOT_EXIST)."""
 
     status = Status.NOT_EXIST
     advice = "no such key, group, node or registration"
 
 
 class NameTooLong(CorosyncError):
-    """CS_ERR_NAME_TOO_LONG."""
+    """A name is too long or otherwise invalid (CS_ERR_NAME_TOO_LONG)."""
 
     status = Status.NAME_TOO_LONG
     advice = "the name's length or characters are not allowed"
 
 
 class Exist(CorosyncError):
-    """CS_ERR_EXIST."""
+    """The object or registration already exists (CS_ERR_EXIST)."""
 
     status = Status.EXIST
     advice = "it already exists"
 
 
 class NoSpace(CorosyncError):
-    """CS_ERR_NO_SPACE."""
+    """There is no space left, for example in /dev/shm (CS_ERR_NO_SPACE)."""
 
     status = Status.NO_SPACE
     advice = "/dev/shm has no space for the connection; free some or enlarge it"
 
 
 class Interrupted(CorosyncError):
-    """CS_ERR_INTERRUPT."""
+    """A membership change interrupted the operation (CS_ERR_INTERRUPT)."""
 
     status = Status.INTERRUPT
     advice = "a membership change interrupted the message; resend the whole message"
 
 
 class NameNotFound(CorosyncError):
-    """CS_ERR_NAME_NOT_FOUND."""
+    """The node is unknown (CS_ERR_NAME_NOT_FOUND)."""
 
     status = Status.NAME_NOT_FOUND
     advice = "no such node or name"
 
 
 class NoResources(CorosyncError):
-    """CS_ERR_NO_RESOURCES."""
+    """A resource limit was reached (CS_ERR_NO_RESOURCES)."""
 
     status = Status.NO_RESOURCES
     advice = "the daemon has no resources left for this"
 
 
 class NotSupported(CorosyncError):
-    """CS_ERR_NOT_SUPPORTED."""
+    """The daemon does not support the operation (CS_ERR_NOT_SUPPORTED)."""
 
     status = Status.NOT_SUPPORTED
     advice = "the daemon does not support this call"
@@ -190,14 +190,14 @@ class BadOperation(CorosyncError):
 
 
 class FailedOperation(CorosyncError):
-    """CS_ERR_FAILED_OPERATION."""
+    """The operation failed (CS_ERR_FAILED_OPERATION)."""
 
     status = Status.FAILED_OPERATION
     advice = "the operation failed; see the daemon's log"
 
 
 class MessageError(CorosyncError):
-    """CS_ERR_MESSAGE_ERROR."""
+    """A message is malformed or refers to another ring (CS_ERR_MESSAGE_ERROR)."""
 
     status = Status.MESSAGE_ERROR
     advice = "the message does not match the current configuration (an old ring id?)"
@@ -225,14 +225,14 @@ class BadFlags(CorosyncError):
 
 
 class TooBig(CorosyncError):
-    """CS_ERR_TOO_BIG."""
+    """The data exceeds a size limit (CS_ERR_TOO_BIG)."""
 
     status = Status.TOO_BIG
     advice = "the message is larger than the connection allows"
 
 
 class NoSections(CorosyncError):
-    """CS_ERR_NO_SECTIONS."""
+    """The iteration has no more items (CS_ERR_NO_SECTIONS)."""
 
     status = Status.NO_SECTIONS
     advice = "the iteration has ended"
@@ -253,7 +253,7 @@ class TooManyGroups(CorosyncError):
 
 
 class SecurityError(CorosyncError):
-    """CS_ERR_SECURITY."""
+    """The server failed a security check (CS_ERR_SECURITY)."""
 
     status = Status.SECURITY
     advice = "a security check failed"

@@ -101,13 +101,13 @@ class BlockingLibrary(Generic[E]):
                 raise
 
     def fileno(self) -> int:
-        """A descriptor that is readable while events wait (C: <service>_fd_get). Raises BadHandle."""
+        """Return a descriptor that is readable while events are pending (C: <service>_fd_get). Raises BadHandle."""
         return self._caller.fileno()
 
     def next_event(self, timeout: float | None = None) -> E | None:
-        """The next event; None where none came within ``timeout`` seconds (None: wait for ever).
+        """Return the next event, or None after ``timeout`` seconds. A timeout of None waits indefinitely.
 
-        Raises LibraryError when the daemon has gone, MessageError for an event that is none, BadHandle after ``close``.
+        Raises LibraryError if the connection is lost, MessageError for a malformed event, BadHandle after ``close``.
         """
         deadline = deadline_after(timeout)
         while True:
@@ -120,7 +120,7 @@ class BlockingLibrary(Generic[E]):
             timeout = remaining(deadline)
 
     def events(self, timeout: float | None = None) -> Iterator[E]:
-        """Events as they come, until none came for ``timeout`` seconds (0: those that wait now) or ``close``.
+        """Yield events until none arrives for ``timeout`` seconds or the connection is closed. 0 yields only pending events.
 
         Raises LibraryError, MessageError.
         """
@@ -140,10 +140,10 @@ class BlockingLibrary(Generic[E]):
                 end(handle)
 
     def dispatch(self, handler: Callable[[E], object], mode: int = Dispatch.ALL) -> int:
-        """Hand events to ``handler`` and return how many (C: <service>_dispatch).
+        """Call ``handler`` for each event and return their number (C: <service>_dispatch).
 
-        ``mode`` is a Dispatch: wait for one, take all that wait now, go on until ``close``, or take one if there is one.
-        Raises TryAgain (ONE_NONBLOCKING without an event), InvalidParameter (mode), LibraryError, BadHandle.
+        ``mode`` is a Dispatch: wait for one event, drain the pending ones, run until ``close``, or poll for one. Raises TryAgain
+        (ONE_NONBLOCKING without an event), InvalidParameter (mode), LibraryError, BadHandle.
         """
         if mode not in (Dispatch.ONE, Dispatch.ALL, Dispatch.BLOCKING, Dispatch.ONE_NONBLOCKING):
             raise InvalidParameter(f"dispatch mode {mode}")
@@ -160,7 +160,7 @@ class BlockingLibrary(Generic[E]):
         return count
 
     def close(self) -> None:
-        """End the connection (C: <service>_finalize). A second call does nothing."""
+        """Close the connection (C: <service>_finalize). Idempotent."""
         try:
             if self._closing is not None:
                 self._run(self._closing())

@@ -15,6 +15,7 @@ myst_enable_extensions = ["deflist"]
 myst_heading_anchors = 4
 highlight_language = "none"
 smartquotes = False  # It would turn --option into a dash.
+sphinxarg_full_subcommand_name = True
 
 autodoc_default_options = {"members": True, "undoc-members": True}
 autodoc_member_order = "bysource"

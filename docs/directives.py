@@ -14,6 +14,7 @@ from sphinx.environment import BuildEnvironment
 from sphinx.util import logging
 from sphinx.util.docutils import SphinxDirective
 
+from coroipc import errors
 from corosyncctl.__main__ import parser
 from corosyncd import TRANSPORTS
 from corosyncd.config import schema
@@ -87,7 +88,7 @@ class Usage(SphinxDirective):
 
 
 class Members(SphinxDirective):
-    """A module's public names, except those listed after it, with the exceptions last."""
+    """A module's public names, except the shared errors and the names listed after it."""
 
     required_arguments = 1
     final_argument_whitespace = True
@@ -98,15 +99,26 @@ class Members(SphinxDirective):
         entries = []
         for name in set(module.__all__) - set(excluded):
             member = getattr(module, name)
-            if inspect.isclass(member) and issubclass(member, Exception):
-                entries.append(f".. autoexception:: {name}\n   :class-doc-from: class\n   :no-members:\n   :no-undoc-members:")
-            elif inspect.isclass(member):
+            if getattr(member, "__module__", None) == errors.__name__:
+                continue
+            if inspect.isclass(member):
                 entries.append(f".. autoclass:: {name}\n   :class-doc-from: class")
             elif inspect.isfunction(member):
                 entries.append(f".. autofunction:: {name}")
             else:
                 entries.append(f".. data:: {name}\n   :value: {member!r}")
-        return self.parse_text_to_nodes("\n\n".join(sorted(entries, key=lambda entry: ("autoexception" in entry, entry))))
+        return self.parse_text_to_nodes("\n\n".join(sorted(entries)))
+
+
+class Errors(SphinxDirective):
+    """The exception classes that all libraries share."""
+
+    def run(self) -> list[nodes.Node]:
+        self.env.note_dependency(errors.__file__)
+        classes = [errors.CorosyncError, *sorted(errors.CorosyncError.__subclasses__(), key=lambda error: error.__name__)]
+        return self.parse_text_to_nodes(
+            "\n\n".join(f".. exception:: {error.__name__}\n\n   {error.__doc__}" for error in classes)
+        )
 
 
 def _drop_field_alias(_app: Sphinx, _what: str, _name: str, _member: Any, _options: Any, lines: list[str]) -> None:
@@ -115,9 +127,21 @@ def _drop_field_alias(_app: Sphinx, _what: str, _name: str, _member: Any, _optio
         lines.clear()
 
 
+def _flatten_arguments(_app: Sphinx, document: nodes.document) -> None:
+    """Keep one heading per command: sphinx-argparse adds up to three more, and lists arguments that have no help."""
+    for item in list(document.findall(nodes.option_list_item)):
+        if not item.children[-1].astext():
+            item.parent.remove(item)
+    for section in list(document.findall(nodes.section)):
+        if section.children[0].astext() in ("Positional Arguments", "Named Arguments", "Sub-commands"):
+            section.parent.replace(section, [child for child in section.children[1:] if child.children])
+
+
 def setup(app: Sphinx) -> None:
     app.add_directive("settings", Settings)
     app.add_directive("members", Members)
+    app.add_directive("errors", Errors)
     app.add_directive("usage", Usage)
+    app.connect("doctree-read", _flatten_arguments, priority=100)  # Before the table of contents is collected.
     app.connect("env-updated", _check_settings)
     app.connect("autodoc-process-docstring", _drop_field_alias)

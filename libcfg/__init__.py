@@ -1,9 +1,11 @@
-"""Client library for the cfg service: state of links and nodes, reload, shutdown.
+"""Client library for link and node status, reload and shutdown.
 
-with Cfg() as cfg:
-    print(cfg.local_nodeid(), cfg.node_addresses())
-    for interface in cfg.ring_status():
-        print(interface.name, interface.status)
+Example::
+
+    with Cfg() as cfg:
+        print(cfg.local_nodeid(), cfg.node_addresses())
+        for interface in cfg.ring_status():
+            print(interface.name, interface.status)
 """
 
 from typing import TYPE_CHECKING

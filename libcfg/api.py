@@ -14,14 +14,14 @@ from libcfg.messages import Interface, NodeStatus, ShutdownFlag, ShutdownRequest
 
 
 class Cfg(BlockingLibrary[ShutdownRequested]):
-    """One connection to the cfg service."""
+    """A connection to the cfg service."""
 
     def __init__(self, **daemon: Unpack[Daemon]) -> None:
         """Connect (C: corosync_cfg_initialize).
 
-        ``instance`` names the daemon (default: COROSYNC_INSTANCE), ``server_user`` its user where that is neither root nor the
-        caller (default: COROSYNC_SERVER_USER). Raises LibraryError, SecurityError (another user listens there), TryAgain
-        (no first synchronisation yet), AccessDenied.
+        ``instance`` selects the daemon (default: COROSYNC_INSTANCE). ``server_user`` is its user, if neither root nor the caller
+        (default: COROSYNC_SERVER_USER). Raises LibraryError, SecurityError (untrusted server), TryAgain (the daemon is starting),
+        AccessDenied.
         """
         super().__init__("cfg", decode_event, **daemon)
 
@@ -33,57 +33,56 @@ class Cfg(BlockingLibrary[ShutdownRequested]):
         return self._run(call(messages.RingStatusRequest(), messages.RingStatusResponse)).interfaces
 
     def ring_reenable(self) -> None:
-        """Call what re-enabled redundant rings of old; no daemon of today supports it.
+        """Re-enable redundant rings. Obsolete: no current daemon supports it.
 
         C: corosync_cfg_ring_reenable. Raises NotSupported, LibraryError.
         """
         self._run(call(messages.RingReenableRequest()))
 
     def kill_node(self, nodeid: int, reason: str = "") -> None:
-        """End the daemon of a member at once; the reason (at most 255 bytes) appears in its log.
+        """Kill a member's daemon. The reason, at most 255 bytes, appears in its log.
 
-        C: corosync_cfg_kill_node. Raises NotExist (no member), InvalidParameter (reason), TryAgain, LibraryError.
+        C: corosync_cfg_kill_node. Raises NotExist (not a member), InvalidParameter (reason), TryAgain, LibraryError.
         """
         self._run(call(messages.KillNodeRequest(nodeid, reason)))
 
     def try_shutdown(self, flags: int = ShutdownFlag.REQUEST) -> None:
-        """Stop this node's daemon; ``flags`` is a ShutdownFlag. Returns when the programs that track have agreed.
+        """Shut down the local daemon once the tracking clients agree. ``flags`` is a ShutdownFlag.
 
-        C: corosync_cfg_try_shutdown. Raises Busy (one refused, or did not answer in time), Exist (a vote is under way),
-        TryAgain, LibraryError.
+        C: corosync_cfg_try_shutdown. Raises Busy (vetoed or timed out), Exist (a vote is in progress), TryAgain, LibraryError.
         """
         self._run(call(messages.TryShutdownRequest(flags)))
 
     def replyto_shutdown(self, agree: bool) -> None:
         """Answer a ShutdownRequested event.
 
-        C: corosync_cfg_replyto_shutdown. Raises AccessDenied (no vote is under way), TryAgain, LibraryError.
+        C: corosync_cfg_replyto_shutdown. Raises AccessDenied (no vote is in progress), TryAgain, LibraryError.
         """
         self._run(call(messages.ReplytoShutdownRequest(agree)))
 
     def node_addresses(self, nodeid: int = 0) -> tuple[str, ...]:
-        """Return the addresses of a node, one a link; 0 is the local node.
+        """Return a node's addresses, one per link; 0 is the local node.
 
         C: corosync_cfg_get_node_addrs. Raises NotExist (unknown node), LibraryError.
         """
         return self._run(call(messages.GetNodeAddrsRequest(nodeid), messages.GetNodeAddrsResponse)).as_text()
 
     def local_nodeid(self) -> int:
-        """Return the node id of the daemon connected to.
+        """Return the local node id.
 
         C: corosync_cfg_local_get. Raises LibraryError.
         """
         return self._run(call(messages.LocalGetRequest(), messages.LocalGetResponse)).nodeid
 
     def reload_configuration(self) -> None:
-        """Make every node read its configuration file again; returns when this node has.
+        """Reload the configuration on every node. Returns once the local node has finished.
 
         C: corosync_cfg_reload_config. Raises InvalidParameter (this node's file is refused), TryAgain, LibraryError.
         """
         self._run(call(messages.ReloadConfigRequest()))
 
     def reopen_log_files(self) -> None:
-        """Make this node's daemon close its log files and open them again.
+        """Reopen the local daemon's log files.
 
         C: corosync_cfg_reopen_log_files. Raises LibraryError.
         """
@@ -97,14 +96,14 @@ class Cfg(BlockingLibrary[ShutdownRequested]):
         return self._run(call(messages.NodeStatusRequest(nodeid), NodeStatus))
 
     def trackstart(self) -> None:
-        """Have a say in shutdowns: ShutdownRequested events come, and wait for ``replyto_shutdown``.
+        """Subscribe to ShutdownRequested events. Reply to each with ``replyto_shutdown``.
 
         C: corosync_cfg_trackstart. Raises TryAgain, LibraryError.
         """
         self._run(call(messages.TrackstartRequest()))
 
     def trackstop(self) -> None:
-        """Have no say in shutdowns any more; in one under way it counts as yes.
+        """Unsubscribe from shutdown requests. This approves a pending request.
 
         C: corosync_cfg_trackstop. Raises TryAgain, LibraryError.
         """

@@ -12,10 +12,10 @@ from libcfg.messages import Interface, NodeStatus, ShutdownFlag, ShutdownRequest
 
 
 class AsyncCfg(AsyncLibrary[ShutdownRequested]):
-    """One connection to the cfg service, for asyncio."""
+    """A connection to the cfg service, for asyncio."""
 
     def __init__(self, **daemon: Unpack[Daemon]) -> None:
-        """The arguments are those of ``Cfg``; nothing happens before ``connect``."""
+        """Takes the same arguments as ``Cfg``, but does not connect yet."""
         super().__init__("cfg", decode_event, **daemon)
 
     async def ring_status(self) -> tuple[Interface, ...]:

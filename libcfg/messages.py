@@ -79,7 +79,7 @@ class Response(IntEnum):
 
 
 class ShutdownFlag(IntEnum):
-    """How a node is asked to stop: trackers decide, trackers are only told, or nobody is asked."""
+    """Whether tracking clients can veto a shutdown, are only notified, or are bypassed."""
 
     REQUEST = 0
     REGARDLESS = 1
@@ -317,7 +317,7 @@ class TrackstopRequest(NamedTuple):
 
 @message(RESPONSE, Response.TEST_SHUTDOWN, "corosync_cfg shutdown event")
 class ShutdownRequested(NamedTuple):
-    """Somebody wants this node to stop; answer with replyto_shutdown. ``flags`` are those of the request."""
+    """A shutdown of this node was requested with ``flags``. Reply with ``replyto_shutdown``."""
 
     flags: U32
     status: Annotated[int, Field("", lambda status: (), lambda: Status.OK)] = Status.OK

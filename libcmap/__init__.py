@@ -1,10 +1,12 @@
-"""Client library for the cmap service: the configuration map and the statistics.
+"""Client library for the configuration map and the statistics.
 
-with Cmap() as cmap:
-    cmap.set("example.answer", 42)
-    print(cmap.get("example.answer"))
-    for key, value in cmap.items("runtime."):
-        print(key, value.value)
+Example::
+
+    with Cmap() as cmap:
+        cmap.set("example.answer", 42)
+        print(cmap.get("example.answer"))
+        for key, value in cmap.items("runtime."):
+            print(key, value.value)
 """
 
 from typing import TYPE_CHECKING

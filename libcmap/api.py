@@ -19,14 +19,14 @@ from libcmap.values import Plain, Value
 
 
 class Cmap(BlockingLibrary[KeyChange]):
-    """One connection to the configuration map or, with ``Map.STATS``, to the statistics."""
+    """A connection to the configuration map or, with ``Map.STATS``, to the statistics."""
 
     def __init__(self, map_id: int = Map.ICMAP, **daemon: Unpack[Daemon]) -> None:
         """Connect (C: cmap_initialize, cmap_initialize_map).
 
-        ``instance`` names the daemon (default: COROSYNC_INSTANCE), ``server_user`` its user where that is neither root nor the
-        caller (default: COROSYNC_SERVER_USER). Raises LibraryError, SecurityError (another user listens there), TryAgain
-        (no first synchronisation yet), AccessDenied, NotExist (unknown map).
+        ``instance`` selects the daemon (default: COROSYNC_INSTANCE). ``server_user`` is its user, if neither root nor the caller
+        (default: COROSYNC_SERVER_USER). Raises LibraryError, SecurityError (untrusted server), TryAgain (the daemon is starting),
+        AccessDenied, NotExist (unknown map).
         """
         session = self._session = Session(map_id)
         super().__init__("cmap", session.event, session.choose_map, **daemon)
@@ -41,16 +41,18 @@ class Cmap(BlockingLibrary[KeyChange]):
     def get_typed(self, key: str) -> Value:
         """Return the value of a key with its type.
 
-        C: cmap_get. Raises NotExist, NameTooLong, LibraryError, TryAgain (it grew at every attempt).
+        C: cmap_get. Raises NotExist, NameTooLong, LibraryError, TryAgain (the value kept growing).
         """
         return self._run(self._session.get(key))
 
     def set(self, key: str, value: Plain, kind: int | None = None) -> None:
-        """Store a value under a key, as ``kind`` (a ValueType) or as the type that its Python type suggests.
+        """Set a key. ``kind`` is a ValueType, by default inferred from the value.
 
-        Integers become the narrowest of u32, i32, u64, i64; booleans u8; floats double. Storing what is there already
-        notifies nobody. C: cmap_set, cmap_set_uint32 … Raises AccessDenied (read-only), NameTooLong (length or characters
-        of the key), InvalidParameter (value or its size, at most 16384 bytes), NotSupported, LibraryError.
+        Integers use the first of u32, i32, u64 and i64 that fits, booleans u8, and floats double. Setting an unchanged value does
+        not notify trackers.
+
+        C: cmap_set and its typed variants. Raises AccessDenied (read-only), NameTooLong (invalid key), InvalidParameter (invalid
+        value, or over 16384 bytes), NotSupported, LibraryError.
         """
         self._run(set_value(key, value, kind))
 
@@ -64,7 +66,7 @@ class Cmap(BlockingLibrary[KeyChange]):
     def adjust(self, key: str, step: int) -> None:
         """Add ``step`` (32 bits, signed) to an integer, wrapping at its type's width.
 
-        C: the request behind cmap_inc and cmap_dec. Raises NotExist, InvalidParameter (no integer, or the step),
+        C: the request behind cmap_inc and cmap_dec. Raises NotExist, InvalidParameter (not an integer, or the step),
         AccessDenied, NameTooLong, LibraryError.
         """
         self._run(call(messages.AdjustRequest(key, step)))
@@ -72,14 +74,14 @@ class Cmap(BlockingLibrary[KeyChange]):
     def increment(self, key: str) -> None:
         """Add 1 to an integer, wrapping at its type's width.
 
-        C: cmap_inc. Raises NotExist, InvalidParameter (no integer), AccessDenied, NameTooLong, LibraryError.
+        C: cmap_inc. Raises NotExist, InvalidParameter (not an integer), AccessDenied, NameTooLong, LibraryError.
         """
         self._run(call(messages.AdjustRequest(key, 1)))
 
     def decrement(self, key: str) -> None:
         """Subtract 1 from an integer, wrapping at its type's width.
 
-        C: cmap_dec. Raises NotExist, InvalidParameter (no integer), AccessDenied, NameTooLong, LibraryError.
+        C: cmap_dec. Raises NotExist, InvalidParameter (not an integer), AccessDenied, NameTooLong, LibraryError.
         """
         self._run(call(messages.AdjustRequest(key, -1)))
 
@@ -91,7 +93,7 @@ class Cmap(BlockingLibrary[KeyChange]):
         return self._run(call(messages.IterationRequest(prefix), messages.IterationResponse)).handle
 
     def iteration_next(self, handle: int) -> IterationNextResponse:
-        """Return the next key with its value's length and type. Keys set or deleted meanwhile are seen, or not.
+        """Return the next key with its value's length and type. Concurrent changes may or may not be visible.
 
         C: cmap_iter_next. Raises NoSections at the end, BadHandle, LibraryError.
         """
@@ -105,23 +107,24 @@ class Cmap(BlockingLibrary[KeyChange]):
         self._run(call(messages.IterationFinalizeRequest(handle)))
 
     def set_current_map(self, map_id: int) -> None:
-        """Choose the map that this connection looks at (a Map).
+        """Switch this connection to another Map.
 
         C: part of cmap_initialize_map. Raises NotExist, Busy (iterations or trackers are open), LibraryError.
         """
         self._run(call(messages.SetCurrentMapRequest(map_id)))
 
     def track(self, key: str = "", kind: Track = ANY_CHANGE, *, prefix: bool = False) -> Tracker:
-        """Ask for changes to one key, or with ``prefix`` to every key that starts so (the empty one: all).
+        """Subscribe to changes of a key or, with ``prefix``, of all keys that start with it.
 
-        The changes come as KeyChange events, this connection's own among them. C: cmap_track_add. Raises
-        InvalidParameter (kind), NotSupported (stats map: a prefix goes with ADD and DELETE alone), NameTooLong,
-        LibraryError.
+        Changes arrive as KeyChange events, including those made by this connection.
+
+        C: cmap_track_add. Raises InvalidParameter (kind), NotSupported (statistics prefixes allow only ADD and DELETE),
+        NameTooLong, LibraryError.
         """
         return self._run(self._session.track(key, kind, prefix=prefix))
 
     def untrack(self, tracker: Tracker) -> None:
-        """End a tracker; its events that are under way are dropped.
+        """Cancel a tracker and discard its pending events.
 
         C: cmap_track_delete. Raises BadHandle, LibraryError.
         """
@@ -135,7 +138,7 @@ class Cmap(BlockingLibrary[KeyChange]):
         return self._iterate(partial(self.iteration_initialize, prefix), self.iteration_next, self.iteration_finalize)
 
     def items(self, prefix: str = "") -> Iterator[tuple[str, Value]]:
-        """Yield the keys that start with ``prefix`` with their values; a key deleted meanwhile is left out.
+        """Yield (key, value) for each key that starts with ``prefix``, skipping keys deleted concurrently.
 
         C: cmap_iter_next and cmap_get. Raises NameTooLong, LibraryError.
         """

@@ -17,10 +17,10 @@ from libcmap.values import Plain, Value
 
 
 class AsyncCmap(AsyncLibrary[KeyChange]):
-    """One connection to the configuration map or, with ``Map.STATS``, to the statistics, for asyncio."""
+    """A connection to the configuration map or, with ``Map.STATS``, to the statistics, for asyncio."""
 
     def __init__(self, map_id: int = Map.ICMAP, **daemon: Unpack[Daemon]) -> None:
-        """The arguments are those of ``Cmap``; nothing happens before ``connect``."""
+        """Takes the same arguments as ``Cmap``, but does not connect yet."""
         session = self._session = Session(map_id)
         super().__init__("cmap", session.event, session.choose_map, **daemon)
 

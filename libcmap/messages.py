@@ -68,7 +68,7 @@ RESPONSE_IDS: Final[dict[int, int]] = {request: Response[request.name] for reque
 
 
 class Map(IntEnum):
-    """The maps of a daemon; a connection looks at one of them."""
+    """The map that a connection accesses."""
 
     ICMAP = 0
     STATS = 1

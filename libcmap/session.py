@@ -21,7 +21,7 @@ GET_ATTEMPTS: Final = 8
 
 
 class Tracker(NamedTuple):
-    """One interest in changes, as ``track`` returns it and ``untrack`` takes it."""
+    """A subscription, returned by ``track`` and passed to ``untrack``."""
 
     instance: int
     """Names the tracker in its events."""

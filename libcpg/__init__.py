@@ -1,10 +1,12 @@
-"""Client library for the cpg service: closed process groups with totally ordered messages.
+"""Client library for closed process groups with totally ordered messages.
 
-with Cpg() as cpg:
-    cpg.join("group")
-    cpg.mcast(b"hello")
-    for event in cpg.events(timeout=1.0):
-        print(event)
+Example::
+
+    with Cpg() as cpg:
+        cpg.join("group")
+        cpg.mcast(b"hello")
+        for event in cpg.events(timeout=1.0):
+            print(event)
 """
 
 from typing import TYPE_CHECKING

@@ -20,52 +20,52 @@ from libcpg.zero_copy_buffer import ZeroCopyBuffer
 
 
 class Cpg(BlockingLibrary[Event], LocalAnswers):
-    """One connection to the cpg service; one connection joins one group, once."""
+    """A connection to the cpg service, which can be in one group at a time. Use it as a context manager."""
 
     def __init__(
         self, *, initial_totem_configuration: bool = False, assembly_limit: int = ASSEMBLY_LIMIT, **daemon: Unpack[Daemon]
     ) -> None:
         """Connect (C: cpg_model_initialize, model v1).
 
-        ``initial_totem_configuration`` is model v1's flag: one TotemConfiguration right after the first change of the
-        group. ``assembly_limit``: bytes of the longest message that is put together from fragments. ``instance`` names
-        the daemon (default: COROSYNC_INSTANCE), ``server_user`` its user where that is neither root nor the caller (default:
-        COROSYNC_SERVER_USER). Raises LibraryError, SecurityError (another user listens there), TryAgain (no first synchronisation
-        yet), AccessDenied.
+        ``initial_totem_configuration`` requests a TotemConfiguration after the first ConfigurationChange. ``assembly_limit`` is
+        the largest message to reassemble, in bytes. ``instance`` selects the daemon (default: COROSYNC_INSTANCE). ``server_user``
+        is its user, if neither root nor the caller (default: COROSYNC_SERVER_USER). Raises LibraryError, SecurityError (untrusted
+        server), TryAgain (the daemon is starting), AccessDenied.
         """
         session = self._session = Session(initial_totem_configuration=initial_totem_configuration, assembly_limit=assembly_limit)
         super().__init__("cpg", session.event, closing=session.finalize, max_message_size=LARGE_MESSAGES, **daemon)
 
     def join(self, group: Group) -> None:
-        """Join a group. The effect is the ConfigurationChange that lists this process as joined; wait for it.
+        """Join a group. The join is complete when a ConfigurationChange lists this process as joined.
 
-        One connection joins one group once: to join again after leaving, close it and open another. C: cpg_join. Raises
-        NameTooLong, Exist (already a member), TryAgain (synchronising, or an earlier leave of this process is not through),
-        Busy, LibraryError.
+        With corosyncd, a connection can join again once its leave has been delivered. Corosync needs a new connection.
+
+        C: cpg_join. Raises NameTooLong, Exist (already a member), TryAgain (synchronising, or an earlier leave is pending), Busy,
+        LibraryError.
         """
         self._run(self._session.join(group))
 
     def leave(self, group: Group) -> None:
-        """Leave the group. The effect is the ConfigurationChange that lists this process as left.
+        """Leave the group. The leave is complete when a ConfigurationChange lists this process as left.
 
-        C: cpg_leave. Raises NotExist (no member), NameTooLong, TryAgain, Busy, LibraryError.
+        C: cpg_leave. Raises NotExist (not a member), NameTooLong, TryAgain, Busy, LibraryError.
         """
         self._run(self._session.leave(group))
 
     def mcast(self, data: Buffer | Sequence[Buffer], guarantee: int = Guarantee.AGREED) -> None:
-        """Send a message, or its pieces as one, to the joined group; it is delivered here too.
+        """Multicast a buffer, or the concatenation of several, to all group members, including this one.
 
-        Up to ``ATOMIC_MESSAGE_LIMIT`` bytes nothing confirms it. Longer ones go as fragments, each confirmed; a
-        membership change in between raises Interrupted: nobody gets the message, send it again. Those of several threads
-        or tasks go one after the other. The guarantee is accepted for the interface's sake: everything is sent agreed.
+        Returning does not imply delivery. Messages above ``ATOMIC_MESSAGE_LIMIT`` bytes are fragmented, one message at a time. A
+        membership change during such a message raises Interrupted: no member receives it, so resend it. Delivery is always in
+        agreed order, whatever ``guarantee`` is.
 
-        C: cpg_mcast_joined. Raises TryAgain (flow control: repeat after a pause), InvalidParameter, NotExist (not a member),
-        Interrupted (a long message), LibraryError.
+        C: cpg_mcast_joined. Raises TryAgain (retry after a delay), InvalidParameter, NotExist (not a member), Interrupted,
+        LibraryError.
         """
         self._run(self._session.mcast(data, guarantee))
 
     def zero_copy_allocate(self, size: int) -> ZeroCopyBuffer:
-        """Make a buffer for messages of up to ``size`` bytes, shared with the daemon.
+        """Allocate a buffer of ``size`` bytes that is shared with the daemon.
 
         C: cpg_zcb_alloc. Raises InvalidParameter, NoSpace (/dev/shm is full), NoResources (too many), NotSupported (a newer
         daemon), TryAgain, LibraryError.
@@ -73,43 +73,43 @@ class Cpg(BlockingLibrary[Event], LocalAnswers):
         return self._run(zero_copy_buffer.allocate(size))
 
     def zero_copy_mcast(self, buffer: ZeroCopyBuffer, length: int | None = None, guarantee: int = Guarantee.AGREED) -> None:
-        """Send the buffer's first ``length`` bytes (None: all) to the joined group; it may be written again at once.
+        """Multicast the buffer's first ``length`` bytes, by default all. The buffer can be reused immediately.
 
-        C: cpg_zcb_mcast_joined. Raises TooBig past ``ATOMIC_MESSAGE_LIMIT``, InvalidParameter, BadHandle (freed), NotExist (no
+        C: cpg_zcb_mcast_joined. Raises TooBig past ``ATOMIC_MESSAGE_LIMIT``, InvalidParameter, BadHandle (freed), NotExist (not a
         member), TryAgain, LibraryError.
         """
         self._run(zero_copy_buffer.mcast(buffer, length, guarantee))
 
     def zero_copy_free(self, buffer: ZeroCopyBuffer) -> None:
-        """Give a buffer back; its memory is gone then.
+        """Free a buffer.
 
         C: cpg_zcb_free. Raises BadHandle (freed already), LibraryError.
         """
         self._run(zero_copy_buffer.free(buffer))
 
     def membership(self, group: Group) -> tuple[Address, ...]:
-        """Return the processes of a group, joined here or not, by nodeid and pid; at most 384.
+        """Return up to 384 members of any group, ordered by node id and pid.
 
         C: cpg_membership_get. Raises NameTooLong, LibraryError.
         """
         return self._run(call(messages.MembershipRequest(group_name(group)), messages.MembershipResponse)).members
 
     def local_nodeid(self) -> int:
-        """Return the node id of the daemon connected to.
+        """Return the local node id.
 
         C: cpg_local_get. Raises LibraryError.
         """
         return self._run(call(messages.LocalRequest(), messages.LocalResponse)).nodeid
 
     def iteration_initialize(self, kind: int, group: Group = b"") -> int:
-        """Open a snapshot of all groups and return its handle; ``group`` is given exactly for Iteration.ONE_GROUP.
+        """Take a snapshot of the groups and return its handle. Pass ``group`` only with Iteration.ONE_GROUP.
 
         C: cpg_iteration_initialize. Raises InvalidParameter, NameTooLong, LibraryError.
         """
         return self._run(open_iteration(kind, group))
 
     def iteration_next(self, handle: int) -> IterationNextResponse:
-        """Return the next process, or group, of a snapshot; asking again after the end starts over.
+        """Return the snapshot's next process or group. After the end, the iteration restarts.
 
         C: cpg_iteration_next. Raises NoSections at the end, LibraryError for an unknown handle.
         """
@@ -123,7 +123,7 @@ class Cpg(BlockingLibrary[Event], LocalAnswers):
         self._run(call(messages.IterationFinalizeRequest(handle)))
 
     def iterate(self, group: Group | None = None, *, names_only: bool = False) -> Iterator[IterationNextResponse]:
-        """Yield every process of every group, of one ``group``, or every group's name once (nodeid and pid 0): a snapshot.
+        """Yield a snapshot of all members, of one group's members, or of the group names (with nodeid and pid 0).
 
         C: cpg_iteration_initialize, _next, _finalize. Raises InvalidParameter, NameTooLong, LibraryError.
         """

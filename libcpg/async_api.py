@@ -18,12 +18,12 @@ from libcpg.zero_copy_buffer import ZeroCopyBuffer
 
 
 class AsyncCpg(AsyncLibrary[Event], LocalAnswers):
-    """One connection to the cpg service, for asyncio; one connection joins one group, once."""
+    """The asyncio variant of ``Cpg``. Use it with ``async with``, or call ``connect`` and ``aclose``."""
 
     def __init__(
         self, *, initial_totem_configuration: bool = False, assembly_limit: int = ASSEMBLY_LIMIT, **daemon: Unpack[Daemon]
     ) -> None:
-        """The arguments are those of ``Cpg``; nothing happens before ``connect``."""
+        """Takes the same arguments as ``Cpg``, but does not connect yet."""
         session = self._session = Session(initial_totem_configuration=initial_totem_configuration, assembly_limit=assembly_limit)
         super().__init__("cpg", session.event, closing=session.finalize, max_message_size=LARGE_MESSAGES, **daemon)
 

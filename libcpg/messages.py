@@ -72,7 +72,7 @@ class Response(IntEnum):
 
 
 class Guarantee(IntEnum):
-    """Ordering asked for; the daemon sends everything agreed."""
+    """The requested ordering. The daemon always uses agreed order."""
 
     UNORDERED = 0
     FIFO = 1
@@ -81,7 +81,7 @@ class Guarantee(IntEnum):
 
 
 class Reason(IntEnum):
-    """Why an address is in a list of a configuration change."""
+    """Why a process joined or left a group."""
 
     UNDEFINED = 0
     JOIN = 1
@@ -134,7 +134,7 @@ UnsureName = Annotated[bytes | None, Field("I4x128s", lambda name: (len(name), n
 
 
 class Address(NamedTuple):
-    """One process of a group; ``reason`` is a Reason, 0 in lists of present members."""
+    """A group member. ``reason`` is a Reason in the joined and left lists, and otherwise 0."""
 
     nodeid: int
     pid: int
@@ -293,7 +293,7 @@ class ConfigurationChange(NamedTuple):
 
 @message(RESPONSE, Response.DELIVER, "cpg deliver event", order=("group", "data", "nodeid", "pid"))
 class Deliver(NamedTuple):
-    """One message of a group, in total order."""
+    """A group message, delivered in total order."""
 
     group: GroupName
     nodeid: U32
@@ -312,7 +312,7 @@ class Deliver(NamedTuple):
 
 @message(RESPONSE, Response.TOTEM_CONFIGURATION, "cpg totem confchg event", size=48)
 class TotemConfiguration(NamedTuple):
-    """The ring that messages after this event are ordered in."""
+    """The id and nodes of the ring that orders all later messages."""
 
     ring_nodeid: U32
     ring_sequence: U64

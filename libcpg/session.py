@@ -112,7 +112,7 @@ class LocalAnswers:
 
     @property
     def max_atomic_message_size(self) -> int:
-        """Longest message in bytes that travels in one piece (C: cpg_max_atomic_msgsize_get)."""
+        """The largest message, in bytes, that is sent unfragmented (C: cpg_max_atomic_msgsize_get)."""
         return ATOMIC_MESSAGE_LIMIT
 
     @property
@@ -122,7 +122,7 @@ class LocalAnswers:
 
     @property
     def dropped_messages(self) -> int:
-        """Fragmented messages dropped because they broke their announcement or ``assembly_limit``."""
+        """The number of fragmented messages dropped for a wrong length or for exceeding ``assembly_limit``."""
         return self._session.assembly.dropped
 
 

@@ -33,7 +33,7 @@ _ATTEMPTS: Final = 100
 
 
 class ZeroCopyBuffer:
-    """Memory shared with the daemon: write the message into ``data``, send it, as often as you like."""
+    """A reusable buffer shared with the daemon. Write a message to ``data``, then call ``zero_copy_mcast``."""
 
     def __init__(self, size: int) -> None:
         """Use ``zero_copy_allocate`` of a connection. Raises CorosyncError by errno: NoSpace where /dev/shm is full."""
@@ -62,12 +62,12 @@ class ZeroCopyBuffer:
 
     @property
     def address(self) -> int:
-        """What the daemon calls it; 0 when it has not taken it."""
+        """The daemon's handle for the buffer; 0 until it is registered."""
         address: int = ADDRESS.unpack_from(self._memory, ADDRESS_OFFSET)[0]
         return address
 
     def prepare(self, length: int, guarantee: int) -> None:
-        """Write the head of a message of the first ``length`` bytes."""
+        """Write the header for a message of ``length`` bytes."""
         request = layout(McastRequest)
         request.head.pack_into(self._memory, MESSAGE_OFFSET, request.identifier, request.size + length, guarantee, length)
 
@@ -82,7 +82,7 @@ class ZeroCopyBuffer:
             os.unlink(self.path)
 
     def close(self) -> None:
-        """Let go of the memory; it stays until views of ``data`` that are still held go too."""
+        """Release the memory. It stays mapped while views of ``data`` exist."""
         self._freed = True
         self.data.release()
         with suppress(BufferError):

@@ -1,10 +1,12 @@
-"""Client library for the quorum service: whether this part of the cluster may act, and who is in it.
+"""Client library for the quorum state and membership of the local partition.
 
-with Quorum() as quorum:
-    print(quorum.getquorate())
-    quorum.trackstart()
-    for event in quorum.events(timeout=1.0):
-        print(event)
+Example::
+
+    with Quorum() as quorum:
+        print(quorum.getquorate())
+        quorum.trackstart()
+        for event in quorum.events(timeout=1.0):
+            print(event)
 """
 
 from typing import TYPE_CHECKING

@@ -30,35 +30,37 @@ class Session:
 
 
 class Quorum(BlockingLibrary[Event]):
-    """One connection to the quorum service."""
+    """A connection to the quorum service."""
 
     def __init__(self, model: int = Model.V1, **daemon: Unpack[Daemon]) -> None:
         """Connect (C: quorum_initialize for ``Model.V0``, quorum_model_initialize).
 
-        ``instance`` names the daemon (default: COROSYNC_INSTANCE), ``server_user`` its user where that is neither root nor the
-        caller (default: COROSYNC_SERVER_USER). Raises LibraryError, SecurityError (another user listens there), TryAgain
-        (no first synchronisation yet), AccessDenied, InvalidParameter (model).
+        ``instance`` selects the daemon (default: COROSYNC_INSTANCE). ``server_user`` is its user, if neither root nor the caller
+        (default: COROSYNC_SERVER_USER). Raises LibraryError, SecurityError (untrusted server), TryAgain (the daemon is starting),
+        AccessDenied, InvalidParameter (model).
         """
         self._session = Session(model)
         super().__init__("quorum", decode_event, self._session.choose_model, **daemon)
 
     def getquorate(self) -> bool:
-        """Return whether this node's part of the cluster is quorate; always true without a quorum provider.
+        """Return whether the local partition is quorate; always True without a quorum provider.
+
+        Blocks while the node's quorum lease has expired.
 
         C: quorum_getquorate. Raises LibraryError.
         """
         return self._run(call(messages.GetquorateRequest(), messages.GetquorateResponse)).quorate
 
     def trackstart(self, flags: int = Track.CHANGES) -> None:
-        """Ask for events of quorum and membership; ``flags`` are Track bits.
+        """Subscribe to quorum and membership events. ``flags`` are Track bits.
 
-        CURRENT and CHANGES send the present state at once, CHANGES and CHANGES_ONLY go on. C: quorum_trackstart.
-        Raises Exist (tracking already; the present state comes all the same), LibraryError.
+        CURRENT and CHANGES report the current state; CHANGES and CHANGES_ONLY report later changes. C: quorum_trackstart. Raises
+        Exist (already tracking; the current state is still sent), LibraryError.
         """
         self._run(call(messages.TrackstartRequest(flags)))
 
     def trackstop(self) -> None:
-        """Ask for no more events; also without an earlier trackstart.
+        """Unsubscribe from events. Does nothing if not subscribed.
 
         C: quorum_trackstop. Raises LibraryError.
         """
@@ -66,5 +68,5 @@ class Quorum(BlockingLibrary[Event]):
 
     @property
     def provider(self) -> int:
-        """Whether a quorum provider decides: a Provider, as the daemon said at connect."""
+        """The Provider that the daemon reported on connecting."""
         return self._session.provider

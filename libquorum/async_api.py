@@ -13,10 +13,10 @@ from libquorum.messages import Event, Model, Track, decode_event
 
 
 class AsyncQuorum(AsyncLibrary[Event]):
-    """One connection to the quorum service, for asyncio."""
+    """A connection to the quorum service, for asyncio."""
 
     def __init__(self, model: int = Model.V1, **daemon: Unpack[Daemon]) -> None:
-        """The arguments are those of ``Quorum``; nothing happens before ``connect``."""
+        """Takes the same arguments as ``Quorum``, but does not connect yet."""
         self._session = Session(model)
         super().__init__("quorum", decode_event, self._session.choose_model, **daemon)
 
@@ -34,5 +34,5 @@ class AsyncQuorum(AsyncLibrary[Event]):
 
     @property
     def provider(self) -> int:
-        """Whether a quorum provider decides: a Provider, as the daemon said at connect."""
+        """The Provider that the daemon reported on connecting."""
         return self._session.provider

@@ -46,21 +46,21 @@ class Response(IntEnum):
 
 
 class Model(IntEnum):
-    """Which events a connection gets: version 1 has whole ring ids and node lists."""
+    """The event model. Version 1 adds full ring ids and node lists."""
 
     V0 = 0
     V1 = 1
 
 
 class Provider(IntEnum):
-    """Whether a quorum provider decides (gettype)."""
+    """Whether a quorum provider is configured."""
 
     FREE = 0
     SET = 1
 
 
 class Track(IntFlag):
-    """What trackstart asks for: the present state, changes, or changes without the present state."""
+    """Flags for ``trackstart``: the current state, the state and later changes, or changes only."""
 
     CURRENT = 1
     CHANGES = 2

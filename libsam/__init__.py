@@ -1,11 +1,13 @@
-"""The simple availability manager: a process that supervises the program, ends it when it hangs, and starts it again.
+"""The simple availability manager, which supervises a process and kills or restarts it when it hangs.
 
-with supervised(1000, Policy.RESTART) as sam:   # The supervisor stays in this line; each instance of the program leaves it.
-    while work():
-        sam.hc_send()
+Example::
 
-@supervised(1000, Policy.QUORUM_RESTART | Policy.CMAP)
-def main(sam: Sam) -> None: ...
+    with supervised(1000, Policy.RESTART) as sam:   # Forks; only the supervised child continues.
+        while work():
+            sam.hc_send()
+
+    @supervised(1000, Policy.QUORUM_RESTART | Policy.CMAP)
+    def main(sam: Sam) -> None: ...
 """
 
 from coroipc.errors import (

@@ -25,14 +25,13 @@ from libsam.supervisor import Supervisor
 
 
 class Sam:
-    """A program's supervision. Several threads may call.
+    """A thread-safe handle for supervising this process. Create only one per process.
 
-    A process has use for one: another one, registered in the supervised program, would supervise only what follows it.
-    Every call raises BadHandle in a state in which it is not possible (``libsam.states``).
+    Methods raise BadHandle if the current State does not allow them.
     """
 
     def __init__(self, **daemon: Unpack[Daemon]) -> None:
-        """``daemon`` is the one for QUORUM and CMAP, as for ``Quorum``. ``initialize`` comes next."""
+        """``daemon`` selects the daemon for the QUORUM and CMAP policies. Call ``initialize`` next."""
         self._daemon = daemon
         self._lock = threading.RLock()  # Reentrant: the handler of the warning signal may call too.
         self._state = State.NEW
@@ -43,19 +42,19 @@ class Sam:
 
     @property
     def state(self) -> State:
-        """How far the program has come."""
+        """The current supervision State."""
         return self._state
 
     @property
     def interval_ms(self) -> int:
-        """Longest silence that ``initialize`` allowed."""
+        """The heartbeat interval in milliseconds."""
         return self._settings.interval_ms
 
     def initialize(self, interval_ms: int, policy: int) -> None:
-        """Choose how long the program may be silent while it is checked (0: without limit), and the recovery Policy.
+        """Set the heartbeat interval (0 for none) and the recovery Policy.
 
-        With QUORUM, connect to the quorum service. C: sam_initialize. Raises BadHandle (done already), InvalidParameter;
-        with QUORUM also LibraryError, SecurityError, TryAgain, AccessDenied.
+        With QUORUM, connect to the quorum service. C: sam_initialize. Raises BadHandle (done already), InvalidParameter; with
+        QUORUM also LibraryError, SecurityError, TryAgain, AccessDenied.
         """
         with self._call("sam_initialize"):
             settings = checked_settings(interval_ms, policy)
@@ -64,14 +63,13 @@ class Sam:
             self._settings = settings
 
     def register(self) -> int:
-        """Become supervised: the process forks, its parent stays in this call as the supervisor, the child returns.
+        """Fork. The parent becomes the supervisor and never returns; the child returns its instance number, starting at 1.
 
-        After each failure, with the policy RESTART, another child returns. The result is the instance's number, from 1 on; data
-        that an earlier instance stored are there. The supervisor ends with the last instance and passes its exit status on
-        (128 and the signal's number, where a signal ended it). To be called before threads are started, which a fork does not
-        copy, and before handlers of signals are set, which would run in the supervisor too. What the program has open by now,
-        all instances share. C: sam_register. Raises BadHandle, LibraryError (no pipe, no process); with CMAP also TryAgain,
-        AccessDenied.
+        With RESTART, a new child returns after each failure. The supervisor exits with the last child's status, or 128 plus the
+        signal number. All instances share stored data and files that are already open. Call this before starting threads, which a
+        fork does not copy, or installing signal handlers, which the supervisor would keep.
+
+        C: sam_register. Raises BadHandle, LibraryError (pipe or fork failed); with CMAP also TryAgain, AccessDenied.
         """
         with self._call("sam_register"):
             record = StatusKeys(lambda: Cmap(**self._daemon), os.getpid()) if self._settings.policy & Policy.CMAP else None
@@ -80,8 +78,9 @@ class Sam:
             return self._settings.instance
 
     def start(self) -> None:
-        """Have the health checked from now on: ``hc_send`` must follow within each interval. With QUORUM, wait for quorum first;
-        calls of other threads wait with it. C: sam_start. Raises BadHandle, LibraryError (no supervisor).
+        """Start health checking: call ``hc_send`` at least once per interval. With QUORUM, all calls block until there is quorum.
+
+        C: sam_start. Raises BadHandle, LibraryError (no supervisor).
         """
         with self._call("sam_start"):
             self._tell(Message(Command.START))
@@ -89,7 +88,7 @@ class Sam:
                 self._heartbeats.resume()
 
     def stop(self) -> None:
-        """Have the health checked no more: from now on the program may end.
+        """Stop health checking, so that the process may exit.
 
         C: sam_stop. Raises BadHandle, LibraryError (no supervisor), Busy (in a signal handler, in the middle of another call).
         """
@@ -99,7 +98,7 @@ class Sam:
                 self._heartbeats.pause()
 
     def hc_send(self) -> None:
-        """Say that the program is well.
+        """Send a heartbeat.
 
         C: sam_hc_send. Raises BadHandle, LibraryError (no supervisor).
         """
@@ -107,11 +106,12 @@ class Sam:
             self._tell(Message(Command.HEARTBEAT))
 
     def hc_callback_register(self, check: HealthCheck | None) -> None:
-        """Have a thread send the heartbeats as long as ``check``, asked once an interval, returns True; None: no longer.
+        """Call ``check`` once per interval in a thread, and send a heartbeat if it returns True. None unregisters it.
 
-        When it returns False or raises, the heartbeats end, so that warning and kill follow. (In C the callback returns 0 for
-        "well".) C: sam_hc_callback_register. Raises BadHandle, InvalidParameter (without an interval, or None where there was no
-        callback).
+        If it returns False or raises, the heartbeats stop, and the process is warned and then killed.
+
+        C: sam_hc_callback_register, where 0 means healthy. Raises BadHandle, InvalidParameter (no interval, or nothing to
+        unregister).
         """
         with self._call("sam_hc_callback_register"):
             if self._settings.interval_ms == 0:
@@ -123,9 +123,9 @@ class Sam:
             self._heartbeats = None if check is None else HeartbeatThread(self._settings.interval, self.hc_send, check)
 
     def warn_signal_set(self, signal: int) -> None:
-        """Choose the signal that a silent program gets first (default: SIGTERM); SIGKILL spares it the warning.
+        """Set the warning signal for an unresponsive process (default: SIGTERM). SIGKILL skips the warning.
 
-        C: sam_warn_signal_set. Raises BadHandle, InvalidParameter (no signal), LibraryError (no supervisor), Busy.
+        C: sam_warn_signal_set. Raises BadHandle, InvalidParameter (invalid signal), LibraryError (no supervisor), Busy.
         """
         with self._call("sam_warn_signal_set"):
             number = checked_signal(signal)
@@ -133,7 +133,7 @@ class Sam:
             self._settings.warn_signal = number
 
     def data_store(self, data: bytes | bytearray | memoryview | None) -> None:
-        """Keep data for the instances to come, in place of what was stored before; None: keep nothing.
+        """Store data for later instances, replacing any earlier data. None clears it.
 
         C: sam_data_store. Raises BadHandle, TooBig (past DATA_LIMIT), LibraryError (no supervisor), Busy.
         """
@@ -143,7 +143,7 @@ class Sam:
             self._settings.data = kept
 
     def data_restore(self) -> bytes | None:
-        """What is stored; None where nothing is.
+        """Return the stored data, or None.
 
         C: sam_data_restore. Raises BadHandle.
         """
@@ -151,7 +151,7 @@ class Sam:
             return self._settings.data
 
     def data_getsize(self) -> int:
-        """Bytes of what is stored; 0 where nothing is.
+        """Return the size of the stored data in bytes.
 
         C: sam_data_getsize. Raises BadHandle.
         """
@@ -159,7 +159,7 @@ class Sam:
             return len(self._settings.data or b"")
 
     def mark_failed(self) -> None:
-        """Give up: the program is killed without warning and not started again, and the map's ``state`` becomes "failed".
+        """Kill the process without warning or restart, and set its ``state`` in the map to "failed".
 
         C: sam_mark_failed. Raises BadHandle, InvalidParameter (policy without CMAP), LibraryError (no supervisor).
         """
@@ -169,7 +169,7 @@ class Sam:
             self._tell(Message(Command.MARK_FAILED))
 
     def finalize(self) -> None:
-        """End the checks for good: whatever becomes of the program, it is not started again.
+        """End supervision permanently. The process will not be restarted.
 
         C: sam_finalize. Raises BadHandle, LibraryError (no supervisor), Busy.
         """

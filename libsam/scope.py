@@ -19,10 +19,10 @@ R = TypeVar("R")
 
 
 class supervised:  # noqa: N801  As with the standard library's context managers, a class is how it is made.
-    """Supervise a block: register before it, check its health within it, and end the checks when it is left in order.
+    """A context manager that registers, starts health checking, and stops it when the block exits normally.
 
-    An exception, SystemExit too, leaves the checks on: a program that it ends has failed, and one that survives it must go on
-    with its heartbeats. As a decorator: the function gets the Sam as its first argument.
+    Any exception, including SystemExit, leaves checking enabled: exiting then counts as a failure, and a surviving process must
+    keep sending heartbeats. As a decorator, it passes the Sam as the first argument.
     """
 
     def __init__(

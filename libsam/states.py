@@ -10,7 +10,7 @@ from typing import Final
 
 
 class State(Enum):
-    """How far a program has come with its supervision."""
+    """The stage of a process's supervision."""
 
     NEW = "not initialised"
     INITIALIZED = "initialised, without a supervisor"

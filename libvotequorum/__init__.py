@@ -1,8 +1,10 @@
-"""Client library for the votequorum service: votes, expected votes, and the quorum device's side.
+"""Client library for votes, expected votes and quorum devices.
 
-with Votequorum() as votequorum:
-    info = votequorum.getinfo()
-    print(info.total_votes, "of", info.expected_votes)
+Example::
+
+    with Votequorum() as votequorum:
+        info = votequorum.getinfo()
+        print(info.total_votes, "of", info.expected_votes)
 """
 
 from typing import TYPE_CHECKING

@@ -14,19 +14,19 @@ from libvotequorum.messages import Event, Info, Track, decode_event
 
 
 class Votequorum(BlockingLibrary[Event]):
-    """One connection to the votequorum service, which is there when ``quorum.provider`` is corosync_votequorum."""
+    """A connection to the votequorum service. Requires ``quorum.provider: corosync_votequorum``."""
 
     def __init__(self, **daemon: Unpack[Daemon]) -> None:
         """Connect (C: votequorum_initialize).
 
-        ``instance`` names the daemon (default: COROSYNC_INSTANCE), ``server_user`` its user where that is neither root nor the
-        caller (default: COROSYNC_SERVER_USER). Raises LibraryError (also: the daemon has another quorum provider), SecurityError
-        (another user listens there), TryAgain (no first synchronisation yet), AccessDenied.
+        ``instance`` selects the daemon (default: COROSYNC_INSTANCE). ``server_user`` is its user, if neither root nor the caller
+        (default: COROSYNC_SERVER_USER). Raises LibraryError (also: the daemon has another quorum provider), SecurityError
+        (untrusted server), TryAgain (the daemon is starting), AccessDenied.
         """
         super().__init__("votequorum", decode_event, **daemon)
 
     def getinfo(self, nodeid: int = 0) -> Info:
-        """Return a node's votes, and the quorum they make; 0 is the local node.
+        """Return a node's votes and the resulting quorum; 0 is the local node.
 
         C: votequorum_getinfo. Raises NotExist (unknown node), LibraryError.
         """
@@ -51,55 +51,55 @@ class Votequorum(BlockingLibrary[Event]):
         self._run(call(messages.SetvotesRequest(votes, nodeid)))
 
     def trackstart(self, context: int = 0, flags: int = Track.CHANGES) -> None:
-        """Ask for events of votes and membership; ``context`` (64 bits) is echoed in each, ``flags`` are Track bits.
+        """Subscribe to vote and membership events. Each echoes the 64-bit ``context``; ``flags`` are Track bits.
 
-        CURRENT and CHANGES send the present state at once, CHANGES and CHANGES_ONLY go on. C: votequorum_trackstart.
-        Raises Exist (tracking already; the present state comes all the same), LibraryError.
+        CURRENT and CHANGES report the current state; CHANGES and CHANGES_ONLY report later changes. C: votequorum_trackstart.
+        Raises Exist (already tracking; the current state is still sent), LibraryError.
         """
         self._run(call(messages.TrackstartRequest(context, flags)))
 
     def trackstop(self) -> None:
-        """Ask for no more events.
+        """Unsubscribe from events.
 
         C: votequorum_trackstop. Raises NotExist (not tracking), LibraryError.
         """
         self._run(call(messages.TrackstopRequest()))
 
     def qdevice_register(self, name: str) -> None:
-        """Register a quorum device; answered once all nodes know.
+        """Register a quorum device. Returns once the registration has been delivered.
 
-        C: votequorum_qdevice_register. Raises InvalidParameter (name), AccessDenied (not in this configuration), Exist
-        (another device is registered), TryAgain (a registration is under way), LibraryError.
+        C: votequorum_qdevice_register. Raises InvalidParameter (name), AccessDenied (no quorum device is allowed), Exist (another
+        device is registered), TryAgain (a registration is in progress), LibraryError.
         """
         self._run(call(messages.QdeviceRegisterRequest(name)))
 
     def qdevice_unregister(self, name: str) -> None:
-        """End a quorum device's registration.
+        """Unregister the quorum device.
 
-        C: votequorum_qdevice_unregister. Raises NotExist (none registered), InvalidParameter (another name), LibraryError.
+        C: votequorum_qdevice_unregister. Raises NotExist (none registered), InvalidParameter (name mismatch), LibraryError.
         """
         self._run(call(messages.QdeviceUnregisterRequest(name)))
 
     def qdevice_update(self, old_name: str, new_name: str) -> None:
         """Rename a quorum device.
 
-        C: votequorum_qdevice_update. Raises NotExist (none registered), InvalidParameter (another name), LibraryError.
+        C: votequorum_qdevice_update. Raises NotExist (none registered), InvalidParameter (name mismatch), LibraryError.
         """
         self._run(call(messages.QdeviceUpdateRequest(old_name, new_name)))
 
     def qdevice_poll(self, name: str, cast_vote: bool, ring_nodeid: int, ring_sequence: int) -> None:
-        """Say that the device is alive and whether it votes, for the ring that the last NodeListNotification named.
+        """Report that the device is alive and whether it votes, for the ring of the latest NodeListNotification.
 
-        C: votequorum_qdevice_poll. Raises NotExist (none registered), InvalidParameter (another name), MessageError
-        (another ring), AccessDenied (not in this configuration), LibraryError.
+        C: votequorum_qdevice_poll. Raises NotExist (none registered), InvalidParameter (name mismatch), MessageError (stale ring
+        id), AccessDenied (no quorum device is allowed), LibraryError.
         """
         self._run(call(messages.QdevicePollRequest(name, cast_vote, ring_nodeid, ring_sequence)))
 
     def qdevice_master_wins(self, name: str, allow: bool) -> None:
-        """Let the device's side win alone, or no longer.
+        """Set whether the device's vote alone makes a partition quorate.
 
-        C: votequorum_qdevice_master_wins. Raises NotExist (none registered), InvalidParameter (another name),
-        AccessDenied (not in this configuration), LibraryError.
+        C: votequorum_qdevice_master_wins. Raises NotExist (none registered), InvalidParameter (name mismatch), AccessDenied (no
+        quorum device is allowed), LibraryError.
         """
         self._run(call(messages.QdeviceMasterWinsRequest(name, allow)))
 
@@ -108,7 +108,7 @@ class Votequorum(BlockingLibrary[Event]):
 
         From then on all local trackers get ExtraInfoNotification, which C libraries up to 3.1.10 reject.
         C: votequorum_set_qdevice_extra_info. Raises NotExist (no device registered), InvalidParameter (too long, or the daemon is
-        Corosync 3.1.10 or earlier), AccessDenied (not in this configuration), LibraryError.
+        Corosync 3.1.10 or earlier), AccessDenied (no quorum device is allowed), LibraryError.
         """
         self._run(call(messages.SetExtraInfoRequest(data)))
 
@@ -116,6 +116,6 @@ class Votequorum(BlockingLibrary[Event]):
         """Return what a node's quorum device has shared; empty if nothing.
 
         C: votequorum_get_qdevice_extra_info. Raises NotExist (unknown node), InvalidParameter (the daemon is Corosync 3.1.10 or
-        earlier), AccessDenied (not in this configuration), LibraryError.
+        earlier), AccessDenied (no quorum device is allowed), LibraryError.
         """
         return self._run(call(messages.GetExtraInfoRequest(nodeid), messages.ExtraInfoResponse)).data

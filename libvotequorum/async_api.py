@@ -12,10 +12,10 @@ from libvotequorum.messages import Event, Info, Track, decode_event
 
 
 class AsyncVotequorum(AsyncLibrary[Event]):
-    """One connection to the votequorum service, for asyncio."""
+    """A connection to the votequorum service, for asyncio."""
 
     def __init__(self, **daemon: Unpack[Daemon]) -> None:
-        """The arguments are those of ``Votequorum``; nothing happens before ``connect``."""
+        """Takes the same arguments as ``Votequorum``, but does not connect yet."""
         super().__init__("votequorum", decode_event, **daemon)
 
     async def getinfo(self, nodeid: int = 0) -> Info:

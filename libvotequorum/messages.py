@@ -67,7 +67,7 @@ class Response(IntEnum):
 
 
 class NodeState(IntEnum):
-    """State of a node in votequorum's eyes; 0 is the quorum device's entry."""
+    """A node's votequorum state; 0 for the quorum device."""
 
     DEVICE = 0
     MEMBER = 1
@@ -76,7 +76,7 @@ class NodeState(IntEnum):
 
 
 class Track(IntFlag):
-    """What trackstart asks for: the present state, changes, or changes without the present state."""
+    """Flags for ``trackstart``: the current state, the state and later changes, or changes only."""
 
     CURRENT = 1
     CHANGES = 2
@@ -190,9 +190,9 @@ def _cut_name(name: str) -> tuple[bytes]:
 
 @message(RESPONSE, Response.GETINFO, "votequorum_getinfo")
 class Info(NamedTuple):
-    """One node's votes and the quorum they make. ``state`` is a NodeState, ``flags`` are InfoFlag bits.
+    """A node's votes and the resulting quorum. ``state`` is a NodeState, and ``flags`` are InfoFlag bits.
 
-    It travels whole on error, too: C clients copy the name even then.
+    Error replies also have the full size, because C clients always copy the name.
     """
 
     nodeid: PackedU32 = 0
@@ -225,7 +225,7 @@ class Node(NamedTuple):
 
 @message(RESPONSE, Response.QUORUM, "votequorum quorum event", order=("quorate", "context", "nodes"))
 class QuorumNotification(NamedTuple):
-    """The quorum decision and every node known, the dead ones too."""
+    """The quorum decision and all known nodes, including failed ones."""
 
     context: U64
     quorate: Flag

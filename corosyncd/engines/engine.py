@@ -26,7 +26,7 @@ Buffer = bytes | bytearray | memoryview
 
 @dataclass(frozen=True, slots=True)
 class Description:
-    """What the executive and the host must know of an engine before it runs."""
+    """The static properties of an engine."""
 
     name: str
     """Short name: the IPC service name and the part of key names (``cpg``)."""
@@ -78,7 +78,7 @@ class Description:
 
 
 class Client:
-    """One connected program, as its engine sees it; ``state`` is the engine's own."""
+    """A connected client. The engine may store anything in ``state``."""
 
     __slots__ = ("administrator", "gid", "identifier", "pid", "state", "uid")
 
@@ -94,23 +94,23 @@ class Client:
 
 
 class SharedFile(Protocol):
-    """A file that a client shares with its engine. The client may change it, and cut it, at any time."""
+    """A file shared by a client, which may modify or truncate it at any time."""
 
     size: int
     """Bytes that it had when it was taken."""
 
     def read(self, offset: int, length: int) -> bytes:
-        """Bytes of the file. Raises InvalidParameter where it has none (any more)."""
+        """Read from the file. Raises InvalidParameter if the range does not exist."""
 
     def write(self, offset: int, data: bytes) -> None:
         """Store bytes in the file. Raises InvalidParameter, NoSpace."""
 
     def close(self) -> None:
-        """Let go of it; to be called when its client goes, at the latest."""
+        """Close the file. Call this no later than ``client_gone``."""
 
 
 class Host(Protocol):
-    """The calls that an engine may make; ``engines.calls.Calls`` has them. None blocks or calls back into the engine."""
+    """The services available to an engine, as ``self.host``. No method blocks or calls back into the engine."""
 
     node_id: int
     in_sync: bool
@@ -133,24 +133,24 @@ class Host(Protocol):
         """Send a complete ring message, header included (CPG JOINLIST has a 24-byte one)."""
 
     def credit(self) -> int:
-        """Bytes of NORMAL messages that the ring's queue still takes from this engine."""
+        """Return how many more bytes of NORMAL messages this engine may queue."""
 
     def respond(self, client: Client, response: bytes) -> None:
-        """Answer the client's outstanding request; exactly once a request. A client that has gone is ignored."""
+        """Reply to the client's pending request, exactly once. Ignored if the client has disconnected."""
 
     def notify(self, client: Client, event: bytes) -> None:
         """Queue one event for the client, in order. A client past its limit is disconnected and named in the log."""
 
     def notify_in_place(self, client: Client, pieces: Sequence[Buffer]) -> None:
-        """As ``notify``, for a large event: its pieces are put together in the client's ring, if that has room."""
+        """Like ``notify``, but assemble a large event directly in the client's buffer if it fits."""
 
     def disconnect(self, client: Client, reason: str) -> None:
         """Close one client's connection; ``client_gone`` follows."""
 
     def take_file(self, client: Client, path: bytes, prefix: str, size: int) -> SharedFile:
-        """Open the file ``prefix``XXXXXX of at least ``size`` bytes that the client made in /dev/shm, and remove its name.
+        """Open and unlink the client's file ``prefix`` + XXXXXX in /dev/shm, which must have at least ``size`` bytes.
 
-        Raises CorosyncError, with the status to answer, for whatever is not a plain file of the client's own user.
+        Raises CorosyncError, with the status to reply with, unless it is a regular file owned by the client's user.
         """
 
     def set_flow_control(self, client: Client, value: int) -> None:
@@ -167,7 +167,7 @@ class Host(Protocol):
         once every tracking engine has confirmed."""
 
     def after(self, seconds: float, token: Hashable) -> None:
-        """(Re)arm the one timer of that token; ``timer(token)`` follows."""
+        """Start or restart the timer for ``token``. ``timer(token)`` is called when it expires."""
 
     def cancel(self, token: Hashable) -> None:
         """Disarm a timer; unknown tokens are ignored."""
@@ -176,13 +176,13 @@ class Host(Protocol):
         """Publish a quorum decision; ``quorate_confirmed`` follows when the quorum engine has told its clients."""
 
     def sync_process_done(self) -> None:
-        """The step that ``sync_process`` left open (it returned False) is done: the barrier may go out."""
+        """Complete a step for which ``sync_process`` returned False, so that the barrier can be sent."""
 
     def sync_activated(self) -> None:
-        """The activation that ``sync_activate`` left open (it returned False) is done."""
+        """Complete an activation for which ``sync_activate`` returned False."""
 
     def save_state(self, blob: bytes) -> None:
-        """Hand over the state that a restarted engine starts with if this process dies."""
+        """Save state that is passed to the engine if it is restarted."""
 
     def request_statistics(self, token: Hashable) -> None:
         """Ask for the stats map; ``statistics(token, values)`` follows (a snapshot at most 100 ms old)."""
@@ -194,40 +194,39 @@ class Host(Protocol):
         """Re-read the configuration file on this node; ``reloaded(token, status)`` follows."""
 
     def reopen_logs(self) -> None:
-        """Close and open the log files again."""
+        """Reopen the log files."""
 
     def shutdown_request(self, reason: str) -> None:
-        """Ask for an orderly stop of this node."""
+        """Request a clean shutdown of this node."""
 
     def fatal(self, status: int, reason: str) -> None:
-        """End this node at once, without a leave, with that exit status."""
+        """Exit the daemon immediately with this status, without leaving the ring cleanly."""
 
     def log(self, level: str, message: str) -> None:
-        """One line under the engine's own subsystem; level is an upstream priority word."""
+        """Log free text under the engine's subsystem. ``level`` is a syslog priority name."""
 
 
 class Engine:
-    """Base of every service engine. An engine overrides the calls that it needs; the others do nothing.
+    """Base class of service engines. Set ``description`` and override the callbacks that you need.
 
-    ``description`` is the only thing that must be given. Decoding of ring messages may fail (``ValueError`` or ``struct.error``:
-    the host counts and drops them); applying a decoded message may not. An error on one client's request closes that
-    connection only.
+    ``ValueError`` or ``struct.error`` while decoding a ring message drops and counts it. Applying a decoded message must not
+    fail. An exception during a request disconnects only that client.
     """
 
     description: ClassVar[Description]
 
     def __init__(self, host: Host, saved_state: bytes | None = None, *, kept: bytes | None = None) -> None:
-        """``saved_state`` (formerly ``kept``) is the blob that the previous process had handed over, None at the node's start."""
+        """``saved_state`` (formerly ``kept``) is the state saved before an engine restart, or None at node startup."""
         self.host = host
 
     def start(self) -> None:
-        """The replica of tracked keys is there. Raise ``ConfigurationError`` to refuse the node's start."""
+        """Called once the tracked keys are available. Raise ``ConfigurationError`` to abort startup."""
 
     def configuration_changed(self, transitional: tuple[int, ...], members: tuple[int, ...], ring_id: RingId) -> None:
-        """A regular configuration was installed. ``transitional`` are those from the same old ring (empty on the first)."""
+        """Called for each regular configuration. ``transitional`` lists the members from this node's previous ring."""
 
     def sync_process(self) -> bool:
-        """Send this engine's sync data. False: not done yet, ``host.sync_process_done()`` will say so."""
+        """Send the synchronisation data. Return False to finish later with ``host.sync_process_done()``."""
         return self.sync_step()
 
     def sync_step(self) -> bool:
@@ -235,20 +234,20 @@ class Engine:
         return True
 
     def sync_activate(self) -> bool:
-        """Every node's data of this step was delivered. False: ``host.sync_activated()`` will say when it is applied."""
+        """Apply the data, now delivered from all nodes. Return False to finish later with ``host.sync_activated()``."""
         return True
 
     def sync_abort(self) -> None:
-        """The round is void: forget its data. Another ``configuration_changed`` follows or preceded."""
+        """Discard the data of a round that a configuration change has aborted."""
 
     def sync_complete(self) -> None:
         """All engines have activated; clients are served again."""
 
     def deliver(self, source: int, function: int, message: bytes) -> None:
-        """A ring message of this service, header included, from a node; in total order."""
+        """Handle a ring message, including its header. Called in total order."""
 
     def request(self, client: Client, request_id: int, body: bytes) -> None:
-        """A library request, header included; ``request_id`` is in range, the length is at least 16, nothing else is checked.
+        """Handle a client request, including its header. Only ``request_id`` and the 16-byte minimum length are validated.
 
         A ``MessageError`` (``coroipc.layouts.decode`` raises it) is answered with INVALID_PARAM.
         """
@@ -258,44 +257,41 @@ class Engine:
         return False
 
     def client_connected(self, client: Client) -> None:
-        """A program has connected."""
+        """Called when a client connects."""
 
     def client_gone(self, client: Client) -> None:
-        """A program's connection has ended, for whatever reason; nothing can be sent to it."""
+        """Called after a client has disconnected."""
 
     def keys_changed(self, changes: list[KeyChange]) -> None:
         """Keys of the tracked prefixes changed; the replica has the new values already."""
 
     def keys_changed_result(self, token: Hashable, statuses: list[int]) -> None:
-        """Answer to ``host.change_keys``: one status code (coroipc.errors.Status) an operation."""
+        """Receive the result of ``host.change_keys``: one ``coroipc.errors.Status`` per operation."""
 
     def quorum_changed(self, quorate: bool, members: tuple[int, ...], ring_id: RingId) -> None:
-        """The quorum decision; the quorum engine tells its clients here, before votequorum's ``quorate_confirmed``."""
+        """Receive a quorum decision. Called before votequorum's ``quorate_confirmed``."""
 
     def quorate_confirmed(self) -> None:
         """The decision given with ``host.set_quorate`` is known everywhere on this node."""
 
     def statistics(self, token: Hashable, values: Mapping[str, Value]) -> None:
-        """Answer to ``host.request_statistics``."""
+        """Receive the result of ``host.request_statistics``."""
 
     def connection_changed(self, added: bool, values: Mapping[str, Value]) -> None:
-        """A program has connected to some engine of this node, or is gone: the keys that the stats map has, or had, of it.
-
-        Only cmap is told.
-        """
+        """Receive the statistics keys of a client that connected to or left any local engine. Called only on cmap."""
 
     def reloaded(self, token: Hashable, status: int) -> None:
-        """Answer to ``host.reload_configuration``."""
+        """Receive the result of ``host.reload_configuration``."""
 
     def reload_requested(self) -> None:
-        """This node's operator wants every node to read its configuration again. Only cfg is told."""
+        """Called, only on cfg, when the operator requests a cluster-wide reload."""
 
     def timer(self, token: Hashable) -> None:
         """A timer armed with ``host.after`` has expired."""
 
     def stop(self) -> None:
-        """The node stops: final messages (ring messages) now; the host closes the clients first."""
+        """Send any final ring messages at shutdown. The clients are already disconnected."""
 
 
 class ConfigurationError(Exception):
-    """An engine refuses the configuration: the node's start fails with exit status 20 and this text."""
+    """Raised by an engine to reject the configuration. Startup fails with this message and exit status 20."""

@@ -23,13 +23,10 @@ class Watchdog(Protocol):
 
 
 class Machine:
-    """The host's operating system, as far as engines need it. Every call may raise OSError.
-
-    As it stands here there is none behind the engines: nothing can be read and nothing be done.
-    """
+    """The engines' interface to the operating system. Any method may raise OSError; this base class supports none."""
 
     def memory_used(self) -> int:
-        """Percent of RAM and swap together that programs could not have (caches they could), 0 to 100."""
+        """Return the percentage of RAM and swap in use, excluding reclaimable caches."""
         raise OSError("no machine")
 
     def load_15min(self) -> float:
@@ -41,9 +38,9 @@ class Machine:
         raise OSError("no machine")
 
     def restart(self) -> None:
-        """Reset the machine at once, without an orderly shutdown."""
+        """Reboot immediately, without a clean shutdown."""
         raise OSError("no machine")
 
     def power_off(self) -> None:
-        """Switch the machine off at once, without an orderly shutdown."""
+        """Power off immediately, without a clean shutdown."""
         raise OSError("no machine")

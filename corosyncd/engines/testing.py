@@ -26,7 +26,7 @@ __all__ = ["Cluster", "FakeFile", "FakeHost", "Node", "Ring", "answers"]
 
 
 class FakeFile:
-    """A file that a program shares: the test cuts it by cutting ``content``."""
+    """A client's shared file. Shorten ``content`` to simulate truncation."""
 
     def __init__(self, content: bytearray, size: int) -> None:
         self.content = content
@@ -48,7 +48,7 @@ class FakeFile:
 
 
 class FakeHost:
-    """Everything that ``Host`` promises, recorded in lists and kept in dictionaries."""
+    """An in-memory ``Host`` that records its engine's calls."""
 
     def __init__(self, node_id: int = 1, keys: Mapping[str, Value] | None = None) -> None:
         self.node_id = node_id
@@ -78,7 +78,7 @@ class FakeHost:
         self.logged: list[LogEvent] = []
         self.logger = make_logger(self._record)
         self.shared: dict[bytes, bytearray] = {}
-        """What programs have put into files, by path."""
+        """The clients' shared files, by path."""
         self.taken: list[FakeFile] = []
         self.map = ConfigMap()
         for name, value in (keys or {}).items():
@@ -177,24 +177,24 @@ class FakeHost:
     # What a test does with the records.
 
     def take_responses(self, client: Client) -> list[bytes]:
-        """The answers to one client since the last look."""
+        """The responses to one client since the previous call."""
         taken = [response for to, response in self.responses if to is client]
         self.responses = [(to, response) for to, response in self.responses if to is not client]
         return taken
 
     def take_events(self, client: Client) -> list[bytes]:
-        """The events of one client since the last look."""
+        """The events of one client since the previous call."""
         taken = [event for to, event in self.events if to is client]
         self.events = [(to, event) for to, event in self.events if to is not client]
         return taken
 
     def take_multicasts(self) -> list[tuple[MulticastClass, bytes]]:
-        """The ring messages since the last look."""
+        """The ring messages since the previous call."""
         taken, self.multicasts = self.multicasts, []
         return taken
 
     def apply_key_requests(self, engine: Engine) -> None:
-        """Play the executive: change the map, announce the changes, then answer."""
+        """Act as the executive: change the map, notify the engine, then reply."""
         while self.key_requests:
             token, operations = self.key_requests.pop(0)
             statuses, changes = [], []
@@ -214,13 +214,13 @@ class FakeHost:
                 engine.keys_changed_result(token, statuses)
 
     def expire(self, engine: Engine, token: Hashable) -> None:
-        """Let the timer of that token, which must be armed, expire now."""
+        """Fire an armed timer."""
         self.clock = max(self.clock, self.timers.pop(token))
         engine.timer(token)
 
 
 def answers(engine: Engine, host: FakeHost, client: Client, body: bytes) -> list[bytes]:
-    """One library request; the answers that it got at once."""
+    """Send a request and return its immediate responses."""
     (request_id,) = struct.unpack_from("<i", body)
     try:
         engine.request(client, request_id, body)
@@ -245,24 +245,24 @@ class Node:
         self._clients = 0
 
     def connect(self, pid: int = 1000, uid: int = 0, gid: int = 0) -> Client:
-        """A program attaches."""
+        """Connect a client."""
         self._clients += 1
         client = Client(self._clients, pid, uid, gid)
         self.engine.client_connected(client)
         return client
 
     def request(self, client: Client, body: bytes) -> list[bytes]:
-        """One library request; the answers that it got at once."""
+        """Send a request and return its immediate responses."""
         return answers(self.engine, self.host, client, body)
 
     def disconnect(self, client: Client) -> None:
-        """The program's connection ends."""
+        """Disconnect a client."""
         self.host.gone.append(client)
         self.engine.client_gone(client)
 
 
 class Ring:
-    """Nodes that hear each other: one queue in total order."""
+    """Connected nodes that share one totally ordered queue."""
 
     def __init__(self, nodes: Sequence[Node], ring_id: RingId) -> None:
         self.nodes = list(nodes)
@@ -336,7 +336,7 @@ class Cluster:
         return ring
 
     def synchronise(self, ring: Ring) -> None:
-        """One complete round, then whatever had to wait for its end."""
+        """Run a complete round, then deliver the deferred messages."""
         self.sync_steps(ring)
         for node in ring.nodes:
             _require_done(node.engine.sync_activate(), "sync_activate")
@@ -360,13 +360,13 @@ class Cluster:
             node.host.multicasts[:0] = waiting
 
     def abort(self, ring: Ring) -> None:
-        """The round is void on every node of the ring."""
+        """Abort the round on every node of the ring."""
         for node in ring.nodes:
             node.engine.sync_abort()
             node.previous = ring.members
 
     def run(self, ring: Ring | None = None) -> None:
-        """Deliver until no engine has anything more to say (all rings unless one is named)."""
+        """Deliver until no messages remain (all rings unless one is named)."""
         for each in [ring] if ring is not None else list(self.rings):
             queue: deque[tuple[int, bytes]] = deque()
             while True:

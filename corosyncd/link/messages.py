@@ -34,7 +34,7 @@ class MulticastClass(IntEnum):
 
 
 class Unconfirmed(IntEnum):
-    """What becomes of an order to other nodes that the ring has not confirmed when it changes."""
+    """How to handle an order that is still unconfirmed when the ring changes."""
 
     DROPPED = 0
     """The next synchronisation says the same."""

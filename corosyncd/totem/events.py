@@ -13,7 +13,7 @@ from corosyncd.log.event import LogEvent
 
 
 class RingId(NamedTuple):
-    """Names one configuration: the node id of its representative and a sequence number that only grows."""
+    """Identifies a configuration by its representative's node id and an increasing sequence number."""
 
     representative: int
     sequence: int
