@@ -19,6 +19,7 @@ def _keep_silent_links(knet: Knet) -> None:
         """Nothing happens."""
 
     knet._down = down  # type: ignore[method-assign]
+    knet._compare_links = lambda now: None  # type: ignore[method-assign]
 
 
 class _KeepsFragments(Assembly):

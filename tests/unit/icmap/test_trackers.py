@@ -78,7 +78,7 @@ def test_a_removed_tracker_does_not_fire() -> None:
 def test_an_identifier_stands_for_one_tracker() -> None:
     trackers = Trackers()
     trackers.add(1, "key", ALL)
-    with pytest.raises(ValueError, match="1 exists"):
+    with pytest.raises(ValueError, match="1 already exists"):
         trackers.add(1, "other", ALL)
 
 
