@@ -115,7 +115,8 @@ class Errors(SphinxDirective):
 
     def run(self) -> list[nodes.Node]:
         self.env.note_dependency(errors.__file__)
-        classes = [errors.CorosyncError, *sorted(errors.CorosyncError.__subclasses__(), key=lambda error: error.__name__)]
+        subclasses = sorted(errors.CorosyncError.__subclasses__(), key=lambda error: error.__name__)
+        classes = [errors.CorosyncError, *subclasses]
         return self.parse_text_to_nodes(
             "\n\n".join(f".. exception:: {error.__name__}\n\n   {error.__doc__}" for error in classes)
         )
