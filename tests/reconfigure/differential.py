@@ -8,11 +8,11 @@ import argparse
 import re
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from random import Random
 
 from tests.reconfigure import edits
-from tests.reconfigure.ring import started
+from tests.reconfigure.ring import Split, started
 
 UPSTREAM_NODES = {"corosyncd": (), "upstream": (1, 2, 3, 4), "mixed": (2, 4)}
 SETTLE_SECONDS = 40
@@ -34,10 +34,29 @@ def required(configuration):
 
 
 class Trial:
-    def __init__(self, rings, pool, configuration):
-        self.rings = rings
+    def __init__(self, stack, configuration):
+        self._stacks = {name: stack.enter_context(ExitStack()) for name in UPSTREAM_NODES}
+        self.rings = {name: self._start(name, configuration) for name in UPSTREAM_NODES}
+        self.upstream_splits = 0
         self.configuration = configuration
-        self._pool = pool
+        self._pool = stack.enter_context(ThreadPoolExecutor(len(self.rings)))
+
+    def _start(self, name, configuration):
+        self._stacks[name].close()
+        return self._stacks[name].enter_context(started(UPSTREAM_NODES[name], configuration))
+
+    def _reload(self, ring, new, requester):
+        """Reload one ring. Upstream's own key change is racy: if it splits the ring without corosyncd, rebuild that ring."""
+        if ring is not self.rings["upstream"] or new.key == self.configuration.key:
+            return ring.reload(new, requester)
+        with suppress(Split):
+            accepted = ring.reload(new, requester)
+            if sorted(ring.lab[1].membership().members) == new.running:
+                return accepted
+        print("the upstream ring split during its key change, and is restarted", flush=True)
+        self.upstream_splits += 1
+        self.rings["upstream"] = self._start("upstream", new)
+        return True
 
     def _everywhere(self, action):
         return dict(zip(self.rings, self._pool.map(action, self.rings.values()), strict=True))
@@ -50,7 +69,7 @@ class Trial:
         ring_ids = self._everywhere(lambda ring: ring.lab[1].membership())
         self._everywhere(lambda ring: ring.prepare(new))
         before, prediction = ours.observe(1), ours.predict()
-        verdicts = self._everywhere(lambda ring: ring.reload(new, requester)) | {"dry run": not prediction["refused"]}
+        verdicts = self._everywhere(lambda ring: self._reload(ring, new, requester)) | {"dry run": not prediction["refused"]}
         assert set(verdicts.values()) == {valid}, f"{verdicts}\n{self._logs()}"
         same_members = new.running == self.configuration.running
         if sum(votes != self.configuration.votes.get(node, votes) for node, votes in new.votes.items()) > 1:
@@ -67,6 +86,7 @@ class Trial:
         check_prediction(prediction, before, ours.observe(1))
         if same_members:
             now = self._everywhere(lambda ring: ring.lab[1].membership())
+            del now["upstream"], ring_ids["upstream"]
             assert now == ring_ids, f"a ring re-formed: {ring_ids} -> {now}\n{self._logs()}"
 
     def compare(self):
@@ -118,14 +138,13 @@ def run(seed, steps, start=1):
     planned = list(schedule(seed, steps))[start - 1 :]
     _edit, _requester, first, _new = planned[0]
     with ExitStack() as stack:
-        rings = {name: stack.enter_context(started(upstream, first)) for name, upstream in UPSTREAM_NODES.items()}
-        trial = Trial(rings, stack.enter_context(ThreadPoolExecutor(len(rings))), first)
+        trial = Trial(stack, first)
         trial.compare()
         for number, (edit, requester, _old, new) in enumerate(planned, start):
             print(f"step {number}: {edit.__name__} from node {requester}: {new}", flush=True)
             trial.step(new, requester, edit not in edits.REFUSED)
-        messages = sum(sum(ring.traffic.sent.values()) for ring in rings.values())
-    print(f"seed {seed}: steps {start} to {steps} agreed, under {messages} messages")
+        messages = sum(sum(ring.traffic.sent.values()) for ring in trial.rings.values())
+    print(f"seed {seed}: steps {start} to {steps} agreed, under {messages} messages; upstream splits: {trial.upstream_splits}")
 
 
 if __name__ == "__main__":

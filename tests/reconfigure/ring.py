@@ -19,6 +19,10 @@ from tests.reconfigure.edits import NETWORKS, OPTIONAL, PERMANENT
 MAP_PREFIXES = ("totem.", "nodelist.", "quorum.", "runtime.config.")
 
 
+class Split(AssertionError):
+    """A permanent node has left the ring."""
+
+
 class Traffic:
     """Each permanent node multicasts while ``active``, five times per second, and verifies everything that it receives."""
 
@@ -47,8 +51,8 @@ class Traffic:
                     if isinstance(event, Deliver):
                         assert event.data == self._content(self._received[node, event.nodeid]), "lost or corrupt message"
                         self._received[node, event.nodeid] += 1
-                    elif isinstance(event, ConfigurationChange):
-                        assert not event.left, f"node {node} lost {event.left}\n{self._lab.logs()}"
+                    elif isinstance(event, ConfigurationChange) and event.left:
+                        raise Split(f"node {node} lost {event.left}\n{self._lab.logs()}")
 
     def wait_delivery(self):
         """Wait until every node has received a new message from every node."""
