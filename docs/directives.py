@@ -22,6 +22,7 @@ from corosyncd.config.kinds import Text
 from corosyncd.config.setting import Setting
 
 _FULL_RANGE: Final = re.compile(r" from 0 to (4294967295|18446744073709551615)$")
+_ERROR_NAME: Final = re.compile(rf"(?<!\S)({'|'.join(error.__name__ for error in errors.CorosyncError.__subclasses__())})\b")
 _LEGACY_SECTIONS: Final = ("totem.interface.member", "logging.logging_daemon", "nozzle")
 
 
@@ -116,16 +117,17 @@ class Errors(SphinxDirective):
     def run(self) -> list[nodes.Node]:
         self.env.note_dependency(errors.__file__)
         subclasses = sorted(errors.CorosyncError.__subclasses__(), key=lambda error: error.__name__)
-        classes = [errors.CorosyncError, *subclasses]
+        classes: list[type[Exception]] = [errors.CorosyncError, *subclasses]
         return self.parse_text_to_nodes(
             "\n\n".join(f".. exception:: {error.__name__}\n\n   {error.__doc__}" for error in classes)
         )
 
 
-def _drop_field_alias(_app: Sphinx, _what: str, _name: str, _member: Any, _options: Any, lines: list[str]) -> None:
-    """Remove the placeholder docstrings that Python gives to named tuples."""
+def _edit_docstring(_app: Sphinx, _what: str, _name: str, _member: Any, _options: Any, lines: list[str]) -> None:
+    """Remove the placeholder docstrings of named tuples, and link the names of exceptions."""
     if lines and lines[0].startswith(("Alias for field number", "Create new instance of")):
         lines.clear()
+    lines[:] = [_ERROR_NAME.sub(r":exc:`~coroipc.errors.\1`", line) for line in lines]
 
 
 def _flatten_arguments(_app: Sphinx, document: nodes.document) -> None:
@@ -145,4 +147,4 @@ def setup(app: Sphinx) -> None:
     app.add_directive("usage", Usage)
     app.connect("doctree-read", _flatten_arguments, priority=100)  # Before the table of contents is collected.
     app.connect("env-updated", _check_settings)
-    app.connect("autodoc-process-docstring", _drop_field_alias)
+    app.connect("autodoc-process-docstring", _edit_docstring)

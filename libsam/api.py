@@ -110,7 +110,7 @@ class Sam:
 
         If it returns False or raises, the heartbeats stop, and the process is warned and then killed.
 
-        C: sam_hc_callback_register, where 0 means healthy. Raises BadHandle, InvalidParameter (no interval, or nothing to
+        C: sam_hc_callback_register. In C, 0 means healthy. Raises BadHandle, InvalidParameter (no interval, or nothing to
         unregister).
         """
         with self._call("sam_hc_callback_register"):
