@@ -11,6 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
 from random import Random
 
+from coroipc.errors import CorosyncError
 from tests.reconfigure import edits
 from tests.reconfigure.ring import Split, started
 
@@ -61,7 +62,7 @@ class Trial:
     def _everywhere(self, action):
         return dict(zip(self.rings, self._pool.map(action, self.rings.values()), strict=True))
 
-    def _logs(self):
+    def logs(self):
         return "\n".join(f"=== {name} ring\n{ring.lab.logs()}" for name, ring in self.rings.items())
 
     def step(self, new, requester, valid):
@@ -70,7 +71,7 @@ class Trial:
         self._everywhere(lambda ring: ring.prepare(new))
         before, prediction = ours.observe(1), ours.predict()
         verdicts = self._everywhere(lambda ring: self._reload(ring, new, requester)) | {"dry run": not prediction["refused"]}
-        assert set(verdicts.values()) == {valid}, f"{verdicts}\n{self._logs()}"
+        assert set(verdicts.values()) == {valid}, f"{verdicts}\n{self.logs()}"
         same_members = new.running == self.configuration.running
         if sum(votes != self.configuration.votes.get(node, votes) for node, votes in new.votes.items()) > 1:
             # Upstream can leave expected votes at the sum that it saw between two nodes' changes.
@@ -87,14 +88,14 @@ class Trial:
         if same_members:
             now = self._everywhere(lambda ring: ring.lab[1].membership())
             del now["upstream"], ring_ids["upstream"]
-            assert now == ring_ids, f"a ring re-formed: {ring_ids} -> {now}\n{self._logs()}"
+            assert now == ring_ids, f"a ring re-formed: {ring_ids} -> {now}\n{self.logs()}"
 
     def compare(self):
         """Wait until all rings agree: links come up and votes travel after the reload has returned."""
         for node in self.configuration.running:
             deadline = time.monotonic() + SETTLE_SECONDS
             while differences := self._differences(node):
-                assert time.monotonic() < deadline, f"node {node}: {differences}\n{self._logs()}"
+                assert time.monotonic() < deadline, f"node {node}: {differences}\n{self.logs()}"
                 time.sleep(POLL_SECONDS)
 
     def _differences(self, node):
@@ -142,7 +143,11 @@ def run(seed, steps, start=1):
         trial.compare()
         for number, (edit, requester, _old, new) in enumerate(planned, start):
             print(f"step {number}: {edit.__name__} from node {requester}: {new}", flush=True)
-            trial.step(new, requester, edit not in edits.REFUSED)
+            try:
+                trial.step(new, requester, edit not in edits.REFUSED)
+            except CorosyncError as error:
+                error.add_note(trial.logs())
+                raise
         messages = sum(sum(ring.traffic.sent.values()) for ring in trial.rings.values())
     print(f"seed {seed}: steps {start} to {steps} agreed, under {messages} messages; upstream splits: {trial.upstream_splits}")
 
