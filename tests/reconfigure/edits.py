@@ -99,7 +99,8 @@ def crypto(random, new):
 
 
 def compression(random, new):
-    _change(random, new.totem, "knet_compression_model", (None, "zlib", "lz4", "zstd", "bzip2", "lzma"))
+    """Never zstd: libknet crashes on a zstd packet that arrives after it has switched to another model."""
+    _change(random, new.totem, "knet_compression_model", (None, "zlib", "lz4", "lz4hc", "bzip2", "lzma"))
     _change(random, new.totem, "knet_compression_level", (None, 1, 3))
 
 
