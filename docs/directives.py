@@ -6,7 +6,7 @@ import argparse
 import inspect
 import re
 from importlib import import_module
-from typing import Any, Final
+from typing import Any, Final, get_type_hints
 
 from docutils import nodes
 from sphinx.application import Sphinx
@@ -102,6 +102,8 @@ class Members(SphinxDirective):
             member = getattr(module, name)
             if getattr(member, "__module__", None) == errors.__name__:
                 continue
+            if hasattr(member, "_fields"):  # Show plain field types, without the wire layouts in their Annotated metadata.
+                member.__annotations__ = member.__new__.__annotations__ = get_type_hints(member)
             if inspect.isclass(member):
                 entries.append(f".. autoclass:: {name}\n   :class-doc-from: class")
             elif inspect.isfunction(member):
