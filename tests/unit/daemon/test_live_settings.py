@@ -414,7 +414,7 @@ def test_recovery(file, name):
 def log_output(file, logging):
     """Return what reaches each target from an info and a debug record after a reload."""
     stderr, syslog, path = [], Mock(), file.folder / "out.log"
-    sink = Sink(from_keys(file.keys.items())[0], stderr.extend, syslog)
+    sink = Sink(from_keys(file.keys.items(), str(file.folder))[0], stderr.extend, syslog)
     file.reload(logging=logging, system={"log_dir": str(file.folder)})
     sink.apply(from_keys(file.keys.items(), str(file.folder))[0])
     for priority in (Priority.INFO, Priority.DEBUG):
