@@ -316,7 +316,12 @@ def read(
 
 
 def conflict(values: Mapping[str, Value], own_id: int) -> str:
-    """Return why votequorum would refuse to start with these keys, or "" if it would start or is not configured."""
+    """Return why a reload to these keys must be refused, or "": whatever would prevent a start, with one exception.
+
+    A running node settles two_node against a quorum device as upstream does. Refusing would leave a mixed ring with two rules.
+    """
+    if text_of(values.get("quorum.device.model")):
+        values = {name: value for name, value in values.items() if name != "quorum.two_node"}
     try:
         if "quorum.provider" in values:
             read(StaticKeys(values), own_id, 0)
