@@ -453,6 +453,7 @@ def test_logging_of_one_subsystem(file, section, keys, settings, target, expecte
     assert log_output(file, {section: keys | settings | {"subsys": "CFG"}})[target] == expected
 
 
+@pytest.mark.pure
 def test_a_longer_token_timeout_gives_a_synchronisation_more_time():
     overdue = OverdueRound(Mock(ring_id=RingId(1, 4), service=1, owing=lambda: (2,)), 1.0, Mock())
     overdue.set_token_timeout(30.0)
