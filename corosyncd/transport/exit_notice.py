@@ -76,7 +76,12 @@ def _send(descriptor: int) -> None:
     """Best effort: where a notice is lost, the token timeout detects the failure."""
     if not os.fstat(descriptor).st_nlink:
         return  # The daemon has been restarted already.
-    for route in _read(descriptor):
+    routes = _read(descriptor)
+    if routes:
+        # If this process were preempted between two peers, the second would get the notice after the new ring has formed.
+        with suppress(OSError):
+            os.sched_setscheduler(0, os.SCHED_RR, os.sched_param(os.sched_get_priority_max(os.SCHED_RR)))
+    for route in routes:
         family = socket.AF_INET6 if ":" in route.source else socket.AF_INET
         with suppress(OSError), socket.socket(family, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK) as sock:
             bind(sock, route.source, 0)  # Not the ring's port, which a restarted daemon needs.
