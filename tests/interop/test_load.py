@@ -101,7 +101,9 @@ def settled(node: Node, before: Usage) -> None:
         now = usage(node)
         assert now.names == before.names
         mapped = [pid for pid in now.names if "/dev/shm/qb-" in Path(f"/proc/{pid}/maps").read_text()]
-        return now.descriptors == before.descriptors and connection_folders(node) == mapped == []
+        # Fewer is no leak: the log process may have had a file open for the startup messages when ``before`` was taken.
+        leaking = [pid for pid in now.names if now.descriptors[pid] > before.descriptors[pid]]
+        return connection_folders(node) == mapped == leaking == []
 
     wait_until(probe, "the end of all connections", explain=lambda: f"{before}\n{usage(node)}\n{connection_folders(node)}")
 
