@@ -5,6 +5,8 @@ from __future__ import annotations
 import os
 import select
 
+from coroipc.syscalls import pidfd_open
+
 
 def is_dead(pid: int) -> bool:
     """Whether no process with that pid runs: there is none, or one that has ended and that nobody has reaped.
@@ -19,7 +21,7 @@ def is_dead(pid: int) -> bool:
     except PermissionError:
         pass
     try:
-        descriptor = os.pidfd_open(pid)
+        descriptor = pidfd_open(pid)
     except ProcessLookupError:
         return True
     except OSError:

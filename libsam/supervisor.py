@@ -20,6 +20,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from coroipc.errors import LibraryError, MessageError
+from coroipc.syscalls import pidfd_open, pidfd_send_signal
 from libsam.pipes import Command, Message, ProgramEnd, SupervisorEnd, open_pipes
 from libsam.policy import LAST_INSTANCE, Settings
 from libsam.quorum import QuorumWatch
@@ -118,7 +119,7 @@ class Supervisor:
             if pid == 0:
                 self._enter(program, supervisor)
                 return program, None
-            instance = _Instance(pid, os.pidfd_open(pid), supervisor)
+            instance = _Instance(pid, pidfd_open(pid), supervisor)
         except OSError as error:
             program.close()
             supervisor.close()
@@ -206,9 +207,9 @@ class Supervisor:
         if action == Action.REPLY:
             instance.pipes.answer()
         elif action == Action.WARN:
-            signal.pidfd_send_signal(instance.pidfd, self._settings.warn_signal)
+            pidfd_send_signal(instance.pidfd, self._settings.warn_signal)
         elif action == Action.KILL:
-            signal.pidfd_send_signal(instance.pidfd, signal.SIGKILL)
+            pidfd_send_signal(instance.pidfd, signal.SIGKILL)
 
     def _part(self, verdict: Verdict) -> None:
         """Send the final messages to the daemon."""

@@ -25,6 +25,7 @@ from msgpack import packb, unpackb
 
 from coroipc.liveness import is_dead
 from coroipc.server import files
+from coroipc.syscalls import memfd_create, pidfd_open
 from corosyncd.daemon.system.engine_options import EngineOptions
 from corosyncd.daemon.system.process import die_with_parent, ignore_stop_signals, outlive_parent, set_realtime, set_title
 
@@ -152,7 +153,7 @@ class ForkServer:
         The caller closes its copies of the sockets. ``realtime``: schedule it in real time, one step below the executive. Raises
         OSError when the server has died or does not read.
         """
-        descriptor = os.memfd_create("engine options", os.MFD_CLOEXEC)
+        descriptor = memfd_create("engine options")
         try:
             with open(descriptor, "wb", closefd=False) as file:
                 file.write(packb([(len(engine.sockets), asdict(engine.options)) for engine in engines]))
@@ -267,7 +268,7 @@ class _Server:
         else:
             if pid == 0:
                 self._become(kind, names, detail, server, descriptors)
-            descriptor = os.pidfd_open(pid)
+            descriptor = pidfd_open(pid)
             self._children[descriptor] = (kind, names, pid)
             self._poll.register(descriptor, select.POLLIN)
             if kind == _ENGINE:

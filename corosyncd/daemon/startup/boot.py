@@ -93,6 +93,7 @@ class Boot:
 
     def _make(self) -> Node:
         settings = self._settings
+        start_steps.check_system_calls()
         start_steps.prepare_folders(settings)
         lock = PidLock(self._pid_file)
         self._stack.callback(lock.release)

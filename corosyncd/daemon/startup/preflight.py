@@ -52,7 +52,8 @@ class Preflight:
     def refusals(self) -> list[tuple[str, int]]:
         """The line for the operator and the exit status of everything that would end a start, in its order."""
         found = []
-        for step in (self._check_folders, self._check_numbers, self._check_sockets, self._check_engines):
+        own_steps = (self._check_folders, self._check_numbers, self._check_sockets, self._check_engines)
+        for step in (start_steps.check_system_calls, *own_steps):
             try:
                 step()
             except start_steps.START_FAILURES as error:

@@ -15,6 +15,7 @@ from typing import Final
 from coroipc.liveness import is_dead
 from coroipc.mapping import shortage
 from coroipc.server import files, listener, shared_file
+from coroipc.syscalls import memfd_create, pidfd_open
 from corosyncd.config.problems import Outcome
 from corosyncd.config.settings import DaemonSettings
 from corosyncd.daemon.children.engine_specs import EngineSpec, uses_votequorum
@@ -44,6 +45,16 @@ def start_failed(error: StartError | BindError) -> tuple[str, int]:
 def pid_file(settings: DaemonSettings, lock_file: Path | None) -> Path:
     """The lock file that the command line names, or else upstream's."""
     return lock_file or Path(settings["run_dir"]) / "corosync.pid"
+
+
+def check_system_calls() -> None:
+    """Try the system calls without which no engine can be started. Raises StartError."""
+    for name, call in (("pidfd_open", lambda: pidfd_open(os.getpid())), ("memfd_create", lambda: memfd_create("probe"))):
+        try:
+            os.close(call())
+        except OSError as error:
+            message = f"{name}(2) failed: {error.strerror}; Linux 5.3 or later is required, and a seccomp filter must allow it"
+            raise StartError(message, EXIT_SERVICES) from error
 
 
 def _make_folder(folder: Path) -> None:

@@ -100,8 +100,10 @@ def keep_heap() -> None:
 
     It would else return each block of 128 KiB and more to the kernel, and take a page fault for every 4 KiB of the next one.
     """
+    if not hasattr(_libc, "mallopt"):  # musl
+        return
     for option, size in ((_M_MMAP_THRESHOLD, _HEAP_KEPT), (_M_TRIM_THRESHOLD, _HEAP_KEPT), (_M_TOP_PAD, _HEAP_STEP)):
-        _libc.mallopt(option, size)  # other C libraries have their own ways, and may ignore it
+        _libc.mallopt(option, size)
 
 
 def lock_memory() -> None:

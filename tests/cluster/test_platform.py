@@ -1,0 +1,43 @@
+"""The daemon on a Python, a C library or a kernel that lacks something."""
+
+import pytest
+
+from corosynclab import Lab
+from libcpg import Cpg
+
+LIKE_CONDA_ON_MUSL = """
+import ctypes, os
+for name in ("pidfd_open", "memfd_create", "MFD_CLOEXEC"):
+    vars(os).pop(name, None)
+find = ctypes.CDLL.__getitem__
+ctypes.CDLL.__getitem__ = lambda library, name: find(library, "missing" if name in ("mallopt", "malloc_trim") else name)
+"""
+OLD_KERNEL = """
+import errno, os
+def pidfd_open(pid):
+    raise OSError(errno.ENOSYS, "Function not implemented")
+os.pidfd_open = pidfd_open
+"""
+
+
+@pytest.fixture
+def customize(tmp_path, monkeypatch):
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path), prepend=":")
+    return (tmp_path / "sitecustomize.py").write_text
+
+
+def test_daemon_runs_without_the_optional_functions(customize):
+    customize(LIKE_CONDA_ON_MUSL)
+    with Lab(1) as lab:
+        lab.start()
+        with lab[1].connect(Cpg) as cpg:
+            assert cpg.local_nodeid() == 1
+
+
+def test_check_and_start_refuse_a_kernel_without_process_descriptors(customize):
+    customize(OLD_KERNEL)
+    with Lab(1) as lab:
+        for option in ("-t", "-f"):
+            done = lab[1].run(*lab[1].command(option), check=False)
+            assert done.returncode == 13
+            assert done.stderr.startswith("corosyncd: pidfd_open(2) failed: Function not implemented; Linux 5.3")
