@@ -16,11 +16,16 @@ Source: docs/protocol/client-api.md §1.1 (headers, alignment, the trailing padd
 import functools
 import reprlib
 import struct
+import sys
 from collections.abc import Callable
 from typing import Annotated, Any, Final, NamedTuple, TypeVar, cast, get_args, get_type_hints
 
+from coroipc.cpu import REFUSAL
 from coroipc.errors import MessageError, Status
 from coroipc.messages import response
+
+if sys.byteorder != "little":  # Not even the handshake would get through, so there is no later chance to explain.
+    raise ImportError(REFUSAL)
 
 M = TypeVar("M", bound=tuple[Any, ...])
 Buffer = bytes | bytearray | memoryview

@@ -15,7 +15,10 @@ The layout is libqb's. Header: an array of 32-bit words, the pointers counted in
 Data: a ring of chunks, each ``size in bytes | magic | payload padded to words``; a chunk may wrap anywhere between two words.
 
 Neither side trusts the other: each keeps its own pointer and the sizes in private, loads the peer's words once and bounds them.
-On x86-64 stores become visible in program order and the semaphore is a full barrier, so plain whole-word stores suffice.
+
+Memory ordering: the writer publishes a chunk with a release (libqb: the store of the magic), and the reader looks at it after
+an acquire. The reader returns the space with a release, and the writer reuses it after an acquire. On x86-64 plain whole-word
+accesses have these properties. tests/release/test_barriers.py checks the placement against Arm's memory model.
 
 Source: docs/protocol/ipc.md §2 and §3.
 """
@@ -31,6 +34,7 @@ from contextlib import suppress
 from mmap import PAGESIZE
 from typing import Any, Final
 
+from coroipc.cpu import REFUSAL, WEAKLY_ORDERED, fence
 from coroipc.mapping import Mapping
 from coroipc.owned_file import open_owned
 from coroipc.semaphores import ProcessSharedSemaphore, Semaphore, SemaphoreOverflow
@@ -164,6 +168,8 @@ class RingBuffer:
 
         The data file is the one that the header names, as C clients have it. Both must be regular files of user ``uid``.
         """
+        if REFUSAL is not None:
+            raise OSError(errno.ENOTSUP, REFUSAL)
         mappings: list[Mapping] = []
         try:
             mappings.append(_map_file(prefix + "-header", uid, HEADER_SIZE))
@@ -201,6 +207,8 @@ class RingBuffer:
         """Room from the writer's point of view (section 3.4). Raises RingCorrupt."""
         # On a full ring the pointers never meet (FREE_MARGIN), so equal means empty whatever the semaphore says.
         read = self._header[READ_POINTER]
+        if WEAKLY_ORDERED:
+            fence()  # Acquire: the reader has finished with the space before we overwrite it.
         if read >= self._word_count:
             raise RingCorrupt(f"read pointer {read} in a ring of {self._word_count} words")
         write = self._write
@@ -229,6 +237,8 @@ class RingBuffer:
             position = self._copy_in(position, piece)
         words[start] = size
         self._advance_write(start + 2 + ((size + 3) >> 2))
+        if WEAKLY_ORDERED:
+            fence()  # Release: the chunk before its magic.
         words[magic] = COMMITTED
         self._post(1)
         return True
@@ -270,6 +280,8 @@ class RingBuffer:
         if count:
             self._copy_in(position, b"".join(parts))
             self._advance_write(start + words)
+            if WEAKLY_ORDERED:
+                fence()  # Release: the chunks before their tokens.
             self._post(count)
         return count
 
@@ -298,8 +310,7 @@ class RingBuffer:
         chunk: bytes = data[begin:end] if end <= self._size else data[begin : self._size] + data[0 : end - self._size]
         self._words[read] = 0
         self._words[(read + 1) % self._word_count] = RECLAIMED
-        self._read = (read + 2 + ((size + 3) >> 2)) % self._word_count
-        self._header[READ_POINTER] = self._read
+        self._advance_read((read + 2 + ((size + 3) >> 2)) % self._word_count)
         return chunk
 
     def read_many(self, maximum_chunks: int, maximum_bytes: int) -> list[bytes]:
@@ -343,8 +354,7 @@ class RingBuffer:
             # Tokens first, then the pointer: C writers count free space in that order.
             if self.semaphore.take(len(chunks)) != len(chunks):
                 raise RingCorrupt("tokens have vanished from the semaphore")
-            self._read = read
-            self._header[READ_POINTER] = read
+            self._advance_read(read)
         return chunks
 
     def refuse(self) -> None:
@@ -372,7 +382,9 @@ class RingBuffer:
         self._size = 0
 
     def _used(self) -> int:
-        """Words between our read pointer and the peer's write pointer."""
+        """Words between our read pointer and the peer's write pointer. Call it after the semaphore and before the chunks."""
+        if WEAKLY_ORDERED:
+            fence()  # Acquire: sem_getvalue is a relaxed load.
         write = self._header[WRITE_POINTER]
         if write >= self._word_count:
             raise RingCorrupt(f"write pointer {write} in a ring of {self._word_count} words")
@@ -408,6 +420,12 @@ class RingBuffer:
             write -= self._word_count
         self._write = write
         self._header[WRITE_POINTER] = write
+
+    def _advance_read(self, read: int) -> None:
+        if WEAKLY_ORDERED:
+            fence()  # Release: otherwise copying or clearing the old chunk could hit the writer's next one.
+        self._read = read
+        self._header[READ_POINTER] = read
 
     def _post(self, count: int) -> None:
         try:

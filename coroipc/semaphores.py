@@ -17,7 +17,7 @@ from struct import Struct
 from typing import Any, Final, Protocol
 
 SEMAPHORE_SIZE: Final = 32
-"""Bytes of a ``sem_t`` of glibc on x86-64."""
+"""Bytes of a ``sem_t`` on x86-64 and aarch64, in glibc and in musl."""
 
 # PyDLL keeps the interpreter lock: three times faster than CDLL, and right for calls that never sleep.
 _quick = ctypes.PyDLL(None)

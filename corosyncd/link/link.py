@@ -1,7 +1,8 @@
 """One side of a link between the executive and an engine: two rings in shared memory, and a doorbell rung only for sleepers.
 
-Each ring's user word says that its reader sleeps. The reader sets it, does a locked operation, looks again, and only then waits
-for the doorbell; the writer posts its chunk (a locked operation), then reads the word. So one of the two always sees the other.
+Each ring's user word says that its reader sleeps. The reader sets it, passes a full barrier, looks again, and only then waits
+for the doorbell; the writer posts its chunk, passes a full barrier, then reads the word. So one of the two always sees the other.
+On x86-64 a semaphore operation is that barrier, because it is a locked instruction.
 The doorbell is a socket pair, so its end also tells that the peer's process has ended.
 """
 
@@ -11,6 +12,7 @@ import ctypes
 import socket
 from typing import Any, Final
 
+from coroipc.cpu import WEAKLY_ORDERED, fence
 from coroipc.ringbuffer import CHUNK_OVERHEAD, FREE_MARGIN, HEADER_SIZE, RingBuffer, RingCorrupt
 from coroipc.semaphores import Semaphore, SemaphoreOverflow
 from coroipc.server.client_ring import MemoryNote
@@ -123,6 +125,8 @@ class LinkEnd:
                 written = True
         except RingCorrupt as error:
             raise LinkBroken(str(error)) from error
+        if WEAKLY_ORDERED and written:
+            fence()
         if written and outgoing.user_word:
             # Cleared here, so that further frames do not ring for a reader that is already being woken.
             outgoing.user_word = 0
@@ -164,6 +168,8 @@ class LinkEnd:
         except SemaphoreOverflow as error:
             raise LinkBroken("the semaphore is at its maximum") from error
         semaphore.take(1)
+        if WEAKLY_ORDERED:
+            fence()
         # A chunk that is written and not posted yet is no reason to stay awake: its writer will see the word.
         if not incoming.has_news() or semaphore.value() == 0:
             return True
