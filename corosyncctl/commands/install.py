@@ -12,6 +12,8 @@ from importlib.resources import files
 from pathlib import Path
 from typing import Final
 
+from corosyncctl.tool import Failed
+
 MARK: Final = "Installed by corosyncctl."
 """Every file that is put in place has it, so that only those are ever replaced or removed."""
 COMMANDS: Final = {
@@ -84,7 +86,7 @@ def install(options: argparse.Namespace) -> int:
     if not todo:
         print("There is nothing to do.")
         return 0
-    if not options.yes and input("Continue? [y/N] ").strip().lower() not in ("y", "yes"):
+    if not options.yes and not _confirmed():
         return 1
     for item in todo:
         if options.remove:
@@ -99,6 +101,15 @@ def install(options: argparse.Namespace) -> int:
         start = "rc-service corosync start" if options.openrc else "systemctl enable --now corosync"
         print(f"\nNext: write the configuration (corosyncctl config new), copy it with its key to every node, then: {start}")
     return 0
+
+
+def _confirmed() -> bool:
+    """Ask for confirmation. Raises Failed if there is nobody to ask."""
+    try:
+        return input("Continue? [y/N] ").strip().lower() in ("y", "yes")
+    except (EOFError, RuntimeError):  # RuntimeError: standard input is closed.
+        print()
+        raise Failed("no confirmation on standard input, so nothing was changed; pass --yes to run without a terminal") from None
 
 
 def items(root: Path, *, openrc: bool) -> Iterator[Item]:

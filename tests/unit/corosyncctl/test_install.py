@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import io
 import os
 import sys
 from pathlib import Path
@@ -38,6 +39,14 @@ def test_what_others_have_made_stays(tmp_path: Path, capsys: pytest.CaptureFixtu
 def test_nothing_is_done_without_a_yes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("builtins.input", lambda _question: "")
     assert main(["install", "--root", str(tmp_path)]) == 1
+    assert list(tmp_path.iterdir()) == []
+
+
+@pytest.mark.parametrize("stdin", [io.StringIO(), None], ids=["empty", "closed"])
+def test_without_a_terminal_the_error_names_the_option(tmp_path, monkeypatch, capsys, stdin):
+    monkeypatch.setattr(sys, "stdin", stdin)
+    assert main(["install", "--root", str(tmp_path)]) == 1
+    assert "pass --yes" in capsys.readouterr().err
     assert list(tmp_path.iterdir()) == []
 
 
