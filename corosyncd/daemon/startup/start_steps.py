@@ -9,6 +9,7 @@ import errno
 import os
 import socket
 from collections.abc import Callable, Iterable
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -49,7 +50,7 @@ def pid_file(settings: DaemonSettings, lock_file: Path | None) -> Path:
 
 def check_system_calls() -> None:
     """Try the system calls without which no engine can be started. Raises StartError."""
-    for name, call in (("pidfd_open", lambda: pidfd_open(os.getpid())), ("memfd_create", lambda: memfd_create("probe"))):
+    for name, call in (("pidfd_open", partial(pidfd_open, os.getpid())), ("memfd_create", partial(memfd_create, "probe"))):
         try:
             os.close(call())
         except OSError as error:
