@@ -6,18 +6,21 @@ Source: docs/protocol/ipc.md §4.3 to §4.5 and §4.10, docs/protocol/client-api
 from __future__ import annotations
 
 import asyncio
+import time
 from concurrent.futures import ThreadPoolExecutor
-from functools import partial
+from contextlib import closing
 from typing import Self, Unpack
 
-from coroipc.caller import LIVENESS_INTERVAL
+from coroipc.caller import EVENT_BATCH, LIVENESS_INTERVAL
 from coroipc.channel import HARD_STOP, SOFT_STOP, Channel
 from coroipc.errors import BadHandle, LibraryError, TimedOut, check
-from coroipc.handshake import LARGE_MESSAGES, Daemon
+from coroipc.handshake import BACKLOG_PAUSE, LARGE_MESSAGES, Daemon, locate, shake_hands
 from coroipc.messages import status_of
 
 _SPINS = 3
 """Turns of the loop that an asyncio call looks for its response before a thread waits for it."""
+_TIME_SLICE = 0.001
+"""Seconds for which pending events are returned without yielding to the event loop."""
 
 
 class AsyncCaller:
@@ -30,12 +33,14 @@ class AsyncCaller:
     def __init__(self, service: str, *, max_message_size: int = LARGE_MESSAGES, **daemon: Unpack[Daemon]) -> None:
         """Nothing happens before ``connect``."""
         self.service = service
-        self._connect = partial(Channel.connect, service, max_message_size, **daemon)
+        self._max_message_size = max_message_size
+        self._daemon = daemon
         self._channel: Channel | None = None
         self._call_lock = asyncio.Lock()
         self._event_lock = asyncio.Lock()
         self._owed_responses = 0
-        self._waiting: asyncio.Future[bytes] | None = None
+        self._waiting: asyncio.Future[bytes | None] | None = None
+        self._yield_at = 0.0
         self._event_waiter: asyncio.Future[None] | None = None
         self._closing = False
         # A thread of its own: in the loop's shared pool a few slow calls would hold up everybody.
@@ -45,17 +50,25 @@ class AsyncCaller:
         """Connect, waiting up to ``timeout`` seconds. Raises as the constructor of BlockingCaller does; BadHandle when closed."""
         if self._closing or self._channel is not None:
             raise BadHandle(f"{self.service}: already connected or closed")
-        loop = asyncio.get_running_loop()
-        connecting = loop.run_in_executor(self._thread, self._connect, timeout)
         try:
-            self._channel = await asyncio.shield(connecting)
-        except asyncio.CancelledError:
-            connecting.add_done_callback(_close_late_channel)
-            raise
+            async with asyncio.timeout(timeout):
+                channel = await self._shake_hands()
+        except TimeoutError as error:
+            raise TimedOut("connecting to the daemon") from error
+        if self._closing or self._channel is not None:
+            channel.close()
+            raise BadHandle(f"{self.service}: connected or closed by another task")
+        self._channel = channel
 
     def fileno(self) -> int:
         """The connection's descriptor. Raises BadHandle."""
-        return self._open_channel().fileno()
+        if self._channel is None:
+            raise BadHandle(self.service)
+        return self._channel.fileno()
+
+    def check_open(self) -> None:
+        """Raise BadHandle unless connected, and InheritedConnection in a forked child."""
+        self._open_channel()
 
     async def call(self, request: bytes, timeout: float | None = None) -> bytes:
         """Send a request and return its response, header included. Raises as BlockingCaller.call does."""
@@ -65,6 +78,7 @@ class AsyncCaller:
 
     async def call_raw(self, request: bytes, timeout: float | None = None, *, flow_limit: int = HARD_STOP) -> bytes:
         """As ``call``, whatever the response's status."""
+        self._open_channel()  # Before the lock, which a forked child may have inherited locked.
         try:
             async with asyncio.timeout(timeout), self._call_lock:
                 while self._owed_responses:
@@ -86,13 +100,26 @@ class AsyncCaller:
 
         Raises LibraryError when the daemon has gone and its last event is taken, BadHandle.
         """
+        events = await self.next_events(timeout, 1)
+        return events[0] if events else None
+
+    async def next_events(self, timeout: float | None = None, maximum: int = EVENT_BATCH) -> list[bytes]:
+        """The events that wait, at most ``maximum``, and at least one unless none came within ``timeout`` seconds."""
+        if time.monotonic() >= self._yield_at:
+            await asyncio.sleep(0)  # Before taking an event, so that cancellation cannot lose it.
+            self._yield_at = time.monotonic() + _TIME_SLICE
+        channel = self._open_channel()
+        if not self._event_lock.locked() and (events := channel.take_events(maximum)):
+            return events
         try:
             async with asyncio.timeout(timeout), self._event_lock:
-                while not (events := self._open_channel().take_events(1)):
+                while True:
                     await self._readable()
-                return events[0]
+                    self._yield_at = time.monotonic() + _TIME_SLICE
+                    if events := self._open_channel().take_events(maximum):
+                        return events
         except TimeoutError:
-            return None
+            return []
 
     async def aclose(self) -> None:
         """End the connection; calls under way end with LibraryError or BadHandle. Repeatable."""
@@ -101,7 +128,9 @@ class AsyncCaller:
         self._closing = True
         channel, self._channel = self._channel, None
         if channel is None:
-            self._thread.shutdown(wait=False)
+            return
+        if channel.inherited:  # The thread and the event loop's registrations are the parent's.
+            channel.close()
             return
         loop = asyncio.get_running_loop()
         loop.remove_reader(channel.fileno())
@@ -126,9 +155,31 @@ class AsyncCaller:
         await self.aclose()
 
     def _open_channel(self) -> Channel:
-        if self._channel is None:
+        channel = self._channel
+        if channel is None:
             raise BadHandle(self.service)
-        return self._channel
+        if channel.inherited:
+            raise channel.error()
+        return channel
+
+    async def _shake_hands(self) -> Channel:
+        loop = asyncio.get_running_loop()
+        address, user = locate(self.service, self._daemon)
+        with closing(shake_hands(address, self._max_message_size, user)) as steps:
+            while True:
+                try:
+                    connection = next(steps)
+                except StopIteration as end:
+                    return Channel(self.service, *end.value)
+                if connection is None:
+                    await asyncio.sleep(BACKLOG_PAUSE)
+                    continue
+                ready: asyncio.Future[None] = loop.create_future()
+                loop.add_reader(connection.fileno(), _resolve, ready)
+                try:
+                    await ready
+                finally:
+                    loop.remove_reader(connection.fileno())
 
     def _wake(self) -> None:
         channel = self._open_channel()
@@ -144,33 +195,22 @@ class AsyncCaller:
         asyncio.get_running_loop().remove_writer(channel.fileno())
 
     async def _next_response(self) -> bytes:
-        if self._waiting is None:
-            for _ in range(_SPINS):
-                channel = self._open_channel()
-                response = channel.take_response()
-                if response is not None:
-                    self._owed_responses -= 1
-                    return response
-                await asyncio.sleep(0)
-            loop = asyncio.get_running_loop()
-            self._waiting = loop.run_in_executor(self._thread, self._wait_for_response, self._open_channel())
-        waiting = self._waiting
-        try:
-            return await asyncio.shield(waiting)
-        finally:
-            # A cancelled call leaves the thread waiting, and the next call takes over from here.
-            if waiting.done():
-                self._waiting = None
-                self._owed_responses -= 1
-
-    def _wait_for_response(self, channel: Channel) -> bytes:
-        """In the thread: the next response. Raises LibraryError when the daemon has gone or the connection closes."""
-        while not self._closing:
-            response = channel.take_response(LIVENESS_INTERVAL)
-            if response is not None:
-                return response
-            channel.check_alive()
-        raise LibraryError(f"{self.service}: the connection was closed")
+        response = None
+        for _ in range(_SPINS if self._waiting is None else 0):
+            await asyncio.sleep(0)
+            if (response := self._open_channel().take_response()) is not None:
+                break
+        while response is None:
+            channel = self._open_channel()
+            if self._waiting is None:
+                channel.check_alive()
+                # One bounded wait at a time: the interpreter joins the thread at exit.
+                self._waiting = asyncio.get_running_loop().run_in_executor(self._thread, channel.take_response, LIVENESS_INTERVAL)
+            # A cancelled call leaves the future behind, and the next call takes its result.
+            response = await asyncio.shield(self._waiting)
+            self._waiting = None
+        self._owed_responses -= 1
+        return response
 
     async def _readable(self) -> None:
         """Wait until the socket is readable or ``aclose`` is called."""
@@ -191,13 +231,7 @@ def _resolve(future: asyncio.Future[None]) -> None:
         future.set_result(None)
 
 
-def _read_result(future: asyncio.Future[bytes]) -> None:
+def _read_result(future: asyncio.Future[bytes | None]) -> None:
     """Nobody may be left to take it, which is no cause for asyncio's complaint."""
     if not future.cancelled():
         future.exception()
-
-
-def _close_late_channel(connecting: asyncio.Future[Channel]) -> None:
-    """A cancelled ``connect`` went through after all."""
-    if not connecting.cancelled() and connecting.exception() is None:
-        connecting.result().close()

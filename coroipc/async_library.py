@@ -8,17 +8,23 @@ from contextlib import suppress
 from typing import Generic, Self, TypeVar, Unpack
 
 from coroipc.async_caller import AsyncCaller
-from coroipc.caller import deadline_after, remaining
-from coroipc.errors import BadHandle, CorosyncError, NoSections
+from coroipc.caller import CLOSE_TIMEOUT, deadline_after, remaining
+from coroipc.errors import BadHandle, CorosyncError, NoSections, TimedOut, TryAgain
 from coroipc.handshake import SMALL_MESSAGES, Daemon
-from coroipc.library import Call, OneWay, Operation, Step
+from coroipc.library import LONGEST_PAUSE, Call, Deadline, OneWay, Operation, Sleep, Step, was_refused
 
 R = TypeVar("R")
 E = TypeVar("E")
 
+HURRIED_CLOSE_TIMEOUT = 0.25
+"""Replaces CLOSE_TIMEOUT when a block ends by cancellation or a timeout, since the daemon may be the cause."""
+
 
 class AsyncLibrary(Generic[E]):
     """One connection to a service of the daemon, for asyncio. ``async with``, or ``connect`` and ``aclose``."""
+
+    timeout: float | None
+    """Seconds that each call may take, as in the blocking class. Calls can also be cancelled."""
 
     def __init__(
         self,
@@ -28,22 +34,33 @@ class AsyncLibrary(Generic[E]):
         closing: Callable[[], Operation[object]] | None = None,
         *,
         max_message_size: int = SMALL_MESSAGES,
+        timeout: float | None = None,
         **daemon: Unpack[Daemon],
     ) -> None:
         """Takes the same arguments as ``BlockingLibrary``, but does not connect yet."""
         self._event = event
         self._closing = closing
         self._opening = opening
+        self._service = service
+        self.timeout = timeout
         self._caller = AsyncCaller(service, max_message_size=max_message_size, **daemon)
 
     async def connect(self) -> None:
-        """Connect, once. Raises LibraryError, TryAgain, AccessDenied."""
-        await self._caller.connect()
+        """Connect, once. Raises LibraryError, TryAgain, TimedOut, AccessDenied."""
+        deadline = None if self.timeout is None else Deadline(self._service, self.timeout)
+        while True:
+            try:
+                await self._caller.connect(None if deadline is None else deadline.left())
+                break
+            except TryAgain:
+                if deadline is None:
+                    raise
+                await asyncio.sleep(deadline.pause(LONGEST_PAUSE))
         if self._opening is not None:
             try:
                 await self._run(self._opening())
             except BaseException:
-                await self.aclose()
+                await self._close(HURRIED_CLOSE_TIMEOUT)
                 raise
 
     def fileno(self) -> int:
@@ -92,41 +109,66 @@ class AsyncLibrary(Generic[E]):
         return self.events()
 
     async def aclose(self) -> None:
-        """Close the connection (C: <service>_finalize). Idempotent."""
-        try:
-            if self._closing is not None:
-                await self._run(self._closing())
-        except CorosyncError:
-            pass  # The daemon has gone or is under pressure, or this is the second call; the connection ends all the same.
-        finally:
-            await self._caller.aclose()
+        """Close the connection (C: <service>_finalize). Idempotent.
+
+        Waits up to 2 s, or ``timeout`` if that is shorter, for the daemon to accept earlier multicasts.
+        """
+        await self._close(CLOSE_TIMEOUT)
 
     async def __aenter__(self) -> Self:
         """Connect; ``aclose`` follows at the end of the block."""
         await self.connect()
         return self
 
-    async def __aexit__(self, *unused: object) -> None:
+    async def __aexit__(self, kind: object = None, error: object = None, trace: object = None) -> None:
         """Close."""
-        await self.aclose()
-
-    async def _take(self, step: Step) -> bytes:
-        if isinstance(step, Call):
-            return await self._caller.call_raw(step.request, flow_limit=step.flow_limit)
-        if isinstance(step, OneWay):
-            self._caller.send(step.request, flow_limit=step.flow_limit)
-            # Nothing here waits, and a loop of sends must not starve the task that reads the events.
-            await asyncio.sleep(0)
+        if isinstance(error, (asyncio.CancelledError, TimeoutError, TimedOut)):
+            await self._close(HURRIED_CLOSE_TIMEOUT)
         else:
+            await self.aclose()
+
+    async def _close(self, limit: float) -> None:
+        try:
+            if self._closing is not None:
+                await self._run(self._closing(), limit if self.timeout is None else min(self.timeout, limit))
+        except CorosyncError:
+            pass  # The daemon has gone or is under pressure, or this is the second call; the connection ends all the same.
+        finally:
+            await self._caller.aclose()
+
+    async def _take(self, step: Step, timeout: float | None = None) -> bytes:
+        if isinstance(step, Call):
+            return await self._caller.call_raw(step.request, timeout, flow_limit=step.flow_limit)
+        if isinstance(step, OneWay):
+            try:
+                self._caller.send(step.request, flow_limit=step.flow_limit)
+            finally:
+                # Nothing here waits, and a loop of sends or retries must not starve the task that reads the events.
+                await asyncio.sleep(0)
+        else:
+            self._caller.check_open()
             await asyncio.sleep(step.seconds)
         return b""
 
-    async def _run(self, operation: Operation[R]) -> R:
+    async def _take_before(self, deadline: Deadline, step: Step) -> bytes:
+        if isinstance(step, Sleep):
+            return await self._take(Sleep(deadline.pause(step.seconds)))
+        while True:
+            with suppress(TryAgain):
+                response = await self._take(step, deadline.left())
+                if not was_refused(step, response):
+                    return response
+            await asyncio.sleep(deadline.pause())
+
+    async def _run(self, operation: Operation[R], timeout: float | None = None) -> R:
+        if timeout is None:
+            timeout = self.timeout
+        deadline = None if timeout is None else Deadline(self._service, timeout)
         try:
             step = next(operation)
             while True:
                 try:
-                    answer = await self._take(step)
+                    answer = await (self._take(step) if deadline is None else self._take_before(deadline, step))
                 except CorosyncError as error:
                     step = operation.throw(error)
                 else:

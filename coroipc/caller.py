@@ -10,11 +10,12 @@ from __future__ import annotations
 import select
 import threading
 import time
+from contextlib import suppress
 from importlib import import_module
 from typing import Self, Unpack
 
 from coroipc.channel import HARD_STOP, SOFT_STOP, Channel
-from coroipc.errors import BadHandle, CorosyncError, LibraryError, TimedOut, check
+from coroipc.errors import BadHandle, BadOperation, CorosyncError, LibraryError, TimedOut, check
 from coroipc.handshake import LARGE_MESSAGES, Daemon
 from coroipc.messages import status_of
 
@@ -22,6 +23,9 @@ LIVENESS_INTERVAL = 0.5
 """Seconds between two looks whether the daemon lives, while a response is waited for (C libraries: 2)."""
 
 EVENT_BATCH = 64
+
+CLOSE_TIMEOUT = 2.0
+"""Seconds that closing waits for the daemon to read what was sent."""
 
 
 def deadline_after(timeout: float | None) -> float | None:
@@ -39,7 +43,7 @@ class BlockingCaller:
 
     Several threads may call: a lock makes one request and its response whole. Events are for one thread. An exception that a
     signal's handler raises in the middle of an exchange with the daemon, and not in a sleep, ends the connection: nobody could
-    say what was taken and what was not.
+    say what was taken and what was not. A handler may always call ``close``.
     """
 
     def __init__(
@@ -56,22 +60,32 @@ class BlockingCaller:
         TryAgain before its first synchronisation, AccessDenied, NotSupported, NoSpace, TooBig, TimedOut.
         """
         self.service = service
-        self._lock = threading.Lock()
-        # Reentrant: the handler of a signal may close in the middle of ``next_events``.
+        # Reentrant, so that a signal handler never waits for the code that it interrupted. The flags tell it what that was.
+        self._lock = threading.RLock()
         self._event_lock = threading.RLock()
+        self._calling = False
         self._taking = False
+        self._unreleased: Channel | None = None
+        """A channel that a signal handler closed; the interrupted code releases its memory."""
         self._owed_responses = 0
         self._channel: Channel | None = Channel.connect(service, max_message_size, timeout, **daemon)
 
     def fileno(self) -> int:
         """The descriptor that is readable while events wait. Raises BadHandle."""
-        return self._open_channel().fileno()
+        if self._channel is None:
+            raise BadHandle(self.service)
+        return self._channel.fileno()
+
+    def check_open(self) -> None:
+        """Raise BadHandle after ``close``, and InheritedConnection in a forked child."""
+        self._open_channel()
 
     def call(self, request: bytes, timeout: float | None = None) -> bytes:
         """Send a request and return its response, header included.
 
         Raises the error that the response's status stands for, TryAgain (flow control, full ring), TimedOut, LibraryError,
-        TooBig, BadHandle. After TimedOut the connection goes on: the late response is discarded.
+        TooBig, BadHandle, BadOperation (in a signal handler that interrupted a call).
+        After TimedOut the connection goes on: the late response is discarded.
         """
         response = self.call_raw(request, timeout)
         check(status_of(response), self.service)
@@ -79,21 +93,11 @@ class BlockingCaller:
 
     def call_raw(self, request: bytes, timeout: float | None = None, *, flow_limit: int = HARD_STOP) -> bytes:
         """As ``call``, whatever the response's status."""
-        deadline = deadline_after(timeout)
-        with self._lock:
-            channel = self._open_channel()
-            while self._owed_responses:
-                self._next_response(channel, deadline)
-            self._put(channel, request, flow_limit, 1)
-            self._wake(channel)
-            return self._next_response(channel, deadline)
+        return self._exchange(request, flow_limit, timeout, answered=True)
 
-    def send(self, request: bytes, flow_limit: int = SOFT_STOP) -> None:
-        """Send a request that has no response. Raises TryAgain, LibraryError, TooBig, BadHandle."""
-        with self._lock:
-            channel = self._open_channel()
-            self._put(channel, request, flow_limit, 0)
-            self._wake(channel)
+    def send(self, request: bytes, flow_limit: int = SOFT_STOP, timeout: float | None = None) -> None:
+        """Send a request that has no response. Raises TryAgain, TimedOut (not sent), LibraryError, TooBig, BadHandle."""
+        self._exchange(request, flow_limit, timeout, answered=False)
 
     def next_event(self, timeout: float | None = None) -> bytes | None:
         """The next event, header included; None where none came within ``timeout`` seconds (None: wait for ever).
@@ -106,23 +110,39 @@ class BlockingCaller:
     def next_events(self, timeout: float | None = None, maximum: int = EVENT_BATCH) -> list[bytes]:
         """The events that wait, at most ``maximum``, and at least one unless none came within ``timeout`` seconds."""
         deadline = deadline_after(timeout)
+        self._open_channel()  # Before the lock, which a forked child may have inherited locked.
         with self._event_lock:
-            while True:
-                channel = self._open_channel()
-                events = self._take_events(channel, maximum)
-                if events or not channel.wait_for(select.POLLIN, remaining(deadline)):
-                    return events
+            if self._taking:
+                raise self._reentered()
+            try:
+                self._taking = True
+                while True:
+                    channel = self._open_channel()
+                    events = self._take_events(channel, maximum)
+                    if events or timeout == 0 or not channel.wait_for(select.POLLIN, remaining(deadline)):
+                        return events
+            finally:
+                self._taking = False
+                if self._unreleased is not None:
+                    self._release(self._unreleased)
 
     def close(self) -> None:
-        """End the connection, and another thread's wait for events; waits for another thread's call to end. Repeatable."""
-        with self._lock:
-            channel, self._channel = self._channel, None
+        """End the connection. Waiting and interrupted calls raise BadHandle. Repeatable, and safe in a signal handler."""
+        channel, self._channel = self._channel, None
         if channel is None:
             return
         channel.hang_up()
-        with self._event_lock:
-            if not self._taking:  # Else we are a signal's handler in the middle of ``_take_events``, which closes it.
-                channel.close()
+        if channel.inherited:
+            channel.close()
+            return
+        if self._calling:
+            channel.interrupt()
+        self._release(channel)
+
+    def flush(self, timeout: float) -> None:
+        """In a signal handler that interrupted a call: wait up to ``timeout`` seconds until the daemon has read all requests."""
+        if self._channel is not None:
+            self._channel.flush(timeout)
 
     def __enter__(self) -> Self:
         """The caller itself; ``close`` follows at the end of the block."""
@@ -133,9 +153,62 @@ class BlockingCaller:
         self.close()
 
     def _open_channel(self) -> Channel:
-        if self._channel is None:
+        channel = self._channel
+        if channel is None:
             raise BadHandle(self.service)
-        return self._channel
+        if channel.inherited:
+            raise channel.error()
+        return channel
+
+    def _reentered(self) -> BadOperation:
+        return BadOperation(f"{self.service}: a signal handler interrupted a call on this connection, and can only close it")
+
+    def _release(self, channel: Channel) -> None:
+        """Unmap the rings once no thread is using them."""
+        with self._lock, self._event_lock:
+            if self._calling or self._taking:
+                self._unreleased = channel
+            else:
+                self._unreleased = None
+                channel.close()
+
+    def _exchange(self, request: bytes, flow_limit: int, timeout: float | None, *, answered: bool) -> bytes:
+        self._open_channel()  # Before the lock, which a forked child may have inherited locked.
+        if timeout is None:
+            with self._lock:
+                return self._exchange_locked(request, flow_limit, None, answered)
+        deadline = time.monotonic() + timeout
+        try:
+            if not self._lock.acquire(timeout=min(max(timeout, 0.0), threading.TIMEOUT_MAX)):
+                raise TimedOut(self.service)
+            return self._exchange_locked(request, flow_limit, deadline, answered)
+        finally:
+            with suppress(RuntimeError):  # Not acquired. Acquiring outside the try would leak the lock if a handler raised.
+                self._lock.release()
+
+    def _exchange_locked(self, request: bytes, flow_limit: int, deadline: float | None, answered: bool) -> bytes:
+        if self._calling:
+            raise self._reentered()
+        try:
+            self._calling = True
+            channel = self._open_channel()
+            while answered and self._owed_responses:
+                self._next_response(channel, deadline)
+            # A committed request cannot be withdrawn and must get its wake-up byte, so wait for room in the socket first.
+            if deadline is not None and not channel.wait_for(select.POLLOUT, remaining(deadline)):
+                raise TimedOut(self.service)
+            self._put(channel, request, flow_limit, answered)
+            # A C daemon that misses a wake-up byte stalls.
+            while not channel.wake():
+                channel.wait_for(select.POLLOUT, None)
+            return self._next_response(channel, deadline) if answered else b""
+        except LibraryError:
+            self._open_channel()  # Closing hangs up first: that is no lost connection.
+            raise
+        finally:
+            self._calling = False
+            if self._unreleased is not None:
+                self._release(self._unreleased)
 
     def _put(self, channel: Channel, request: bytes, flow_limit: int, responses: int) -> None:
         try:
@@ -148,24 +221,14 @@ class BlockingCaller:
             raise
 
     def _take_events(self, channel: Channel, maximum: int) -> list[bytes]:
-        self._taking = True
         try:
             return channel.take_events(maximum)
         except LibraryError:
-            self._open_channel()  # A caller that closes it hangs up first: that is no lost connection.
+            self._open_channel()  # Closing hangs up first: that is no lost connection.
             raise
         except BaseException:
             channel.lost = True
             raise
-        finally:
-            self._taking = False
-            if self._channel is None:
-                channel.close()
-
-    def _wake(self, channel: Channel) -> None:
-        """Send the wake-up byte whatever it takes: a C daemon that misses one stands still."""
-        while not channel.wake():
-            channel.wait_for(select.POLLOUT, None)
 
     def _next_response(self, channel: Channel, deadline: float | None) -> bytes:
         while True:

@@ -9,11 +9,13 @@ import os
 import select
 import socket
 import time
+import warnings
 from contextlib import suppress
-from types import TracebackType
+from typing import Unpack
 
 from coroipc import handshake
-from coroipc.errors import LibraryError, SecurityError, TooBig, TryAgain, error_for, status_from_errno
+from coroipc.errors import InheritedConnection, LibraryError, SecurityError, TooBig, TryAgain, error_for, status_from_errno
+from coroipc.forking import detach_in_child, detach_socket, no_fork
 from coroipc.liveness import is_dead
 from coroipc.owned_file import NotOwned
 from coroipc.ringbuffer import RingBuffer, RingCorrupt
@@ -27,53 +29,40 @@ _BOTH_SIDES = 2
 _HANG_UP = select.POLLHUP | select.POLLERR | select.POLLNVAL
 _DEATH_PROBES = 4
 _DEATH_PROBE_INTERVAL = 0.01
+_FLUSH_INTERVAL = 0.001
 _DOORBELL = bytes(4096)
-
-
-class _CorruptionIsLoss:
-    """Around every use of a ring: a ring that makes no sense is a lost connection to a client."""
-
-    def __init__(self, channel: Channel) -> None:
-        self._channel = channel
-
-    def __enter__(self) -> None:
-        if self._channel.lost:
-            raise LibraryError(self._channel.service)
-
-    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
-        if isinstance(error, RingCorrupt):
-            self._channel.lost = True
-            raise LibraryError(f"{self._channel.service}: the rings are corrupt ({error})") from error
 
 
 class Channel:
     """A connection that was accepted. ``lost`` becomes True when the daemon has gone or made no sense."""
 
+    _closed = True  # Until the constructor has succeeded.
+
     def __init__(self, service: str, connection: socket.socket, accepted: handshake.Accepted) -> None:
         """Open the rings of an accepted connection. Raises LibraryError, NoSpace, AccessDenied, SecurityError."""
         self.service = service
         self.lost = False
+        self.inherited = False
+        """True in a forked child, where the socket and the rings are dummies."""
         self.max_message_size = accepted.max_message_size
+        self._pid = os.getpid()
         self._socket = connection
         self._accepted = accepted
         self._unsent_wakeups = 0
         self._interrupted = False
         self._dead: bool | None = None
-        self._guard = _CorruptionIsLoss(self)
-        rings: list[RingBuffer] = []
-        try:
-            for prefix in accepted.prefixes:
-                rings.append(RingBuffer.open(prefix, accepted.files_uid))
-        except (OSError, RingCorrupt) as error:
-            for ring in rings:
-                ring.close()
-            connection.close()
-            if isinstance(error, RingCorrupt):
-                raise LibraryError(f"{service}: {error}") from error
-            if isinstance(error, NotOwned):
-                raise SecurityError(f"{service}: the server has named a file that is not its own: {error}") from error
-            raise error_for(status_from_errno(error.errno or 0), f"{service}: {error}") from error
-        self._requests, self._responses, self._events = rings
+        with no_fork:
+            self._rings = self._open_rings()
+            detach_in_child(self, Channel._detach)
+        self._requests, self._responses, self._events = self._rings
+        self._closed = False
+
+    def __del__(self) -> None:
+        """Release a connection that was dropped without ``close``, as a socket does."""
+        if not self._closed:
+            self.close()
+            if not self.inherited:
+                warnings.warn(f"unclosed connection to the {self.service} service", ResourceWarning, stacklevel=2, source=self)
 
     @classmethod
     def connect(
@@ -81,17 +70,11 @@ class Channel:
         service: str,
         max_message_size: int = handshake.LARGE_MESSAGES,
         timeout: float | None = None,
-        *,
-        instance: str | None = None,
-        socket_directory: str | None = None,
-        server_user: int | str | None = None,
+        **daemon: Unpack[handshake.Daemon],
     ) -> Channel:
         """Connect to a service of the daemon. Raises what ``handshake.connect`` and the constructor raise."""
-        address = handshake.socket_address(
-            service, handshake.instance_name(instance), handshake.socket_directory(socket_directory)
-        )
-        connection, accepted = handshake.connect(address, max_message_size, timeout, handshake.server_user(server_user))
-        return cls(service, connection, accepted)
+        address, user = handshake.locate(service, daemon)
+        return cls(service, *handshake.connect(address, max_message_size, timeout, user))
 
     def fileno(self) -> int:
         """The socket: readable exactly while events are pending, or when the daemon has gone."""
@@ -105,26 +88,29 @@ class Channel:
         """
         if len(request) > self.max_message_size:
             raise TooBig(f"{self.service}: a request of {len(request)} bytes")
-        with self._guard:
-            if self._requests.reference_count != _BOTH_SIDES:
-                raise LibraryError(f"{self.service}: the daemon has closed the connection")
-            if 0 < self._requests.user_word <= flow_limit:
-                # A daemon that was killed takes the word back no more, and makes no room.
-                self.check_alive()
-                raise TryAgain(self.service)
-            # Promised before it is written: a daemon of C freezes when a byte is missing, and tolerates one too many.
-            self._unsent_wakeups += 1
-            if not self._requests.write((request,)):
-                self._unsent_wakeups -= 1
-                self.check_alive()
-                raise TryAgain(f"{self.service}: the request ring is full")
+        if self.lost or self._requests.reference_count != _BOTH_SIDES:
+            raise self.error()
+        if 0 < self._requests.user_word <= flow_limit:
+            # A daemon that was killed takes the word back no more, and makes no room.
+            self.check_alive()
+            raise TryAgain(self.service)
+        # Promised before it is written: a daemon of C freezes when a byte is missing, and tolerates one too many.
+        self._unsent_wakeups += 1
+        try:
+            written = self._requests.write((request,))
+        except RingCorrupt as error:
+            raise self._corruption(error) from error
+        if not written:
+            self._unsent_wakeups -= 1
+            self.check_alive()
+            raise TryAgain(f"{self.service}: the request ring is full")
 
     def wake(self) -> bool:
         """Send the wake-up bytes that committed requests still need; False: the socket is full, call again when writable.
 
         Raises LibraryError when the daemon has gone.
         """
-        while self._unsent_wakeups:
+        while self._unsent_wakeups > 0:
             try:
                 self._unsent_wakeups -= self._socket.send(_DOORBELL[: self._unsent_wakeups], socket.MSG_NOSIGNAL)
             except BlockingIOError:
@@ -133,15 +119,27 @@ class Channel:
                 raise self._loss() from error
         return True
 
+    def flush(self, timeout: float) -> None:
+        """Wait up to ``timeout`` seconds until the daemon has read every request. Corosync discards them on a hang-up."""
+        deadline = time.monotonic() + timeout
+        with suppress(LibraryError):
+            while self._requests.semaphore.value() > 0:
+                self.check_alive()
+                self.wake()
+                if time.monotonic() >= deadline:
+                    return
+                time.sleep(_FLUSH_INTERVAL)
+
     def take_response(self, timeout: float | None = 0.0) -> bytes | None:
         """The next response, sleeping up to ``timeout`` seconds for it; None when none came. Raises LibraryError."""
-        with self._guard:
-            try:
-                return self._responses.read(timeout)
-            except RingCorrupt:
-                if self._interrupted:
-                    return None
-                raise
+        if self.lost:
+            raise self.error()
+        try:
+            return self._responses.read(timeout)
+        except RingCorrupt as error:
+            if self._interrupted:
+                return None
+            raise self._corruption(error) from error
 
     def was_asleep(self) -> bool:
         """After an exception out of ``take_response``: whether it struck the sleep, and nothing was taken."""
@@ -157,23 +155,37 @@ class Channel:
         The daemon commits an event before it sends the byte, so that each byte read has its event. Raises LibraryError when all
         events are taken and the daemon has gone.
         """
-        with self._guard:
-            try:
-                count = len(self._socket.recv(maximum))
-            except BlockingIOError:
-                return []
-            except OSError as error:
-                raise self._loss() from error
-            if count == 0:
-                raise self._loss()
+        if self.lost:
+            raise self.error()
+        try:
+            count = len(self._socket.recv(maximum))
+        except BlockingIOError:
+            return []
+        except OSError as error:
+            raise self._loss() from error
+        if count == 0:
+            raise self._loss()
+        try:
             events = self._events.read_many(count, 1 << 62)
             if len(events) != count:
                 raise RingCorrupt(f"{count} wake-ups for {len(events)} events")
-            return events
+        except RingCorrupt as error:
+            raise self._corruption(error) from error
+        return events
 
     def wait_for(self, events: int, timeout: float | None) -> bool:
         """Sleep until the socket is ready for ``events`` (select.POLLIN, POLLOUT) or hung up; False after ``timeout`` seconds."""
+        while timeout is not None and timeout > handshake.LONGEST_POLL:
+            if self._polled(events, handshake.LONGEST_POLL * 1000.0):
+                return True
+            timeout -= handshake.LONGEST_POLL
         return bool(self._polled(events, None if timeout is None else timeout * 1000.0))
+
+    def error(self) -> LibraryError:
+        """Return the reason why the connection is unusable."""
+        if self.inherited:
+            return InheritedConnection(f"{self.service}: process {self._pid} opened this connection")
+        return LibraryError(f"{self.service}: the daemon has closed the connection")
 
     def check_alive(self) -> None:
         """Raise LibraryError if the daemon has hung up."""
@@ -187,6 +199,8 @@ class Channel:
 
     def hang_up(self) -> None:
         """Wake a thread that sleeps in ``wait_for``; ``close`` must follow. Repeatable."""
+        if os.getpid() != self._pid:  # A fork in C code does not run Python's hooks.
+            self._detach()
         if self._dead is None:
             self._dead = self.lost or bool(self._polled(0, 0) & _HANG_UP)
             try:
@@ -196,14 +210,42 @@ class Channel:
 
     def close(self) -> None:
         """End the connection. Repeatable. If the daemon has died, remove the files that it cannot remove any more."""
-        if self._socket.fileno() < 0:
+        if self._closed:
             return
         self.hang_up()
+        self._closed = self.lost = True
         self._socket.close()
-        for ring in (self._requests, self._responses, self._events):
+        for ring in self._rings:
             ring.close()
-        if self._dead and self._server_has_died():
+        if self._dead and not self.inherited and self._server_has_died():
             self._remove_files()
+
+    def _open_rings(self) -> list[RingBuffer]:
+        rings: list[RingBuffer] = []
+        try:
+            for prefix in self._accepted.prefixes:
+                rings.append(RingBuffer.open(prefix, self._accepted.files_uid))
+        except BaseException as error:
+            for ring in rings:
+                ring.close()
+            self._socket.close()
+            if isinstance(error, RingCorrupt):
+                raise LibraryError(f"{self.service}: {error}") from error
+            if isinstance(error, NotOwned):
+                raise SecurityError(f"{self.service}: the server has named a file that is not its own: {error}") from error
+            if isinstance(error, OSError):
+                raise error_for(status_from_errno(error.errno or 0), f"{self.service}: {error}") from error
+            raise
+        return rings
+
+    def _detach(self) -> None:
+        """In a forked child: drop the socket and the shared memory without the parent or the daemon noticing."""
+        if not self.inherited:
+            self.inherited = self.lost = True
+            detach_socket(self._socket)
+            for ring in self._rings:
+                for mapping in ring._mappings:
+                    mapping.detach()
 
     def _polled(self, events: int, milliseconds: float | None) -> int:
         """The socket's state after at most that time, 0 for nothing; a socket that is closed has hung up."""
@@ -217,7 +259,11 @@ class Channel:
 
     def _loss(self) -> LibraryError:
         self.lost = True
-        return LibraryError(f"{self.service}: the daemon has closed the connection")
+        return self.error()
+
+    def _corruption(self, error: RingCorrupt) -> LibraryError:
+        self.lost = True
+        return LibraryError(f"{self.service}: the rings are corrupt ({error})")
 
     def _server_has_died(self) -> bool:
         """Whether the process that made the files is no more; a process of another PID namespace cannot be asked about.

@@ -63,6 +63,12 @@ class LibraryError(CorosyncError):
     advice = "the connection to the daemon is broken or cannot be made; check that corosyncd is running, then reconnect"
 
 
+class InheritedConnection(LibraryError):
+    """The connection was opened before a fork, and belongs to the parent process."""
+
+    advice = "a connection cannot be used across a fork; open a new one in this process"
+
+
 class VersionError(CorosyncError):
     """CS_ERR_VERSION."""
 
@@ -183,7 +189,7 @@ class NotSupported(CorosyncError):
 
 
 class BadOperation(CorosyncError):
-    """CS_ERR_BAD_OPERATION."""
+    """The call is not possible here, such as in a signal handler that interrupted another call (CS_ERR_BAD_OPERATION)."""
 
     status = Status.BAD_OPERATION
     advice = "the operation is not possible in this state"

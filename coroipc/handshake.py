@@ -6,12 +6,16 @@ Source: docs/protocol/ipc.md §1.
 import errno
 import os
 import pwd
+import select
 import socket
 import time
+from collections.abc import Generator
+from contextlib import closing
 from struct import Struct
 from typing import NamedTuple, TypedDict
 
 from coroipc.errors import InvalidParameter, LibraryError, SecurityError, Status, TimedOut, error_for, status_from_errno
+from coroipc.forking import detach_in_child, detach_socket, no_fork
 from coroipc.messages import AUTHENTICATE
 
 REQUEST = Struct("<i4xi4xI4x")
@@ -40,8 +44,11 @@ FORCE_MARKER = "/etc/libqb/force-filesystem-sockets"
 DEFAULT_SOCKET_DIRECTORY = "/run"
 
 _ABSTRACT_PATH_SIZE = 108
-_SHORTEST_WAIT = 0.001
-"""Seconds: a socket whose timeout is 0 says that it would block, not that the time is over."""
+
+BACKLOG_PAUSE = 0.01
+"""Seconds between attempts to connect while the listener's backlog is full, which cannot be polled for."""
+LONGEST_POLL = 86400.0
+"""Seconds; poll(2) takes milliseconds as a 32-bit integer."""
 
 
 class Daemon(TypedDict, total=False):
@@ -53,6 +60,13 @@ class Daemon(TypedDict, total=False):
     """Where its sockets lie; without one see ``socket_directory``."""
     server_user: int | str | None
     """Its user, where that is neither root nor the caller; without one COROSYNC_SERVER_USER's."""
+
+
+class Options(Daemon, total=False):
+    """The keywords of every client library's constructor."""
+
+    timeout: float | None
+    """Seconds that connecting, and each later call, may take; see ``BlockingLibrary.timeout``."""
 
 
 def instance_name(explicit: str | None = None) -> str | None:
@@ -106,6 +120,14 @@ def socket_address(service: str, instance: str | None = None, filesystem_directo
     return b"\0" + encoded.ljust(_ABSTRACT_PATH_SIZE - 1, b"\0")
 
 
+def locate(service: str, daemon: Daemon) -> tuple[bytes | str, int | None]:
+    """Return a service's address and the additional user that may listen there. Raises TypeError for an unknown keyword."""
+    if unknown := daemon.keys() - Daemon.__annotations__.keys():
+        raise TypeError(f"unexpected keyword argument {min(unknown)!r}")
+    address = socket_address(service, instance_name(daemon.get("instance")), socket_directory(daemon.get("socket_directory")))
+    return address, server_user(daemon.get("server_user"))
+
+
 class Accepted(NamedTuple):
     """What the server's response grants."""
 
@@ -125,31 +147,57 @@ class Accepted(NamedTuple):
         return os.getuid() if self.server_uid == 0 else self.server_uid
 
 
+Handshake = Generator[socket.socket | None, None, tuple[socket.socket, Accepted]]
+"""Yields the socket to wait until it is readable, or None to pause for ``BACKLOG_PAUSE``. Closing it abandons the attempt."""
+
+
 def connect(
     address: bytes | str, max_message_size: int, timeout: float | None, named_user: int | None = None
 ) -> tuple[socket.socket, Accepted]:
-    """Connect and shake hands; the socket comes back non-blocking.
+    """Run ``shake_hands`` to its end. Also raises TimedOut after ``timeout`` seconds (None: as C libraries, without limit)."""
+    deadline = time.monotonic() + (float("inf") if timeout is None else timeout)
+    with closing(shake_hands(address, max_message_size, named_user)) as steps:
+        while True:
+            try:
+                connection = next(steps)
+            except StopIteration as end:
+                result: tuple[socket.socket, Accepted] = end.value
+                return result
+            left = deadline - time.monotonic()
+            if left <= 0:
+                raise TimedOut("connecting to the daemon")
+            poll = select.poll()
+            if connection is not None:
+                poll.register(connection, select.POLLIN)
+            poll.poll(1000 * min(left, BACKLOG_PAUSE if connection is None else LONGEST_POLL))
+
+
+def shake_hands(address: bytes | str, max_message_size: int, named_user: int | None) -> Handshake:
+    """Connect without blocking, and return the non-blocking socket with the server's response.
 
     ``named_user``: see ``server_user``. Raises SecurityError where somebody else listens, before anything is sent. Otherwise the
     error that a C library would return: LibraryError without a daemon, TryAgain before its first synchronisation, AccessDenied,
-    NotSupported, NoSpace, TooBig; TimedOut after ``timeout`` seconds (None: as C libraries, without limit).
+    NotSupported, NoSpace, TooBig.
     """
-    deadline = None if timeout is None else time.monotonic() + timeout
-    connection = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_CLOEXEC)
+    with no_fork:
+        connection = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_CLOEXEC)
+        detach_in_child(connection, detach_socket)
     try:
-        connection.settimeout(timeout)
-        connection.connect(address)
+        connection.setblocking(False)
+        while True:
+            try:
+                connection.connect(address)
+                break
+            except BlockingIOError:
+                yield None
         server_uid = _check_listener(connection, named_user)
         # Before the request goes out, so that the kernel adds our credentials to it and the server's to the response.
         connection.setsockopt(socket.SOL_SOCKET, socket.SO_PASSCRED, 1)
-        connection.sendall(REQUEST.pack(AUTHENTICATE, REQUEST.size, max(max_message_size, RESPONSE.size)))
-        accepted = _receive_response(connection, deadline)._replace(server_uid=server_uid)
+        connection.sendall(REQUEST.pack(AUTHENTICATE, REQUEST.size, max(max_message_size, RESPONSE.size)), socket.MSG_NOSIGNAL)
+        accepted = (yield from _receive_response(connection))._replace(server_uid=server_uid)
         connection.setsockopt(socket.SOL_SOCKET, socket.SO_PASSCRED, 0)
-        connection.setblocking(False)
     except OSError as error:
         connection.close()
-        if isinstance(error, TimeoutError):
-            raise TimedOut("connecting to the daemon") from error
         nobody = isinstance(error, (FileNotFoundError, ConnectionError))
         status = Status.LIBRARY if nobody else status_from_errno(error.errno or 0)
         raise error_for(status, f"connecting to the daemon: {error.strerror}") from error
@@ -176,14 +224,16 @@ def _check_listener(connection: socket.socket, named_user: int | None) -> int:
     )
 
 
-def _receive_response(connection: socket.socket, deadline: float | None) -> Accepted:
+def _receive_response(connection: socket.socket) -> Generator[socket.socket, None, Accepted]:
     """Read exactly the response: wake-up bytes may follow it at once."""
     received = bytearray()
     server_pid = 0
     while len(received) < RESPONSE.size:
-        if deadline is not None:
-            connection.settimeout(max(deadline - time.monotonic(), _SHORTEST_WAIT))
-        data, ancillary, _, _ = connection.recvmsg(RESPONSE.size - len(received), CREDENTIALS_SPACE)
+        try:
+            data, ancillary, _, _ = connection.recvmsg(RESPONSE.size - len(received), CREDENTIALS_SPACE)
+        except BlockingIOError:
+            yield connection
+            continue
         if not data:
             raise LibraryError("the daemon closed the connection without a reply")
         received += data

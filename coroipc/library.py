@@ -5,6 +5,7 @@ An *operation* is a generator without I/O that yields ``Call``, ``OneWay`` and `
 Source: docs/protocol/client-api.md §1.3 and §1.4; the dispatch flags of corotypes.h.
 """
 
+import threading
 import time
 from collections.abc import Callable, Generator, Iterator
 from contextlib import suppress
@@ -12,14 +13,28 @@ from enum import IntEnum
 from importlib import import_module
 from typing import Any, Generic, NamedTuple, Self, TypeVar, Unpack, overload
 
-from coroipc.caller import BlockingCaller, deadline_after, remaining
-from coroipc.errors import BadHandle, CorosyncError, InvalidParameter, NoSections, Status, TryAgain, error_for
+from coroipc.caller import CLOSE_TIMEOUT, BlockingCaller, deadline_after, remaining
+from coroipc.errors import (
+    BadHandle,
+    BadOperation,
+    CorosyncError,
+    InvalidParameter,
+    NoSections,
+    Status,
+    TimedOut,
+    TryAgain,
+    error_for,
+)
 from coroipc.handshake import SMALL_MESSAGES, Daemon
 from coroipc.layouts import M, decode, describe, encode
 from coroipc.messages import status_of
 
 R = TypeVar("R")
 E = TypeVar("E")
+
+FIRST_PAUSE = 0.0002
+"""Seconds before the first retry. The daemon does not signal the end of flow control, so clients must poll."""
+LONGEST_PAUSE = 0.01
 
 
 class Dispatch(IntEnum):
@@ -36,6 +51,8 @@ class Call(NamedTuple):
 
     request: bytes
     flow_limit: int = 1
+    has_status: bool = True
+    """False if Corosync leaves the response's status uninitialised."""
 
 
 class OneWay(NamedTuple):
@@ -72,8 +89,44 @@ def call(request: tuple[Any, ...], answer: type[M] | None = None, flow_limit: in
     return None if answer is None else decode(answer, response)
 
 
+class Deadline:
+    """The time limit of one operation, and the growing pauses between its attempts."""
+
+    def __init__(self, service: str, timeout: float) -> None:
+        if not timeout >= 0:
+            raise InvalidParameter(f"timeout: expected seconds or None, got {timeout}")
+        self._service = service
+        self._timeout = timeout
+        self._end = time.monotonic() + timeout
+        self._pause = FIRST_PAUSE
+
+    def left(self) -> float:
+        """Return the remaining seconds."""
+        return min(max(self._end - time.monotonic(), 0.0), threading.TIMEOUT_MAX)
+
+    def pause(self, seconds: float | None = None) -> float:
+        """Return how long to sleep before the next attempt. Raises TimedOut if no time is left."""
+        if not (left := self.left()):
+            raise TimedOut(f"{self._service}: the daemon was still busy after {self._timeout:g} s")
+        if seconds is None:
+            seconds, self._pause = self._pause, min(2 * self._pause, LONGEST_PAUSE)
+        return min(seconds, left)
+
+
+def was_refused(step: Step, response: bytes) -> bool:
+    """Return whether the daemon asks for this request to be repeated."""
+    return isinstance(step, Call) and step.has_status and status_of(response) == Status.TRY_AGAIN
+
+
 class BlockingLibrary(Generic[E]):
     """One connection to a service of the daemon, blocking. Several threads may call, and close; events are for one thread."""
+
+    timeout: float | None
+    """Seconds that each call may take, initially the constructor's ``timeout``. It does not apply to waiting for events.
+
+    With a timeout, calls wait out flow control and synchronisation, and raise TimedOut instead of TryAgain. With None, they raise
+    TryAgain if the daemon is busy, and otherwise wait for its reply indefinitely.
+    """
 
     def __init__(
         self,
@@ -83,16 +136,28 @@ class BlockingLibrary(Generic[E]):
         closing: Callable[[], Operation[object]] | None = None,
         *,
         max_message_size: int = SMALL_MESSAGES,
+        timeout: float | None = None,
         **daemon: Unpack[Daemon],
     ) -> None:
         """Connect. ``event`` says what an event message means to the program, None for one that it does not see.
 
         ``opening`` and ``closing`` are the first and the last operation; ``max_message_size`` (bytes) bounds requests, responses
-        and events. Raises LibraryError, TryAgain, AccessDenied.
+        and events. Raises LibraryError, TryAgain, TimedOut, AccessDenied.
         """
         self._event = event
         self._closing = closing
-        self._caller = BlockingCaller(service, max_message_size=max_message_size, **daemon)
+        self._service = service
+        self.timeout = timeout
+        deadline = None if timeout is None else Deadline(service, timeout)
+        while True:
+            try:
+                left = None if deadline is None else deadline.left()
+                self._caller = BlockingCaller(service, max_message_size=max_message_size, timeout=left, **daemon)
+                break
+            except TryAgain:
+                if deadline is None:
+                    raise
+                time.sleep(deadline.pause(LONGEST_PAUSE))
         if opening is not None:
             try:
                 self._run(opening())
@@ -160,10 +225,16 @@ class BlockingLibrary(Generic[E]):
         return count
 
     def close(self) -> None:
-        """Close the connection (C: <service>_finalize). Idempotent."""
+        """Close the connection (C: <service>_finalize). Idempotent, and safe in a signal handler or another thread.
+
+        Waits up to 2 s, or ``timeout`` if that is shorter, for the daemon to accept earlier multicasts.
+        """
+        limit = CLOSE_TIMEOUT if self.timeout is None else min(self.timeout, CLOSE_TIMEOUT)
         try:
             if self._closing is not None:
-                self._run(self._closing())
+                self._run(self._closing(), limit)
+        except BadOperation:
+            self._caller.flush(limit)
         except CorosyncError:
             pass  # The daemon has gone or is under pressure, or this is the second call; the connection ends all the same.
         finally:
@@ -183,15 +254,32 @@ class BlockingLibrary(Generic[E]):
         if isinstance(step, OneWay):
             self._caller.send(step.request, flow_limit=step.flow_limit)
         else:
+            self._caller.check_open()
             time.sleep(step.seconds)
         return b""
 
-    def _run(self, operation: Operation[R]) -> R:
+    def _take_before(self, deadline: Deadline, step: Step) -> bytes:
+        if isinstance(step, Sleep):
+            return self._take(Sleep(deadline.pause(step.seconds)))
+        while True:
+            with suppress(TryAgain):
+                if isinstance(step, OneWay):
+                    self._caller.send(step.request, step.flow_limit, deadline.left())
+                    return b""
+                response = self._caller.call_raw(step.request, deadline.left(), flow_limit=step.flow_limit)
+                if not was_refused(step, response):
+                    return response
+            time.sleep(deadline.pause())
+
+    def _run(self, operation: Operation[R], timeout: float | None = None) -> R:
+        if timeout is None:
+            timeout = self.timeout
+        deadline = None if timeout is None else Deadline(self._service, timeout)
         try:
             step = next(operation)
             while True:
                 try:
-                    answer = self._take(step)
+                    answer = self._take(step) if deadline is None else self._take_before(deadline, step)
                 except CorosyncError as error:
                     step = operation.throw(error)
                 else:

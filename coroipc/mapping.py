@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import ctypes
 import os
-from mmap import MAP_SHARED, PROT_READ, PROT_WRITE
+from mmap import MAP_ANONYMOUS, MAP_PRIVATE, MAP_SHARED, PROT_READ, PROT_WRITE
 
 _libc = ctypes.CDLL(None, use_errno=True)
 _mmap = _libc.mmap
@@ -19,6 +19,7 @@ _munmap.argtypes = [ctypes.c_void_p, ctypes.c_size_t]
 _munmap.restype = ctypes.c_int
 
 _MAP_FAILED = ctypes.c_void_p(-1).value
+_MAP_FIXED = 0x10
 _MEGABYTE = 1 << 20
 
 
@@ -50,6 +51,13 @@ class Mapping:
         self._address: int = address
         self._size = size
         self.characters: ctypes.Array[ctypes.c_char] = (ctypes.c_char * size).from_address(address)
+
+    def detach(self) -> None:
+        """Replace the file's memory with private zeros. Views stay valid, and no longer reach the peer. Raises OSError."""
+        flags = MAP_PRIVATE | MAP_ANONYMOUS | _MAP_FIXED
+        if self._size and _mmap(self._address, self._size, PROT_READ | PROT_WRITE, flags, -1, 0) == _MAP_FAILED:
+            number = ctypes.get_errno()
+            raise OSError(number, os.strerror(number))
 
     def close(self) -> None:
         """Unmap. A second call does nothing."""

@@ -9,8 +9,10 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 import pytest
 
+from corosyncd.extras import needs
+
 if TYPE_CHECKING:
-    from corosynclab import Lab
+    from corosynclab.lab import Lab
 
 
 class MakeLab(Protocol):
@@ -25,7 +27,11 @@ class MakeLab(Protocol):
 def local_cluster() -> Iterator[MakeLab]:
     """Makes clusters that end with the test. A daemon that misbehaves fails the test: that is a fault of corosyncd."""
     # Imported here, so that pytest starts as quickly in projects that have the plugin and do not use it.
-    from corosynclab import Lab
+    try:
+        with needs("daemon"):
+            from corosynclab.lab import Lab
+    except SystemExit as missing:
+        raise pytest.fail.Exception(f"local_cluster: {missing}", pytrace=False) from None
 
     with ExitStack() as stack:
 
@@ -37,12 +43,10 @@ def local_cluster() -> Iterator[MakeLab]:
         yield make
 
 
-@pytest.hookimpl(wrapper=True)
-def pytest_runtest_makereport(
-    item: pytest.Item, call: pytest.CallInfo[None]
-) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+@pytest.hookimpl(hookwrapper=True)  # pluggy before 1.1 rejects wrapper=True, and this module is loaded by every pytest run.
+def pytest_runtest_makereport() -> Generator[None, Any, None]:
     """Add what the daemons wrote to the report of a test that failed."""
-    report = yield
-    if report.failed and "corosynclab.lab" in sys.modules:
-        report.sections += [(f"logs of {lab.name}", lab.logs()) for lab in sys.modules["corosynclab.lab"].Lab.existing]
-    return report
+    outcome = yield
+    lab_class = getattr(sys.modules.get("corosynclab.lab"), "Lab", None)
+    if lab_class is not None and outcome.excinfo is None and (report := outcome.get_result()).failed:
+        report.sections += [(f"logs of {lab.name}", lab.logs()) for lab in lab_class.existing]

@@ -12,6 +12,8 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 import pytest
 
+from corosyncd.extras import needs
+
 if TYPE_CHECKING:
     from corosyncsim.cluster import Cluster
 
@@ -44,12 +46,16 @@ def simulated_cluster() -> Iterator[MakeCluster]:
     A violation there is a fault of corosyncd and not the application's: it fails the test with the property's name.
     """
     # Imported here, so that pytest starts as quickly in projects that have the plugin and do not use it.
-    from corosyncsim.cluster import Cluster
-    from corosyncsim.injection.faults import Plan
-    from corosyncsim.network import Conditions
-    from corosyncsim.run import violations_of
-    from corosyncsim.scenarios.scenario import CONSENSUS_FACTOR, IDLE
-    from corosyncsim.services.options import Options
+    try:
+        with needs("daemon"):
+            from corosyncsim.cluster import Cluster
+            from corosyncsim.injection.faults import Plan
+            from corosyncsim.network import Conditions
+            from corosyncsim.run import violations_of
+            from corosyncsim.scenarios.scenario import CONSENSUS_FACTOR, IDLE
+            from corosyncsim.services.options import Options
+    except SystemExit as missing:
+        raise pytest.fail.Exception(f"simulated_cluster: {missing}", pytrace=False) from None
 
     made: list[Cluster] = []
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Unpack
 
-from coroipc.handshake import Daemon
+from coroipc.handshake import Options
 from coroipc.library import BlockingLibrary, call
 from libcfg import messages
 from libcfg.messages import Interface, NodeStatus, ShutdownFlag, ShutdownRequested, decode_event
@@ -16,12 +16,14 @@ from libcfg.messages import Interface, NodeStatus, ShutdownFlag, ShutdownRequest
 class Cfg(BlockingLibrary[ShutdownRequested]):
     """A connection to the cfg service."""
 
-    def __init__(self, **daemon: Unpack[Daemon]) -> None:
+    def __init__(self, **daemon: Unpack[Options]) -> None:
         """Connect (C: corosync_cfg_initialize).
 
         ``instance`` selects the daemon (default: COROSYNC_INSTANCE). ``server_user`` is its user, if neither root nor the caller
         (default: COROSYNC_SERVER_USER). Raises LibraryError, SecurityError (untrusted server), TryAgain (the daemon is starting),
         AccessDenied.
+
+        ``timeout`` limits connecting and each later call, in seconds.
         """
         super().__init__("cfg", decode_event, **daemon)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Unpack
 
 from coroipc.async_library import AsyncLibrary
-from coroipc.handshake import Daemon
+from coroipc.handshake import Options
 from coroipc.library import call
 from libcfg import messages
 from libcfg.messages import Interface, NodeStatus, ShutdownFlag, ShutdownRequested, decode_event
@@ -14,7 +14,7 @@ from libcfg.messages import Interface, NodeStatus, ShutdownFlag, ShutdownRequest
 class AsyncCfg(AsyncLibrary[ShutdownRequested]):
     """A connection to the cfg service, for asyncio."""
 
-    def __init__(self, **daemon: Unpack[Daemon]) -> None:
+    def __init__(self, **daemon: Unpack[Options]) -> None:
         """Takes the same arguments as ``Cfg``, but does not connect yet."""
         super().__init__("cfg", decode_event, **daemon)
 

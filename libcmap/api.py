@@ -10,7 +10,7 @@ from functools import partial
 from typing import Unpack
 
 from coroipc.errors import NotExist
-from coroipc.handshake import Daemon
+from coroipc.handshake import Options
 from coroipc.library import BlockingLibrary, call
 from libcmap import messages
 from libcmap.messages import IterationNextResponse, Map, Track
@@ -21,12 +21,14 @@ from libcmap.values import Plain, Value
 class Cmap(BlockingLibrary[KeyChange]):
     """A connection to the configuration map or, with ``Map.STATS``, to the statistics."""
 
-    def __init__(self, map_id: int = Map.ICMAP, **daemon: Unpack[Daemon]) -> None:
+    def __init__(self, map_id: int = Map.ICMAP, **daemon: Unpack[Options]) -> None:
         """Connect (C: cmap_initialize, cmap_initialize_map).
 
         ``instance`` selects the daemon (default: COROSYNC_INSTANCE). ``server_user`` is its user, if neither root nor the caller
         (default: COROSYNC_SERVER_USER). Raises LibraryError, SecurityError (untrusted server), TryAgain (the daemon is starting),
         AccessDenied, NotExist (unknown map).
+
+        ``timeout`` limits connecting and each later call, in seconds.
         """
         session = self._session = Session(map_id)
         super().__init__("cmap", session.event, session.choose_map, **daemon)

@@ -8,7 +8,7 @@ from typing import Unpack
 
 from coroipc.async_library import AsyncLibrary
 from coroipc.errors import NotExist
-from coroipc.handshake import Daemon
+from coroipc.handshake import Options
 from coroipc.library import call
 from libcmap import messages
 from libcmap.messages import IterationNextResponse, Map, Track
@@ -19,7 +19,7 @@ from libcmap.values import Plain, Value
 class AsyncCmap(AsyncLibrary[KeyChange]):
     """A connection to the configuration map or, with ``Map.STATS``, to the statistics, for asyncio."""
 
-    def __init__(self, map_id: int = Map.ICMAP, **daemon: Unpack[Daemon]) -> None:
+    def __init__(self, map_id: int = Map.ICMAP, **daemon: Unpack[Options]) -> None:
         """Takes the same arguments as ``Cmap``, but does not connect yet."""
         session = self._session = Session(map_id)
         super().__init__("cmap", session.event, session.choose_map, **daemon)

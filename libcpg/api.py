@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from functools import partial
 from typing import Unpack
 
-from coroipc.handshake import LARGE_MESSAGES, Daemon
+from coroipc.handshake import LARGE_MESSAGES, Options
 from coroipc.layouts import Buffer
 from coroipc.library import BlockingLibrary, call
 from libcpg import messages, zero_copy_buffer
@@ -23,7 +23,7 @@ class Cpg(BlockingLibrary[Event], LocalAnswers):
     """A connection to the cpg service, which can be in one group at a time. Use it as a context manager."""
 
     def __init__(
-        self, *, initial_totem_configuration: bool = False, assembly_limit: int = ASSEMBLY_LIMIT, **daemon: Unpack[Daemon]
+        self, *, initial_totem_configuration: bool = False, assembly_limit: int = ASSEMBLY_LIMIT, **daemon: Unpack[Options]
     ) -> None:
         """Connect (C: cpg_model_initialize, model v1).
 
@@ -31,6 +31,8 @@ class Cpg(BlockingLibrary[Event], LocalAnswers):
         the largest message to reassemble, in bytes. ``instance`` selects the daemon (default: COROSYNC_INSTANCE). ``server_user``
         is its user, if neither root nor the caller (default: COROSYNC_SERVER_USER). Raises LibraryError, SecurityError (untrusted
         server), TryAgain (the daemon is starting), AccessDenied.
+
+        ``timeout`` limits connecting and each later call, in seconds.
         """
         session = self._session = Session(initial_totem_configuration=initial_totem_configuration, assembly_limit=assembly_limit)
         super().__init__("cpg", session.event, closing=session.finalize, max_message_size=LARGE_MESSAGES, **daemon)
@@ -52,17 +54,20 @@ class Cpg(BlockingLibrary[Event], LocalAnswers):
         """
         self._run(self._session.leave(group))
 
-    def mcast(self, data: Buffer | Sequence[Buffer], guarantee: int = Guarantee.AGREED) -> None:
+    def mcast(self, data: Buffer | Sequence[Buffer], guarantee: int = Guarantee.AGREED, *, timeout: float | None = None) -> None:
         """Multicast a buffer, or the concatenation of several, to all group members, including this one.
 
         Returning does not imply delivery. Messages above ``ATOMIC_MESSAGE_LIMIT`` bytes are fragmented, one message at a time. A
         membership change during such a message raises Interrupted: no member receives it, so resend it. Delivery is always in
         agreed order, whatever ``guarantee`` is.
 
-        C: cpg_mcast_joined. Raises TryAgain (retry after a delay), InvalidParameter, NotExist (not a member), Interrupted,
-        LibraryError.
+        ``timeout``, by default the connection's, is how many seconds to wait for flow control; ``math.inf`` waits indefinitely.
+        After TimedOut, an unfragmented message has not been sent.
+
+        C: cpg_mcast_joined. Raises TryAgain (only without a timeout), TimedOut, InvalidParameter, NotExist (not a member),
+        Interrupted, LibraryError.
         """
-        self._run(self._session.mcast(data, guarantee))
+        self._run(self._session.mcast(data, guarantee), timeout)
 
     def zero_copy_allocate(self, size: int) -> ZeroCopyBuffer:
         """Allocate a buffer of ``size`` bytes that is shared with the daemon.

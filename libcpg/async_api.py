@@ -7,7 +7,7 @@ from functools import partial
 from typing import Unpack
 
 from coroipc.async_library import AsyncLibrary
-from coroipc.handshake import LARGE_MESSAGES, Daemon
+from coroipc.handshake import LARGE_MESSAGES, Options
 from coroipc.layouts import Buffer
 from coroipc.library import call
 from libcpg import messages, zero_copy_buffer
@@ -21,7 +21,7 @@ class AsyncCpg(AsyncLibrary[Event], LocalAnswers):
     """The asyncio variant of ``Cpg``. Use it with ``async with``, or call ``connect`` and ``aclose``."""
 
     def __init__(
-        self, *, initial_totem_configuration: bool = False, assembly_limit: int = ASSEMBLY_LIMIT, **daemon: Unpack[Daemon]
+        self, *, initial_totem_configuration: bool = False, assembly_limit: int = ASSEMBLY_LIMIT, **daemon: Unpack[Options]
     ) -> None:
         """Takes the same arguments as ``Cpg``, but does not connect yet."""
         session = self._session = Session(initial_totem_configuration=initial_totem_configuration, assembly_limit=assembly_limit)
@@ -35,9 +35,11 @@ class AsyncCpg(AsyncLibrary[Event], LocalAnswers):
         """``Cpg.leave`` for asyncio."""
         await self._run(self._session.leave(group))
 
-    async def mcast(self, data: Buffer | Sequence[Buffer], guarantee: int = Guarantee.AGREED) -> None:
+    async def mcast(
+        self, data: Buffer | Sequence[Buffer], guarantee: int = Guarantee.AGREED, *, timeout: float | None = None
+    ) -> None:
         """``Cpg.mcast`` for asyncio."""
-        await self._run(self._session.mcast(data, guarantee))
+        await self._run(self._session.mcast(data, guarantee), timeout)
 
     async def zero_copy_allocate(self, size: int) -> ZeroCopyBuffer:
         """``Cpg.zero_copy_allocate`` for asyncio."""

@@ -11,6 +11,7 @@ from contextlib import suppress
 from typing import Final
 
 from coroipc.errors import BadHandle, InvalidParameter, LibraryError, Status, TooBig, check, error_for, status_from_errno
+from coroipc.forking import detach_in_child
 from coroipc.layouts import encode, layout
 from coroipc.library import Call, Operation, Sleep, call
 from coroipc.messages import status_of
@@ -33,7 +34,10 @@ _ATTEMPTS: Final = 100
 
 
 class ZeroCopyBuffer:
-    """A reusable buffer shared with the daemon. Write a message to ``data``, then call ``zero_copy_mcast``."""
+    """A reusable buffer shared with the daemon. Write a message to ``data``, then call ``zero_copy_mcast``.
+
+    In a forked child the buffer is closed.
+    """
 
     def __init__(self, size: int) -> None:
         """Use ``zero_copy_allocate`` of a connection. Raises CorosyncError by errno: NoSpace where /dev/shm is full."""
@@ -54,6 +58,7 @@ class ZeroCopyBuffer:
         """The message's place, writable."""
         SIZE.pack_into(self._memory, 0, self.file_size)
         self._freed = False
+        detach_in_child(self, ZeroCopyBuffer.close)
 
     @property
     def file_size(self) -> int:
@@ -104,7 +109,7 @@ def allocate(size: int) -> Operation[ZeroCopyBuffer]:
         raise InvalidParameter(f"cpg_zcb_alloc({size})")
     buffer = ZeroCopyBuffer(size)
     try:
-        response = yield Call(encode(AllocateRequest(buffer.file_size, os.fsencode(buffer.path))))
+        response = yield Call(encode(AllocateRequest(buffer.file_size, os.fsencode(buffer.path))), has_status=False)
         # An upstream daemon's answer has no status: its success is the address.
         if not buffer.address:
             check(status_of(response), f"cpg_zcb_alloc({size})")
@@ -138,6 +143,6 @@ def free(buffer: ZeroCopyBuffer) -> Operation[None]:
     buffer.close()
     # An upstream daemon's answer has no status; one that says "try again" and does not mean it does no harm.
     for _ in range(NO_ROOM_RETRIES):
-        if status_of((yield Call(request))) != Status.TRY_AGAIN:
+        if status_of((yield Call(request, has_status=False))) != Status.TRY_AGAIN:
             return
         yield Sleep(RETRY_SECONDS)

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Unpack
 
-from coroipc.handshake import Daemon
+from coroipc.handshake import Options
 from coroipc.library import BlockingLibrary, Operation, call
 from libquorum import messages
 from libquorum.messages import Event, Model, Provider, Track, decode_event
@@ -32,12 +32,14 @@ class Session:
 class Quorum(BlockingLibrary[Event]):
     """A connection to the quorum service."""
 
-    def __init__(self, model: int = Model.V1, **daemon: Unpack[Daemon]) -> None:
+    def __init__(self, model: int = Model.V1, **daemon: Unpack[Options]) -> None:
         """Connect (C: quorum_initialize for ``Model.V0``, quorum_model_initialize).
 
         ``instance`` selects the daemon (default: COROSYNC_INSTANCE). ``server_user`` is its user, if neither root nor the caller
         (default: COROSYNC_SERVER_USER). Raises LibraryError, SecurityError (untrusted server), TryAgain (the daemon is starting),
         AccessDenied, InvalidParameter (model).
+
+        ``timeout`` limits connecting and each later call, in seconds.
         """
         self._session = Session(model)
         super().__init__("quorum", decode_event, self._session.choose_model, **daemon)

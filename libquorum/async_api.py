@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Unpack
 
 from coroipc.async_library import AsyncLibrary
-from coroipc.handshake import Daemon
+from coroipc.handshake import Options
 from coroipc.library import call
 from libquorum import messages
 from libquorum.api import Session
@@ -15,7 +15,7 @@ from libquorum.messages import Event, Model, Track, decode_event
 class AsyncQuorum(AsyncLibrary[Event]):
     """A connection to the quorum service, for asyncio."""
 
-    def __init__(self, model: int = Model.V1, **daemon: Unpack[Daemon]) -> None:
+    def __init__(self, model: int = Model.V1, **daemon: Unpack[Options]) -> None:
         """Takes the same arguments as ``Quorum``, but does not connect yet."""
         self._session = Session(model)
         super().__init__("quorum", decode_event, self._session.choose_model, **daemon)

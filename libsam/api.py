@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Unpack
 
-from coroipc.errors import BadHandle, InvalidParameter
+from coroipc.errors import BadHandle, InheritedConnection, InvalidParameter
 from coroipc.handshake import Daemon
 from libcmap import Cmap
 from libquorum import Quorum
@@ -27,7 +27,8 @@ from libsam.supervisor import Supervisor
 class Sam:
     """A thread-safe handle for supervising this process. Create only one per process.
 
-    Methods raise BadHandle if the current State does not allow them.
+    Methods raise BadHandle if the current State does not allow them. In a process that the supervised one has forked, they
+    raise InheritedConnection, and ``finalize`` does nothing.
     """
 
     def __init__(self, **daemon: Unpack[Daemon]) -> None:
@@ -38,6 +39,7 @@ class Sam:
         self._settings = Settings(0, Policy.QUIT)
         self._quorum: QuorumWatch | None = None
         self._program: ProgramEnd | None = None
+        self._supervised_pid: int | None = None
         self._heartbeats: HeartbeatThread | None = None
 
     @property
@@ -66,14 +68,15 @@ class Sam:
         """Fork. The parent becomes the supervisor and never returns; the child returns its instance number, starting at 1.
 
         With RESTART, a new child returns after each failure. The supervisor exits with the last child's status, or 128 plus the
-        signal number. All instances share stored data and files that are already open. Call this before starting threads, which a
-        fork does not copy, or installing signal handlers, which the supervisor would keep.
+        signal number. All instances share stored data and files that are already open. Call this before starting threads or
+        connecting to the daemon, which a child does not inherit, or installing signal handlers, which the supervisor would keep.
 
         C: sam_register. Raises BadHandle, LibraryError (pipe or fork failed); with CMAP also TryAgain, AccessDenied.
         """
         with self._call("sam_register"):
             record = StatusKeys(lambda: Cmap(**self._daemon), os.getpid()) if self._settings.policy & Policy.CMAP else None
             self._program = Supervisor(self._settings, self._quorum, record).register()
+            self._supervised_pid = os.getpid()
             self._quorum = None
             return self._settings.instance
 
@@ -173,6 +176,8 @@ class Sam:
 
         C: sam_finalize. Raises BadHandle, LibraryError (no supervisor), Busy.
         """
+        if self._inherited():
+            return
         with self._call("sam_finalize"):
             if self._program is not None:
                 self._program.check_idle(Command.STOP)
@@ -183,9 +188,14 @@ class Sam:
             if self._quorum is not None:
                 self._quorum.close()
 
+    def _inherited(self) -> bool:
+        return self._supervised_pid not in (None, os.getpid())
+
     @contextmanager
     def _call(self, name: str) -> Iterator[None]:
         """Around a call: one at a time, and the program is in the call's next state when it has succeeded. Raises BadHandle."""
+        if self._inherited():
+            raise InheritedConnection(f"{name}: the supervised process is {self._supervised_pid}")
         with self._lock:
             before = self._state
             after = TRANSITIONS[name].get(before)

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Unpack
 
-from coroipc.handshake import Daemon
+from coroipc.handshake import Options
 from coroipc.library import BlockingLibrary, call
 from libvotequorum import messages
 from libvotequorum.messages import Event, Info, Track, decode_event
@@ -16,12 +16,14 @@ from libvotequorum.messages import Event, Info, Track, decode_event
 class Votequorum(BlockingLibrary[Event]):
     """A connection to the votequorum service. Requires ``quorum.provider: corosync_votequorum``."""
 
-    def __init__(self, **daemon: Unpack[Daemon]) -> None:
+    def __init__(self, **daemon: Unpack[Options]) -> None:
         """Connect (C: votequorum_initialize).
 
         ``instance`` selects the daemon (default: COROSYNC_INSTANCE). ``server_user`` is its user, if neither root nor the caller
         (default: COROSYNC_SERVER_USER). Raises LibraryError (also: the daemon has another quorum provider), SecurityError
         (untrusted server), TryAgain (the daemon is starting), AccessDenied.
+
+        ``timeout`` limits connecting and each later call, in seconds.
         """
         super().__init__("votequorum", decode_event, **daemon)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Unpack
 
 from coroipc.async_library import AsyncLibrary
-from coroipc.handshake import Daemon
+from coroipc.handshake import Options
 from coroipc.library import call
 from libvotequorum import messages
 from libvotequorum.messages import Event, Info, Track, decode_event
@@ -14,7 +14,7 @@ from libvotequorum.messages import Event, Info, Track, decode_event
 class AsyncVotequorum(AsyncLibrary[Event]):
     """A connection to the votequorum service, for asyncio."""
 
-    def __init__(self, **daemon: Unpack[Daemon]) -> None:
+    def __init__(self, **daemon: Unpack[Options]) -> None:
         """Takes the same arguments as ``Votequorum``, but does not connect yet."""
         super().__init__("votequorum", decode_event, **daemon)
 

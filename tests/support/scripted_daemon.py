@@ -53,10 +53,13 @@ class ScriptedCaller:
         assert self.daemon
         return 42
 
+    def check_open(self) -> None:
+        assert self.daemon
+
     def call_raw(self, request: bytes, timeout: float | None = None, *, flow_limit: int = 1) -> bytes:
         return self.daemon.take(request, flow_limit)
 
-    def send(self, request: bytes, flow_limit: int = 2) -> None:
+    def send(self, request: bytes, flow_limit: int = 2, timeout: float | None = None) -> None:
         self.daemon.take(request, flow_limit)
 
     def next_event(self, timeout: float | None = None) -> bytes | None:
@@ -76,7 +79,7 @@ class AsyncScriptedCaller(ScriptedCaller):
 
     connected = False
 
-    async def connect(self) -> None:
+    async def connect(self, timeout: float | None = None) -> None:
         self.connected = True
 
     async def call_raw(self, request: bytes, timeout: float | None = None, *, flow_limit: int = 1) -> bytes:  # type: ignore[override]

@@ -67,6 +67,27 @@ def test_a_hung_program_is_warned_then_killed_then_started_again_with_its_data()
     assert status == 7
 
 
+def test_forked_worker_cannot_speak_for_the_supervised_process() -> None:
+    lines, status = run("""
+        from libsam import InheritedConnection
+        sam = Sam()
+        sam.initialize(0, Policy.RESTART)
+        if sam.register() == 2:
+            sys.exit(7)
+        sam.start()
+        if os.fork() == 0:
+            try:
+                sam.hc_send()
+            except InheritedConnection:
+                say("refused")
+            sam.finalize()
+            os._exit(0)
+        os.wait()
+        sys.exit(1)  # Still supervised, so it is restarted.
+    """)
+    assert (lines, status) == (["refused"], 7)
+
+
 def test_a_heartbeat_from_a_handler_that_interrupts_stop_does_no_harm() -> None:
     lines, status = run("""
         sam = Sam()
