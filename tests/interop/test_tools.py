@@ -530,6 +530,11 @@ def test_a_reload_says_the_same_and_leaves_the_same_map(pair: Pair) -> None:
 # Nodes that end: these come last.
 
 
+def wait_disconnected(node: Node, peer: int) -> None:
+    """A link goes down some time after its node has left the ring."""
+    node.poll((CFG, "-s"), lambda text: re.search(rf"nodeid: +{peer}:\tdisconnected", text), f"the link to {peer} to go down")
+
+
 def test_a_node_that_is_killed_by_command_ends_alike_and_the_others_show_it_alike(pair: Pair) -> None:
     upstream, corosyncd = pair.both(lambda node: run(node, (CFG, "-k", "3")))
     assert corosyncd == upstream
@@ -537,6 +542,7 @@ def test_a_node_that_is_killed_by_command_ends_alike_and_the_others_show_it_alik
     assert statuses == [255, 255]
     for lab in (pair.upstream, pair.corosyncd):
         lab.wait_ring({1, 2})
+        wait_disconnected(lab[1], 3)
     commands = (
         f"{QUORUM} -s",
         f"{CFG} -s",
@@ -558,6 +564,7 @@ def test_a_node_that_is_shut_down_by_command_leaves_the_other_without_quorum(pai
     for lab in (pair.upstream, pair.corosyncd):
         lab.wait_ring({1})
         node = lab[1]
+        wait_disconnected(node, 2)
         wait_until(lambda node=node: node.run(QUORUM, "-s", check=False).returncode == 2, "the loss of quorum")  # type: ignore[misc]
     commands = (
         f"{QUORUM} -s",
