@@ -19,6 +19,7 @@ from corosyncd.log.event import Emit
 from corosyncd.totem.events import NO_RING, RingId
 
 _NORMAL: Final = MulticastClass.NORMAL
+_SAFE: Final = MulticastClass.SAFE
 
 LOG_BURST: Final = 3
 """Throttled events per subject and minute: clients can cause some events at will."""
@@ -86,7 +87,7 @@ class Calls:
         self._multicast((message,), len(message), kind)
 
     def _multicast(self, pieces: Sequence[Buffer], size: int, kind: MulticastClass) -> None:
-        if kind == _NORMAL:
+        if kind is _NORMAL or kind is _SAFE:
             self.admission.spend(size)
         elif kind == MulticastClass.SYNC and not self.step_open:
             self.rejected_sync_messages += 1

@@ -246,6 +246,10 @@ class Engine:
     def deliver(self, source: int, function: int, message: bytes) -> None:
         """Handle a ring message, including its header. Called in total order."""
 
+    def deliver_transitional(self, source: int, function: int, message: bytes, nodes: tuple[int, ...]) -> None:
+        """Handle a SAFE message that, because the ring has changed, only ``nodes`` are known to have. Calls ``deliver``."""
+        self.deliver(source, function, message)
+
     def request(self, client: Client, request_id: int, body: bytes) -> None:
         """Handle a client request, including its header. Only ``request_id`` and the 16-byte minimum length are validated.
 

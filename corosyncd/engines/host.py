@@ -71,6 +71,7 @@ class EngineHost:
         self._started = self._stopped = False
         self._flow = 0
         self._quorum_lease = inf
+        self._transitional: tuple[int, ...] = (node_id,)
         self._unconfirmed = 0
         """Bytes of deliveries that are handled, and of which the executive has not heard that."""
         self._next_confirmation = 0.0
@@ -205,6 +206,8 @@ class EngineHost:
                 calls.in_sync = True
                 engine.configuration_changed(transitional, members, ring_id)
                 self._send(messages.AdmissionClosed())
+            case messages.TransitionalConfiguration(members):
+                self._transitional = members
             case messages.SyncProcess():
                 calls.step_open = True
                 if _is_done(engine.sync_process):
@@ -268,16 +271,25 @@ class EngineHost:
                 self.write()
                 calls.events = 0
             self._unconfirmed += len(body)
-            if function >= functions:
-                self.decode_errors.unknown_function(source, function)
-                continue
             try:
-                deliver(source, function, body)
+                if function < functions:
+                    deliver(source, function, body)
+                else:
+                    self._deliver_marked(source, function, body)
             except (ValueError, struct.error) as error:
-                self.decode_errors.refused(source, function, error)
+                self.decode_errors.refused(source, function & messages.FUNCTION_MASK, error)
         lazy = self.description.confirms_lazily and not calls.in_sync
         if not lazy or calls.time >= self._next_confirmation or self._unconfirmed >= CONFIRMATION_BYTES:
             self._confirm()
+
+    def _deliver_marked(self, source: int, marked: int, body: bytes) -> None:
+        function = marked & messages.FUNCTION_MASK
+        if function >= self.description.functions:
+            self.decode_errors.unknown_function(source, function)
+        elif marked & messages.TRANSITIONAL:
+            self._engine.deliver_transitional(source, function, body, self._transitional)
+        else:
+            self._engine.deliver_transitional(source, function, body, tuple(sorted({source, self.calls.node_id})))
 
     def _confirm(self) -> None:
         if self._unconfirmed:

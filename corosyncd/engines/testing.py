@@ -353,7 +353,7 @@ class Cluster:
         for node in ring.nodes:
             waiting = []
             for kind, message in node.host.take_multicasts():
-                if kind is MulticastClass.NORMAL:
+                if kind in (MulticastClass.NORMAL, MulticastClass.SAFE):
                     waiting.append((kind, message))
                 else:
                     self._deliver(ring, node.node_id, message)

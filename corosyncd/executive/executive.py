@@ -81,6 +81,8 @@ class Executive:
         self._next_counters = 0.0
         self._settings_changed = False
         self._ring_started = False
+        self._unannounced: tuple[int, ...] = ()
+        """The last transitional configuration, until a safe message makes it of interest to the engines."""
 
     @property
     def ring_id(self) -> RingId:
@@ -96,6 +98,7 @@ class Executive:
         self.router.release(now)
         self.orders.ring_changed(change.left)
         if change.kind is ConfigurationKind.TRANSITIONAL:
+            self._unannounced = change.members
             self.round.abandon(change.members)
             self.keys.publish(published_keys.left(change.left))
             return
@@ -114,6 +117,9 @@ class Executive:
             if group is engines:
                 router.add(source, body)
                 continue
+            if group is not Group.SYNC:
+                self._deliver_marked(source, group, body, now)
+                continue
             self.router.flush(now)
             try:
                 self.sync.deliver(source, body)
@@ -122,6 +128,14 @@ class Executive:
                 self.state.logger.warning("sync_message_malformed", node=source, reason=str(error))
         self.router.flush(now)
         self.flow_control.throttle()
+
+    def _deliver_marked(self, source: int, group: Group, body: bytes, now: float) -> None:
+        if group is Group.TRANSITIONAL and self._unannounced:
+            self.router.flush(now)
+            for engine in self.state.running():
+                engine.send(messages.TransitionalConfiguration(self._unannounced))
+            self._unannounced = ()
+        self.router.add(source, body, messages.TRANSITIONAL if group is Group.TRANSITIONAL else messages.INTERRUPTED)
 
     @property
     def watches_ring(self) -> bool:
@@ -321,7 +335,9 @@ class Executive:
             queue, tag = Queue.SYNC, SYNC_TAG + engine.service_id
         elif kind == MulticastClass.CURRENT and self.sync.queue_open:
             queue = Queue.SYNC
-        if queue is Queue.NORMAL:
+        elif kind == MulticastClass.SAFE:
+            queue = Queue.SAFE
+        if queue is not Queue.SYNC:
             self.flow_control.spend(engine, sum(len(body) for body in bodies))
         if accepted := self.router.outgoing(engine, bodies):
             self.state.ring.submit(Group.ENGINES, accepted, queue, tag=tag)

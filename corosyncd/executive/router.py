@@ -11,7 +11,7 @@ from typing import Final
 from corosyncd.engines.wire import HEADER_SIZE, MESSAGE_ID
 from corosyncd.executive.engine_state import EngineState
 from corosyncd.icmap.values import Value, uint64
-from corosyncd.link.messages import RingMessage
+from corosyncd.link.messages import FUNCTION_MASK, RingMessage
 
 _SERVICE_AT: Final[int] = MESSAGE_ID.offsets["service"]
 _FUNCTION_AT: Final[int] = MESSAGE_ID.offsets["function"]
@@ -41,8 +41,8 @@ class Router:
         self.watchers: dict[str, Callable[[int, int, bytes], None]] = {}
         """By engine: is told of each of its messages (source, function, body) where the ring delivers it, before the engine."""
 
-    def add(self, source: int, body: bytes) -> None:
-        """Take one delivered message into the batch of its engine."""
+    def add(self, source: int, body: bytes, mark: int = 0) -> None:
+        """Take one delivered message into the batch of its engine. ``mark``: see ``link.messages.TRANSITIONAL``."""
         if len(body) < MINIMUM_MESSAGE:
             self.dropped["short"] += 1
             return
@@ -55,6 +55,8 @@ class Router:
             self.dropped["unknown_function"] += 1
             return
         engine.rx[function] += 1
+        if mark and function not in engine.orders:
+            function |= mark
         batch = self._batches.get(engine)
         if batch is None:
             self._batches[engine] = [(source, function, body)]
@@ -75,8 +77,8 @@ class Router:
             for engine, batch in batches.items():
                 watcher = self.watchers.get(engine.name)
                 if watcher is not None:
-                    for message in batch:
-                        watcher(*message)
+                    for source, function, body in batch:
+                        watcher(source, function & FUNCTION_MASK, body)
         if self._holding:
             for engine, batch in batches.items():
                 self._held.setdefault(engine, []).extend(batch)

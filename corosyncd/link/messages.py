@@ -9,13 +9,17 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from enum import IntEnum
-from typing import Annotated, Any, NamedTuple
+from typing import Annotated, Any, Final, NamedTuple
 
 from corosyncd.icmap.changes import KeyChange, KeyOperation
 from corosyncd.icmap.values import Value
 
 RingMessage = tuple[int, int, bytes]
 """The node that sent it, its function, and the message with its header."""
+FUNCTION_MASK: Final = 0xFF
+TRANSITIONAL: Final = 0x100
+INTERRUPTED: Final = 0x200
+"""Marks in the function of a safe message that some members may lack; see ``corosyncd.totem.events.Group``."""
 Size = Annotated[int, "bytes, not negative"]
 SNAPSHOT_GOES_ON = -1
 """``KeysChanged.confirm`` before the last part of a snapshot."""
@@ -25,12 +29,14 @@ class MulticastClass(IntEnum):
     """When a ring message may leave.
 
     NORMAL waits until the synchronisation round is complete. SYNC is accepted only between this engine's ``sync_process`` and its
-    barrier, with the round's ring id, and is dropped otherwise. CURRENT takes whichever queue is in use now.
+    barrier, with the round's ring id, and is dropped otherwise. CURRENT takes whichever queue is in use now. SAFE is like
+    NORMAL, and delivered only once every node has it; see ``Engine.deliver_transitional``.
     """
 
     NORMAL = 0
     SYNC = 1
     CURRENT = 2
+    SAFE = 3
 
 
 class Unconfirmed(IntEnum):
@@ -108,6 +114,12 @@ class ConfigurationChanged(NamedTuple):
     """This ring is installed, and admission of requests closes; ``AdmissionClosed`` is the answer."""
 
     transitional: tuple[int, ...]
+    members: tuple[int, ...]
+
+
+class TransitionalConfiguration(NamedTuple):
+    """The nodes that have the messages marked TRANSITIONAL from here on."""
+
     members: tuple[int, ...]
 
 
@@ -330,6 +342,7 @@ ToEngine = (
     | ReloadRequested
     | Refuse
     | QuorumLease
+    | TransitionalConfiguration
 )
 ToExecutive = (
     Hello

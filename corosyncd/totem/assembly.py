@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import Final
 
+from corosyncd.totem import wire
 from corosyncd.totem.effects import EffectQueue
 from corosyncd.totem.events import Group
 from corosyncd.totem.packing import GROUP_HEADERS, MAXIMUM_MESSAGE, Packer, lengths_layout
@@ -41,7 +42,7 @@ _VIEW_FROM: Final = 1024
 class _Record:
     """The unfinished message of one originator."""
 
-    __slots__ = ("discarding", "last", "parts", "size")
+    __slots__ = ("discarding", "interrupted", "last", "parts", "size")
 
     def __init__(self) -> None:
         self.parts: list[bytes | memoryview] = []
@@ -50,6 +51,8 @@ class _Record:
         """The ``fragmented`` number of the last frame taken; the next frame must continue it."""
         self.discarding = False
         """The beginning of the open message was missed: discard it up to its end."""
+        self.interrupted = False
+        """The open message began on an earlier ring."""
 
 
 class Assembly:
@@ -79,6 +82,26 @@ class Assembly:
         for records in self._sets:
             for node in records.keys() - set(nodes):
                 del records[node]
+
+    def interrupt(self) -> None:
+        """A new ring begins, whose new members have missed the start of all unfinished messages."""
+        for records in self._sets:
+            for record in records.values():
+                record.interrupted = True
+
+    def accept_safe(self, frame: bytes, transitional: bool) -> None:
+        """As ``accept``, and mark the messages if some members of the regular configuration may lack them."""
+        record = self._records.get(wire.originator(frame))
+        interrupted = record is not None and record.interrupted
+        messages = self._effects.messages
+        first = len(messages)
+        self.accept(frame)
+        if transitional or interrupted:
+            mark = Group.INTERRUPTED if interrupted else Group.TRANSITIONAL
+            for index in range(first, len(messages)):
+                source, group, body = messages[index]
+                if group is Group.ENGINES:
+                    messages[index] = (source, mark, body)
 
     def accept(self, frame: bytes) -> None:
         """The next frame of the order, as it came: an mcast that holds packed messages."""

@@ -19,6 +19,7 @@ def enter_commit(state: RingState, token: CommitToken, now: float) -> None:
     queue, timers = state.queue, state.timers
     received = int(queue.aru == queue.high_seq)
     token = fill_entry(token, wire.CommitEntry(*queue.ring_id, queue.aru, queue.high_delivered, received))
+    token = token._replace(retrans_flg=(token.retrans_flg + 1) & MASK)
     state.new_members = token.addresses
     state.target = token.addresses[token.memb_index % len(token.addresses)]
     state.ring_id = wire.ring_id(token)
@@ -117,6 +118,7 @@ def install(state: RingState, recovery: Recovery, now: float) -> None:
     joined = tuple(node for node in members if node not in transitional)
     state.delivery.install(
         first,
+        recovery.stable_frames,
         Configuration(ConfigurationKind.TRANSITIONAL, ring, transitional, (), left),
         rest,
         Configuration(ConfigurationKind.REGULAR, ring, members, joined, ()),

@@ -9,50 +9,73 @@ called or not.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Sequence
 
 from corosyncd.totem.assembly import NORMAL_SET, SYNC_SET, Assembly
 from corosyncd.totem.effects import EffectQueue
 from corosyncd.totem.events import Configuration, ConfigurationKind, Queue
 from corosyncd.totem.ordering import SortQueue
 from corosyncd.totem.packing import Packer
-from corosyncd.totem.sequence import MASK
+from corosyncd.totem.sequence import MASK, precedes
 from corosyncd.totem.statistics import Statistics
+from corosyncd.totem.wire import is_safe
 
 
 class Delivery:
     """Feeds the assembly and keeps the packer's queue in step with it."""
 
-    __slots__ = ("_assembly", "_effects", "_packer", "_pending", "_resumable", "stopped")
+    __slots__ = ("_assembly", "_effects", "_packer", "_pending", "_resumable", "_transitional", "stopped")
 
     def __init__(self, effects: EffectQueue, packer: Packer, statistics: Statistics) -> None:
         self._effects = effects
         self._packer = packer
         self._assembly = Assembly(effects, statistics, packer)
-        self._pending: deque[bytes | Configuration] = deque()
-        """The end of the old ring and the new configurations, when a barrier stands among them."""
+        self._pending: deque[bytes | Configuration | frozenset[int]] = deque()
+        """The end of the old ring and the new configurations, when a barrier stands among them. A set of nodes stands for the
+        first gap: only their unfinished messages survive it."""
+        self._transitional = False
         self.stopped = False
         self._resumable = False
 
     def contiguous(self, queue: SortQueue) -> None:
-        """Deliver a ring's frames up to its aru."""
+        """Deliver a ring's frames up to its aru, or up to a safe frame that not every member is known to have."""
         if self.stopped:
             return
         assembly = self._assembly
         seq, aru, frames = queue.high_delivered, queue.aru, queue.frames
         while seq != aru:
-            seq = (seq + 1) & MASK
-            assembly.accept(frames[seq])
+            following = (seq + 1) & MASK
+            frame = frames[following]
+            if not is_safe(frame):
+                assembly.accept(frame)
+            elif precedes(queue.stable, following):
+                break
+            else:
+                assembly.accept_safe(frame, False)
+            seq = following
             if assembly.barrier_seen:
                 assembly.barrier_seen = False
                 self.stopped = True
                 break
         queue.high_delivered = seq
 
-    def install(self, first: Sequence[bytes], transitional: Configuration, rest: Sequence[bytes], regular: Configuration) -> None:
-        """The change of configuration (§3.8): frames to the first gap, transitional, frames behind it, regular."""
-        self._pending += first
+    def awaits_stability(self, queue: SortQueue) -> bool:
+        """Whether the next frame is here, and is a safe one that some member may lack."""
+        following = (queue.high_delivered + 1) & MASK
+        return queue.high_delivered != queue.aru and is_safe(queue.frames[following]) and precedes(queue.stable, following)
+
+    def install(
+        self, first: list[bytes], stable: int, transitional: Configuration, rest: list[bytes], regular: Configuration
+    ) -> None:
+        """The change of configuration (§3.8): frames to the first gap, transitional, frames behind it, regular.
+
+        Every member of the old ring had the first ``stable`` frames. A safe frame beyond them starts the transitional
+        configuration early.
+        """
+        cut = next((index for index in range(stable, len(first)) if is_safe(first[index])), len(first))
+        self._pending += first[:cut]
         self._pending.append(transitional)
+        self._pending += first[cut:]
+        self._pending.append(frozenset(transitional.members))
         self._pending += rest
         self._pending.append(regular)
         self._drain()
@@ -85,16 +108,23 @@ class Delivery:
         pending = self._pending
         while pending and not self.stopped:
             item = pending.popleft()
-            if not isinstance(item, Configuration):
-                self._assembly.accept(item)
+            if isinstance(item, frozenset):
+                self._assembly.keep(item)
+            elif not isinstance(item, Configuration):
+                if is_safe(item):
+                    self._assembly.accept_safe(item, self._transitional)
+                else:
+                    self._assembly.accept(item)
                 self.stopped = self._assembly.barrier_seen
                 self._assembly.barrier_seen = False
             elif item.kind is ConfigurationKind.TRANSITIONAL:
                 self._packer.use(Queue.SYNC)
                 # Here, not when the executive hears of it: the token that opens the ring takes frames along at once.
                 self._packer.end_round()
-                self._assembly.keep(item.members)
+                self._transitional = True
                 self._effects.configuration(item)
             else:
+                self._transitional = False
+                self._assembly.interrupt()
                 self._assembly.use(SYNC_SET)
                 self._effects.configuration(item)

@@ -27,21 +27,29 @@ NO_RING: Final = RingId(0, 0)
 
 
 class Group(IntEnum):
-    """The totem process groups in use: all service engines, and the sync barrier."""
+    """The totem process groups in use: all service engines, and the sync barrier.
+
+    The last two occur only in deliveries. They stand for ENGINES, and mark a safe message that some members may lack.
+    """
 
     ENGINES = 0
     SYNC = 1
+    TRANSITIONAL = 2
+    """Delivered in a transitional configuration."""
+    INTERRUPTED = 3
+    """Its first fragments were sent on an earlier ring, so nodes that have joined since then do not get it."""
 
 
 class Queue(IntEnum):
     """Which of the two send queues takes a message.
 
     NORMAL waits while a synchronisation runs; SYNC is served instead of it from the installation of a configuration until
-    ``Ring.synchronization_complete``.
+    ``Ring.synchronization_complete``. SAFE is the NORMAL queue, for a message that is delivered only once all members have it.
     """
 
     NORMAL = 0
     SYNC = 1
+    SAFE = 2
 
 
 class ConfigurationKind(Enum):

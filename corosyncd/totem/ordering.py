@@ -39,7 +39,7 @@ class FrameSource(Protocol):
 class SortQueue:
     """The frames of one ring by their place in the order. Invariant: released ≤ high_delivered ≤ aru ≤ high_seq."""
 
-    __slots__ = ("aru", "frames", "high_delivered", "high_seq", "members", "released", "ring_id", "senders")
+    __slots__ = ("aru", "frames", "high_delivered", "high_seq", "members", "released", "ring_id", "senders", "stable")
 
     def __init__(self, ring_id: RingId, members: Iterable[int], own: int = 0, start: int = 0) -> None:
         self.ring_id = ring_id
@@ -54,6 +54,8 @@ class SortQueue:
         self.high_delivered = start
         self.released = start
         """Everything up to here is everywhere, and gone from ``frames``."""
+        self.stable = start
+        """Every member has everything up to here: safe frames may be delivered."""
 
     def is_of(self, representative: int, sequence: int) -> bool:
         """Whether that is its ring's id."""
@@ -98,7 +100,7 @@ class SortQueue:
 
     def mark_all_delivered(self) -> None:
         """Count everything so far as delivered and released (recovery frames, once every member has them)."""
-        self.high_delivered = self.released = self.aru = self.high_seq
+        self.high_delivered = self.released = self.stable = self.aru = self.high_seq
         self.frames.clear()
 
 
@@ -137,6 +139,7 @@ class Ordering:
     """Frame to the visits that missed it. What the list has no room for keeps its count, or a long gap would take five times
     the visits; frames that have come are forgotten with the gap, or when there are many."""
     _last_aru: int = 0
+    _forwarded_aru: int = 0
     _aru_count: int = 0
     _sent_last: int = 0
     backlog_reported: int = 0
@@ -182,9 +185,11 @@ class Ordering:
         if self.seq_unchanged > QUIET_VISITS and aru == seq == previous_aru:
             token = self._correct_sums(token)
         if release:
-            stable = lower(lower(aru, previous_aru), queue.high_delivered)
-            if stable != queue.released:
-                queue.release(stable)
+            # A member that lacked any of these frames would have lowered the aru during the rotation.
+            queue.stable = lower(aru, self._forwarded_aru)
+            unneeded = lower(lower(aru, previous_aru), queue.high_delivered)
+            if unneeded != queue.released:
+                queue.release(unneeded)
         backlog = source.backlog()
         allowed = self._allowed(token, backlog)
         requests, frames = token.rtr, []
@@ -234,6 +239,7 @@ class Ordering:
             self._aru_count = 0
         # H.
         self.token_seq_seen = token.token_seq
+        self._forwarded_aru = aru
         # fmt: off
         onward = make_orf_token((0, self.node_id, target, seq, (token.token_seq + 1) & MASK, aru, holder,
                                  token.ring_representative, token.ring_sequence, total_backlog, fcc, token.retrans_flg, requests))

@@ -15,7 +15,7 @@ from struct import Struct
 from typing import Final
 
 from corosyncd.totem.events import Group, Queue, RingId
-from corosyncd.totem.wire import MAGIC, ORDINARY, ORDINARY_MCAST, PACKED, VERSION, FrameType
+from corosyncd.totem.wire import AGREED, MAGIC, ORDINARY, ORDINARY_MCAST, PACKED, SAFE, VERSION, FrameType
 
 MAXIMUM_MESSAGE: Final = 1 << 20
 """Bytes of group header and body: the assembly buffers of upstream peers hold little more, and they abort on an overrun."""
@@ -53,11 +53,12 @@ class QueueFull(ValueError):
 
 
 class _Run:
-    """Consecutive messages with the same tag and group. ``index`` is the first that is not sent, or only in part."""
+    """Consecutive messages with the same tag, group and guarantee. ``index`` is the first that is not completely sent."""
 
-    __slots__ = ("costs", "header", "index", "lengths", "messages", "tag")
+    __slots__ = ("costs", "guarantee", "header", "index", "lengths", "messages", "tag")
 
-    def __init__(self, header: bytes, tag: int) -> None:
+    def __init__(self, header: bytes, tag: int, guarantee: int) -> None:
+        self.guarantee = guarantee
         self.header = header
         self.tag = tag
         self.messages: list[bytes] = []
@@ -141,12 +142,13 @@ class Packer:
             return
         if any(len(header) + len(message) > MAXIMUM_MESSAGE for message in messages):
             raise ValueError(f"a message may have {MAXIMUM_MESSAGE - len(header)} bytes at most")
-        queued = self._queues[queue]
+        guarantee = SAFE if queue is Queue.SAFE else AGREED
+        queued = self._queues[Queue.NORMAL if guarantee else queue]
         if queued.cost > QUEUE_LIMIT:
             raise QueueFull(f"{queued.cost} bytes wait in the {queue.name.lower()} queue already")
         run = queued.runs[-1] if queued.runs else None
-        if run is None or run.tag != tag or run.header is not header or run.is_full():
-            run = _Run(header, tag)
+        if run is None or run.tag != tag or run.header is not header or run.guarantee != guarantee or run.is_full():
+            run = _Run(header, tag, guarantee)
             queued.runs.append(run)
         first = len(run.messages)
         run.extend(messages)
@@ -182,6 +184,10 @@ class Packer:
         """Bytes of bodies of that tag that wait, a partly sent one counted whole."""
         return self._queues[queue].waiting.get(tag, 0)
 
+    def backlog_bytes(self) -> int:
+        """Room that the queue in use will take in frames."""
+        return self._current.cost
+
     def backlog(self) -> int:
         """Frames that the queue in use will fill."""
         return -(-self._current.cost // self._room)
@@ -197,19 +203,20 @@ class Packer:
         only = lengths_layout(1).pack(whole)
         while queued.runs and len(frames) < limit:
             continuation = queued.fragment
-            ended = b""
+            ended, guarantee = b"", AGREED
             if continuation and len(queued.partial) - queued.offset > whole:
                 # Most frames are this, where messages are large.
                 count, room_before = 1, 0
                 pieces = [only, self._next_fragment(queued, whole)]
             else:
+                guarantee = queued.runs[0].guarantee
                 if len(queued.partial) >= KEPT_FROM:
                     ended = queued.runs[0].messages[queued.runs[0].index]
-                lengths, parts, room_before = self._fill(queued, room_before)
+                lengths, parts, room_before = self._fill(queued, room_before, guarantee)
                 count = len(lengths)
                 pieces = [lengths_layout(count).pack(*lengths), *parts]
             # fmt: off
-            head = pack(MAGIC, VERSION, mcast, ORDINARY, node, 0, node, seq, this_seqno, representative, sequence, 0, 0,
+            head = pack(MAGIC, VERSION, mcast, ORDINARY, node, 0, node, seq, this_seqno, representative, sequence, 0, guarantee,
                         0, 0, queued.fragment, continuation, count)
             # fmt: on
             frames.append(b"".join([head, *pieces]))
@@ -228,11 +235,11 @@ class Packer:
                 return body
         return None
 
-    def _fill(self, queued: _SendQueue, room_before: int) -> tuple[list[int], list[bytes], int]:
+    def _fill(self, queued: _SendQueue, room_before: int, guarantee: int) -> tuple[list[int], list[bytes], int]:
         """The chunks of one frame: the last fragment of the partly sent message, whole messages, the first fragment of another.
 
         ``room_before`` is what the frame before left free, -1 for the first one. Returns the chunks' lengths, their bytes, and
-        what this frame leaves free.
+        what this frame leaves free. All its messages have the same ``guarantee``.
         """
         room = self._room
         lengths: list[int] = []
@@ -244,7 +251,7 @@ class Packer:
                 queued.split_by_ring = False
                 return lengths, parts, -1
         runs = queued.runs
-        while runs:
+        while runs and runs[0].guarantee == guarantee:
             run = runs[0]
             index = run.index
             start = run.cost_before(index)
@@ -261,7 +268,8 @@ class Packer:
             if end == len(run.messages):
                 runs.popleft()
                 continue
-            if not lengths or (room > LENGTH_SIZE and not self._may_close(room, room_before)):
+            # A safe message is split only if it must be: a ring change between its fragments costs it its guarantee.
+            if not lengths or (guarantee != SAFE and room > LENGTH_SIZE and not self._may_close(room, room_before)):
                 self._start_partial(queued, run, room, lengths, parts)
                 room = 0
             break

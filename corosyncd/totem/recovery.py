@@ -37,6 +37,14 @@ class Recovery:
         """The members that come from the same old ring, without those that restarted meanwhile."""
         self.deliver_members: tuple[int, ...] = ()
         """Those whose old messages are delivered even behind a gap."""
+        delivered = old.high_delivered
+        # Upstream delivers safe frames immediately, so its reports prove nothing; and the token does not say whose they are.
+        if token.retrans_flg == len(token.addresses):
+            for entry in shared.values():
+                if precedes(delivered, entry.high_delivered):
+                    delivered = entry.high_delivered
+        self.stable_frames = (delivered - old.high_delivered) & MASK
+        """How many frames that are undelivered here another member has delivered: the safe ones among them were stable."""
         self._old_ring = old.ring_id
         self._waiting: dict[int, bytes] = {}
         """Old frames still to send, by their places in the old ring."""

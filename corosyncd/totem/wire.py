@@ -115,6 +115,10 @@ MCAST: Final = Layout(
     ("node_id", "I"),
     ("guarantee", "I"),
 )
+AGREED: Final = 0
+SAFE: Final = 1
+"""Values of ``guarantee``."""
+_GUARANTEE_AT: Final[int] = MCAST.offsets["guarantee"]
 PACKED: Final = Layout(("version", "H"), ("type", "H"), ("fragmented", "B"), ("continuation", "B"), ("msg_count", "H"))
 """The head of an ordinary mcast's payload; u16 lengths and the chunks follow."""
 ORDINARY_MCAST: Final = Layout(*MCAST.fields, *((f"packed_{name}", code) for name, code in PACKED.fields))
@@ -145,6 +149,11 @@ def originator(frame: bytes) -> int:
     """The node that has sent an mcast first."""
     node: int = _ORIGINATOR[SIGNATURES[frame[:4]][1]].unpack_from(frame)[0]
     return node
+
+
+def is_safe(frame: bytes) -> bool:
+    """Whether an mcast asks for safe delivery."""
+    return frame[_GUARANTEE_AT] == SAFE
 
 
 class RetransmitRequest(NamedTuple):
@@ -240,7 +249,10 @@ class CommitEntry(NamedTuple):
 
 
 class CommitToken(NamedTuple):
-    """The token that forms a ring in two rotations (§1.4); ``addresses`` ascend."""
+    """The token that forms a ring in two rotations (§1.4); ``addresses`` ascend.
+
+    Upstream passes ``retrans_flg`` on unread. Here it counts the members that implement safe delivery.
+    """
 
     encapsulated: int
     nodeid: int

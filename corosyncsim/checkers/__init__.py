@@ -28,6 +28,7 @@ from corosyncsim.checkers import (
     quorum,
     requests,
     ring_rules,
+    safe_delivery,
     self_delivery,
     stale_quorum,
     sync_barrier,
@@ -62,6 +63,7 @@ HISTORY_CHECKERS: dict[int, Checker] = {
     9: causality.check,
     10: total_order.check,
     11: holes.check,
+    12: safe_delivery.check,
     13: liveness.check_delivery,
     14: liveness.check_merge,
     22: transitivity.check,
@@ -74,7 +76,7 @@ HISTORY_CHECKERS: dict[int, Checker] = {
     24: node_lists.check,
     25: link_loss.check,
 }
-"""Checkers by the number of their property. Safe delivery (12) is not offered by this protocol stack, so it has none."""
+"""Checkers by the number of their property."""
 
 
 PROPERTIES: dict[int, str] = {
@@ -91,6 +93,7 @@ PROPERTIES: dict[int, str] = {
         causality.PROPERTY,
         total_order.PROPERTY,
         holes.PROPERTY,
+        safe_delivery.PROPERTY,
         liveness.DELIVERY,
         liveness.MERGE,
         ring_rules.PROPERTY,
@@ -111,7 +114,7 @@ PROPERTIES: dict[int, str] = {
 ABOVE_THE_RING: Final = range(sync_barrier.PROPERTY.number, engine_death.PROPERTY.number + 1)
 """Properties of whole nodes: judged from what programs are told."""
 ON_BARE_RINGS: Final = frozenset(PROPERTIES).difference(ABOVE_THE_RING)
-ON_WHOLE_NODES: Final = frozenset(PROPERTIES) - frozenset((1, 2, 7, 8, 9, 10, 11))
+ON_WHOLE_NODES: Final = frozenset(PROPERTIES) - frozenset((1, 2, 7, 8, 9, 10, 11, 12))
 """Messages of whole nodes do not name themselves to the ring's checkers: 17 judges what programs are told."""
 
 

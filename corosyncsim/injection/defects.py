@@ -377,6 +377,17 @@ class HastyRelease(Mutation):
             core._state.queue.release(core._state.queue.high_delivered)
 
 
+class HastySafeDelivery(Mutation):
+    """Takes a frame for stable as soon as this node has it."""
+
+    def meddle(self, core: RingCore) -> None:
+        """Deliver everything that has arrived."""
+        if isinstance(core, Ring) and core.state is State.OPERATIONAL:
+            queue = core._state.queue
+            queue.stable = queue.aru
+            core._state.delivery.contiguous(queue)
+
+
 class EndlessLease(Mutation):
     """Reports its last quorum decision however old it is."""
 
@@ -442,6 +453,7 @@ DEFECTS: Final[dict[str, Defect]] = {
         Defect("swap two messages of one sender", 9, lambda _: FaultyDelivery(lambda m: _swap(m, one_sender=True))),
         Defect("swap two messages of two senders", 10, lambda _: FaultyDelivery(lambda m: _swap(m, one_sender=False))),
         Defect("leave a hole", 11, lambda _: FaultyDelivery(_omit)),
+        Defect("deliver safe messages on arrival", 12, lambda _: HastySafeDelivery()),
         Defect("lose a submitted message", 13, lambda _: LosesSubmissions()),
         Defect("ignore the commit tokens of others", 14, lambda _: DeafToCommitTokens()),
         Defect("repeat a token's number", 15, lambda _: FaultyTokens(_repeat_token_seq)),

@@ -97,6 +97,8 @@ class Load:
     """Their longest, bytes."""
     answers: float
     """Probability that a program answers a message that it gets."""
+    safe: float = 0.0
+    """Share of messages that ask for safe delivery."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -175,6 +177,7 @@ def draw(seed: int, nodes: tuple[int, int], duration: float, distance: str = "si
         answers=random.choice((0.0, 0.05)),
     )
     load = replace(load, pause=max(load.pause, count * load.burst / apart.rate), largest=min(load.largest, apart.largest))
+    load = replace(load, safe=(0.0, 0.1, 0.5)[seed % 3])
     kinds = random.sample(KINDS, random.randint(2, 7))
     faults = _schedule(random, kinds, node_ids, conditions, token / 1000, duration)
     return Plan(seed, node_ids, timeouts, conditions, load, random.random() < 0.5, faults, duration, aged=seed % YOUNG_EVERY != 0)

@@ -64,7 +64,7 @@ class Bare:
 
     def _hand_over(self, group: Group, queue: Queue, message: Message, body: bytes) -> None:
         self._numbers += 1
-        self._recorder.submitted(message, body)
+        self._recorder.submitted(message, body, safe=queue is Queue.SAFE)
         self.waiting[message] = None
         self._core.submit(group, [body], queue)
 
@@ -78,7 +78,7 @@ class Bare:
         """The last barrier completes synchronisation."""
         complete = False
         for originator, group, body in messages:
-            message = self._recorder.delivered(self._node.process, originator, bytes(body))
+            message = self._recorder.delivered(self._node.process, originator, bytes(body), marked=group > Group.SYNC)
             if message is None:
                 continue
             self.waiting.pop(message, None)

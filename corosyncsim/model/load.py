@@ -6,6 +6,7 @@ from collections.abc import Callable
 from random import Random
 from typing import Final
 
+from corosyncd.totem.events import Queue
 from corosyncsim.injection.faults import Fault, Load
 from corosyncsim.model.bare import Bare
 from corosyncsim.model.node import SimulatedNode
@@ -32,8 +33,8 @@ class Programs:
         self._load = cluster.plan.load
         self._random = Random(f"programs of seed {cluster.plan.seed}")
         """Their own, so that the network's chance does not depend on how the messages came about."""
-        self.handed_over: list[tuple[float, int, int]] = []
-        """Time, node and size of every message that these programs handed to their nodes."""
+        self.handed_over: list[tuple[float, int, int, bool]] = []
+        """Time, node, size and safe delivery of every message that these programs handed to their nodes."""
         self._bare: dict[int, Bare] = {}
         self._stopped = True
         self.strikes: dict[str, Callable[[Fault], Callable[[], None] | None]] = {}
@@ -57,12 +58,12 @@ class Programs:
         """Submit nothing more."""
         self._stopped = True
 
-    def submit(self, node_id: int, size: int) -> Message | None:
+    def submit(self, node_id: int, size: int, *, safe: bool = False) -> Message | None:
         """A message of so many bytes; None while the node cannot take one."""
         bare = self._bare.get(node_id)
-        message = bare.submit(size) if bare is not None else None
+        message = bare.submit(size, Queue.SAFE if safe else Queue.NORMAL) if bare is not None else None
         if message is not None:
-            self.handed_over.append((self._kernel.now, node_id, size))
+            self.handed_over.append((self._kernel.now, node_id, size, safe))
         return message
 
     def still_apart(self) -> list[str]:
@@ -107,12 +108,15 @@ class Programs:
         bare = self._bare.get(node_id)
         for _ in range(self._random.randint(1, self._load.burst)):
             if bare is not None and len(bare.waiting) < WAITING_LIMIT:
-                self.submit(node_id, self._size())
+                self.submit(node_id, self._size(), safe=self._is_safe())
         self._kernel.after(self._pause(), self._burst, node_id)
 
     def _answer(self, bare: Bare, message: Message) -> None:
         if not self._stopped and len(bare.waiting) < WAITING_LIMIT and self._random.random() < self._load.answers:
-            self.submit(bare.node_id, self._size())
+            self.submit(bare.node_id, self._size(), safe=self._is_safe())
+
+    def _is_safe(self) -> bool:
+        return self._load.safe > 0 and self._random.random() < self._load.safe
 
     def _size(self) -> int:
         random = self._random

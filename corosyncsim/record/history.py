@@ -60,6 +60,7 @@ class Submitted(NamedTuple):
     message: Message
     size: int
     digest: int
+    safe: bool = False
 
 
 class Sent(NamedTuple):
@@ -83,6 +84,8 @@ class Delivered(NamedTuple):
     originator: int
     size: int
     digest: int
+    marked: bool = False
+    """The application was warned that some members may lack this safe message."""
 
 
 class Installed(NamedTuple):

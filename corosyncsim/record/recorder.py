@@ -145,16 +145,16 @@ class Recorder:
         if self.trace.wanted:
             self.trace.frame(str(process), f"hears from {offender or 'the way'} that {peer}'s port is closed")
 
-    def submitted(self, message: Message, body: bytes) -> None:
+    def submitted(self, message: Message, body: bytes, *, safe: bool = False) -> None:
         """A program at the message's sender handed it over."""
-        self.history.submitted[message] = Submitted(self._next(), self._kernel.now, message, len(body), crc32(body))
+        self.history.submitted[message] = Submitted(self._next(), self._kernel.now, message, len(body), crc32(body), safe)
         if self.trace.wanted:
             self.trace.write(str(message.sender), f"submits {message} {len(body)} B")
 
-    def delivered(self, process: Process, originator: int, body: bytes) -> Message | None:
+    def delivered(self, process: Process, originator: int, body: bytes, *, marked: bool = False) -> Message | None:
         """A message came out; who it is."""
         message = payload.identity(body[: payload.SMALLEST])
-        self._add(process, Delivered(self._next(), self._kernel.now, message, originator, len(body), crc32(body)))
+        self._add(process, Delivered(self._next(), self._kernel.now, message, originator, len(body), crc32(body), marked))
         self.deliveries += 1
         if self.trace.wanted:
             self.trace.write(str(process), f"delivers {message} {len(body)} B")

@@ -10,6 +10,7 @@ nothing about the protocol.
 | ``start 1 2`` | starts these nodes, all of them without a word |
 | ``form`` | starts all nodes and settles, without telling how they came together |
 | ``send 1 a`` | a message from node 1, called ``a`` in what is told; ``size=`` bytes, ``times=`` for several (``a1``, ``a2`` …) |
+| ``send-safe 1 a`` | the same with safe delivery |
 | ``load`` | programs at every node send by chance until ``check`` |
 | ``run 2s`` | lets time pass |
 | ``settle`` | lets time pass until the live nodes are one configuration, or the bound of property 14 is over |
@@ -70,6 +71,7 @@ class ScenarioRunner:
             "start": self._start,
             "form": self._form,
             "send": self._send,
+            "send-safe": self._send,
             "load": self._load,
             "run": self._run,
             "settle": self._settle,
@@ -159,7 +161,7 @@ class ScenarioRunner:
             raise BadScenario(f"{command}: a message has {SMALLEST} to {LARGEST} bytes")
         for count in range(1, times + 1):
             cluster.kernel.run_until(cluster.kernel.now)  # as between two commands: what is due goes first
-            message = cluster.programs.submit(int(node_id), size)
+            message = cluster.programs.submit(int(node_id), size, safe=command.verb == "send-safe")
             if message is None:
                 return [f"node {node_id} is not there to send"]
             name = label[0] if label else f"m{len(self._labels) + 1}"

@@ -67,7 +67,7 @@ class Script:
         commands = []
         for command, alike in groupby(self.commands()):
             times = len(list(alike))
-            if times > 1 and command.verb == "send":
+            if times > 1 and command.verb in ("send", "send-safe"):
                 commands.append(replace(command, options={**command.options, "times": str(times)}))
             else:
                 commands += [command] * times
@@ -129,8 +129,8 @@ def _explicit(plan: Plan, defect: Mutant | None) -> Iterator[Script]:
     programs = cluster.programs
     if isinstance(programs, Programs):
         sent = [
-            Command("send", (str(node_id),), {} if size == USUAL_SIZE else {"size": str(size)}, time)
-            for time, node_id, size in programs.handed_over
+            Command("send-safe" if safe else "send", (str(node_id),), {} if size == USUAL_SIZE else {"size": str(size)}, time)
+            for time, node_id, size, safe in programs.handed_over
         ]
         yield script.of(sorted(steps + sent, key=_moment))
     else:

@@ -65,6 +65,10 @@ class Population:
         """What uses the ring of a node that starts."""
         return self.services.upper(node, core)
 
+    def _guarantee(self, data: bytes) -> int:
+        """Safe for the plan's share of messages; chosen by length, so that it draws no random number."""
+        return cpg.Guarantee.SAFE if len(data) % 10 < 10 * self._cluster.plan.load.safe else cpg.Guarantee.AGREED
+
     def start(self) -> None:
         """Begin on every node."""
         self._stopped = False
@@ -130,7 +134,7 @@ class Population:
                 data = self._message(journal)
                 try:
                     journal.sends(data)
-                    yield from session.mcast(data)
+                    yield from session.mcast(data, self._guarantee(data))
                 except (TryAgain, Interrupted, NotExist):
                     journal.not_sent()
                     break

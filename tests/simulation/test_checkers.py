@@ -109,6 +109,27 @@ def test_a_faultless_history_passes(number: int) -> None:
     assert found(good(), number) == []
 
 
+def safe_message(story: Story) -> Message:
+    message = story.send(ONE, 0, R1)
+    story.history.submitted[message] = story.history.submitted[message]._replace(safe=True)
+    return message
+
+
+def safe_message_that_a_member_lacks() -> Story:
+    story = pair()
+    story.deliver(safe_message(story), ONE)
+    story.install(R3, (TWO,), (TWO,))
+    return story
+
+
+def transitional_safe_message_without_a_mark() -> Story:
+    story = pair()
+    message = safe_message(story)
+    story.transition(R2, (ONE,), ONE)
+    story.deliver(message, ONE)
+    return story
+
+
 def altered_bytes() -> Story:
     story = pair()
     story.deliver(story.send(ONE, 0, R1), TWO, digest=DIGEST + 1)
@@ -410,6 +431,8 @@ BAD: list[tuple[int, Callable[[], Story]]] = [
     (10, two_orders_of_configurations),
     (11, hole),
     (11, companions_hole_in_the_transition),
+    (12, safe_message_that_a_member_lacks),
+    (12, transitional_safe_message_without_a_mark),
     (13, never_delivered),
     (13, missing_at_the_end),
     (14, never_together),

@@ -55,7 +55,16 @@ def stopped(seed: int) -> Plan:
     return replace(links(seed), faults=(Fault(1.0, faults.PAUSE, 3.0, (STRUCK,)),), duration=5.0)
 
 
-SCENARIOS = {22: links, 23: suspecting, 26: stopped}
+def safe_messages(seed: int) -> Plan:
+    """The struck node is cut off again and again while all messages ask for safe delivery."""
+    plan = scenario(seed)
+    cuts = tuple(Fault(start, faults.PARTITION, 0.5, (STRUCK,)) for start in (0.6, 1.5, 2.4))
+    return replace(
+        plan, faults=cuts, conditions=Conditions(delay=0.001, loss=0.1), load=replace(plan.load, pause=0.005, burst=1, safe=1.0)
+    )
+
+
+SCENARIOS = {12: safe_messages, 22: links, 23: suspecting, 26: stopped}
 """Of the properties that the common scenario has no occasion for."""
 
 

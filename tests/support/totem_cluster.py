@@ -49,6 +49,8 @@ class Node:
     stored: int = 0
     trace: list[Configuration | tuple[int, bytes]] = field(default_factory=list)
     """Configurations and (originator, body) of the engines' messages, in the order in which they came out."""
+    marked: list[tuple[Group, bytes]] = field(default_factory=list)
+    """Safe messages that came out without their guarantee."""
     sent: list[tuple[float, int | None, bytes]] = field(default_factory=list)
     """(time, receiver or None, frame) of everything sent."""
     notices: list[LogEvent] = field(default_factory=list)
@@ -93,10 +95,12 @@ class Node:
                         self.cluster.transmit(self.node_id, receiver, frame)
                 case Deliver(messages):
                     for originator, group, body in messages:
-                        if group is Group.ENGINES:
-                            self.trace.append((originator, body))
-                        else:
+                        if group is Group.SYNC:
                             self._barrier(originator, body)
+                            continue
+                        self.trace.append((originator, body))
+                        if group is not Group.ENGINES:
+                            self.marked.append((group, body))
                 case Configuration():
                     self.trace.append(output)
                     if output.kind is ConfigurationKind.REGULAR:

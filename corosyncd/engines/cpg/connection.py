@@ -56,6 +56,8 @@ class Connection:
     pid: int = 0
     initial_owed: bool = False
     """It asked for the totem membership with its first configuration change and has not had it yet."""
+    knows_safe_delivery: bool = False
+    """It understands ``TransitionalConfiguration`` events; the C library would fail on them."""
     listening: bool = True
     """False once the client has finalised or gone: no more events."""
     transitions: int = 0

@@ -15,12 +15,13 @@ from corosyncd.engines.cpg.connection import Connection
 from corosyncd.engines.cpg.iteration import ITERATIONS_OF_ONE_CLIENT, ITERATIONS_OF_ONE_USER, listing
 from corosyncd.engines.cpg.membership import Membership
 from corosyncd.engines.cpg.wire import Function
-from corosyncd.engines.engine import Client, Description, Engine, Host
+from corosyncd.engines.engine import Client, Description, Engine, Host, MulticastClass
 from corosyncd.engines.quota import Quota
 from corosyncd.engines.wire import CPG_NAME_MAX
 from corosyncd.totem.events import RingId
 from libcpg import messages
-from libcpg.messages import ATOMIC_MESSAGE_LIMIT, Fragment, Request, Response
+from libcpg.messages import ATOMIC_MESSAGE_LIMIT, Fragment, Guarantee, Request, Response
+from libcpg.safe_delivery import SAFE_DELIVERY_FLAG, SafeJoinResponse
 from libcpg.zero_copy import FILE_PREFIX, AllocateRequest, ExecuteRequest, FreeRequest
 
 _MCAST: Final = int(Request.MCAST)
@@ -34,6 +35,9 @@ _NAME_VALUE: Final = wire.NAME_VALUE
 _DELIVER: Final = int(Response.DELIVER)
 _pack_deliver: Final = layout(messages.Deliver).head.pack
 _DELIVER_SIZE: Final = layout(messages.Deliver).size
+_SAFE: Final = int(Guarantee.SAFE)
+_SAFE_CLASS: Final = MulticastClass.SAFE
+_NORMAL_CLASS: Final = MulticastClass.NORMAL
 _OK: Final = int(Status.OK)
 _NAME_MAX: Final = CPG_NAME_MAX
 _LIMIT: Final = ATOMIC_MESSAGE_LIMIT
@@ -128,7 +132,8 @@ class CpgEngine(Engine):
         if size < _MCAST_REQUEST_DATA:
             self._dropped(connection, "shorter than its header")
             return
-        length: int = _unpack_request(body)[3]
+        fields: tuple[int, int, int, int] = _unpack_request(body)
+        _, _, guarantee, length = fields
         if not connection.sends:
             self._dropped(connection, "its sender is in no group")
             return
@@ -138,10 +143,11 @@ class CpgEngine(Engine):
         host = self.host
         name = connection.group
         head = _pack_ring_mcast(len(name), name, length, connection.pid, host.node_id, connection.client.identifier)
+        kind = _SAFE_CLASS if guarantee == _SAFE else _NORMAL_CLASS
         if length < _COPIED_ONCE:
-            host.multicast(_RING_MCAST, (head, body[_MCAST_REQUEST_DATA : _MCAST_REQUEST_DATA + length]))
+            host.multicast(_RING_MCAST, (head, body[_MCAST_REQUEST_DATA : _MCAST_REQUEST_DATA + length]), kind)
         else:
-            host.multicast(_RING_MCAST, (head, memoryview(body)[_MCAST_REQUEST_DATA : _MCAST_REQUEST_DATA + length]))
+            host.multicast(_RING_MCAST, (head, memoryview(body)[_MCAST_REQUEST_DATA : _MCAST_REQUEST_DATA + length]), kind)
 
     def _dropped(self, connection: Connection, why: str) -> None:
         """The call has no answer."""
@@ -170,7 +176,8 @@ class CpgEngine(Engine):
         name = connection.group
         sizes = (request.total, len(request.data), connection.pid, request.fragment)
         head = wire.PARTIAL_MCAST.pack(len(name), name, *sizes, self.host.node_id, connection.client.identifier)
-        self.host.multicast(Function.PARTIAL_MCAST, (head, request.data))
+        kind = _SAFE_CLASS if request.guarantee == _SAFE else _NORMAL_CLASS
+        self.host.multicast(Function.PARTIAL_MCAST, (head, request.data), kind)
         return Status.OK
 
     def _zero_copy_allocate(self, connection: Connection, body: bytes) -> bytes:
@@ -205,7 +212,11 @@ class CpgEngine(Engine):
 
     def _join(self, connection: Connection, body: bytes) -> bytes:
         """The answer comes before the join has come round."""
-        return status_response(Response.JOIN, self._membership.start_join(connection, decode(messages.JoinRequest, body)))
+        request = decode(messages.JoinRequest, body)
+        status = self._membership.start_join(connection, request)
+        if status == Status.OK and request.flags & SAFE_DELIVERY_FLAG:
+            return encode(SafeJoinResponse())
+        return status_response(Response.JOIN, status)
 
     def _leave(self, connection: Connection, body: bytes) -> bytes:
         """The answer comes before the leave has come round."""
@@ -282,6 +293,12 @@ class CpgEngine(Engine):
             wire.decode_down_list_old(message)
         else:
             raise ValueError(f"unknown cpg function {function}")
+
+    def deliver_transitional(self, source: int, function: int, message: bytes, nodes: tuple[int, ...]) -> None:
+        """Clients that understand it are warned before the message."""
+        if self._hears_ring and function in (Function.MCAST, Function.PARTIAL_MCAST):
+            self._membership.announce_transitional(wire.decode_group(message), source, nodes)
+        self.deliver(source, function, message)
 
     def _deliver_mcast(self, source: int, message: bytes) -> None:
         fields: tuple[int, int, int] = _unpack_ring_mcast(message)

@@ -17,7 +17,8 @@ from corosyncd.engines.cpg.processes import Place, ProcessList
 from corosyncd.engines.cpg.wire import Function
 from corosyncd.engines.engine import Client, Host, MulticastClass
 from corosyncd.totem.events import NO_RING, RingId
-from libcpg.messages import JoinFlag, JoinRequest, Reason, TotemConfiguration
+from libcpg.messages import Address, JoinFlag, JoinRequest, Reason, TotemConfiguration
+from libcpg.safe_delivery import SAFE_DELIVERY_FLAG, TransitionalConfiguration
 
 Changes = list[tuple[bytes, list[Place]]]
 """(group, processes), one for each group concerned, by the groups' names."""
@@ -109,6 +110,7 @@ class Membership:
             return Status.NO_RESOURCES
         connection.group, connection.pid = request.group, request.pid
         connection.initial_owed = bool(request.flags & JoinFlag.INITIAL_TOTEM_CONFIGURATION)
+        connection.knows_safe_delivery = bool(request.flags & SAFE_DELIVERY_FLAG)
         self._claims[request.pid, request.group] = connection
         connection.enter(State.JOIN_STARTED)
         process = wire.encode_process(request.group, request.pid, Reason.JOIN)
@@ -216,6 +218,16 @@ class Membership:
             if client.state.initial_owed:
                 client.state.initial_owed = False
                 self._host.notify(client, self._totem_event())
+
+    def announce_transitional(self, name: bytes, source: int, nodes: tuple[int, ...]) -> None:
+        """The next message, from node ``source``, is safe only among ``nodes``."""
+        group = self.processes.groups.get(name)
+        if group is None or source not in group.nodes:
+            return
+        event = encode(TransitionalConfiguration(name, tuple(Address(*place) for place in group.members if place[0] in nodes)))
+        for client in group.receivers:
+            if client.state.knows_safe_delivery:
+                self._host.notify(client, event)
 
     def _tell(self, receivers: Sequence[Client], event: bytes) -> None:
         for client in receivers:

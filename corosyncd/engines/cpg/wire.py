@@ -31,6 +31,7 @@ class Function(IntEnum):
 
 _NAME: Final = "I4x128s"
 
+_GROUP: Final = struct.Struct("<" + _NAME)
 _PROCESS: Final = struct.Struct("<" + _NAME + "I4xI4x")
 
 _JOIN_LIST_HEADER: Final = struct.Struct("<i4xi4xi4x")
@@ -82,6 +83,11 @@ def decode_process(message: bytes) -> Process:
     """PROCESS_JOIN and PROCESS_LEAVE."""
     length, value, pid, reason = _PROCESS.unpack_from(message, wire.HEADER_SIZE)
     return Process(_name(length, value), pid, reason)
+
+
+def decode_group(message: bytes) -> bytes:
+    """The group of an MCAST or PARTIAL_MCAST."""
+    return _name(*_GROUP.unpack_from(message, wire.HEADER_SIZE))
 
 
 def encode_join_list(processes: Sequence[tuple[int, bytes]]) -> bytes:

@@ -39,7 +39,7 @@ def test_no_frame_leaves_before_the_configuration_that_it_belongs_to() -> None:
     ring = lone_ring()
     transitional = Configuration(ConfigurationKind.TRANSITIONAL, ring.ring_id, (1,), (), ())
     regular = Configuration(ConfigurationKind.REGULAR, ring.ring_id, (1,), (), ())
-    ring._state.delivery.install(barriers(3), transitional, [], regular)
+    ring._state.delivery.install(barriers(3), 0, transitional, [], regular)
     ring.submit(Group.SYNC, [b"mine"], Queue.SYNC)
     outputs: list[Output] = []
     for _ in range(20):

@@ -268,7 +268,11 @@ def test_withdrawing_leaves_the_backlog_exact() -> None:
 @settings(max_examples=60, deadline=None)
 @given(
     st.lists(
-        st.tuples(st.sampled_from(list(Group)), st.lists(st.integers(0, 6000), min_size=1, max_size=8), st.integers(1, 5)),
+        st.tuples(
+            st.sampled_from((Group.ENGINES, Group.SYNC)),
+            st.lists(st.integers(0, 6000), min_size=1, max_size=8),
+            st.integers(1, 5),
+        ),
         max_size=25,
     ),
     st.sampled_from([166, 1410, 65446]),

@@ -1,0 +1,52 @@
+"""Safe delivery in a mixed ring, as Python and C clients see it."""
+
+import pytest
+
+from corosynclab import DEADLINE, Lab
+from libcpg import ConfigurationChange, Cpg, Deliver, Guarantee
+from libcpg.safe_delivery import TransitionalConfiguration
+
+pytestmark = pytest.mark.interop
+
+LARGE = bytes(600)
+LOSE_LARGE = "add table ip t; add chain ip t i { type filter hook input priority 0; }; add rule ip t i udp length 600-900 drop"
+
+
+def until(client, last):
+    events = []
+    for event in client.events(timeout=DEADLINE):
+        events.append(event)
+        if last(event):
+            return events
+    raise AssertionError(f"the expected event did not follow {events}")
+
+
+def has_members(count):
+    return lambda event: isinstance(event, ConfigurationChange) and len(event.members) == count
+
+
+def test_a_safe_message_waits_for_an_upstream_member_and_is_transitional_if_that_fails():
+    with Lab(3, namespaces=True, upstream=(3,), totem={"token": 1000, "token_coefficient": 0}) as lab:
+        lab.start()
+        with lab[1].connect(Cpg) as sender, lab[2].connect(Cpg) as peer, lab[3].connect(Cpg) as upstream:
+            clients = (sender, peer, upstream)
+            for client in clients:
+                client.join("safe")
+            for client in clients:
+                until(client, has_members(3))
+            sender.mcast(b"first", Guarantee.SAFE)
+            sender.mcast(b"second")
+            for client in clients:
+                events = until(client, lambda event: event.data == b"second")
+                assert [event.data for event in events] == [b"first", b"second"]
+
+            lab[3].run("nft", LOSE_LARGE)
+            sender.mcast(LARGE, Guarantee.SAFE)
+            lab[3].wait_logged("Retransmit List")
+            lab.cut(3)
+            for client in (sender, peer):
+                transitional, delivery, _change = until(client, has_members(2))
+                assert isinstance(transitional, TransitionalConfiguration)
+                assert [member.nodeid for member in transitional.members] == [1, 2]
+                assert isinstance(delivery, Deliver)
+                assert delivery.data == LARGE
