@@ -76,6 +76,7 @@ class Driver:
         self._read_dry(now)
         due = self._ring.next_timer()
         if due is not None and due <= now:
+            self._io.poll_engines(now)  # A paced token waits for their messages.
             self._ring.handle_timer(now)
         if self._user.next_timer() <= now:
             self._user.handle_timer(now)

@@ -13,6 +13,7 @@ from corosyncd.totem.events import RingId
 from corosyncd.totem.gather import enter_gather, foreign
 from corosyncd.totem.membership import GatherReason
 from corosyncd.totem.ordering import WINDOW, FrameSource, SortQueue
+from corosyncd.totem.pacing import STEP
 from corosyncd.totem.sequence import MASK, precedes
 from corosyncd.totem.state import RingState, State
 from corosyncd.totem.timers import STOPPED
@@ -178,7 +179,8 @@ def token(state: RingState, frame: bytes, swapped: bool, now: float) -> None:
         state.start_token_timers(now)
         return
     statistics, ordering, recovery = state.statistics, state.ordering, state.recovery
-    statistics.orf_token_rx += 1
+    if frame is not state.paced_token:
+        statistics.orf_token_rx += 1
     visitor = arrived = decode_orf_token(frame, swapped)
     queue = state.queue if recovery is None else recovery.queue
     if not queue.is_of(visitor.ring_representative, visitor.ring_sequence):
@@ -190,6 +192,12 @@ def token(state: RingState, frame: bytes, swapped: bool, now: float) -> None:
     if ((visitor.seq - queue.high_seq) & MASK) >= WINDOW:
         _impossible_seq(state, visitor, queue, now)
         return
+    if recovery is None and _paces(state, visitor, now):
+        state.paced_token = frame
+        return
+    state.paced_token = b""
+    state.timers.pace = STOPPED
+    state.pacing.visited(now)
     state.rotation.returned(now)
     state.contact.token_received(queue.members, now)
     representative = queue.ring_id[0] == state.node_id
@@ -214,10 +222,22 @@ def token(state: RingState, frame: bytes, swapped: bool, now: float) -> None:
         return
     if recovery is not None:
         visitor = recovery.visit(visitor)
+    elif ordering.held and not ordering.standstill and state.delivery.awaits_stability(queue):
+        cancel_hold(state)  # The aru is moving again, and a safe message needs another rotation.
     _pass_on(state, encode_orf_token(visitor), representative and ordering.held, now)
     statistics.token_received(ordering.backlog_reported, now)
     if recovery is not None and recovery.complete:
         install(state, recovery, now)
+
+
+def _paces(state: RingState, token: OrfToken, now: float) -> bool:
+    """Hold the token for more messages, unless somebody waits for a retransmit or this visit could not carry more."""
+    packer = state.packer
+    if not state.pacing.holds(packer.backlog_bytes(), now) or token.rtr or packer.backlog() >= state.config.window_size:
+        return False
+    state.start_token_timers(now)
+    state.timers.pace = now + STEP
+    return True
 
 
 def _adapt_to_loss(state: RingState, requested: bool, frames: list[bytes], now: float) -> None:

@@ -223,6 +223,7 @@ class Ring:
         """Queue messages, bodies without a group header. Raises ValueError for one above 1 MiB, or when the queue is full."""
         state = self._state
         state.packer.submit(group, messages, queue, tag)
+        state.pacing.submitted += len(messages)
         if state.ordering.held and not self._silent:
             operational.cancel_hold(state)
 
@@ -426,6 +427,9 @@ class Ring:
 def _expire(state: RingState, now: float) -> None:
     """Expire the timers that are due. Whatever one does may stop the ones behind it."""
     timers = state.timers
+    if timers.pace <= now:
+        timers.pace = STOPPED
+        state.effects.loopback.append(state.paced_token)
     if timers.forward <= now:
         timers.forward = STOPPED
         state.send_stored_token()

@@ -20,6 +20,7 @@ from corosyncd.totem.loss import FrameLoss, RotationTimer
 from corosyncd.totem.membership import Membership
 from corosyncd.totem.node_list import NodeList
 from corosyncd.totem.ordering import Ordering, SortQueue
+from corosyncd.totem.pacing import Pacing
 from corosyncd.totem.packing import Packer
 from corosyncd.totem.recovery import Recovery
 from corosyncd.totem.statistics import Statistics
@@ -58,6 +59,7 @@ class RingState:
     no_join_before: float = -inf
     """No join is sent before this time: the join of a reporter must be heard first."""
     rotation: RotationTimer = field(default_factory=RotationTimer)
+    pacing: Pacing = field(default_factory=Pacing)
     frame_loss: FrameLoss = field(init=False)
     contact: Contact = field(init=False)
     node_list: NodeList = field(init=False)
@@ -76,6 +78,8 @@ class RingState:
     token_held_until: float = 0.0
     """A token that comes before this time waits; see ``Ring.hold_token``."""
     waiting_token: bytes = b""
+    paced_token: bytes = b""
+    """The token that waits for ``timers.pace``."""
     drop_joins: bool = False
     """Set after a pause: waiting joins describe an outdated membership."""
     joins_sent: int = 0

@@ -30,6 +30,8 @@ class Timers:
     """The representative lets the held token go."""
     forward: float = STOPPED
     """The executive's throttle lets the token go."""
+    pace: float = STOPPED
+    """A token that waits for more messages is looked at again."""
     merge: float = STOPPED
     """The representative looks for other rings."""
     join: float = STOPPED
@@ -50,7 +52,7 @@ class Timers:
     def stop_ring(self) -> None:
         """Stop what only a rotating token needs."""
         self.token = self.warning = self.retransmit = self.heartbeat = STOPPED
-        self.late = self.hold = self.forward = self.merge = STOPPED
+        self.late = self.hold = self.forward = self.pace = self.merge = STOPPED
 
     def stop_gather(self) -> None:
         """Stop what only a round of joins needs."""
@@ -62,4 +64,4 @@ class Timers:
         loss = min(min(self.token, self.warning), min(self.retransmit, self.heartbeat))
         rest = min(min(self.hold, self.forward), min(self.merge, self.late))
         gather = min(min(self.join, self.send_join), min(self.consensus, self.apart))
-        return min(min(loss, rest), gather)
+        return min(min(loss, rest), min(gather, self.pace))
