@@ -17,8 +17,8 @@ from tests.support.series import series
 
 SEEDS = {
     "hand messages over before the round is complete": 1,
-    "keep the sync data of an aborted round": 38,
-    "forget a leave": 7,
+    "keep the sync data of an aborted round": 17,
+    "forget a leave": 2,
     "swap two messages of a group": 1,
     "claim quorum always": 1,
     "answer a request twice": 2,
