@@ -17,6 +17,7 @@ from typing import IO, Any, Final, Protocol, TypeVar
 
 import corosyncd
 from coroipc.errors import CorosyncError, LibraryError, TryAgain
+from coroipc.syscalls import pidfd_open
 from corosynclab import processes
 from corosynclab.faults import Faults
 from corosynclab.loopback import Loopback
@@ -254,7 +255,7 @@ class Node:
     def wait_ready(self) -> None:
         """Until a synchronisation is completed: one since the start, since ``forget_readiness``, or since the last call."""
         deadline = time.monotonic() + DEADLINE
-        end = os.pidfd_open(self._running().pid)
+        end = pidfd_open(self._running().pid)
         try:
             while self._next_notice() != b"READY=1":
                 ready = select.select([self._notices.fileno(), end], [], [], max(0.0, deadline - time.monotonic()))[0]

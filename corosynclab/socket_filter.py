@@ -14,6 +14,7 @@ from collections.abc import Collection, Iterator
 from contextlib import closing
 from typing import Final
 
+from coroipc.syscalls import pidfd_open
 from corosynclab.waiting import LabError
 
 _PIDFD_GETFD: Final = 438
@@ -60,7 +61,7 @@ def _program(addresses: Collection[str]) -> bytes:
 
 def _udp_sockets(pid: int) -> Iterator[socket.socket]:
     """Duplicates of a process's UDP sockets; the caller closes them."""
-    process = os.pidfd_open(pid)
+    process = pidfd_open(pid)
     try:
         for name in os.listdir(f"/proc/{pid}/fd"):
             try:
