@@ -18,6 +18,8 @@ from corosyncd.config.typos import address_fault
 from corosyncd.knet.key import KEY_FILE
 
 DEFAULT_NAME: Final = "cluster"
+FAILURE_TIMERS: Final = {"token": 1700, "token_coefficient": 0}
+"""A lost host costs the token timeout plus the consensus timeout, which is 1.2 times as long: 3.7 s with any number of nodes."""
 _HEADER: Final = (
     "# The same file on every node. Written by 'corosyncctl config new'; check changes with 'corosyncctl config check'.\n"
 )
@@ -114,6 +116,8 @@ def configuration(nodes: list[NewNode], name: str, key_file: str = KEY_FILE) -> 
         f"{_HEADER}totem:\n  version: 2\n  cluster_name: {name}\n  transport: knet\n"
         "  crypto_cipher: aes256\n  crypto_hash: sha256\n"
         + (f"  keyfile: {_quoted(key_file)}\n" if key_file != KEY_FILE else "")
+        + "  # A node that is silent for 3.7 s is removed. Raise the token timeout (ms) if hosts can pause for over 2.5 s.\n"
+        + "".join(f"  {key}: {value}\n" for key, value in FAILURE_TIMERS.items())
         + f"\nnodelist:\n  node:\n{entries}"
         "\nquorum:\n  provider: corosync_votequorum\n"
         + ("  # One of two nodes may continue alone: use it with fencing.\n  two_node: 1\n" if len(nodes) == 2 else "")

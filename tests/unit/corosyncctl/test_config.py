@@ -316,7 +316,7 @@ def test_check_knows_what_the_quorum_service_refuses(good: Path, capsys: pytest.
 
 
 def test_show_has_the_values_in_force_and_where_they_come_from(good: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    good.write_text(good.read_text().replace("version: 2", "version: 2\n  token: 2000"))
+    good.write_text(good.read_text().replace("token: 1700\n  token_coefficient: 0", "token: 2000"))
     capsys.readouterr()
     assert run("show", good, "--node", "a") == 0
     lines = [" ".join(line.split()) for line in capsys.readouterr().out.splitlines()]
@@ -332,14 +332,15 @@ def test_diff_compares_what_files_say(
     other = tmp_path / "other.conf"
     assert run("convert", good, "-o", other) == 0
     assert run("diff", good, other) == 0
-    other.write_text(other.read_text().replace("127.0.0.3", "127.0.0.4").replace("version: 2", "version: 2\n  token: 5000"))
+    other.write_text(other.read_text().replace("127.0.0.3", "127.0.0.4").replace("token: 1700", "token: 5000\n  join: 60"))
     capsys.readouterr()
     assert run("diff", good, other) == 1
     assert [line.split() for line in capsys.readouterr().out.splitlines()] == [
         ["good.yaml", "other.conf"],
+        ["totem.token", "1700", "5000"],
         ["nodelist.node.c.ring0_addr", "127.0.0.3", "127.0.0.4"],
-        ["totem.token", "-", "5000"],
+        ["totem.join", "-", "60"],
     ]
     monkeypatch.setattr(source, "DEFAULT_FILES", (str(good), str(tmp_path / "none")))
     assert run("diff", other, "--json") == 1
-    assert json.loads(capsys.readouterr().out)["differences"]["totem.token"] == ["", "5000"]
+    assert json.loads(capsys.readouterr().out)["differences"]["totem.join"] == ["", "60"]

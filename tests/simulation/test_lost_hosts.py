@@ -1,0 +1,53 @@
+"""The timers that ``corosyncctl config new`` writes: how long a lost host costs, and which pauses they tolerate."""
+
+from dataclasses import replace
+
+import pytest
+
+from corosyncctl.commands.new_cluster import FAILURE_TIMERS
+from corosyncd.totem.events import ConfigurationKind
+from corosyncsim.model.knet import KnetOptions
+from corosyncsim.record.history import Installed
+from corosyncsim.run import violations_of
+from tests.simulation.failover_scenarios import configurations, formed, plan
+from tests.support.series import series
+
+
+def ring(size, seed=1):
+    return formed(replace(plan(nodes=tuple(range(1, size + 1)), seed=seed, **FAILURE_TIMERS), knet=KnetOptions(links=1)))
+
+
+def last_change(cluster, node):
+    events = cluster.recorder.history.events[cluster.nodes[node].process]
+    return max(event.time for event in events if isinstance(event, Installed) and event.kind is ConfigurationKind.REGULAR)
+
+
+@pytest.mark.parametrize("size", series((3, 16)))
+def test_a_lost_host_costs_at_most_four_seconds(size):
+    cluster = ring(size)
+    cluster.nodes[2].host_down()
+    assert cluster.run_until(lambda: not cluster.still_apart(), 4.0)
+    assert violations_of(cluster) == ()
+
+
+@pytest.mark.parametrize("seed", series(range(1, 13), 2))
+def test_a_pause_of_two_and_a_half_seconds_evicts_nobody(seed):
+    cluster = ring(3, seed)
+    cluster.run(12.0)  # New links tolerate longer silences.
+    before = {node: len(configurations(cluster, node)) for node in cluster.nodes}
+    paused = cluster.nodes[seed % 3 + 1]
+    paused.pause()
+    cluster.run(2.5)
+    paused.resume()
+    cluster.run(6.0)
+    assert not cluster.still_apart()
+    for node, count in before.items():
+        assert set(configurations(cluster, node)[count:]) <= {(1, 2, 3)}
+
+
+def test_both_sides_of_a_cut_decide_together():
+    cluster = ring(5)
+    cluster.partition((1, 2), (3, 4, 5))
+    cluster.run(4.0)
+    assert [configurations(cluster, node)[-1] for node in (1, 3)] == [(1, 2), (3, 4, 5)]
+    assert abs(last_change(cluster, 1) - last_change(cluster, 3)) < 0.5
