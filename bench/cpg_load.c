@@ -2,8 +2,10 @@
  * Load on a process group through the distribution's libcpg: throughput, round trips, and a witness that checks content.
  *
  *   cpg_load throughput GROUP SIZE SECONDS   send as fast as the daemon takes it, deliver everything, then say "stop"
+ *            [SENDERS]                       together with that many senders in all, which are the group's only members
  *   cpg_load latency GROUP SIZE COUNT        send one, wait for its delivery, and again
  *            [PAUSE_MS SECONDS]              with a pause before each, and for so long at most
+ *   cpg_load safe-latency GROUP SIZE COUNT   the same with CPG_TYPE_SAFE
  *   cpg_load witness GROUP                   deliver until a sender says "stop"
  *
  * Every message bears its sender's counter and a pattern that follows from it; a gap, a repeat or a wrong byte ends the program
@@ -45,7 +47,7 @@ static struct sender senders[SENDERS];
 static int sender_count;
 static uint64_t delivered, delivered_bytes, own_delivered, order = 14695981039346656037ULL;
 static uint32_t own_node, own_pid;
-static int joined, stopped;
+static int joined, stopped, members_now;
 static double first_at, last_at;
 
 static double now(void)
@@ -130,7 +132,7 @@ static void deliver(cpg_handle_t handle, const struct cpg_name *group, uint32_t 
 		own_delivered++;
 	}
 	if (flags & STOP) {
-		stopped = 1;
+		stopped++;
 	}
 }
 
@@ -140,9 +142,9 @@ static void confchg(cpg_handle_t handle, const struct cpg_name *group, const str
 	(void)handle;
 	(void)group;
 	(void)members;
-	(void)member_count;
 	(void)left;
 	(void)left_count;
+	members_now = (int)member_count;
 	for (size_t i = 0; i < in_count; i++) {
 		if (in[i].nodeid == own_node && in[i].pid == own_pid) {
 			joined = 1;
@@ -191,7 +193,7 @@ int main(int argc, char **argv)
 	cs_error_t error;
 
 	if (argc < 3) {
-		fprintf(stderr, "usage: cpg_load throughput|latency|witness GROUP [SIZE SECONDS|COUNT]\n");
+		fprintf(stderr, "usage: cpg_load throughput|latency|safe-latency|witness GROUP [SIZE SECONDS|COUNT]\n");
 		return 2;
 	}
 	own_pid = (uint32_t)getpid();
@@ -228,7 +230,8 @@ int main(int argc, char **argv)
 	if (message == NULL || amount <= 0) {
 		fail("SIZE or the amount is not usable", 0);
 	}
-	if (strcmp(argv[1], "latency") == 0) {
+	int safe = strcmp(argv[1], "safe-latency") == 0;
+	if (safe || strcmp(argv[1], "latency") == 0) {
 		size_t count = amount < 1 ? 1 : (size_t)amount;
 		double *samples = malloc(count * sizeof(double));
 		useconds_t pause = argc > 6 ? 1000 * atoi(argv[5]) : 0;
@@ -242,7 +245,7 @@ int main(int argc, char **argv)
 			}
 			fill(message, iov.iov_len, sent, i + 1 == count ? STOP : 0);
 			double start = now();
-			while ((error = cpg_mcast_joined(handle, CPG_TYPE_AGREED, &iov, 1)) == CS_ERR_TRY_AGAIN) {
+			while ((error = cpg_mcast_joined(handle, safe ? CPG_TYPE_SAFE : CPG_TYPE_AGREED, &iov, 1)) == CS_ERR_TRY_AGAIN) {
 				wait_and_dispatch(handle, fd, 1);
 			}
 			if (error != CS_OK) {
@@ -261,6 +264,10 @@ int main(int argc, char **argv)
 	} else {
 		cmap_handle_t statistics;
 		PERSIST("cmap_initialize_map", cmap_initialize_map(&statistics, CMAP_MAP_STATS));
+		int sender_total = argc > 5 ? atoi(argv[5]) : 1;
+		while (members_now < sender_total && !delivered) {
+			wait_and_dispatch(handle, fd, 1000);
+		}
 		uint64_t tokens = tokens_received(statistics);
 		double start = now();
 		double end = start + amount;
@@ -283,14 +290,14 @@ int main(int argc, char **argv)
 			wait_and_dispatch(handle, fd, 1000);
 		}
 		double seconds = now() - start;
+		uint64_t counted = delivered;
 		tokens = tokens_received(statistics) - tokens;
 		cmap_finalize(statistics);
 		fill(message, iov.iov_len, sent, STOP);
 		while ((error = cpg_mcast_joined(handle, CPG_TYPE_AGREED, &iov, 1)) == CS_ERR_TRY_AGAIN) {
 			wait_and_dispatch(handle, fd, 1);
 		}
-		uint64_t counted = delivered;
-		while (!stopped) {
+		while (stopped < sender_total) {
 			wait_and_dispatch(handle, fd, 1000);
 		}
 		report("throughput", seconds);

@@ -49,17 +49,20 @@ class Figure:
 
 
 FIGURES: Final = (
-    Figure("small_rate", "messages of 64 bytes, a second"),
+    Figure("small_rate", "messages of 64 bytes, per second"),
+    Figure("all_rate", "messages of 64 bytes from all nodes, per second", windows=(ENCRYPTED,)),
+    Figure("python_rate", "Python client, 256 in flight, messages per second", windows=(ENCRYPTED,)),
     Figure("medium_rate", "messages of 1 KB, per second"),
-    Figure("bulk_rate", "messages of 1 MB, MB a second", 1),
+    Figure("bulk_rate", "messages of 1 MB, MB per second", 1),
     Figure("round_trip_p50", "round trip of a message, median, µs"),
     Figure("round_trip_p99", "round trip of a message, 99th percentile, µs"),
+    Figure("safe_p50", "round trip of a safe message (upstream: agreed), median, µs", windows=(ENCRYPTED,)),
     Figure("after_idle_p50", "first message after 150 ms of idle, median, µs"),
     Figure("cmap_p50", "cmap_get, median, µs", windows=(UDPU,)),
     Figure("notification_p50", "cmap_set until its notification, median, µs", windows=(UDPU,)),
-    Figure("idle_cpu", "processor time of an idle node, % of a core", 2, windows=AT_REST),
+    Figure("idle_cpu", "CPU time of an idle node, % of a core", 2, windows=AT_REST),
     Figure("memory", "memory of an idle node, MB", 1, windows=AT_REST),
-    Figure("start_cpu", "processor time of a start, ms", windows=AT_REST),
+    Figure("start_cpu", "CPU time of a start, ms", windows=AT_REST),
 )
 
 Samples = dict[tuple[str, str, str], list[float]]

@@ -103,7 +103,7 @@ def send(cpg: Cpg, data: bytes) -> None:
 @contextmanager
 def corosyncd(packages: Path, *, confirmed: bool) -> Iterator[Group]:
     """Three nodes of the corosyncd in this folder."""
-    with Lab(len(NODES), packages=packages, totem={"transport": "udpu"}) as lab:
+    with Lab(len(NODES), packages=packages, totem={"transport": "udpu"}, system={"sched_rr": "no"}) as lab:
         lab.start()
         for number in NODES[1:]:
             wait_ready(
@@ -120,12 +120,23 @@ class Etcd:
     def __init__(self, channel: grpc.Channel) -> None:
         self._put = channel.unary_unary("/etcdserverpb.KV/Put")
         self._pending: deque[Any] = deque()
+        self._unsent = False
+        key = b"writes"
+        self._request = b"\x0a%c%b\x12%c%b" % (len(key), key, len(PAYLOAD), PAYLOAD)
 
     def write(self) -> None:
-        key = b"writes"
-        self._pending.append(self._put.future(b"\x0a%c%b\x12%c%b" % (len(key), key, len(PAYLOAD), PAYLOAD)))
+        if self._unsent:
+            self._pending.append(self._put.future(self._request))
+        self._unsent = True
 
     def wait(self) -> int:
+        """A lone write is a plain blocking call, which is much faster than a future."""
+        unsent, self._unsent = self._unsent, False
+        if not self._pending:
+            self._put(self._request)
+            return 1
+        if unsent:
+            self._pending.append(self._put.future(self._request))
         self._pending.popleft().result()
         return 1
 

@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 from typing import Final
 
-from bench import conditions
+from bench import bad_paths, conditions
 from bench.figures import COMPILED, ENCRYPTED, PURE, UPSTREAM
 from bench.programs import BenchError, MissingRequirement, Programs, compiled
 from bench.trial import SENDER, SMALL, Cluster, cluster, run_load
@@ -64,6 +64,11 @@ def main() -> int:
             for side, packages in (ours, (UPSTREAM, PACKAGES)):
                 with cluster(side, ENCRYPTED, "no", packages) as ring:
                     columns[side] = measure(ring, programs, options.seconds)
+                upstream = side == UPSTREAM
+                columns[side] |= {
+                    "20 % loss on one of two links: back to clean latency, s": bad_paths.lossy_link(packages, upstream=upstream),
+                    "path MTU shrinks: stall, s": bad_paths.shrunken_mtu(packages, upstream=upstream),
+                }
     except (MissingRequirement, BenchError, LabError) as error:
         print(f"{parser.prog}: {error}", file=sys.stderr)
         return 2 if isinstance(error, MissingRequirement) else 1

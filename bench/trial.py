@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import contextlib
 import os
+import sys
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
-from bench.figures import AT_REST, COMPILED, PURE, UDPU, UPSTREAM, Window
+from bench.figures import AT_REST, COMPILED, ENCRYPTED, PURE, UDPU, UPSTREAM, Window
 from bench.programs import BenchError, Client, Programs
 from bench.usage import processor_share, processor_time, proportional_set_size
 from corosynclab import DEADLINE, Lab, Node
@@ -115,6 +116,12 @@ def measure(ring: Cluster, programs: Programs, plan: Plan) -> Measured:
         "round_trip_p50": round_trip["p50_us"],
         "round_trip_p99": round_trip["p99_us"],
     }
+    if ring.window is ENCRYPTED:
+        output = programs.folder / f"{ring.lab.name}-python"
+        python = Client(ring.lab[SENDER], output, sys.executable, "-m", "bench.python_load", str(plan.load_seconds))
+        figures["python_rate"] = python.result(DEADLINE + plan.load_seconds)["per_second"]
+        figures["all_rate"] = run_all_senders(ring, programs, SMALL, plan.load_seconds)
+        figures["safe_p50"] = run_load(ring, programs, "safe-latency", SMALL, plan.round_trips)["p50_us"]
     return Measured(figures, realtime | ring.realtime())
 
 
@@ -145,6 +152,20 @@ def run_load(ring: Cluster, programs: Programs, mode: str, size: int, amount: fl
                 f"than the sender\nsender: {sent}\nnode {number}: {seen}"
             )
     return sent
+
+
+def run_all_senders(ring: Cluster, programs: Programs, size: int, seconds: float) -> float:
+    """Messages per second that each node delivers while all send. Raises BenchError if their orders differ."""
+    group = f"bench-all-{size}"
+    arguments = ("throughput", group, str(size), str(seconds), str(len(NODES)))
+    clients = [
+        Client(node, programs.folder / f"{ring.lab.name}-{node.number}-{group}", programs.cpg_load, *arguments)
+        for node in ring.lab
+    ]
+    reports = [client.result(DEADLINE + seconds) for client in clients]
+    if len({(report["messages"], report["order"]) for report in reports}) != 1:
+        raise BenchError(f"{ring.side}, {ring.window.title}: the senders delivered different messages\n{reports}")
+    return float(reports[0]["messages"] / max(report["seconds"] for report in reports))
 
 
 def _map(ring: Cluster, programs: Programs, seconds: float) -> dict[str, float]:

@@ -19,7 +19,7 @@ from typing import Any
 import pytest
 
 from bench import profiler, trial
-from bench.figures import FIGURES, PURE, UDPU, UPSTREAM, USUAL
+from bench.figures import ENCRYPTED, FIGURES, PURE, UDPU, UPSTREAM
 from bench.programs import BenchError, Client, MissingRequirement, Programs, compiled
 from bench.trial import SENDER, WITNESSES, Cluster, cluster, run_load
 from corosynclab import DEADLINE, wait_until
@@ -39,11 +39,11 @@ def test_a_quick_run_prints_every_row_for_both_sides_and_leaves_nothing(tmp_path
     output = tmp_path / "bench.json"
     scratch = tmp_path / "scratch"
     scratch.mkdir()
-    done = bench("--quick", "--seconds", "0.5", "--json", str(output), TMPDIR=str(scratch))
+    done = bench("--quick", "--seconds", "0.5", "--rings", "udpu", "encrypted", "--json", str(output), TMPDIR=str(scratch))
     assert done.returncode == 0, done.stdout + done.stderr
     assert list(scratch.iterdir()) == []
 
-    expected = [(window, figure) for window in USUAL for figure in FIGURES if window in figure.windows]
+    expected = [(window, figure) for window in (UDPU, ENCRYPTED) for figure in FIGURES if window in figure.windows]
     table = [line.strip("| ").split("|")[0].strip() for line in done.stdout.splitlines() if line.startswith("|")]
     assert [label for label in table if label in {figure.label for figure in FIGURES}] == [figure.label for _, figure in expected]
 

@@ -1,0 +1,83 @@
+"""How long a ring needs to get around a lossy link or a shrunken path MTU. Part of ``python -m bench.packet_loss``."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Final
+
+from corosynclab import DEADLINE, Lab
+from corosynclab.namespaces import Namespaces
+from corosynclab.waiting import execute
+from libcpg import ConfigurationChange, Cpg, Deliver
+
+NODES: Final = (1, 2, 3)
+WATCHED: Final = 15.0
+"""Seconds for which the lossy link is observed."""
+LONGEST_STALL: Final = 35.0
+CLEAN: Final = 0.005
+"""Seconds: a message that takes longer has waited for a retransmit."""
+CLEAN_MESSAGES: Final = 50
+SETTLE: Final = 3.0
+"""Seconds for path MTU discovery to finish."""
+JUMBO: Final = "9000"
+
+
+def _lab(packages: Path, *, upstream: bool, links: int) -> Lab:
+    return Lab(3, namespaces=True, links=links, upstream=NODES if upstream else (), packages=packages, system={"sched_rr": "no"})
+
+
+@contextmanager
+def _clients(lab: Lab) -> Iterator[tuple[Cpg, Cpg]]:
+    """A sender on node 1 and a receiver on node 3, on a ring that has settled."""
+    lab.start()
+    with lab[1].connect(Cpg, timeout=DEADLINE) as sender, lab[3].connect(Cpg, timeout=DEADLINE) as receiver:
+        sender.join("paths")
+        receiver.join("paths")
+        next(event for event in receiver.events(DEADLINE) if isinstance(event, ConfigurationChange) and len(event.members) == 2)
+        time.sleep(SETTLE)
+        yield sender, receiver
+
+
+def _transfer(sender: Cpg, receiver: Cpg, size: int, limit: float) -> float | None:
+    """Seconds until the receiver has a message; None if it takes longer than ``limit``."""
+    began = time.monotonic()
+    sender.mcast(bytes(size))
+    while (left := began + limit - time.monotonic()) > 0:
+        if isinstance(receiver.next_event(left), Deliver):
+            return time.monotonic() - began
+    return None
+
+
+def lossy_link(packages: Path, *, upstream: bool) -> str:
+    """Seconds after link 0 begins to lose 20 % until ``CLEAN_MESSAGES`` in a row are fast again."""
+    with _lab(packages, upstream=upstream, links=2) as lab, _clients(lab) as (sender, receiver):
+        for node in lab:
+            node.faults.drop(200, link=0)
+        began = time.monotonic()
+        fast, recovered = 0, began
+        while fast < CLEAN_MESSAGES:
+            seconds = _transfer(sender, receiver, 64, WATCHED)
+            if seconds is None or time.monotonic() > began + WATCHED:
+                return f"> {WATCHED:.0f}"
+            fast += 1
+            if seconds > CLEAN:
+                fast, recovered = 0, time.monotonic()
+            time.sleep(0.02)
+        return f"{recovered - began:.1f}"
+
+
+def shrunken_mtu(packages: Path, *, upstream: bool) -> str:
+    """Seconds that a 20 KB message takes after a switch port has silently stopped passing jumbo frames."""
+    with _lab(packages, upstream=upstream, links=1) as lab:
+        network = lab.network
+        assert isinstance(network, Namespaces)
+        for node in lab:
+            node.run("ip", "link", "set", "eth0", "mtu", JUMBO, "gso_max_segs", "1")
+            execute("ip", "-n", network.switch, "link", "set", network.cable(node.number), "mtu", JUMBO)
+        with _clients(lab) as (sender, receiver):
+            execute("ip", "-n", network.switch, "link", "set", network.cable(3), "mtu", "1500")
+            seconds = _transfer(sender, receiver, 20_000, LONGEST_STALL)
+            return f"> {LONGEST_STALL:.0f}" if seconds is None else f"{seconds:.1f}"

@@ -1,0 +1,124 @@
+"""Real daemons in large clusters, beside upstream: ``python -m bench.cluster_size``.
+
+Measures formation, a join, a paused host, a lost host and idle CPU time, with the timers of ``corosyncctl config new`` on both
+daemons; then the idle CPU time of one node with many clients.
+"""
+
+from __future__ import annotations
+
+import argparse
+import resource
+import signal
+import statistics
+import sys
+import time
+from collections.abc import Callable, Collection
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Final
+
+from bench import conditions
+from bench.figures import COMPILED, PURE, UPSTREAM
+from bench.usage import processor_share
+from corosyncctl.commands.new_cluster import FAILURE_TIMERS
+from corosynclab import DEADLINE, Lab, LabError
+from corosynclab.namespaces import missing_requirements
+from corosynclab.node import PACKAGES
+from libcpg import Cpg
+
+PAUSE: Final = 2.5
+SETTLE: Final = 3.0
+"""Seconds for path MTU discovery to finish, and for the token to come to rest."""
+IDLE_SECONDS: Final = 8.0
+CLIENTS: Final = 1000
+COLUMNS: Final = ("Formation, s", "Join, s", f"Evicted by a {PAUSE} s pause", "Lost host, s", "Idle CPU per node, %")
+
+
+def lab_of(size: int, side: str, packages: Path) -> Lab:
+    """Encrypted knet, without real-time scheduling."""
+    upstream = range(1, size + 1) if side == UPSTREAM else ()
+    return Lab(size, namespaces=True, upstream=upstream, packages=packages, totem=FAILURE_TIMERS, system={"sched_rr": "no"})
+
+
+def timed(action: Callable[[], object]) -> str:
+    """Its duration in seconds."""
+    began = time.monotonic()
+    action()
+    return f"{time.monotonic() - began:.1f}"
+
+
+def until_members(lab: Lab, members: Collection[int], action: Callable[[], object]) -> str:
+    """Seconds from ``action`` until clients on the first and the last of ``members`` see exactly these."""
+    with ExitStack() as stack:
+        watched = [(lab[number], stack.enter_context(lab[number].quorum())) for number in (min(members), max(members))]
+        return timed(lambda: (action(), [node.next_membership(quorum, members) for node, quorum in watched]))
+
+
+def evicted_by_pause(lab: Lab, number: int) -> str:
+    """Whether a node that is stopped for ``PAUSE`` seconds is ever missing from another's membership."""
+    with lab[1].quorum() as quorum:
+        lab[number].signal(signal.SIGSTOP)
+        try:
+            time.sleep(PAUSE)
+        finally:
+            lab[number].signal(signal.SIGCONT)
+        evicted = any(number not in event.members for event in quorum.events(SETTLE))
+    lab.wait_ring(lab.nodes)
+    return "yes" if evicted else "no"
+
+
+def measure(size: int, side: str, packages: Path) -> list[str]:
+    """One row of the table. Raises LabError."""
+    with lab_of(size, side, packages) as lab:
+        others = [number for number in lab.nodes if number != 2]
+        formation = timed(lambda: lab.start(*others))
+        time.sleep(SETTLE)
+        join = until_members(lab, lab.nodes, lab[2].start)
+        time.sleep(SETTLE)
+        daemons = [frozenset(node.processes()) for node in lab]
+        idle = statistics.median(processor_share(lambda: daemons, IDLE_SECONDS))
+        evicted = evicted_by_pause(lab, 2)
+        time.sleep(SETTLE)
+        lost = until_members(lab, others, lambda: lab.network.partition([(), (2,)]))
+        return [formation, join, evicted, lost, f"{idle:.2f}"]
+
+
+def idle_with_clients(side: str, packages: Path) -> float:
+    """CPU time, in per cent, of one of three nodes while ``CLIENTS`` clients each sit in a group of their own."""
+    with lab_of(3, side, packages) as lab, ExitStack() as stack:
+        lab.start()
+        for number in range(CLIENTS):
+            stack.enter_context(lab[1].connect(Cpg, timeout=DEADLINE)).join(f"idle {number}")
+        time.sleep(SETTLE)
+        return processor_share(lambda: [frozenset(lab[1].processes())], IDLE_SECONDS)[0]
+
+
+def main() -> int:
+    """Print a table; exits with 1 for a failure and 2 for a missing requirement."""
+    parser = argparse.ArgumentParser(prog="bench.cluster_size", description=(__doc__ or "").splitlines()[0])
+    parser.add_argument("--compiled", type=Path, metavar="FOLDER", help="the compiled build (default: this checkout, pure)")
+    parser.add_argument("--sizes", type=int, nargs="*", default=[3, 16, 32], metavar="NODES", help="at least 3 (3 16 32)")
+    options = parser.parse_args()
+    if missing := missing_requirements():
+        print(f"{parser.prog}: this needs {'; '.join(missing)}.", file=sys.stderr)
+        return 2
+    _, limit = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (limit, limit))
+    sides = ((COMPILED, options.compiled.absolute()) if options.compiled else (PURE, PACKAGES), (UPSTREAM, PACKAGES))
+    facts = conditions.of_machine()
+    print(f"| Nodes | Daemon | {' | '.join(COLUMNS)} |\n|--:|---|{'--:|' * len(COLUMNS)}")
+    try:
+        for size in options.sizes:
+            for side, packages in sides:
+                print(f"| {size} | {side} | {' | '.join(measure(size, side, packages))} |", flush=True)
+        for side, packages in sides:
+            print(f"idle CPU with {CLIENTS} clients, {side}: {idle_with_clients(side, packages):.2f} %", flush=True)
+    except LabError as error:
+        print(f"{parser.prog}: {error}", file=sys.stderr)
+        return 1
+    print("", *(f"{name}: {fact}" for name, fact in facts.items()), sep="\n")
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
