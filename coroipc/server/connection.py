@@ -24,6 +24,11 @@ BATCH: Final = 64
 SURPLUS_WAKEUPS: Final = 4096
 """Wake-up bytes without a request that a client may send before it is taken for hostile. C clients send none."""
 
+STREAM_WAKEUPS: Final = 6
+COALESCE_SECONDS: Final = 0.001
+"""After that many wake-ups with nothing sent back in between, the socket is ignored for so long. A server at real-time priority
+would otherwise preempt a streaming client for every single request."""
+
 _WAKEUPS: Final = bytearray(65536)
 """Where the wake-up bytes of all clients are read to: only their number counts."""
 _HEADER_SIZE: Final[int] = REQUEST_HEADER.size
@@ -100,6 +105,8 @@ class Connection:
     overload: int = 0
     _event_queue: EventQueue = field(init=False)
     _wakeups: int = 0
+    _streak: int = 0
+    """Wake-ups since the last response or event."""
     _gated: bool = False
     _scheduled: bool = False
     _leaving: bool = False
@@ -120,6 +127,7 @@ class Connection:
         """Answer the oldest unanswered request. A client that has gone is ignored."""
         if self.closed or self._leaving:
             return
+        self._streak = 0
         try:
             written = self._files.responses.write((response,))
         except (RingCorrupt, ValueError) as error:
@@ -136,11 +144,13 @@ class Connection:
         A client that has gone is ignored; for one past its limit see ``EventQueue.overflow``.
         """
         if events and not (self.closed or self._leaving):
+            self._streak = 0
             self._event_queue.put(events)
 
     def notify_in_place(self, pieces: Sequence[Buffer]) -> None:
         """As ``notify``, for one event that these pieces make up."""
         if not (self.closed or self._leaving):
+            self._streak = 0
             self._event_queue.put_in_place(pieces)
 
     def set_flow_control(self, value: int) -> None:
@@ -250,11 +260,20 @@ class Connection:
             if self._wakeups - self.requests - pending > SURPLUS_WAKEUPS:
                 self.close("it sends wake-ups without requests")
                 return
+        self._streak += int(count < BATCH)
         if not (self._scheduled or self._gated):
             self._serve()
         # A client that ended without reading its events leaves an error behind its last bytes. uvloop reports that once only.
         if not self.closed and self._socket.getsockopt(_SOL_SOCKET, _SO_ERROR):
             self.hang_up()
+        if self._streak >= STREAM_WAKEUPS and not (self.closed or self._leaving):
+            self._streak = 0
+            self._server.loop.remove_reader(self._socket.fileno())
+            self._server.loop.call_later(COALESCE_SECONDS, self._listen_again)
+
+    def _listen_again(self) -> None:
+        if not (self.closed or self._leaving):
+            self.start()
 
     def _schedule(self) -> None:
         if not (self._scheduled or self.closed):

@@ -8,8 +8,11 @@ import sys
 
 import pytest
 
+from corosyncd.totem.pacing import Pacing
 from corosyncsim.__main__ import EXIT_READER_GONE, main
-from corosyncsim.injection.faults import draw
+from corosyncsim.injection import faults
+from corosyncsim.injection.faults import Fault, Load, Plan, draw
+from corosyncsim.network import Conditions
 from corosyncsim.run import execute
 from tests.support.series import series
 
@@ -75,3 +78,19 @@ def test_a_violation_makes_the_command_fail(capsys: pytest.CaptureFixture[str], 
     monkeypatch.setattr("corosyncsim.cluster.Cluster.still_apart", lambda cluster: ["everybody is elsewhere"])
     assert main(["run", "--seeds", "1", "--minutes", "0.05"]) == 1
     assert "seed 1: property 14 (merge and termination)" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("seed", series(range(1, 4)))
+def test_paced_streams_survive_loss_and_crashes(seed, monkeypatch):
+    """Random plans never send fast enough for a node to hold the token."""
+    holds = []
+    original = Pacing.holds
+    monkeypatch.setattr(Pacing, "holds", lambda *arguments: holds.append(original(*arguments)) or holds[-1])
+    monkeypatch.setattr("corosyncd.totem.pacing.WORTHWHILE", 4)
+    events = (Fault(0.45, faults.CRASH, 0.1, (seed % 3 + 1,)), Fault(0.8, faults.PARTITION, 0.3, (2,)))
+    load = Load(pause=0.0005, burst=3, large=0.0, largest=20_000, answers=0.0, safe=0.1)
+    timeouts = {"token": 200, "token_coefficient": 0, "join": 30, "merge": 50, "window_size": 100}
+    conditions = Conditions(delay=0.0001, loss=0.002)
+    report, _ = execute(Plan(seed, (1, 2, 3), timeouts, conditions, load, barrier=True, faults=events, duration=1.0))
+    assert report.violations == ()
+    assert sum(holds) > 30
