@@ -50,7 +50,8 @@ from libcpg.messages import (
     Reason,
     TotemConfiguration,
 )
-from libcpg.session import Event
+from libcpg.safe_delivery import TransitionalConfiguration
+from libcpg.session import Event, SafeDeliveryWarning
 from libcpg.zero_copy_buffer import ZeroCopyBuffer
 
 if TYPE_CHECKING:
@@ -89,11 +90,13 @@ __all__ = [
     "NotExist",
     "NotSupported",
     "Reason",
+    "SafeDeliveryWarning",
     "SecurityError",
     "Status",
     "TimedOut",
     "TooBig",
     "TotemConfiguration",
+    "TransitionalConfiguration",
     "TryAgain",
     "ZeroCopyBuffer",
 ]

@@ -18,6 +18,8 @@ from libcpg.messages import Address, Guarantee, Iteration, IterationNextResponse
 from libcpg.session import Event, Group, LocalAnswers, Session, group_name, open_iteration
 from libcpg.zero_copy_buffer import ZeroCopyBuffer
 
+_SAFE = int(Guarantee.SAFE)
+
 
 class Cpg(BlockingLibrary[Event], LocalAnswers):
     """A connection to the cpg service, which can be in one group at a time. Use it as a context manager."""
@@ -58,8 +60,10 @@ class Cpg(BlockingLibrary[Event], LocalAnswers):
         """Multicast a buffer, or the concatenation of several, to all group members, including this one.
 
         Returning does not imply delivery. Messages above ``ATOMIC_MESSAGE_LIMIT`` bytes are fragmented, one message at a time. A
-        membership change during such a message raises Interrupted: no member receives it, so resend it. Delivery is always in
-        agreed order, whatever ``guarantee`` is.
+        membership change during such a message raises Interrupted: no member receives it, so resend it.
+
+        All messages are delivered in one total order. With ``Guarantee.SAFE``, delivery also waits until every node has the
+        message; see ``Deliver.transitional`` for the exception. On Corosync it issues a SafeDeliveryWarning instead.
 
         ``timeout``, by default the connection's, is how many seconds to wait for flow control; ``math.inf`` waits indefinitely.
         After TimedOut, an unfragmented message has not been sent.
@@ -67,6 +71,8 @@ class Cpg(BlockingLibrary[Event], LocalAnswers):
         C: cpg_mcast_joined. Raises TryAgain (only without a timeout), TimedOut, InvalidParameter, NotExist (not a member),
         Interrupted, LibraryError.
         """
+        if guarantee == _SAFE:
+            self._session.warn_unless_safe()
         self._run(self._session.mcast(data, guarantee), timeout)
 
     def zero_copy_allocate(self, size: int) -> ZeroCopyBuffer:
@@ -83,6 +89,8 @@ class Cpg(BlockingLibrary[Event], LocalAnswers):
         C: cpg_zcb_mcast_joined. Raises TooBig past ``ATOMIC_MESSAGE_LIMIT``, InvalidParameter, BadHandle (freed), NotExist (not a
         member), TryAgain, LibraryError.
         """
+        if guarantee == _SAFE:
+            self._session.warn_unless_safe()
         self._run(zero_copy_buffer.mcast(buffer, length, guarantee))
 
     def zero_copy_free(self, buffer: ZeroCopyBuffer) -> None:

@@ -16,6 +16,8 @@ from libcpg.messages import Address, Guarantee, Iteration, IterationNextResponse
 from libcpg.session import Event, Group, LocalAnswers, Session, group_name, open_iteration
 from libcpg.zero_copy_buffer import ZeroCopyBuffer
 
+_SAFE = int(Guarantee.SAFE)
+
 
 class AsyncCpg(AsyncLibrary[Event], LocalAnswers):
     """The asyncio variant of ``Cpg``. Use it with ``async with``, or call ``connect`` and ``aclose``."""
@@ -39,6 +41,8 @@ class AsyncCpg(AsyncLibrary[Event], LocalAnswers):
         self, data: Buffer | Sequence[Buffer], guarantee: int = Guarantee.AGREED, *, timeout: float | None = None
     ) -> None:
         """``Cpg.mcast`` for asyncio."""
+        if guarantee == _SAFE:
+            self._session.warn_unless_safe()
         await self._run(self._session.mcast(data, guarantee), timeout)
 
     async def zero_copy_allocate(self, size: int) -> ZeroCopyBuffer:
@@ -47,6 +51,8 @@ class AsyncCpg(AsyncLibrary[Event], LocalAnswers):
 
     async def zero_copy_mcast(self, buffer: ZeroCopyBuffer, length: int | None = None, guarantee: int = Guarantee.AGREED) -> None:
         """``Cpg.zero_copy_mcast`` for asyncio."""
+        if guarantee == _SAFE:
+            self._session.warn_unless_safe()
         await self._run(zero_copy_buffer.mcast(buffer, length, guarantee))
 
     async def zero_copy_free(self, buffer: ZeroCopyBuffer) -> None:

@@ -72,7 +72,7 @@ class Response(IntEnum):
 
 
 class Guarantee(IntEnum):
-    """The requested ordering. The daemon always uses agreed order."""
+    """The requested ordering. UNORDERED and FIFO are delivered as AGREED. SAFE also waits until every node has the message."""
 
     UNORDERED = 0
     FIFO = 1
@@ -300,14 +300,25 @@ class Deliver(NamedTuple):
     pid: U32
     data: Data
 
+    @property
+    def transitional(self) -> bool:
+        """Whether this is a safe message that the ring changed under, so that some nodes of the old ring may not have it."""
+        return isinstance(self, TransitionalDeliver)
+
     def encode(self) -> bytes:
         """Return the IPC message."""
-        return encode(self)
+        return encode(Deliver(*self))
 
     @classmethod
     def decode(cls, message: Buffer) -> "Deliver":
         """Parse an IPC message. Raises MessageError."""
-        return decode(cls, message)
+        return decode(Deliver, message)
+
+
+class TransitionalDeliver(Deliver):
+    """A marked Deliver. The mark is a subclass rather than a field, so that unpacking a Deliver still gives four values."""
+
+    __slots__ = ()
 
 
 @message(RESPONSE, Response.TOTEM_CONFIGURATION, "cpg totem confchg event", size=48)

@@ -7,15 +7,26 @@ from __future__ import annotations
 
 import os
 import threading
+import warnings
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
-from coroipc.errors import Busy, CorosyncError, InvalidParameter, NameTooLong, NotExist, TryAgain
-from coroipc.layouts import Buffer, encode
-from coroipc.library import OneWay, Operation, Sleep, call
+from coroipc.errors import Busy, CorosyncError, InvalidParameter, NameTooLong, NotExist, Status, TimedOut, TryAgain, error_for
+from coroipc.layouts import Buffer, decode_event_of, describe, encode
+from coroipc.library import Call, OneWay, Operation, Sleep, call
+from coroipc.messages import status_of
 from libcpg import messages
 from libcpg.assembly import ASSEMBLY_LIMIT, Assembly
-from libcpg.messages import ATOMIC_MESSAGE_LIMIT, ConfigurationChange, Deliver, Fragment, Guarantee, TotemConfiguration
+from libcpg.messages import (
+    ATOMIC_MESSAGE_LIMIT,
+    ConfigurationChange,
+    Deliver,
+    Fragment,
+    Guarantee,
+    PartialDeliver,
+    TotemConfiguration,
+)
+from libcpg.safe_delivery import SAFE_DELIVERY_FLAG, TransitionalConfiguration, offers_safe_delivery
 
 Group = str | bytes
 """A group's name: bytes, or text that is taken as UTF-8."""
@@ -29,11 +40,18 @@ RETRY_SECONDS: Final = 0.01
 MCAST_FLOW_LIMIT: Final = 2
 """Multicasts are stopped by either value of the flow-control word, other requests by 1 alone."""
 
-Event = ConfigurationChange | Deliver | TotemConfiguration
+Event = ConfigurationChange | Deliver | TotemConfiguration | TransitionalConfiguration
 """What a program sees: fragments are put together before."""
 
 FLOW_CONTROL_DISABLED: Final = 0
 """The only state that cpg_flow_control_state_get knows."""
+
+_GUARANTEES: Final = tuple(Guarantee)
+_WIRE_EVENTS: Final = (Deliver, ConfigurationChange, TotemConfiguration, PartialDeliver, TransitionalConfiguration)
+
+
+class SafeDeliveryWarning(RuntimeWarning):
+    """A message was sent with ``Guarantee.SAFE`` through a daemon that delivers it as AGREED."""
 
 
 class Session:
@@ -49,34 +67,63 @@ class Session:
         self._pid = pid
         self.flags = messages.JoinFlag.INITIAL_TOTEM_CONFIGURATION if initial_totem_configuration else 0
         self.assembly = Assembly(assembly_limit)
+        self.safe_delivery: bool | None = None
         self._in_group = False
+        self._join_unanswered = False
+        self._warned = False
+        self._transitional: TransitionalConfiguration | None = None
+        """The one reported last. The daemon repeats it before each message that it applies to."""
+        self._mark_next = False
         # Receivers know the fragments of a message by their sender alone: only one message of a connection may be under way.
         self._fragmenting = threading.Lock()
 
     def event(self, message: bytes) -> Event | None:
-        """None for a fragment that does not complete its message. Raises MessageError."""
-        event = messages.decode_event(message)
-        if isinstance(event, messages.PartialDeliver):
-            return self.assembly.add(event)
+        """None for a fragment that does not complete its message, and for a repeated event. Raises MessageError."""
+        event: Event | PartialDeliver = decode_event_of(_WIRE_EVENTS, message)
+        if isinstance(event, Deliver) and not self._mark_next:
+            return event
+        marked, self._mark_next = self._mark_next, False
+        if isinstance(event, (Deliver, PartialDeliver)):
+            whole = event if isinstance(event, Deliver) else self.assembly.add(event)
+            return messages.TransitionalDeliver(*whole) if marked and whole is not None else whole
+        if isinstance(event, TransitionalConfiguration):
+            self._mark_next = True
+            before, self._transitional = self._transitional, event
+            return None if event == before else event
+        self._transitional = None
         if isinstance(event, ConfigurationChange):
+            if self._join_unanswered:
+                self._join_unanswered, self._in_group = False, True
             for address in event.left:
                 self.assembly.discard(address.nodeid, address.pid)
         return event
 
     def join(self, group: Group) -> Operation[None]:
         """Join a group, once an earlier join or leave of this connection is through."""
-        request = messages.JoinRequest(group_name(group), self._pid or os.getpid(), self.flags)
-        yield from _repeat(request, Busy, BUSY_RETRIES)
-        self._in_group = True
+        request = messages.JoinRequest(group_name(group), self._pid or os.getpid(), self.flags | SAFE_DELIVERY_FLAG)
+        try:
+            response = yield from _repeat(request, Busy, BUSY_RETRIES)
+        except (TimedOut, GeneratorExit):
+            self._join_unanswered = True  # It may still succeed, which the first ConfigurationChange would show.
+            raise
+        self.safe_delivery = offers_safe_delivery(response)
+        self._join_unanswered, self._in_group = False, True
+
+    def warn_unless_safe(self) -> None:
+        """Warn the caller of a public method, once per connection, if the daemon does not implement safe delivery."""
+        if self.safe_delivery is False and not self._warned:
+            text = "this daemon does not implement Guarantee.SAFE, and delivers such messages as AGREED"
+            warnings.warn(text, SafeDeliveryWarning, stacklevel=3)
+            self._warned = True
 
     def leave(self, group: Group) -> Operation[None]:
         """Leave a group, once the join is through."""
         yield from _repeat(messages.LeaveRequest(group_name(group), self._pid or os.getpid()), Busy, BUSY_RETRIES)
-        self._in_group = False
+        self._join_unanswered = self._in_group = False
 
     def mcast(self, data: Buffer | Sequence[Buffer], guarantee: int = Guarantee.AGREED) -> Operation[None]:
         """Send a message, in fragments where it is longer than ``ATOMIC_MESSAGE_LIMIT``."""
-        if guarantee not in tuple(Guarantee):
+        if guarantee not in _GUARANTEES:
             raise InvalidParameter(f"cpg_mcast_joined: guarantee {guarantee}")
         pieces = [data] if isinstance(data, (bytes, bytearray, memoryview)) else list(data)
         total = sum(map(_length, pieces))
@@ -121,6 +168,11 @@ class LocalAnswers:
         return FLOW_CONTROL_DISABLED
 
     @property
+    def safe_delivery(self) -> bool | None:
+        """Whether the daemon implements ``Guarantee.SAFE``. None until ``join`` has returned."""
+        return self._session.safe_delivery
+
+    @property
     def dropped_messages(self) -> int:
         """The number of fragmented messages dropped for a wrong length or for exceeding ``assembly_limit``."""
         return self._session.assembly.dropped
@@ -145,15 +197,20 @@ def _length(piece: Buffer) -> int:
     return piece.nbytes if isinstance(piece, memoryview) else len(piece)
 
 
-def _repeat(request: tuple[Any, ...], error: type[CorosyncError], retries: int, flow_limit: int = 1) -> Operation[None]:
-    """Send a request, and again as long as that error is its answer."""
-    for _ in range(retries):
+def _repeat(request: tuple[Any, ...], error: type[CorosyncError], retries: int, flow_limit: int = 1) -> Operation[bytes]:
+    """Send a request, and again as long as that error is its answer. Return the successful response."""
+    step = Call(encode(request), flow_limit)
+    while True:
         try:
-            yield from call(request, flow_limit=flow_limit)
-            return
+            response = yield step
+            if (status := status_of(response)) != Status.OK:
+                raise error_for(status, describe(request))
+            return response
         except error:
-            yield Sleep(RETRY_SECONDS)
-    yield from call(request, flow_limit=flow_limit)
+            if not retries:
+                raise
+        retries -= 1
+        yield Sleep(RETRY_SECONDS)
 
 
 def _cut(pieces: list[Buffer]) -> Iterator[memoryview]:

@@ -12,7 +12,19 @@ from coroipc.errors import BadHandle, Exist, Interrupted, InvalidParameter, Libr
 from coroipc.library import Dispatch, call
 from corosynclab import DEADLINE, Lab, wait_until
 from corosynclab.waiting import execute
-from libcpg import ATOMIC_MESSAGE_LIMIT, Address, ConfigurationChange, Cpg, Deliver, Event, Iteration, Reason, TotemConfiguration
+from libcpg import (
+    ATOMIC_MESSAGE_LIMIT,
+    Address,
+    ConfigurationChange,
+    Cpg,
+    Deliver,
+    Event,
+    Guarantee,
+    Iteration,
+    Reason,
+    SafeDeliveryWarning,
+    TotemConfiguration,
+)
 from libcpg.messages import Fragment, PartialMcastRequest
 from tests.interop.clients import NODES, OURSELVES, SHORT, Clients, event_of, joined, persist
 
@@ -42,6 +54,17 @@ allocate: 1
 finalize: 1
 """
 """What zero_copy.c writes, as the upstream daemon has it."""
+
+
+def test_safe_messages_are_delivered_and_warn_only_on_corosync(clients: Clients, recwarn: pytest.WarningsRecorder) -> None:
+    cpg = joined(clients, "safe", timeout=DEADLINE)
+    for data in (b"small", bytes(ATOMIC_MESSAGE_LIMIT + 1)):
+        cpg.mcast(data, Guarantee.SAFE)
+        delivery = event_of(cpg, Deliver)
+        assert (delivery.data, delivery.transitional) == (data, False)
+    upstream = clients.lab[1].upstream
+    assert cpg.safe_delivery is not upstream
+    assert [warning.filename for warning in recwarn if warning.category is SafeDeliveryWarning] == [__file__] * upstream
 
 
 def test_the_first_event_of_a_member_is_its_own_join(clients: Clients) -> None:

@@ -15,6 +15,7 @@ from coroipc.errors import Busy, Interrupted, InvalidParameter, LibraryError, Na
 from coroipc.layouts import decode, encode, status_response
 from coroipc.library import Call
 from libcpg.assembly import Assembly
+from libcpg.safe_delivery import SAFE_DELIVERY_FLAG
 from tests.support.scripted_daemon import OK, Daemon, install
 
 
@@ -30,7 +31,7 @@ def test_join_and_leave_are_repeated_while_busy(daemon: Daemon) -> None:
     library.join("group")
     library.leave(b"group")
     assert daemon.ids() == [0, 0, 0, 1, 1]
-    assert decode(cpg.JoinRequest, daemon.requests[0]) == cpg.JoinRequest(b"group", os.getpid(), 1)
+    assert decode(cpg.JoinRequest, daemon.requests[0]) == cpg.JoinRequest(b"group", os.getpid(), 1 | SAFE_DELIVERY_FLAG)
     assert len(daemon.pauses) == 3
 
 

@@ -80,6 +80,23 @@ def test_asyncio_mcast_waits_for_flow_control(daemon):
     asyncio.run(program())
 
 
+def test_join_that_succeeds_after_its_timeout_allows_sending(daemon):
+    def stopped(request):
+        raise TimedOut
+
+    cpg = libcpg.Cpg()
+    daemon.answer = stopped
+    with pytest.raises(TimedOut):
+        cpg.join("group")
+    daemon.answer = congested(0)
+    with pytest.raises(libcpg.NotExist):
+        cpg.mcast(b"x")
+    daemon.events.append(libcpg.ConfigurationChange(b"group", (), (), ()).encode())
+    cpg.next_event()
+    cpg.mcast(b"x")
+    assert daemon.ids() == [0, 2]
+
+
 @pytest.mark.parametrize("timeout", [-1, math.nan])
 def test_invalid_timeout_is_rejected(daemon, timeout):
     with pytest.raises(InvalidParameter, match="timeout"):
