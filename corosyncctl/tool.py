@@ -12,7 +12,7 @@ import re
 import signal
 import sys
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Final, TypeVar
 
@@ -98,7 +98,22 @@ def whole_number(text: str, low: int, high: int) -> int | None:
 
 def printable(text: str) -> str:
     """Escape control characters, so that text from a file or another node cannot drive the terminal."""
+    if text.isprintable():
+        return text
     return "".join(letter if letter.isprintable() else ascii(letter)[1:-1] for letter in text)
+
+
+def printable_lines(text: str) -> str:
+    """As ``printable``, but keep line breaks."""
+    return "\n".join(map(printable, text.split("\n")))
+
+
+def listed(names: Iterable[str], limit: int = 4) -> str:
+    """``a``, ``a and b``, ``a, b and c``; beyond ``limit`` names, ``a, b, c and 5 more``."""
+    words = list(dict.fromkeys(names))
+    if len(words) > limit:
+        words[limit - 1 :] = [f"{len(words) - limit + 1} more"]
+    return " and ".join(filter(None, (", ".join(words[:-1]), *words[-1:])))
 
 
 def counted(number: int, word: str) -> str:

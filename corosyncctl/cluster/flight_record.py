@@ -8,11 +8,13 @@ from datetime import datetime
 from typing import Final, NamedTuple
 
 from coroipc.errors import CorosyncError
+from corosyncctl.cluster.snapshot import Hung, time_limit
 from corosyncd.log.event import NO_FIELDS, RESERVED, Fields
 from libcmap import Cmap
 
 DEFAULT_FOLDER: Final = "/var/lib/corosync"
 FILES: Final = "fdata-events-*.jsonl"
+ASK_SECONDS: Final = 3.0
 
 
 class Entry(NamedTuple):
@@ -31,9 +33,9 @@ class Entry(NamedTuple):
 def state_directory() -> str:
     """Where the running daemon keeps its state; where none answers, what the configuration says, or else the default."""
     try:
-        with Cmap() as cmap:
+        with time_limit(ASK_SECONDS), Cmap() as cmap:
             return str(cmap.get("system.state_dir"))
-    except CorosyncError:
+    except (CorosyncError, Hung):
         return _configured() or DEFAULT_FOLDER
 
 
@@ -57,5 +59,5 @@ def read_entry(line: str) -> Entry | None:
         subsystem, level, text = (str(entry[name]) for name in names)
         fields = {name: value for name, value in entry.items() if name not in RESERVED}
         return Entry(moment, subsystem, level, text, str(entry.get("boot", "")), str(entry.get("event") or ""), fields)
-    except (ValueError, KeyError, TypeError):
+    except (ValueError, KeyError, TypeError, OverflowError, RecursionError):
         return None

@@ -17,6 +17,7 @@ class ConfiguredNode(NamedTuple):
     name: str
     addresses: dict[int, str]
     """By link, as the configuration has them."""
+    votes: int = 1
 
 
 def setting(cmap: Cmap, key: str) -> Plain | None:
@@ -49,5 +50,6 @@ def configured_nodes(cmap: Cmap) -> list[ConfiguredNode]:
         if isinstance(value, int) and re.fullmatch(r"nodelist\.node\.\d+\.nodeid", key):
             prefix = key.removesuffix("nodeid")
             addresses = {link: str(keys[name]) for link in LINKS if (name := f"{prefix}ring{link}_addr") in keys}
-            found.append(ConfiguredNode(value, str(keys.get(f"{prefix}name", "")), addresses))
+            votes = keys.get(f"{prefix}quorum_votes", 1)
+            found.append(ConfiguredNode(value, str(keys.get(f"{prefix}name", "")), addresses, int(votes)))
     return sorted(found, key=lambda node: node.id)

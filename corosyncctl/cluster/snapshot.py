@@ -7,15 +7,16 @@ from __future__ import annotations
 
 import contextlib
 import signal
-from collections.abc import Iterable, Iterator
+import time
+from collections.abc import Iterable, Iterator, Mapping
 from types import FrameType
 from typing import Any, Final, NamedTuple, NoReturn
 
-from coroipc.errors import CorosyncError
-from corosyncctl.cluster.node_list import configured_nodes, setting
-from corosyncctl.tool import UNREACHABLE, Failed
+from coroipc.errors import CorosyncError, NotExist, TryAgain
+from corosyncctl.cluster.node_list import ConfiguredNode, configured_nodes, setting
+from corosyncctl.tool import UNREACHABLE, Failed, printable
 from libcfg import Cfg
-from libcmap import Cmap, Map, Plain
+from libcmap import Cmap, Map
 from libquorum import Provider, Quorum, QuorumNotification, Track
 from libvotequorum import Info, InfoFlag, Votequorum
 
@@ -23,6 +24,8 @@ SCHEMA: Final = 1
 """Version of the JSON form; fields are only ever added to it."""
 ANSWER_SECONDS: Final = 10.0
 """Within which a daemon answers, also while a membership is formed."""
+LISTEN_SECONDS: Final = 5.0
+NOT_RESPONDED: Final = "the daemon has not responded"
 
 
 class Link(NamedTuple):
@@ -31,6 +34,13 @@ class Link(NamedTuple):
     number: int
     address: str
     connected: bool
+    latency_seconds: float | None = None
+    """knet's running average; None while the link is down."""
+    mtu: int | None = None
+    """Bytes of payload in a packet, as knet has discovered it."""
+    down_count: int | None = None
+    packets_received: int | None = None
+    """Read only while the link is down: if it still rises, the link has failed in one direction."""
 
 
 class Node(NamedTuple):
@@ -41,6 +51,14 @@ class Node(NamedTuple):
     member: bool
     votes: int | None
     links: tuple[Link, ...]
+    configured_votes: int = 1
+    config_version: int | None = None
+    """As of its last membership."""
+
+    @property
+    def reachable(self) -> bool:
+        """Whether its daemon answers on some link, which it may do without being a member."""
+        return any(link.connected for link in self.links)
 
 
 class Votes(NamedTuple):
@@ -74,10 +92,27 @@ class Snapshot(NamedTuple):
     frames_sent: int | None
     frames_resent: int | None
     disabled_engines: tuple[str, ...] = ()
+    stalled: bool | None = None
+    """Whether a test message was not delivered in time; None if none was sent."""
+    fixed_mtu: bool = False
+    """Whether ``totem.knet_mtu`` replaces path MTU discovery."""
+    corosyncd: bool = True
+    """False if the daemon is upstream Corosync."""
+
+    @property
+    def missing(self) -> list[Node]:
+        """The configured nodes that are not members."""
+        return [node for node in self.nodes if not node.member]
+
+    def name(self, node: int) -> str:
+        """Return the name of the node with this id."""
+        return next((each.name for each in self.nodes if each.id == node), f"node {node}")
 
     def problems(self) -> list[str]:
         """What an administrator should look at, a sentence each."""
         found = [] if self.quorate else ["this partition is not quorate"]
+        if self.stalled:
+            found.append("the ring is stalled: messages are not being delivered")
         for node in self.nodes:
             if not node.member:
                 found.append(f"{node.name} is not a member")
@@ -121,8 +156,30 @@ class Snapshot(NamedTuple):
             "token_timeout_seconds": self.token_timeout_seconds,
             "frames_sent": self.frames_sent,
             "frames_resent": self.frames_resent,
+            "disabled_engines": list(self.disabled_engines),
+            "stalled": self.stalled,
+            "fixed_mtu": self.fixed_mtu,
+            "corosyncd": self.corosyncd,
             "problems": self.problems(),
         }
+
+    @classmethod
+    def from_json(cls, data: Mapping[str, Any]) -> Snapshot:
+        """Invert ``as_json``, ignoring fields of later versions. Raises KeyError, TypeError, ValueError."""
+
+        def known(kind: Any, fields: Mapping[str, Any], **replaced: object) -> Any:
+            values = {name: fields[name] for name in kind._fields if name in fields} | replaced
+            return kind(**{name: printable(value) if isinstance(value, str) else value for name, value in values.items()})
+
+        nodes = (known(Node, node, links=tuple(known(Link, link) for link in node["links"])) for node in data["nodes"])
+        votes = data["votes"] and known(Votes, data["votes"], features=tuple(data["votes"]["features"]))
+        disabled = tuple(data.get("disabled_engines", ()))
+        snapshot: Snapshot = known(cls, {**data, **data["ring"]}, nodes=tuple(nodes), votes=votes, disabled_engines=disabled)
+        return snapshot
+
+
+class Hung(Failed):
+    """The daemon accepts connections but does not reply."""
 
 
 _FEATURES: Final = {
@@ -136,8 +193,43 @@ _FEATURES: Final = {
 
 def take() -> Snapshot:
     """Ask the daemon. Raises CorosyncError where it cannot be asked, Failed where it does not answer."""
-    with time_limit(ANSWER_SECONDS):
-        return _ask()
+    with time_limit(ANSWER_SECONDS), contextlib.closing(Reader()) as reader:
+        return reader.snapshot()
+
+
+def take_probed() -> Snapshot:
+    """As ``take``, and test whether the ring delivers messages."""
+    from corosyncctl.cluster.probe import STALL_SECONDS, is_stalled
+
+    snapshot = take()
+    with time_limit(ANSWER_SECONDS + STALL_SECONDS):
+        return snapshot._replace(stalled=is_stalled())
+
+
+def heard_between(earlier: Snapshot, later: Snapshot) -> set[tuple[int, int]]:
+    """Return node and link number of the links that are down in both snapshots, but received packets in between."""
+    before = {(node.id, link.number): link.packets_received for node in earlier.nodes for link in node.links}
+    return {
+        (node.id, link.number)
+        for node in later.nodes
+        for link in node.links
+        if (count := before.get((node.id, link.number))) is not None and (link.packets_received or 0) > count
+    }
+
+
+def listen(snapshot: Snapshot) -> tuple[Snapshot, set[tuple[int, int]]]:
+    """Watch doubtful links for a moment. Return a new snapshot, and the links that are down although packets arrive on them.
+
+    knet pings four times per token timeout, and takes a link down after half of it.
+    """
+    started = time.monotonic()
+    later, token = snapshot, snapshot.token_timeout_seconds
+    least = token / 3 if any(link.packets_received for node in snapshot.nodes for link in node.links) else 0
+    while time.monotonic() - started < min(token if any(node.reachable for node in later.missing) else least, LISTEN_SECONDS):
+        time.sleep(min(token / 10, 0.5))
+        with contextlib.suppress(TryAgain):
+            later = take()._replace(stalled=snapshot.stalled)
+    return later, heard_between(snapshot, later)
 
 
 @contextlib.contextmanager
@@ -145,7 +237,7 @@ def time_limit(seconds: float) -> Iterator[None]:
     """End what the main thread does inside the block after so long. Raises Failed."""
 
     def end(_number: int, _frame: FrameType | None) -> NoReturn:
-        raise Failed(f"the daemon has not responded for {seconds:g} s: it is hung, or this host is overloaded", UNREACHABLE)
+        raise Hung(f"{NOT_RESPONDED} for {seconds:g} s: it is hung, or this host is overloaded", UNREACHABLE)
 
     before = signal.signal(signal.SIGALRM, end)
     signal.setitimer(signal.ITIMER_REAL, seconds)
@@ -156,57 +248,89 @@ def time_limit(seconds: float) -> Iterator[None]:
         signal.signal(signal.SIGALRM, before)
 
 
-def _ask() -> Snapshot:
-    with Cmap() as cmap, Cfg() as cfg, Quorum() as quorum:
-        cluster = str(setting(cmap, "totem.cluster_name") or "")
-        token = _number(setting(cmap, "runtime.config.totem.token"))
-        quorum.trackstart(Track.CURRENT)
-        ring = next(event for event in quorum.events() if isinstance(event, QuorumNotification))
-        disabled = tuple(entry.key.split(".")[2] for entry in cmap.iterate("runtime.engines.") if entry.key.endswith(".disabled"))
-        local = cfg.local_nodeid()
-        infos: dict[int, Info] = {}
-        configured = {node.id: (node.name or node.addresses.get(0, ""), node.addresses) for node in configured_nodes(cmap)}
-        ids = sorted({*configured, *ring.members})
-        if quorum.provider != Provider.FREE and setting(cmap, "quorum.provider") == "corosync_votequorum":
-            with Votequorum() as votequorum:
-                for node in ids:
-                    try:
-                        infos[node] = votequorum.getinfo(node)
-                    except CorosyncError:
-                        continue  # It was never a member.
-        nodes = tuple(
-            _node(cfg, node, *configured.get(node, (f"node {node}", {})), node in ring.members, infos.get(node)) for node in ids
+class Reader:
+    """Connections to the daemon's services, from which snapshots are read. No call has a time limit."""
+
+    def __init__(self) -> None:
+        """Connect. Raises CorosyncError, as does ``snapshot``."""
+        with contextlib.ExitStack() as stack:
+            self.cmap = stack.enter_context(Cmap())
+            self.statistics = stack.enter_context(Cmap(Map.STATS))
+            self._cfg = stack.enter_context(Cfg())
+            self._quorum = stack.enter_context(Quorum())
+            counts = self._quorum.provider != Provider.FREE and setting(self.cmap, "quorum.provider") == "corosync_votequorum"
+            self._votequorum = stack.enter_context(Votequorum()) if counts else None
+            self._local = self._cfg.local_nodeid()
+            self._knet = setting(self.cmap, "totem.transport") not in ("udp", "udpu")
+            self.close = stack.pop_all().close
+
+    def snapshot(self, nodelist: Iterable[ConfiguredNode] | None = None) -> Snapshot:
+        """Read the current state. A caller that polls may pass the nodelist, which is the slowest part to read."""
+        self._quorum.trackstart(Track.CURRENT)
+        ring = next(event for event in self._quorum.events() if isinstance(event, QuorumNotification))
+        configured = {node.id: node for node in (configured_nodes(self.cmap) if nodelist is None else nodelist)}
+        configured |= {node: ConfiguredNode(node, "", {}) for node in ring.members if node not in configured}
+        engines = (entry.key for entry in self.cmap.iterate("runtime.engines."))
+        own = self._info(self._local)
+        return Snapshot(
+            cluster=printable(str(setting(self.cmap, "totem.cluster_name") or "")),
+            node=self._local,
+            quorate=ring.quorate,
+            representative=ring.ring_nodeid,
+            sequence=ring.ring_sequence,
+            votes=own and _votes(own),
+            nodes=tuple(self._node(configured[node], node in ring.members) for node in sorted(configured)),
+            token_timeout_seconds=(number(self.cmap, "runtime.config.totem.token") or 0) / 1000,
+            frames_sent=number(self.statistics, "stats.srp.mcast_tx"),
+            frames_resent=number(self.statistics, "stats.srp.mcast_retx"),
+            disabled_engines=tuple(key.split(".")[2] for key in engines if key.endswith(".disabled")),
+            fixed_mtu=bool(number(self.cmap, "runtime.config.totem.knet_mtu")),
+            corosyncd=number(self.statistics, "stats.totem.pauses") is not None,
         )
-    with Cmap(Map.STATS) as statistics:
-        sent, resent = (setting(statistics, f"stats.srp.{name}") for name in ("mcast_tx", "mcast_retx"))
-    return Snapshot(
-        cluster=cluster,
-        node=local,
-        quorate=ring.quorate,
-        representative=ring.ring_nodeid,
-        sequence=ring.ring_sequence,
-        votes=_votes(infos[local]) if local in infos else None,
-        nodes=nodes,
-        token_timeout_seconds=token / 1000,
-        frames_sent=None if sent is None else _number(sent),
-        frames_resent=None if resent is None else _number(resent),
-        disabled_engines=disabled,
-    )
+
+    def _info(self, node: int) -> Info | None:
+        try:
+            return self._votequorum.getinfo(node) if self._votequorum else None
+        except CorosyncError:
+            return None  # It was never a member.
+
+    def _node(self, node: ConfiguredNode, member: bool) -> Node:
+        name = printable(node.name or node.addresses.get(0, "")) or f"node {node.id}"
+        addresses = node.addresses or self._multicast_addresses(node.id)
+        links = tuple(self._link(node.id, link, printable(address), member) for link, address in addresses.items())
+        version = number(self.cmap, f"runtime.members.{node.id}.config_version")
+        info = self._info(node.id) if member or version is not None else None
+        return Node(node.id, name, member, info.votes if info else None, links, node.votes, version)
+
+    def _multicast_addresses(self, node: int) -> dict[int, str]:
+        """A ring over multicast needs no nodelist."""
+        try:
+            return {link: status.destination for link, status in enumerate(self._cfg.node_status(node).links) if status.enabled}
+        except CorosyncError:
+            return {}
+
+    def _link(self, node: int, link: int, address: str, member: bool) -> Link:
+        if node == self._local or not self._knet:
+            return Link(link, address, member)
+
+        def counter(name: str) -> int | None:
+            return number(self.statistics, f"stats.knet.node{node}.link{link}.{name}")
+
+        if not member and not counter("rx_total_packets"):  # One request instead of three, for each node that is switched off.
+            return Link(link, address, False, packets_received=0)
+        if not counter("connected"):
+            return Link(link, address, False, down_count=counter("down_count"), packets_received=counter("rx_total_packets"))
+        microseconds = counter("latency_ave")
+        return Link(link, address, True, microseconds / 1e6 if microseconds else None, counter("mtu"), counter("down_count"))
 
 
-def _number(value: Plain | None) -> int:
-    return value if isinstance(value, int) else 0
-
-
-def _node(cfg: Cfg, node: int, name: str, addresses: dict[int, str], member: bool, info: Info | None) -> Node:
+def number(cmap: Cmap, key: str) -> int | None:
+    """Return an integer of the map, or None if the daemon has no such key. Raises CorosyncError."""
     try:
-        links = cfg.node_status(node).links
-    except CorosyncError:
-        links = ()
-    if not addresses:  # A ring over multicast needs no node list.
-        addresses = {number: link.destination for number, link in enumerate(links) if link.enabled}
-    shown = tuple(Link(number, text, number < len(links) and links[number].connected) for number, text in addresses.items())
-    return Node(node, name, member, info.votes if info else None, shown)
+        value = cmap.get(key)
+    except NotExist:
+        return None
+    return value if isinstance(value, int) else None
 
 
 def _votes(info: Info) -> Votes:

@@ -11,6 +11,7 @@ from coroipc.errors import CorosyncError
 from coroipc.map_values import ValueType
 from corosyncctl.cluster.encryption import fingerprint_in_force, fingerprint_of
 from corosyncctl.cluster.node_list import ConfiguredNode, configured_nodes
+from corosyncctl.tool import printable
 from corosyncd.config.load import load
 from corosyncd.config.problems import Outcome
 from corosyncd.config.resolver import is_numeric
@@ -78,7 +79,7 @@ class DryRun(NamedTuple):
     def report(self) -> str:
         """For people."""
         if self.refused:
-            return "\n".join((*self.refused, "A reload would be refused: this node would keep its settings."))
+            return "\n".join((*map(printable, self.refused), "A reload would be refused: this node would keep its settings."))
         titles = {
             "Takes effect immediately": self.at_once,
             "Needs a restart of every node": self.after_restart,
@@ -90,7 +91,9 @@ class DryRun(NamedTuple):
             if changes:
                 lines += [title, *(f"  {change.label:{width}}  {change}" for change in changes)]
         lines += [f"Warning: {warning}" for warning in self.warnings]
-        return "\n".join([*lines, "Nothing was changed." if lines else "A reload would change nothing on this node."])
+        return "\n".join(
+            [*map(printable, lines), "Nothing was changed." if lines else "A reload would change nothing on this node."]
+        )
 
 
 def dry_run(path: str = "") -> DryRun:
@@ -100,8 +103,11 @@ def dry_run(path: str = "") -> DryRun:
     return predict(load(path, hint=str(own)))
 
 
-def predict(loaded: Outcome) -> DryRun:
-    """Compare a loaded configuration with the running daemon. Raises CorosyncError."""
+def predict(loaded: Outcome, *, try_ports: bool = True) -> DryRun:
+    """Compare a loaded configuration with the running daemon. Raises CorosyncError.
+
+    ``try_ports`` binds the ports of new links for a moment, which could make a concurrent reload fail.
+    """
     with Cmap() as cmap, Cfg() as cfg:
         current = {
             key: Value(value.kind, pack_value(value.value, value.kind) + b"\0" * (value.kind == ValueType.STRING))
@@ -110,7 +116,7 @@ def predict(loaded: Outcome) -> DryRun:
         }
         known = {node.id: _addresses(cfg, current, node) for node in configured_nodes(cmap)}
         members = [node for node in known if text_of(current.get(f"runtime.members.{node}.status")) == "joined"]
-        if refused := refusals(loaded, current, known, members) or list(_occupied_ports(loaded, known)):
+        if refused := refusals(loaded, current, known, members) or list(_occupied_ports(loaded, known) if try_ports else ()):
             return DryRun(refused=tuple(refused))
         hazards = list(_hazards(cfg, loaded, members))
     wanted = dict(loaded.keys)

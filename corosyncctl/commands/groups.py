@@ -8,7 +8,8 @@ import re
 from typing import Any
 
 from corosyncctl.cluster.node_list import configured_nodes
-from corosyncctl.tool import counted, escaped
+from corosyncctl.cluster.probe import GROUP_PREFIX
+from corosyncctl.tool import counted, escaped, printable
 from libcmap import Cmap, Map
 from libcpg import Cpg
 
@@ -30,21 +31,23 @@ def groups(options: argparse.Namespace) -> int:
             for key, value in statistics.items("stats.ipcs.")
             if (match := re.fullmatch(r"stats\.ipcs\.service\d+\.(\d+)\..*\.procname", key))
         }
-        found: dict[str, list[dict[str, Any]]] = {}
+        found: dict[bytes, list[dict[str, Any]]] = {}
         for entry in cpg.iterate():
+            if entry.group.startswith(GROUP_PREFIX):
+                continue
             program = programs.get(entry.pid) if entry.nodeid == here else None
             member = {"node": names.get(entry.nodeid) or f"node {entry.nodeid}", "pid": entry.pid, "program": program}
-            found.setdefault(escaped(entry.group), []).append(member)
+            found.setdefault(entry.group, []).append(member)
     if options.json:
-        print(
-            json.dumps({"schema": 1, "groups": [{"name": name, "members": members} for name, members in sorted(found.items())]})
-        )
+        entries = [{"name": escaped(name), "members": members} for name, members in sorted(found.items())]
+        print(json.dumps({"schema": 1, "groups": entries}))
         return 0
     if not found:
         print("No client has joined a group.")
     for name, members in sorted(found.items()):
-        print(f"{name}  {counted(len(members), 'member')}")
+        text = name.removesuffix(b"\0").decode(errors="backslashreplace")  # C clients count the terminator.
+        print(f"{printable(text)}  {counted(len(members), 'member')}")
         width = max(len(member["node"]) for member in members)
         for member in members:
-            print(f"  {member['node']:{width}}  {member['pid']:>8}  {member['program'] or ''}".rstrip())
+            print(printable(f"  {member['node']:{width}}  {member['pid']:>8}  {member['program'] or ''}".rstrip()))
     return 0

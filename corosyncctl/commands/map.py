@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import argparse
 import json
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any, Final
 
 from coroipc.errors import AccessDenied, NotExist
 from corosyncctl.compat.cmapctl import TYPE_NAMES, TYPES, parse_value
-from corosyncctl.tool import Failed, escaped
+from corosyncctl.tool import Failed, escaped, printable
 from libcmap import Cmap, Map, Track, Value, ValueType
 
 SIGNS: Final = {Track.ADD: "+", Track.MODIFY: "~", Track.DELETE: "-"}
@@ -68,7 +69,7 @@ def list_keys(options: argparse.Namespace) -> int:
     else:
         width = max(map(len, found), default=0)
         for key, value in found.items():
-            print(f"{key:{width}}  {value}")
+            print(printable(f"{key:{width}}  {value}"))
     return 0 if found else 1
 
 
@@ -76,7 +77,7 @@ def get_key(options: argparse.Namespace) -> int:
     """Print a value."""
     with _connect(options) as cmap, _explained(options.key):
         value = _plain(cmap.get_typed(options.key))
-    print(json.dumps(value) if options.json else value)
+    print(json.dumps(value) if options.json else printable(str(value)) if sys.stdout.isatty() else value)
     return 0
 
 
@@ -111,5 +112,5 @@ def watch_keys(options: argparse.Namespace) -> int:
                 event = Track(change.event).name
                 print(json.dumps({"event": event and event.lower(), "key": change.key, "value": shown}), flush=True)
             else:
-                print(f"{SIGNS[change.event]} {change.key}  {shown}", flush=True)
+                print(printable(f"{SIGNS[change.event]} {change.key}  {shown}"), flush=True)
     return 0

@@ -5,37 +5,63 @@ from __future__ import annotations
 import argparse
 import os
 import sys
-from itertools import combinations
+from collections.abc import Sequence
+from datetime import datetime
 from typing import Final
 
-from corosyncctl.cluster.snapshot import Node, Snapshot, take
-from corosyncctl.tool import counted
+from corosyncctl.cluster.flight_record import state_directory
+from corosyncctl.cluster.snapshot import Node, Snapshot, take_probed
+from corosyncctl.cluster.verdict import CRITICAL, WARNING, verdict, way_back
+from corosyncctl.diagnose import faults
+from corosyncctl.diagnose.events import recent
+from corosyncctl.diagnose.faults import Fault, Kind
 
-WARNING: Final = 1
-CRITICAL: Final = 2
 RED: Final = "\x1b[31m{}\x1b[0m"
+PROBED_NODES: Final = 4
+"""With more missing nodes, ``status`` leaves it to ``explain quorum`` to find out whether they still answer."""
 
 
 def add_status(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``status``."""
-    parser.add_argument("--json", action="store_true", help="print JSON")
+    parser.add_argument("--json", action="store_true", help="print JSON (with --watch, one object per change)")
+    parser.add_argument("--ssh", action="store_true", help="show every node's view, version, configuration and links, over ssh")
+    parser.add_argument("--watch", action="store_true", help="keep updating until interrupted")
+    parser.add_argument("-c", "--config", default="", metavar="FILE", help="configuration file for --ssh and --watch")
     parser.set_defaults(run=status)
 
 
 def status(options: argparse.Namespace) -> int:
-    """Show the cluster; 0 where all is well, 1 where something is missing, 2 without quorum."""
-    snapshot = take()
+    """Show the cluster; 0 where all is well, 1 where it is degraded, 2 without quorum."""
+    if getattr(options, "ssh", False) or getattr(options, "watch", False):
+        from corosyncctl.commands import views  # Loads rich.
+
+        return views.show(options)
+    snapshot = take_probed()
+    running: list[Node] | None = None
+    events = recent(state_directory()) if snapshot.corosyncd else []
+    if not snapshot.quorate and not options.json and len(snapshot.missing) <= PROBED_NODES:
+        from corosyncctl.diagnose.case import answering
+        from corosyncctl.diagnose.network import examine
+
+        snapshot, heard, network = examine(snapshot)
+        running = answering(snapshot, events, heard, network)
+    found = faults.find(snapshot, events, datetime.now().astimezone())
     if options.json:
         import json  # Here, since people wait for the other form.
 
-        print(json.dumps(snapshot.as_json()))
+        print(json.dumps(snapshot.as_json() | {"faults": [each.as_json() for each in found]}))
     else:
-        show(snapshot)
-    return CRITICAL if not snapshot.quorate else WARNING if snapshot.problems() else 0
+        show(snapshot, found, running)
+    return exit_status(snapshot, found)
 
 
-def show(snapshot: Snapshot) -> None:
-    """Print the verdict, the nodes with their links, and the next step where there is one."""
+def exit_status(snapshot: Snapshot, found: Sequence[Fault] = ()) -> int:
+    """The Nagios status of a node's view."""
+    return CRITICAL if not snapshot.quorate else WARNING if found or snapshot.problems() else 0
+
+
+def show(snapshot: Snapshot, found: Sequence[Fault] = (), running: Sequence[Node] | None = ()) -> None:
+    """Print the verdict, the nodes with their links, the faults, and how to regain quorum; see ``way_back``."""
     members = [node for node in snapshot.nodes if node.member]
     print(
         f"{snapshot.cluster} · {len(members)} of {len(snapshot.nodes)} nodes · {verdict(snapshot)} · "
@@ -56,45 +82,14 @@ def show(snapshot: Snapshot) -> None:
         print(line if present or not coloured else RED.format(line))
     if snapshot.frames_sent is not None and snapshot.frames_resent is not None:
         print(f"\nRetransmits: {snapshot.frames_resent:,} of {snapshot.frames_sent:,}.")
-    for name in snapshot.disabled_engines:
-        print(f"\nThe engine {name} is disabled after repeated failures. Check the log, then restart the daemon.")
+    for fault in found:
+        if fault.kind is not Kind.LINK:
+            print(f"\n{fault.cause} {fault.next_step}")
     if len(snapshot.problems()) > len(snapshot.disabled_engines):
         print("\ncorosyncctl explain shows why.")
     if not snapshot.quorate:
-        print(f"\n{way_back(snapshot)}")
+        print(f"\n{way_back(snapshot, running)}")
 
 
 def _link(snapshot: Snapshot, node: Node, address: str, connected: bool) -> str:
     return address if node.id == snapshot.node else f"{address}  {'up' if connected else 'down'}"
-
-
-def verdict(snapshot: Snapshot) -> str:
-    """The quorum decision with its numbers."""
-    votes = snapshot.votes
-    if votes is None:
-        return "quorate" if snapshot.quorate else "NO QUORUM"
-    numbers = f"{counted(votes.total, 'vote')} of {max(votes.expected, votes.total)}, {votes.needed} needed"
-    return f"quorate: {numbers}" if snapshot.quorate else f"NO QUORUM: {numbers}"
-
-
-def way_back(snapshot: Snapshot) -> str:
-    """Which nodes would bring quorum back, and what to do if they never return."""
-    absent = [node for node in snapshot.nodes if not node.member]
-    votes = snapshot.votes
-    if votes is None or not absent:
-        return "Quorum returns when the quorum device or more nodes vote."
-    if votes.total >= votes.needed:
-        return "There are enough votes, but all nodes must first be seen together (wait_for_all): start the missing ones."
-    missing = votes.needed - votes.total
-    for count in range(1, len(absent) + 1):
-        enough = [some for some in combinations(absent, count) if sum(node.votes or 1 for node in some) >= missing]
-        if enough:
-            break
-    else:
-        return "All configured nodes together have too few votes: compare quorum.expected_votes with the nodes' votes."
-    ways = " or with ".join(" and ".join(node.name for node in some) for some in enough[:3])
-    either = "it is" if len(absent) == 1 else "they are"
-    return (
-        f"Quorum returns with {ways}. Only if you have confirmed that {either} powered off (risk of split brain):\n"
-        f"  corosyncctl quorum expect {sum(node.votes or 0 for node in snapshot.nodes if node.member) or 1}"
-    )

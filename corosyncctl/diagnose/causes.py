@@ -39,6 +39,14 @@ class Cause(Enum):
     NODE_LIST = "node list"
     SILENCE = "silence"
     """Nothing came from the node any more: its host, power, a cable or a firewall."""
+    CONFIG_VERSION = "config version"
+    START_FAILED = "exited with error"
+    HUNG = "hung"
+    FIREWALL = "firewall"
+    UNRESPONSIVE = "unresponsive"
+    """Its host answers ping, and nothing is known about its daemon."""
+    NOT_JOINING = "not joining"
+    """Its links are up."""
     UNKNOWN = "unknown"
 
 
@@ -358,7 +366,7 @@ def _alone(records: Records, node: int) -> Explanation:
     place, lost = absence
     event = events[place]
     if event.name == "local_node_list_differs":
-        return _explained(node, Cause.NODE_LIST, Confidence.CERTAIN, [(node, event)])
+        return _explained(node, Cause.NODE_LIST, Confidence.CERTAIN, [(node, event)], (node,))
     if lost:
         separation = _Separation(node, event, min(_silences(events, event), default=event.time), announced=False)
         found = _pause_of_witness({node: events}, separation, node)

@@ -6,12 +6,13 @@ import argparse
 import inspect
 import json
 import textwrap
+from collections import Counter
 from typing import Final
 
 from corosyncctl.cluster.snapshot import SCHEMA
 from corosyncctl.diagnose.facts import Facts, gather
 from corosyncctl.diagnose.rules import RULES, Finding, Severity
-from corosyncctl.tool import UNREACHABLE
+from corosyncctl.tool import UNREACHABLE, counted, printable
 
 WIDTH: Final = 110
 
@@ -50,30 +51,34 @@ def as_json(name: str, finding: Finding) -> dict[str, str]:
     return {
         "rule": name,
         "severity": finding.severity.name.lower(),
+        "result": label(finding.severity).lower(),
         "measured": finding.measured,
         "limit": RULES[name].limit,
         "next_step": finding.next_step,
+        "suggestion": finding.suggestion,
         "source": RULES[name].source,
     }
+
+
+def label(severity: Severity) -> str:
+    """PASS, WARN, FAIL or UNKNOWN."""
+    return "UNKNOWN" if severity is Severity.SKIP else severity.name
 
 
 def report(found: dict[str, Finding]) -> str:
     """A line for each finding with the next step below it, and the sum."""
     width = max(map(len, found))
+    margin = max(len(label(finding.severity)) for finding in found.values())
     lines = []
     for name, finding in found.items():
-        lines.append(f"{finding.severity.name}  {name:{width}}  {finding.measured}")
-        if finding.next_step:
-            lines.append(f"{'':{width + 8}}{finding.next_step}")
-    severities = [finding.severity for finding in found.values()]
-    counts = {severity: severities.count(severity) for severity in Severity}
-    words = [_count(counts[Severity.FAIL], "problem"), _count(counts[Severity.WARN], "warning")]
-    words += [f"{counts[Severity.PASS]} passed"] + [f"{counts[Severity.SKIP]} not checked"] * bool(counts[Severity.SKIP])
-    return "\n".join([*lines, ", ".join(words)])
-
-
-def _count(number: int, word: str) -> str:
-    return f"{number or 'no'} {word}{'' if number == 1 else 's'}"
+        lines.append(f"{label(finding.severity):{margin}}  {name:{width}}  {finding.measured}")
+        if advice := finding.next_step or (finding.suggestion and f"Suggestion: {finding.suggestion}"):
+            lines.append(f"{'':{margin + width + 4}}{advice}")
+    counts = Counter(finding.severity for finding in found.values())
+    troubles = {"problem": counts[Severity.FAIL], "warning": counts[Severity.WARN]}
+    words = [counted(number, word) for word, number in troubles.items() if number] or ["no problems"]
+    words += [f"{counts[Severity.PASS]} passed"] + [f"{counts[Severity.SKIP]} unknown"] * bool(counts[Severity.SKIP])
+    return "\n".join([*map(printable, lines), ", ".join(words)])
 
 
 def reasoning(name: str) -> str:

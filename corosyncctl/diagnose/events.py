@@ -2,9 +2,11 @@
 
 import argparse
 import json
+import os
 import re
 import time
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from pathlib import Path
@@ -12,7 +14,7 @@ from typing import Final
 
 from corosyncctl.cluster.flight_record import FILES, read_entry, state_directory
 from corosyncctl.diagnose.text_logs import recognise, validated
-from corosyncctl.tool import Failed
+from corosyncctl.tool import Failed, printable
 from corosyncd.log.event import NO_FIELDS, Fields
 
 POLL_SECONDS: Final = 0.5
@@ -41,10 +43,13 @@ _IMPLIED: Final = re.compile(
 )
 """Openings that only repeat the kind, and are omitted from the display."""
 _LOG_LINE: Final = (
-    r"(?P<time>\w{3} [ \d]\d \d\d:\d\d:\d\d(?:\.\d+)?) (?:\S+ corosync\[\d+\]: |\[\d+\] \S+ corosync )?"
-    r"(?P<level>\w*) *\[(?P<subsystem>\w+) *\] (?:\w+\.(?:c|py):(?:\S+:)?\d+ )?(?P<text>.*)"
+    r"(?P<time>\w{3} [ \d]\d \d\d:\d\d:\d\d(?:\.\d+)?|\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d\S*) "
+    r"(?:\S+ corosyncd?\[\d+\]: |\[\d+\] \S+ corosync )?(?:(?P<json>\{.*)|"
+    r" *(?P<level>\w*) *\[(?P<subsystem>\w+) *\] (?:\w+\.(?:c|py):(?:\S+:)?\d+ )?(?P<text>.*))"
 )
-"""A line of a log file, or of syslog."""
+"""A line of a log file, of syslog or of the journal, with a traditional or an ISO 8601 time."""
+RECENT_BYTES: Final = 128 << 10
+"""How much of each flight record file ``recent`` reads: some 400 events."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,7 +78,7 @@ class Event:
     def line(self) -> str:
         """For people."""
         kind = f"{self.kind} {self.ring}" if self.ring else self.kind
-        return f"{self.time:%m-%d %H:%M:%S}.{self.time.microsecond // 100_000}  {kind:12} {self.detail}".rstrip()
+        return printable(f"{self.time:%m-%d %H:%M:%S}.{self.time.microsecond // 100_000}  {kind:12} {self.detail}".rstrip())
 
     def as_json(self) -> str:
         """For programs; ``parse`` reads it."""
@@ -106,18 +111,57 @@ def parse(lines: Iterable[str]) -> Iterator[Event]:
             if entry := read_entry(line):
                 yield event(*entry)
         elif match := re.match(_LOG_LINE, line):
-            form = "%Y %b %d %H:%M:%S.%f" if "." in match["time"] else "%Y %b %d %H:%M:%S"
-            now = datetime.now().astimezone()
-            moment = datetime.strptime(f"{now.year} {match['time']}", form).astimezone()
-            if moment > now + timedelta(days=1):  # A log line has no year.
-                moment = moment.replace(year=now.year - 1)
-            yield event(moment, match["subsystem"], match["level"] or "notice", match["text"])
+            if match["json"]:
+                yield from parse([match["json"]])
+            elif moment := _log_time(match["time"]):
+                yield event(moment, match["subsystem"], match["level"] or "notice", match["text"])
+
+
+def _log_time(text: str) -> datetime | None:
+    """Parse a timestamp. One without a year is the latest such date that is not in the future."""
+    with suppress(ValueError, OverflowError):
+        return datetime.fromisoformat(text).astimezone()
+    tomorrow = datetime.now().astimezone() + timedelta(days=1)
+    form = "%Y %b %d %H:%M:%S.%f" if "." in text else "%Y %b %d %H:%M:%S"
+    for year in range(tomorrow.year, tomorrow.year - 5, -1):  # February 29 needs a leap year.
+        with suppress(ValueError):
+            if (moment := datetime.strptime(f"{year} {text}", form).astimezone()) <= tomorrow:
+                return moment
+    return None
 
 
 def read(paths: Iterable[Path]) -> list[Event]:
     """Everything in these logs and flight records, in the order of time. Raises OSError."""
-    lines = [line for path in paths for line in path.read_text(errors="replace").splitlines()]
-    return sorted(parse(lines), key=lambda each: each.time)
+    return sorted((each for path in paths for each in _events_of(path)), key=lambda each: each.time)
+
+
+def _events_of(path: Path) -> Iterator[Event]:
+    with path.open(errors="replace", newline="\n") as file:
+        yield from parse(line.rstrip("\r\n") for line in file)
+
+
+def read_named(paths: Iterable[Path]) -> list[Event]:
+    """As ``read``, for files that the user named. Raises Failed for one that has text but no events."""
+    found = []
+    for path in paths:
+        events = read([path])
+        if not events and path.stat().st_size:
+            raise Failed(f"{path}: no line is a Corosync log message with a timestamp (logging.timestamp must not be off)")
+        found += events
+    return sorted(found, key=lambda each: each.time)
+
+
+def recent(folder: str) -> list[Event]:
+    """Return the end of the flight record, in bounded time; nothing if it cannot be read."""
+    found: list[Event] = []
+    with suppress(OSError):
+        for path in sorted(Path(folder).glob(FILES), key=os.path.getmtime, reverse=True):
+            with path.open("rb") as file:
+                skipped = file.seek(max(0, path.stat().st_size - RECENT_BYTES))
+                found[:0] = parse(file.read(RECENT_BYTES).decode(errors="replace").split("\n"))
+            if skipped:
+                break  # The older file would leave a gap.
+    return found
 
 
 def recorded(folder: str) -> list[Event]:
@@ -153,8 +197,8 @@ def add_events(parser: argparse.ArgumentParser) -> None:
 
 def events(options: argparse.Namespace) -> int:
     """Print what has happened; 1 where there is no record."""
-    folder = state_directory()
-    found = read(options.files) if options.files else recorded(folder)
+    folder = "" if options.files else state_directory()
+    found = read_named(options.files) if options.files else recorded(folder)
     if not found and not options.files and not options.follow:
         raise Failed(f"there is no flight record in {folder}; specify a daemon log file instead")
     earliest = options.since
@@ -167,4 +211,4 @@ def events(options: argparse.Namespace) -> int:
         if found:
             earliest = found[-1].time + timedelta(microseconds=1)
         time.sleep(POLL_SECONDS)
-        found = recorded(folder)
+        found = read(options.files) if options.files else recorded(folder)

@@ -8,7 +8,6 @@ from __future__ import annotations
 import ctypes
 import fcntl
 import os
-import re
 import shutil
 import socket
 import struct
@@ -19,40 +18,28 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-from coroipc.errors import LibraryError
-from corosyncctl.cluster.snapshot import Snapshot, take
+from corosyncctl.cluster.snapshot import Snapshot
 from corosyncctl.commands.dry_run import DryRun, predict
+from corosyncctl.diagnose.case import Case
+from corosyncctl.diagnose.faults import Fault, Network, Peer
+from corosyncctl.diagnose.gathering import observe_or_nothing
+from corosyncctl.diagnose.network import PINGS_AT_ONCE, ping_all
+from corosyncctl.diagnose.wording import Absence, absences
+from corosyncctl.tool import printable
 from corosyncd.config import source
 from corosyncd.config.addresses import interface_of
 from corosyncd.config.load import load
 from corosyncd.config.problems import Outcome
+from corosyncd.log.settings import from_keys
 from corosyncd.totem.config import derive
 from libcmap import Cmap, Map, Plain
 
-PINGS: Final = 5
-"""To each address of a node; once more where long datagrams are tried, too."""
-PINGS_AT_ONCE: Final = 64
-"""Processes."""
-PING_SECONDS: Final = 10.0
-"""After which a ping is ended that has not ended by itself."""
 COMMAND_SECONDS: Final = 5.0
-_HEADERS: Final = {4: 28, 6: 48}
-"""Bytes that IP and ICMP add to what ping sends, by version of IP."""
+_COUNTERS: Final = ("stats.srp.", "stats.totem.", "stats.schedmiss.")
 _GET_FLAGS: Final = 0x8913
 _RUNNING: Final = 0x40
 _TIME_ERROR: Final = 5
 """What adjtimex(2) returns where nothing keeps the clock right."""
-
-
-class Peer(NamedTuple):
-    """Another node's address and what ping says of it."""
-
-    name: str
-    address: str
-    round_trip: float | None
-    """Seconds, the shortest of some; None where nothing answers, which a firewall may want."""
-    long_passes: bool | None = None
-    """Whether datagrams of ``totem.netmtu`` bytes get there in one piece; None where that does not matter, or is not known."""
 
 
 class Bond(NamedTuple):
@@ -99,29 +86,33 @@ class Facts:
     """The zone of firewalld that the ring's interface is in, and that lets no cluster through."""
     shared_memory: int = 1 << 30
     """Free bytes of /dev/shm."""
-    disk: int = 1 << 30
-    """Free bytes where the daemon keeps its state."""
+    disk: int | None = 1 << 30
+    """Free bytes where the daemon keeps its state; None if that is not known."""
+    log_disk: tuple[int, str] | None = None
+    """Free bytes and name of the fullest log directory."""
     fencing_watchdog: bool = False
     """Whether Proxmox resets this host when its HA services lose quorum."""
     real_time: bool | None = None
     """Whether the daemon runs in real time; None where its process is not known."""
     now: float = 0.0
     """Seconds since the epoch."""
+    faults: tuple[Fault, ...] = ()
+    absences: tuple[Absence, ...] = ()
+    """Why nodes are missing; without a daemon, why this one is."""
+    network: Network = Network(duplicates={})  # noqa: RUF009  # It is immutable.
 
 
-def gather(path: str = "") -> Facts:
+def gather(path: str = "", case: Case | None = None) -> Facts:
     """Look at this host and ask its daemon. ``path``: the configuration, by default the one that a daemon would read.
 
     Raises CorosyncError where a daemon is there but cannot be asked.
     """
-    try:
-        snapshot = take()
-        running, statistics = _map(Map.ICMAP), _map(Map.STATS)
-    except LibraryError:
-        snapshot, running, statistics = None, {}, {}
+    case = case or observe_or_nothing(path)
+    snapshot = case.snapshot
+    running, statistics = (_map(Map.ICMAP, ""), _map(Map.STATS, *_COUNTERS)) if snapshot else ({}, {})
     # A daemon that runs knows which node it is.
     loaded = load(path, hint=str(snapshot.node) if snapshot else "")
-    known: dict[str, Any] = {}
+    known: dict[str, Any] = {"disk": None}
     if not loaded.errors:
         settings = loaded.settings
         times = derive(settings["totem"], settings["node_count"]).published
@@ -131,7 +122,8 @@ def gather(path: str = "") -> Facts:
             "node_count": settings["node_count"],
             "token": times["token"] / 1000,
             "consensus": times["consensus"] / 1000,
-            "peers": ping(loaded),
+            "peers": case.network.peers if case.network.peers and settings["knet"] else ping(loaded),
+            "log_disk": _log_disk(loaded),
             "real_time": _real_time(Path(settings["run_dir"])) if snapshot else None,
         }
         interfaces = list(_interfaces(loaded))
@@ -150,21 +142,34 @@ def gather(path: str = "") -> Facts:
         errors=tuple(map(str, loaded.errors)),
         warnings=tuple(str(each) for each in loaded.warnings if each.key != "totem.crypto_cipher"),
         clock_kept=ctypes.CDLL(None).adjtimex(ctypes.create_string_buffer(512)) != _TIME_ERROR,
-        shared_memory=_free("/dev/shm"),
+        shared_memory=_free("/dev/shm") or 0,
         fencing_watchdog=Path("/run/watchdog-mux.active").exists(),
         now=time.time(),
+        faults=tuple(fault for _, fault in case.faults()),
+        absences=tuple(absences(case)) if case.names else (),
+        network=case.network,
         **known,
     )
 
 
-def _map(which: Map) -> dict[str, Plain]:
+def _map(which: Map, *prefixes: str) -> dict[str, Plain]:
     with Cmap(which) as cmap:
-        return {key: value.value for key, value in cmap.items()}
+        return {key: value.value for prefix in prefixes for key, value in cmap.items(prefix)}
 
 
-def _free(folder: str) -> int:
-    room = os.statvfs(folder)
+def _free(folder: str) -> int | None:
+    try:
+        room = os.statvfs(folder)
+    except OSError:
+        return None
     return room.f_bavail * room.f_frsize
+
+
+def _log_disk(loaded: Outcome) -> tuple[int, str] | None:
+    log, _ = from_keys(loaded.keys, loaded.settings["log_dir"])
+    folders = {os.path.dirname(own.logfile) for own in (log.base, *log.subsystems.values()) if own.to_logfile and own.logfile}
+    folders |= {"/var/log"} if log.to_syslog else set()
+    return min(((free, folder) for folder in folders if (free := _free(folder)) is not None), default=None)
 
 
 def _real_time(run_dir: Path) -> bool | None:
@@ -179,44 +184,12 @@ def _real_time(run_dir: Path) -> bool | None:
 
 
 def ping(loaded: Outcome) -> tuple[Peer, ...] | None:
-    """Measure the way to every address of every other node; None without the program."""
-    program = shutil.which("ping")
-    if program is None or loaded.local is None:
+    """Ping every address of every other node; None without the program."""
+    if loaded.local is None:
         return None
-    others = [node for node in loaded.nodes if node != loaded.local]
-    targets = [(node.name or f"node {node.node_id}", address) for node in others for address in node.links.values()]
-    if loaded.settings["knet"] is not None:  # knet finds the path MTU itself.
-        return tuple(Peer(*target, time) for target, time in zip(targets, _ping(program, targets, ()), strict=True))
-    room = loaded.settings["totem"].get("netmtu") or 1500
-    size = str(room - _HEADERS[6 if ":" in loaded.local.address else 4])
-    short, long = _ping(program, targets, ()), _ping(program, targets, ("-M", "do", "-s", size))
-    return tuple(
-        Peer(*target, time, None if time is None else whole is not None)
-        for target, time, whole in zip(targets, short, long, strict=True)
-    )
-
-
-def _ping(program: str, targets: list[tuple[str, str]], options: tuple[str, ...]) -> list[float | None]:
-    """The shortest round trip to each target, in seconds; None without an answer."""
-    found = []
-    for start in range(0, len(targets), PINGS_AT_ONCE):
-        command = [program, "-n", "-q", "-c", str(PINGS), "-i", "0.2", "-W", "1", *options]
-        running = [
-            subprocess.Popen([*command, address], stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
-            for _name, address in targets[start : start + PINGS_AT_ONCE]
-        ]
-        found += [_shortest(process) for process in running]
-    return found
-
-
-def _shortest(process: subprocess.Popen[str]) -> float | None:
-    try:
-        output, _ = process.communicate(timeout=PING_SECONDS)
-    except subprocess.TimeoutExpired:
-        process.kill()
-        output, _ = process.communicate()
-    match = re.search(r"= ([\d.]+)/", output)
-    return float(match[1]) / 1000 if match else None
+    mtu = 0 if loaded.settings["knet"] is not None else loaded.settings["totem"].get("netmtu") or 1500
+    others = [(printable(node.name) or f"node {node.node_id}", node) for node in loaded.nodes if node != loaded.local]
+    return ping_all([(name, address, mtu) for name, node in others for address in node.links.values()], PINGS_AT_ONCE)
 
 
 def _interfaces(loaded: Outcome) -> Iterator[str]:

@@ -6,13 +6,17 @@ from collections.abc import Callable
 from enum import IntEnum
 from typing import Final, NamedTuple
 
+from corosyncctl.cluster.snapshot import Link, Node
+from corosyncctl.cluster.verdict import verdict
 from corosyncctl.commands.dry_run import KEY
-from corosyncctl.commands.status import verdict
+from corosyncctl.diagnose.causes import Cause
 from corosyncctl.diagnose.facts import Facts
-from corosyncctl.tool import printable
+from corosyncctl.diagnose.faults import UNDISCOVERED_MTU, Kind
+from corosyncctl.tool import listed, printable
 from corosyncd.icmap.runtime_keys import RELOAD_REPORTS
 
-TOKEN_AND_CONSENSUS: Final = 30.0
+TOKEN_AND_CONSENSUS: Final = 20.0
+QUICK_FAILOVER: Final = 4.0
 FENCING_SECONDS: Final = 50.0
 SHORT_TOKEN: Final = 1.0
 CONSENSUS_FACTOR: Final = 1.2
@@ -23,12 +27,16 @@ LITTLE_MEMORY, TOO_LITTLE_MEMORY = 64 << 20, 32 << 20
 LITTLE_DISK, TOO_LITTLE_DISK = 16 << 20, 1 << 20
 PAUSES_SECONDS: Final = 86400.0
 LOST_SHARE: Final = 0.01
-ENOUGH_FRAMES: Final = 1000
-"""Sent frames, from which on a share of them says something."""
+FEW_RETRANSMITS: Final = 10
+"""So many occur on a healthy network, for example while nodes join."""
+_QUICK_TIMERS: Final = (
+    "For 3.7 s at any cluster size, set totem.token: 1700 and totem.token_coefficient: 0 on every node, then reload. "
+    "Pauses for VM migration and the sbd or watchdog timeouts must fit."
+)
 
 
 class Severity(IntEnum):
-    """How bad a finding is; from PASS on also the exit status. SKIP: it could not be found out here."""
+    """How bad a finding is; from PASS on also the exit status. SKIP, shown as UNKNOWN: the rule could not look."""
 
     SKIP = -1
     PASS = 0
@@ -42,6 +50,8 @@ class Finding(NamedTuple):
     severity: Severity
     measured: str
     next_step: str = ""
+    suggestion: str = ""
+    """An improvement that does not affect the severity."""
 
 
 class Rule(NamedTuple):
@@ -52,21 +62,42 @@ class Rule(NamedTuple):
     source: str
 
 
+def _fault(facts: Facts, severity: Severity, *kinds: Kind | Cause) -> Finding | None:
+    """The first fault or absence of one of these kinds, as a finding."""
+    found = [(each.cause, each.next_step) for each in facts.faults if each.kind in kinds]
+    found += [(each.cause, each.next_step) for each in facts.absences if each.kind in kinds]
+    return Finding(severity, found[0][0].removesuffix("."), found[0][1]) if found else None
+
+
+def _links(facts: Facts) -> list[tuple[Node, Link]]:
+    snapshot = facts.snapshot
+    return [(node, link) for node in snapshot.nodes if node.id != snapshot.node for link in node.links] if snapshot else []
+
+
+def _blind(facts: Facts) -> Finding | None:
+    """Neither the daemon nor the file has told the settings."""
+    return Finding(Severity.SKIP, "the configuration has errors") if facts.errors and facts.snapshot is None else None
+
+
 def cluster(facts: Facts) -> Finding:
     """Programs such as Pacemaker stop their services where there is no quorum.
 
-    A missing node or link is no failure yet, but the next one may be.
+    A missing node or a stalled ring is a problem. A link that is down is a warning, since the next failure may cost a node.
     """
     snapshot = facts.snapshot
     if snapshot is None:
+        if found := _fault(facts, Severity.FAIL, *(set(Cause) - {Cause.UNKNOWN})):
+            return found._replace(measured=f"no daemon is responding on this host: {found.measured.partition(': ')[2]}")
         advice = "Start it: systemctl start corosync. corosyncctl explain shows why it exited."
         return Finding(Severity.FAIL, "no daemon is responding on this host", advice)
     problems = snapshot.problems()
     if not snapshot.quorate:
         return Finding(Severity.FAIL, verdict(snapshot), "corosyncctl explain quorum shows why, and how to restore it.")
+    if found := _fault(facts, Severity.FAIL, Kind.STALL, *Cause):
+        return found
     if problems:
         return Finding(Severity.WARN, "; ".join(problems), "corosyncctl explain shows why.")
-    return Finding(Severity.PASS, verdict(snapshot))
+    return _fault(facts, Severity.WARN, Kind.UNSTABLE) or Finding(Severity.PASS, verdict(snapshot))
 
 
 def configuration(facts: Facts) -> Finding:
@@ -78,6 +109,8 @@ def configuration(facts: Facts) -> Finding:
         more = f" (and {len(facts.errors) - 1} more)" if len(facts.errors) > 1 else ""
         text = f"{facts.errors[0]}{more}"
         return Finding(Severity.FAIL, text, "A start or a reload would be refused; corosyncctl config check lists all problems.")
+    if found := _fault(facts, Severity.FAIL, Cause.CONFIG_VERSION, Cause.NODE_LIST):
+        return found
     pending = facts.pending
     if pending.refused:
         return Finding(Severity.FAIL, f"a reload would be refused: {pending.refused[0]}", "Run corosyncctl reload --dry-run.")
@@ -91,6 +124,11 @@ def configuration(facts: Facts) -> Finding:
     for node in facts.snapshot.nodes if facts.snapshot else ():
         if facts.running.get(f"{RELOAD_REPORTS}{node.id}.status") == "refused" and node.member:
             return Finding(Severity.WARN, f"{printable(node.name)} refused the last reload", "Correct its file, then reload.")
+    if found := _fault(facts, Severity.WARN, Cause.NOT_JOINING):
+        return found
+    if facts.snapshot and len({node.config_version for node in facts.snapshot.nodes if node.member} - {None}) > 1:
+        advice = "Compare them with corosyncctl status --ssh, then run corosyncctl config sync."
+        return Finding(Severity.WARN, "the members run with different values of config_version", advice)
     if facts.warnings:
         return Finding(Severity.WARN, facts.warnings[0], "corosyncctl config check lists all problems.")
     return Finding(Severity.PASS, f"{facts.file} is valid" + (", and in effect" if facts.snapshot else ""))
@@ -102,12 +140,17 @@ def timeouts(facts: Facts) -> Finding:
     Until then no message is delivered. Both grow with the number of nodes. Where Proxmox's HA services are active, a watchdog
     resets every host that is without quorum for 60 s: the whole cluster, if it is still waiting for one lost host.
     """
+    if blind := _blind(facts):
+        return blind
     seconds = facts.token + facts.consensus
     text = f"a failed host stalls the cluster for {seconds:.1f} s"
-    advice = "Lower totem.token, or totem.token_coefficient, which adds to it for each node."
+    tuned = "totem.token_coefficient" in facts.written
+    advice = "Lower totem.token, or totem.token_coefficient, which adds to it for each node." if tuned else _QUICK_TIMERS
     if seconds >= FENCING_SECONDS and facts.fencing_watchdog:
         return Finding(Severity.FAIL, f"{text}; the HA watchdog resets hosts after 60 s", advice)
-    return Finding(Severity.WARN, text, advice) if seconds > TOKEN_AND_CONSENSUS else Finding(Severity.PASS, text)
+    if seconds >= TOKEN_AND_CONSENSUS:
+        return Finding(Severity.WARN, text, advice)
+    return Finding(Severity.PASS, text, suggestion="" if tuned or seconds <= QUICK_FAILOVER else advice)
 
 
 def token(facts: Facts) -> Finding:
@@ -115,6 +158,8 @@ def token(facts: Facts) -> Finding:
 
     Then the others go on without it, although nothing has failed. Corosync raised its default from 1 s to 3 s for that reason.
     """
+    if blind := _blind(facts):
+        return blind
     text = f"the token timeout is {facts.token * 1000:.0f} ms"
     if facts.token >= SHORT_TOKEN:
         return Finding(Severity.PASS, text)
@@ -126,6 +171,8 @@ def consensus(facts: Facts) -> Finding:
 
     With a shorter consensus timeout, memberships change more often than the nodes do.
     """
+    if blind := _blind(facts):
+        return blind
     text = f"the consensus timeout is {facts.consensus / facts.token:.1f} times the token timeout"
     if facts.node_count < SMALL_CLUSTER or facts.consensus >= CONSENSUS_FACTOR * facts.token - 0.001:
         return Finding(Severity.PASS, text)
@@ -137,6 +184,11 @@ def network(facts: Facts) -> Finding:
     if facts.unplugged:
         text = f"{' and '.join(facts.unplugged)} {'has' if len(facts.unplugged) == 1 else 'have'} no link"
         return Finding(Severity.FAIL, text, "Check the cable and the switch port.")
+    mute = {peer.address for peer in facts.peers or () if peer.round_trip is None}
+    if dead := [(node, link) for node, link in _links(facts) if not link.connected and link.address in mute]:
+        text = f"no reply to ping or on the ring from {listed(f'{node.name} ({link.address})' for node, link in dead)}"
+        severity = Severity.WARN if all(node.member for node, _ in dead) else Severity.FAIL
+        return Finding(severity, text, "Check the power of that host, its cables and its switch ports.")
     if not facts.peers:
         return _without_peers(facts)
     times = [(peer.round_trip, peer.name) for peer in facts.peers if peer.round_trip is not None]
@@ -148,25 +200,50 @@ def network(facts: Facts) -> Finding:
     advice = "Use a network without slow or busy links between the nodes; a cluster should not span distant sites."
     if seconds > TOO_SLOW_ROUND_TRIP and facts.node_count > SMALL_CLUSTER:
         return Finding(Severity.FAIL, text, advice)
-    return Finding(Severity.WARN, text, advice) if seconds > SLOW_ROUND_TRIP else Finding(Severity.PASS, text)
+    if seconds > SLOW_ROUND_TRIP:
+        return Finding(Severity.WARN, text, advice)
+    return Finding(Severity.SKIP if silent else Severity.PASS, text)
+
+
+def addresses(facts: Facts) -> Finding:
+    """A second host with a node's address, such as a clone, receives some of that node's traffic and destabilises the ring."""
+    if facts.network.duplicates is None:
+        return Finding(Severity.SKIP, "ARP probes need a running daemon, root, IPv4 and Ethernet")
+    return _fault(facts, Severity.FAIL, Kind.DUPLICATE) or Finding(Severity.PASS, "no address is claimed twice on its segment")
 
 
 def path_mtu(facts: Facts) -> Finding:
-    """With the transports udpu and udp, frames are as long as totem.netmtu.
+    """Where a switch or a tunnel drops large packets, the token passes and the messages do not.
 
-    Where a switch or a tunnel drops such datagrams, the token passes and the messages do not. knet finds the length itself.
+    With udpu and udp, frames are as long as totem.netmtu. knet adapts to the path, but the ring stalls until it has.
     """
     if facts.transport == "knet":
-        return Finding(Severity.PASS, "discovered automatically by knet")
+        return _knet_mtu(facts)
     if not facts.peers:
         return _without_peers(facts)
     blocked = [peer.name for peer in facts.peers if peer.long_passes is False]
     if blocked:
         advice = "Correct the MTU of the interfaces and switches along the path, or lower totem.netmtu on every node."
         return Finding(Severity.FAIL, f"datagrams of totem.netmtu bytes cannot reach {', '.join(blocked)}", advice)
-    if not any(peer.long_passes for peer in facts.peers):
-        return Finding(Severity.SKIP, "no node replies to ping")
+    if untested := [peer.name for peer in facts.peers if not peer.long_passes]:
+        return Finding(Severity.SKIP, f"no ping reply from {listed(untested)}")
     return Finding(Severity.PASS, "datagrams of totem.netmtu bytes pass")
+
+
+def _knet_mtu(facts: Facts) -> Finding:
+    if facts.snapshot is None:
+        return Finding(Severity.SKIP, "no daemon is responding")
+    if found := _fault(facts, Severity.FAIL if facts.snapshot.stalled else Severity.WARN, Kind.MTU):
+        return found
+    if facts.snapshot.stalled:
+        return Finding(Severity.SKIP, "the ring is stalled, so knet's last measurement may be outdated")
+    links = _links(facts)
+    if unmeasured := [
+        node.name for node, link in links if not link.connected or (link.mtu or UNDISCOVERED_MTU + 1) <= UNDISCOVERED_MTU
+    ]:
+        return Finding(Severity.SKIP, f"not measured on every link to {listed(unmeasured)}")
+    smallest = min((link.mtu for _, link in links if link.mtu), default=0)
+    return Finding(Severity.PASS, f"knet sends up to {smallest} bytes of payload per packet" if smallest else "no path is narrow")
 
 
 def _without_peers(facts: Facts) -> Finding:
@@ -185,6 +262,8 @@ def bonds(facts: Facts) -> Finding:
     With the LACP rate slow, a dead port is noticed after 90 s. Modes that spread the frames of one connection over several cards
     bring them out of order, or need the switch to know of it.
     """
+    if facts.errors:
+        return Finding(Severity.SKIP, "the configuration has errors")
     for bond in facts.bonds:
         if bond.lacp_rate == "slow":
             text = f"{bond.name}: LACP rate is slow: a dead port is detected after 90 s"
@@ -204,7 +283,10 @@ def clock(facts: Facts) -> Finding:
 
 def firewall(facts: Facts) -> Finding:
     """A node that hears nobody, or whom nobody hears, cannot form a ring."""
-    if facts.statistics.get("stats.srp.firewall_enabled_or_nic_failure"):
+    if found := _fault(facts, Severity.FAIL, Cause.FIREWALL) or _fault(facts, Severity.WARN, Cause.UNRESPONSIVE, Kind.BLOCKED):
+        return found
+    explained = _fault(facts, Severity.FAIL, Cause.KEY, Cause.NODE_LIST, Cause.NOT_JOINING, Kind.DUPLICATE)
+    if facts.statistics.get("stats.srp.firewall_enabled_or_nic_failure") and not explained:
         text = "the daemon has repeatedly failed to form a ring"
         return Finding(
             Severity.FAIL, text, "Allow the ring's UDP port (5405 by default) in both directions, here and on the other nodes."
@@ -213,7 +295,11 @@ def firewall(facts: Facts) -> Finding:
         zone = facts.closed_zone
         advice = f"firewall-cmd --permanent --zone={zone} --add-service=high-availability && firewall-cmd --reload"
         return Finding(Severity.WARN, f"firewalld's zone {zone} blocks cluster traffic", advice)
-    return Finding(Severity.PASS, "nothing is known to block the ring")
+    if facts.snapshot is None:
+        return Finding(Severity.SKIP, "no daemon is responding")
+    if untested := [node.name for node, link in _links(facts) if not link.connected]:
+        return Finding(Severity.SKIP, f"cannot tell while links to {listed(untested)} are down")
+    return Finding(Severity.PASS, "every link carries traffic in both directions")
 
 
 def memory(facts: Facts) -> Finding:
@@ -224,7 +310,16 @@ def memory(facts: Facts) -> Finding:
 
 
 def disk(facts: Facts) -> Finding:
-    """The daemon keeps the number of the ring there, and its flight record. Where the disk is full, it does not start again."""
+    """The daemon keeps the number of the ring there, and its flight record. Where the disk is full, it does not start again.
+
+    With a full log disk the daemon keeps running, but its log stops.
+    """
+    if facts.log_disk and facts.log_disk[0] < min(LITTLE_DISK, LITTLE_DISK if facts.disk is None else facts.disk):
+        free, folder = facts.log_disk
+        text = f"{free >> 20} MiB are free for the log in {printable(folder)}"
+        return _room(free, LITTLE_DISK, TOO_LITTLE_DISK, text, "Free some space on that disk: log messages are being lost.")
+    if facts.disk is None:
+        return Finding(Severity.SKIP, "the state directory is not known, or does not exist")
     text = f"{facts.disk >> 20} MiB are free for the daemon's state"
     advice = "Free some space on the disk of system.state_dir (/var/lib/corosync by default)."
     return _room(facts.disk, LITTLE_DISK, TOO_LITTLE_DISK, text, advice)
@@ -275,7 +370,11 @@ def losses(facts: Facts) -> Finding:
     if snapshot is None or snapshot.frames_sent is None or snapshot.frames_resent is None:
         return Finding(Severity.SKIP, "no daemon is responding" if snapshot is None else "the daemon does not count them")
     text = f"{snapshot.frames_resent:,} of {snapshot.frames_sent:,} frames were retransmitted"
-    if snapshot.frames_sent < ENOUGH_FRAMES or snapshot.frames_resent <= LOST_SHARE * snapshot.frames_sent:
+    if found := _fault(facts, Severity.WARN, Kind.LOSS):
+        return found
+    if snapshot.frames_resent <= max(FEW_RETRANSMITS, LOST_SHARE * snapshot.frames_sent):
+        if snapshot.stalled or _fault(facts, Severity.WARN, Kind.UNSTABLE):
+            return Finding(Severity.SKIP, "this node's retransmits say little while the ring is stalled or unstable")
         return Finding(Severity.PASS, text)
     advice = "Look for errors and drops on the interfaces (ip -s link) and in full receive buffers (nstat UdpRcvbufErrors)."
     return Finding(Severity.WARN, text, advice)
@@ -288,6 +387,8 @@ def encryption(facts: Facts) -> Finding:
     if any(change.name == KEY for change in facts.pending.at_once):
         text = "the key file, cipher or hash is not the one in force: this node could not rejoin after a restart"
         return Finding(Severity.FAIL, text, "Rerun an interrupted 'corosyncctl key rotate --ssh', or run corosyncctl reload.")
+    if found := _fault(facts, Severity.FAIL, Cause.KEY):
+        return found
     if facts.encrypted:
         return Finding(Severity.PASS, "the ring's packets are encrypted")
     advice = "Use the transport knet with crypto_cipher and crypto_hash, or an isolated network."
@@ -295,11 +396,11 @@ def encryption(facts: Facts) -> Finding:
 
 
 RULES: Final = {
-    "cluster": Rule(cluster, "quorum; every node and link is up", "votequorum(5)"),
+    "cluster": Rule(cluster, "quorum; messages are delivered; every node and link is up", "votequorum(5)"),
     "configuration": Rule(configuration, "no error, no warning, and in effect", "corosync.conf(5)"),
     "timeouts": Rule(
         timeouts,
-        f"warning above {TOKEN_AND_CONSENSUS:.0f} s, failure from {FENCING_SECONDS:.0f} s where Proxmox HA is active",
+        f"warning from {TOKEN_AND_CONSENSUS:.0f} s, failure from {FENCING_SECONDS:.0f} s where Proxmox HA is active",
         "pve-ha-manager, src/watchdog-mux.c; pve-cluster, debian/changelog 9.1.0",
     ),
     "token": Rule(token, f"warning below {SHORT_TOKEN * 1000:.0f} ms", "https://github.com/corosync/corosync/pull/600"),
@@ -312,7 +413,10 @@ RULES: Final = {
         f"{SMALL_CLUSTER} nodes",
         "Proxmox VE Administration Guide, Cluster Manager, Network Requirements",
     ),
-    "path-mtu": Rule(path_mtu, "datagrams of totem.netmtu bytes pass unfragmented", "corosync.conf(5), netmtu"),
+    "addresses": Rule(addresses, "one network card answers for each address", "RFC 5227"),
+    "path-mtu": Rule(
+        path_mtu, "packets of the interface's MTU (knet) or of totem.netmtu pass unfragmented", "corosync.conf(5), netmtu"
+    ),
     "bonds": Rule(
         bonds,
         "warning for the LACP rate slow and for the modes balance-rr, -xor, -tlb and -alb",

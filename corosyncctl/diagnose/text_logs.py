@@ -39,6 +39,10 @@ _PATTERNS: Final = (
     ("link_down", r"link (?P<link>\d+) to node (?P<node>\d+) .*is down"),
     ("link_up", r"(?:rx|link): host: (?P<node>\d+) link: (?P<link>\d+) is up"),
     ("link_up", r"link (?P<link>\d+) to node (?P<node>\d+) .*is up"),
+    ("link_lossy", r"link (?P<link>\d+) to node (?P<node>\d+) .*is losing packets"),
+    ("link_clean", r"link (?P<link>\d+) to node (?P<node>\d+) .*no longer loses packets"),
+    ("frames_retransmitted", r"\d+ frames (?:from|of) node (?P<node>\d+) .*reached node"),
+    ("peer_node_list_differs", r"Node (?P<node>\d+) proposes a ring with"),
     ("reload_requested", r"Config reload requested by"),
     ("config_reloaded", r"Configuration was reloaded"),
     ("pair_unreachable", r"Nodes (?P<node>\d+) and (?P<peer>\d+) (?:cannot|do not) reach each other"),
@@ -74,6 +78,8 @@ def validated(name: str, fields: Fields) -> dict[str, Any] | None:
 
 def recognise(text: str) -> tuple[str, dict[str, Any]] | None:
     """Return the event name and the fields of a known text."""
+    if text.startswith("Received config version ("):  # Its template is only "{reason}".
+        return "config_version_mismatch", {"reason": text}
     for name, pattern in PATTERNS:
         if (match := pattern.match(text)) and (fields := validated(name, match.groupdict())) is not None:
             return name, fields

@@ -14,7 +14,7 @@ from corosyncd.log.api import make_logger
 from corosyncd.log.event import LogEvent
 from corosyncd.log.levels import BY_WORD, Priority
 from corosyncd.log.records import Message, Record, Reopen, pack
-from corosyncd.log.settings import Settings
+from corosyncd.log.settings import ALWAYS_RECORDED, Settings
 
 
 class Channel:
@@ -41,7 +41,7 @@ class Channel:
     def apply(self, settings: Settings) -> None:
         """Log by these settings from now on, here and in the log process."""
         self.settings = settings
-        self._thresholds = {name: settings.threshold(name) for name in settings.subsystems}
+        self._thresholds = {name: settings.threshold(name) for name in (*settings.subsystems, *ALWAYS_RECORDED.values())}
         self._base = settings.threshold("")
         self._where_wanted = settings.fileline or settings.function_name
         # Only the newest settings matter.

@@ -17,6 +17,8 @@ PREFIX = "logging."
 SUBSYSTEM_PREFIX = "logger_subsys."
 MAXIMUM_SUBSYSTEMS = 32
 """With settings of their own; as in upstream."""
+ALWAYS_RECORDED = {"link_up": "KNET"}
+"""Events at level info, with their subsystems, that the flight recorder keeps because they end a recorded fault."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,7 +75,8 @@ class Settings:
         """The least grave priority that any target takes from a subsystem; -1 where none takes any."""
         own = self.of(subsystem)
         to_file = own.file_threshold() if self.to_stderr or (own.to_logfile and own.logfile) else -1
-        return max(to_file, own.syslog_threshold() if self.to_syslog else -1, self.recorded)
+        recorded = Priority.INFO if self.recorded >= 0 and subsystem in ALWAYS_RECORDED.values() else self.recorded
+        return max(to_file, own.syslog_threshold() if self.to_syslog else -1, recorded)
 
     @classmethod
     def from_document(cls, document: Mapping[str, Any]) -> Settings:

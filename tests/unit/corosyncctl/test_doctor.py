@@ -12,8 +12,11 @@ from corosyncctl.__main__ import main
 from corosyncctl.cluster.snapshot import Link, Node, Snapshot, Votes
 from corosyncctl.commands.dry_run import KEY, Change, DryRun
 from corosyncctl.diagnose import doctor, facts
+from corosyncctl.diagnose.causes import Cause
 from corosyncctl.diagnose.facts import Bond, Facts, Peer, closed_zone, read_bond
+from corosyncctl.diagnose.faults import Fault, Kind
 from corosyncctl.diagnose.rules import RULES, Severity
+from corosyncctl.diagnose.wording import Absence
 from corosyncd.config.problems import Outcome, RingNode
 
 DAY = 86400.0
@@ -21,6 +24,7 @@ NOW = 1_000_000_000.0
 NODES = tuple(Node(number, f"node{number}", True, 1, (Link(0, f"192.0.2.{number}", True),)) for number in (1, 2, 3))
 SNAPSHOT = Snapshot("example", 1, True, 1, 4, Votes(3, 2, 3, None, 0, ()), NODES, 3.65, 100_000, 12)
 ALONE = SNAPSHOT._replace(quorate=False, votes=Votes(1, 2, 3, None, 0, ()), nodes=(NODES[0], NODES[1]._replace(member=False)))
+LINK_DOWN = SNAPSHOT._replace(nodes=(*NODES[:2], NODES[2]._replace(links=(Link(0, "192.0.2.3", False),))))
 SOUND = Facts(
     snapshot=SNAPSHOT,
     running={"totem.token": 3000, "runtime.config.totem.token": 3650},
@@ -69,6 +73,23 @@ SICK = [
     ("path-mtu", replace(UDPU, peers=(Peer("node2", "192.0.2.2", 0.001, False),)), Severity.FAIL, "cannot reach node2"),
     ("bonds", replace(SOUND, bonds=(Bond("bond0", "IEEE 802.3ad", "slow"),)), Severity.WARN, "bond0: LACP rate is slow"),
     ("bonds", replace(SOUND, bonds=(Bond("bond0", "load balancing (round-robin)", ""),)), Severity.WARN, "round-robin"),
+    ("addresses", replace(SOUND, faults=(Fault(Kind.DUPLICATE, "Duplicate IP.", "Disconnect it."),)), Severity.FAIL, "Duplicate"),
+    ("cluster", replace(SOUND, absences=(Absence((2,), Cause.SILENCE, "node2 is gone.", "Look."),)), Severity.FAIL, "is gone"),
+    ("firewall", replace(SOUND, snapshot=None), Severity.SKIP, "no daemon"),
+    ("firewall", replace(SOUND, snapshot=LINK_DOWN), Severity.SKIP, "links to node3 are down"),
+    ("path-mtu", replace(SOUND, snapshot=LINK_DOWN), Severity.SKIP, "not measured on every link to node3"),
+    ("path-mtu", replace(SOUND, snapshot=SNAPSHOT._replace(stalled=True)), Severity.SKIP, "stalled"),
+    (
+        "network",
+        replace(SOUND, snapshot=LINK_DOWN, peers=(Peer("node3", "192.0.2.3", None),)),
+        Severity.WARN,
+        "node3 (192.0.2.3)",
+    ),
+    ("network", replace(SOUND, peers=(SLOW[0], Peer("node3", "192.0.2.3", None))), Severity.SKIP, "no ping reply from node3"),
+    ("timeouts", replace(SOUND, snapshot=None, errors=("bad",)), Severity.SKIP, "the configuration has errors"),
+    ("losses", replace(SOUND, snapshot=SNAPSHOT._replace(frames_sent=81, frames_resent=24)), Severity.WARN, "24 of 81"),
+    ("disk", replace(SOUND, log_disk=(0, "/var/log")), Severity.FAIL, "for the log in /var/log"),
+    ("disk", replace(SOUND, disk=None), Severity.SKIP, "not known"),
     ("clock", replace(SOUND, clock_kept=False), Severity.WARN, "the clock is not synchronised"),
     ("firewall", replace(SOUND, statistics={"stats.srp.firewall_enabled_or_nic_failure": 1}), Severity.FAIL, "repeatedly failed"),
     ("firewall", replace(SOUND, closed_zone="public"), Severity.WARN, "firewalld's zone public"),
@@ -141,7 +162,18 @@ def test_a_rule_gives_its_reasons(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["doctor", "timeouts"]) == 0
     text = capsys.readouterr().out
     assert "a watchdog" in text
-    assert "Limit:   warning above 30 s, failure from 50 s where Proxmox HA is active" in text
+    assert "Limit:   warning from 20 s, failure from 50 s where Proxmox HA is active" in text
+
+
+def test_quicker_timers_are_suggested_only_if_the_coefficient_is_not_set():
+    assert "totem.token_coefficient: 0" in RULES["timeouts"].check(SOUND).suggestion
+    assert not RULES["timeouts"].check(replace(SOUND, written={"totem.token_coefficient": 650})).suggestion
+
+
+def test_a_rule_that_could_not_look_is_shown_as_unknown():
+    report = doctor.report(doctor.examine(replace(UDPU, peers=None)))
+    assert "UNKNOWN  network " in report
+    assert report.endswith("\n1 warning, 14 passed, 2 unknown")
 
 
 def test_a_bond_is_read_from_the_kernel() -> None:

@@ -1,0 +1,69 @@
+"""Detects a stalled ring by sending a message through it.
+
+No counter of either daemon shows a stall: the token keeps circulating and the membership stays the same.
+"""
+
+from __future__ import annotations
+
+import os
+import time
+from contextlib import closing, suppress
+from typing import Final
+
+from coroipc.errors import CorosyncError, TryAgain
+from libcpg import ConfigurationChange, Cpg, Deliver
+
+STALL_SECONDS: Final = 3.0
+"""A ring that has not delivered a message within this time is stalled."""
+GROUP_PREFIX: Final = b"corosyncctl-probe-"
+_RETRY_SECONDS: Final = 0.05
+
+
+class Probe:
+    """A client in a group of its own, with at most one message in flight. The first message is its join."""
+
+    def __init__(self) -> None:
+        """Connect. Raises CorosyncError, as do all methods."""
+        self._cpg = Cpg()
+        self._joined = self._sent = False
+        self._started: float | None = None
+
+    def start(self) -> None:
+        """Begin a measurement, unless one is under way."""
+        if self._started is None:
+            self._started, self._sent = time.monotonic(), False
+
+    def waiting(self, timeout: float = 0.0) -> float:
+        """Wait up to ``timeout`` seconds for the delivery. Return the seconds that the message has been in flight, or 0."""
+        deadline = time.monotonic() + timeout
+        while self._started is not None:
+            self._send()
+            event = self._cpg.next_event(max(0.0, min(_RETRY_SECONDS, deadline - time.monotonic())))
+            if isinstance(event, Deliver) or (isinstance(event, ConfigurationChange) and event.joined and not self._joined):
+                self._joined, self._started = True, None
+            elif event is None and time.monotonic() >= deadline:
+                return time.monotonic() - self._started
+        return 0.0
+
+    def _send(self) -> None:
+        if not self._sent:
+            with suppress(TryAgain):  # The ring is being re-formed, or its queue is full: that counts as waiting.
+                if self._joined:
+                    self._cpg.mcast(b"?")
+                else:
+                    self._cpg.join(GROUP_PREFIX + f"{self._cpg.local_nodeid()}-{os.getpid()}".encode())
+                self._sent = True
+
+    def close(self) -> None:
+        """Disconnect."""
+        self._cpg.close()
+
+
+def is_stalled() -> bool | None:
+    """Send one message. Return None if the process group service is unavailable."""
+    try:
+        with closing(Probe()) as probe:
+            probe.start()
+            return probe.waiting(STALL_SECONDS) > 0
+    except CorosyncError:
+        return None

@@ -1,0 +1,145 @@
+"""Support bundles: a node's files without keys, the archive, and the case that ``explain`` reads from one."""
+
+from __future__ import annotations
+
+import io
+import json
+import os
+import subprocess
+import tarfile
+import time
+import zlib
+from contextlib import suppress
+from dataclasses import replace
+from datetime import datetime
+from typing import Final
+
+from coroipc.errors import CorosyncError
+from corosyncctl.change.edits import REDACTED, redacted, secrets_in
+from corosyncctl.change.files import read_text
+from corosyncctl.cluster.snapshot import ANSWER_SECONDS, Snapshot, time_limit
+from corosyncctl.diagnose import doctor, facts
+from corosyncctl.diagnose.case import Case
+from corosyncctl.diagnose.events import parse
+from corosyncctl.diagnose.faults import Network, Peer
+from corosyncctl.diagnose.gathering import observe_or_nothing
+from corosyncctl.tool import Failed, printable
+from corosyncd.config import source
+from libcmap import Cmap, Map
+
+LOG_BYTES: Final = 2 << 20
+"""Of each log, from its end."""
+LARGEST_MEMBER: Final = 16 << 20
+LARGEST_BUNDLE: Final = 1 << 30
+"""Bytes after decompression that ``explain`` reads of one file, and of all."""
+_MAP: Final = ("config.", "logging.", "nodelist.", "quorum.", "resources.", "runtime.", "system.", "totem.", "uidgid.")
+"""The daemon's keys. Those of applications are left out, since they may hold anything."""
+_COMMANDS: Final = {
+    "journal.txt": ("journalctl", "--unit=corosync", "--output=short-iso-precise", "--lines=5000", "--no-pager"),
+    "interfaces.txt": ("ip", "-statistics", "address"),
+    "routes.txt": ("ip", "route"),
+    "host.txt": ("uname", "--all"),
+}
+
+
+def write_bundle(path: str, members: dict[str, str]) -> None:
+    """Create an archive that only its owner can read. Raises OSError."""
+    with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
+        try:
+            with tarfile.open(fileobj=file, mode="w:gz") as archive:
+                for name, text in members.items():
+                    data, entry = text.encode(errors="backslashreplace"), tarfile.TarInfo(f"corosync-report/{name}")
+                    entry.size, entry.mtime, entry.mode = len(data), int(time.time()), 0o600
+                    archive.addfile(entry, io.BytesIO(data))
+        except OSError:
+            os.unlink(path)
+            raise
+
+
+def collect(config: str) -> dict[str, str]:
+    """Return this host's files of a bundle, by name. It works while the daemon is down or hung."""
+    case = observe_or_nothing(config)
+    found = facts.gather(config, case)
+    observed = {
+        "node": case.here,
+        "names": dict(case.names),
+        "time": case.now.isoformat(),
+        "boot": case.boot,
+        "hung": bool(case.hung),
+    }
+    observed |= {"snapshot": case.snapshot and case.snapshot.as_json(), "heard": list(case.heard), "network": case.network}
+    files = {
+        "observed.json": json.dumps(observed),
+        "events.jsonl": "".join(f"{each.as_json()}\n" for each in case.records.get(case.here, [])),
+        "doctor.txt": doctor.report(doctor.examine(found)) + "\n",
+        "map.txt": "".join(
+            f"{key} = {value!s}\n" for key, value in found.running.items() if key.startswith(_MAP) and key != "totem.key"
+        ),
+    }
+    with suppress(CorosyncError, Failed), time_limit(ANSWER_SECONDS if case.snapshot else 0.1), Cmap(Map.STATS) as statistics:
+        files["statistics.txt"] = "".join(f"{key} = {value.value!s}\n" for key, value in statistics.items())
+    with suppress(OSError, KeyError), open(str(found.written["logging.logfile"]), "rb") as log:
+        log.seek(max(0, os.fstat(log.fileno()).st_size - LOG_BYTES))
+        files["corosync.log"] = log.read(LOG_BYTES).decode(errors="replace")
+    for name, command in _COMMANDS.items():
+        with suppress(OSError, subprocess.TimeoutExpired):
+            files[name] = (
+                subprocess.run(command, capture_output=True, timeout=10, check=False).stdout[-LOG_BYTES:].decode(errors="replace")
+            )
+    secrets = str(found.running.get("totem.key", "")).split()
+    for path in filter(None, source.choose(config)):
+        with suppress(OSError, Failed):
+            if (text := read_text(path)) is not None:
+                files[os.path.basename(path)] = redacted(path, text)
+                secrets += secrets_in(path, text)
+    for secret in secrets:
+        files = {name: text.replace(secret, REDACTED) for name, text in files.items()}
+    return files
+
+
+def case_of(files: dict[str, str]) -> Case:
+    """Return one node's case from its files."""
+    observed = json.loads(files["observed.json"])
+    here, (peers, mtus, duplicates) = int(observed["node"]), observed["network"]
+    events = list(parse(files["events.jsonl"].split("\n")))
+    return Case(
+        here=here,
+        names={int(node): printable(name) for node, name in observed["names"].items()},
+        snapshot=observed["snapshot"] and Snapshot.from_json(observed["snapshot"]),
+        records={here: events} if events else {},
+        hung={here} if observed["hung"] else set(),
+        heard={(node, link) for node, link in observed["heard"]},
+        network=Network(
+            None if peers is None else tuple(Peer(*peer) for peer in peers),
+            {int(link): int(mtu) for link, mtu in mtus.items()},
+            duplicates and {address: tuple(map(printable, macs)) for address, macs in duplicates.items()},
+        ),
+        now=datetime.fromisoformat(observed["time"]).astimezone(),
+        boot=observed["boot"],
+    )
+
+
+def read_bundle(path: str) -> Case:
+    """Return the case as the bundle's author saw it. Nothing is extracted to disk. Raises Failed, OSError."""
+    folders: dict[str, dict[str, str]] = {}
+    try:
+        with tarfile.open(path, "r|*") as archive:
+            for entry in archive:
+                folder, _, name = entry.name.removeprefix("corosync-report/").rpartition("/")
+                wanted = entry.isfile() and name in ("manifest.json", "observed.json", "events.jsonl")
+                if entry.offset_data + entry.size > LARGEST_BUNDLE or (wanted and entry.size > LARGEST_MEMBER):
+                    raise Failed(f"{path} is too large for a support bundle")
+                if wanted and (file := archive.extractfile(entry)):
+                    folders.setdefault(folder, {})[name] = file.read().decode(errors="replace")
+        manifest = json.loads(folders.pop("")["manifest.json"])
+        case = case_of(folders.pop(f"node-{manifest['node']}"))
+        for other in map(case_of, folders.values()):
+            if other.here in case.names and other.here != case.here:
+                case.records.update(other.records)
+                case.hung.update(other.hung)
+                case.views.update({other.here: other.snapshot} if other.snapshot else {})
+    except (tarfile.TarError, zlib.error, EOFError, ValueError, KeyError, TypeError, AttributeError):
+        raise Failed(f"{path} is not a bundle from corosyncctl report, or it is damaged") from None
+    if not case.names:
+        raise Failed(f"{path} is from a host without a daemon or a valid configuration; see its doctor.txt")
+    return replace(case, asked=True)

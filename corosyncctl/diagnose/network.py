@@ -1,0 +1,143 @@
+"""Probes the network between the nodes, independently of the daemons: ping, and ARP for duplicate addresses.
+
+Sources: ping(8), packet(7), netdevice(7), RFC 5227.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import re
+import select
+import shutil
+import socket
+import struct
+import subprocess
+import time
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from ipaddress import ip_address
+from typing import Final
+
+from corosyncctl.cluster.snapshot import Snapshot, listen
+from corosyncctl.diagnose.faults import Network, Peer
+from corosyncd.config.addresses import interface_of
+
+PINGS: Final = 5
+"""To each address, and as many again of full size."""
+PINGS_AT_ONCE: Final = 64
+"""Processes."""
+PING_SECONDS: Final = 10.0
+"""After which a ping is killed."""
+ARP_SECONDS: Final = 0.5
+HEADERS: Final = {4: 28, 6: 48}
+"""Bytes that IP and ICMP add to ping's payload, by IP version."""
+_ETH_P_ARP: Final = 0x0806
+_ARP: Final = struct.Struct("!HHBBH6s4s6s4s")
+_GET_MTU: Final = 0x8921
+_ETHERNET: Final = 1
+
+
+def examine(snapshot: Snapshot) -> tuple[Snapshot, set[tuple[int, int]], Network]:
+    """Return the results of ``listen`` and of ``survey``, which run side by side for a few seconds."""
+    with ThreadPoolExecutor(1) as pool:
+        network = pool.submit(survey, snapshot)
+        return *listen(snapshot), network.result()
+
+
+def survey(snapshot: Snapshot) -> Network:
+    """Probe every address of the cluster. Loopback addresses are skipped, since they always answer."""
+    cards = interfaces(snapshot)
+    mtus = interface_mtus(cards)
+    links = [(node, link) for node in snapshot.nodes for link in node.links if link.number in cards]
+    targets = [(node.name, link.address, mtus[link.number]) for node, link in links if node.id != snapshot.node]
+    with ThreadPoolExecutor(1 + len(cards)) as pool:
+        pinged = pool.submit(ping_all, targets)
+        own = {link.address for node, link in links if node.id == snapshot.node}
+        asked = [
+            pool.submit(duplicates, card, [link.address for _, link in links if link.number == number], own)
+            for number, card in cards.items()
+        ]
+    answers = [each.result() for each in asked]
+    found = {address: macs for answer in answers for address, macs in (answer or {}).items()}
+    return Network(pinged.result(), mtus, found if found or (answers and None not in answers) else None)
+
+
+def interfaces(snapshot: Snapshot) -> dict[int, str]:
+    """Return this node's interface for each link number, except for loopback."""
+    own = next(node for node in snapshot.nodes if node.id == snapshot.node)
+    found = {link.number: interface_of(_numeric(link.address)) for link in own.links}
+    return {link: name for link, index in found.items() if index and (name := socket.if_indextoname(index)) != "lo"}
+
+
+def _numeric(address: str) -> str:
+    with suppress(ValueError):
+        return str(ip_address(address))
+    with suppress(OSError, UnicodeError):
+        return str(socket.getaddrinfo(address, 0, type=socket.SOCK_DGRAM)[0][4][0])
+    return ""
+
+
+def interface_mtus(cards: Mapping[int, str]) -> dict[int, int]:
+    """Return the MTU of each link's interface."""
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as any_socket:
+        replies = {link: fcntl.ioctl(any_socket, _GET_MTU, struct.pack("16s24x", name.encode())) for link, name in cards.items()}
+    return {link: struct.unpack_from("16xi", reply)[0] for link, reply in replies.items()}
+
+
+def ping_all(targets: Sequence[tuple[str, str, int]], at_once: int = PINGS_AT_ONCE) -> tuple[Peer, ...] | None:
+    """Ping each (name, address, MTU) with small packets and, unless the MTU is 0, with full-sized ones. None without ping."""
+    program = shutil.which("ping")
+    if program is None:
+        return None
+
+    def full(address: str, mtu: int) -> tuple[str, ...]:
+        return "-M", "do", "-s", str(mtu - HEADERS[6 if ":" in _numeric(address) else 4])
+
+    with ThreadPoolExecutor(at_once) as pool:
+        small = [pool.submit(_round_trip, program, address, ()) for _, address, _ in targets]
+        large = [pool.submit(_round_trip, program, address, full(address, mtu)) if mtu else None for _, address, mtu in targets]
+    return tuple(
+        Peer(name, address, short.result(), None if long is None or short.result() is None else long.result() is not None)
+        for (name, address, _), short, long in zip(targets, small, large, strict=True)
+    )
+
+
+def _round_trip(program: str, address: str, options: Sequence[str]) -> float | None:
+    """The shortest round trip in seconds; None without a reply."""
+    command = [program, "-n", "-q", "-c", str(PINGS), "-i", "0.2", "-W", "1", *options, "--", address]
+    try:
+        output = subprocess.run(command, capture_output=True, text=True, timeout=PING_SECONDS, check=False).stdout
+    except subprocess.TimeoutExpired:
+        return None
+    match = re.search(r"= ([\d.]+)/", output)
+    return float(match[1]) / 1000 if match else None
+
+
+def duplicates(interface: str, addresses: Sequence[str], own: set[str]) -> dict[str, tuple[str, ...]] | None:
+    """Return the MAC addresses of each address that several cards claim. None unless IPv4, Ethernet and CAP_NET_RAW.
+
+    The probes have the sender address 0.0.0.0, so they change no host's ARP cache.
+    """
+    claims: dict[str, set[bytes]] = defaultdict(set)
+    try:
+        wanted = {socket.inet_aton(_numeric(address)): address for address in addresses}
+        with socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM, socket.htons(_ETH_P_ARP)) as sock:
+            sock.bind((interface, _ETH_P_ARP))
+            *_, hardware, mac = sock.getsockname()
+            if hardware != _ETHERNET:
+                return None
+            for target in wanted:
+                probe = _ARP.pack(_ETHERNET, 0x0800, 6, 4, 1, mac, bytes(4), bytes(6), target)
+                sock.sendto(probe, (interface, _ETH_P_ARP, 0, 0, b"\xff" * 6))
+            deadline = time.monotonic() + ARP_SECONDS
+            while (left := deadline - time.monotonic()) > 0 and select.select([sock], [], [], left)[0]:
+                *_, operation, sender_mac, sender, _, _ = _ARP.unpack(sock.recv(_ARP.size).ljust(_ARP.size, b"\0"))
+                if operation == 2 and sender in wanted:
+                    claims[wanted[sender]].add(sender_mac)
+    except OSError:
+        return None
+    for address in own.intersection(addresses):
+        claims[address].add(mac)
+    return {address: tuple(sorted(each.hex(":") for each in macs)) for address, macs in claims.items() if len(macs) > 1}
