@@ -5,8 +5,8 @@ from __future__ import annotations
 import os
 import signal
 import subprocess
-from collections.abc import Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Callable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor, as_completed
 from contextlib import ExitStack, suppress
 from typing import Final, NamedTuple, TypeVar
 
@@ -30,8 +30,13 @@ def command(host: str, line: str) -> list[str]:
     return [*SSH, "--", host, line]
 
 
-def run_all(commands: Mapping[K, Sequence[str]], stdin: bytes = b"", timeout: float | None = None) -> dict[K, Reply]:
-    """Run the commands, each with the same input. Raises OSError if one cannot be started.
+def run_all(
+    commands: Mapping[K, Sequence[str]],
+    stdin: bytes | Mapping[K, bytes] = b"",
+    timeout: float | None = None,
+    done: Callable[[K, Reply], None] | None = None,
+) -> dict[K, Reply]:
+    """Run the commands, and call ``done`` as each finishes. Raises OSError if one cannot be started.
 
     A command is killed after ``timeout`` seconds (default: TIMEOUT_SECONDS), or when an exception interrupts the caller. Its
     remote part may still run later.
@@ -43,7 +48,12 @@ def run_all(commands: Mapping[K, Sequence[str]], stdin: bytes = b"", timeout: fl
             pipe = subprocess.PIPE
             process = subprocess.Popen(words, stdin=pipe, stdout=pipe, stderr=pipe, start_new_session=True)
             stack.callback(_kill, process)
-            replies[key] = pool.submit(_reply, process, stdin, timeout or TIMEOUT_SECONDS)
+            data = stdin if isinstance(stdin, bytes) else stdin[key]
+            replies[key] = pool.submit(_reply, process, data, timeout or TIMEOUT_SECONDS)
+        keys = {reply: key for key, reply in replies.items()}
+        for reply in as_completed(keys):
+            if done:
+                done(keys[reply], reply.result())
         return {key: reply.result() for key, reply in replies.items()}
 
 

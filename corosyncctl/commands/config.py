@@ -9,9 +9,10 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import Any, Final
 
+from corosyncctl.change.options import add_common_arguments
 from corosyncctl.cluster.in_force import in_force, quorum_contradiction
 from corosyncctl.commands import new_cluster
-from corosyncctl.tool import counted
+from corosyncctl.tool import counted, printable
 from corosyncd.config import source
 from corosyncd.config.differences import comparable, differences
 from corosyncd.config.document import read_document
@@ -38,6 +39,9 @@ def add_config(parser: argparse.ArgumentParser) -> None:
     show = add("show", _show, "print the effective settings, including defaults")
     convert = add("convert", _convert, "convert between corosync.conf and YAML")
     diff = add("diff", _diff, "compare configurations in either format")
+    sync = add("sync", _sync, "copy this node's configuration to all nodes over ssh, and reload")
+    add_common_arguments(sync)
+    sync.add_argument("--force", action="store_true", help="even if another node has a newer config_version")
     new_cluster.add_arguments(new)
     for command in (check, show):
         command.add_argument("file", nargs="?", default="", help=f"the configuration (default: {default})")
@@ -84,7 +88,7 @@ def _show(options: argparse.Namespace) -> int:
     width = max(map(len, settings))
     for name, (value, written) in settings.items():
         origin = "  (default)" if written is None else f"  ({written} in the file)" if written != value else ""
-        print(f"{name:{width}}  {value}{origin}")
+        print(printable(f"{name:{width}}  {value}{origin}"))
     return 0
 
 
@@ -112,6 +116,12 @@ def _convert(options: argparse.Namespace) -> int:
     return 0
 
 
+def _sync(options: argparse.Namespace) -> int:
+    from corosyncctl.commands.sync import sync
+
+    return sync(options)
+
+
 def _diff(options: argparse.Namespace) -> int:
     files = options.file if len(options.file) > 1 else [source.choose()[0], *options.file]
     configurations = []
@@ -134,7 +144,7 @@ def _diff(options: argparse.Namespace) -> int:
         table += [(row.key, *(value or "-" for value in values)) for row, values in zip(rows, shown, strict=True)]
         widths = [max(len(line[column]) for line in table) for column in range(len(files) + 1)]
         for line in table:
-            print("  ".join(f"{word:{width}}" for word, width in zip(line, widths, strict=True)).rstrip())
+            print(printable("  ".join(f"{word:{width}}" for word, width in zip(line, widths, strict=True)).rstrip()))
     return BAD if rows else 0
 
 

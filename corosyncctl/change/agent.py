@@ -1,0 +1,193 @@
+"""``corosyncctl agent``: this host's part of a cluster-wide command, which runs it over ssh.
+
+It reads one JSON object from standard input and prints one. Every operation may be repeated, and a write verifies the previous
+content, because a stalled host may run it long after the command has given up.
+"""
+
+from __future__ import annotations
+
+import argparse
+import base64
+import hashlib
+import json
+import os
+import signal
+import sys
+import tempfile
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, Final
+
+from coroipc.errors import LibraryError, TimedOut
+from corosyncctl.change import service
+from corosyncctl.change.editor import editor
+from corosyncctl.change.edits import TOTEM
+from corosyncctl.change.files import digest, locked, read_text, replace_file
+from corosyncctl.cluster.in_force import quorum_contradiction
+from corosyncctl.cluster.reload import reload_cluster
+from corosyncctl.cluster.snapshot import Hung, Snapshot, take, take_probed, time_limit
+from corosyncctl.commands.dry_run import predict
+from corosyncctl.tool import Failed, patiently
+from corosyncd.config import source
+from corosyncd.config.addresses import is_elsewhere
+from corosyncd.config.load import USERS_DIRECTORY, load
+from corosyncd.knet.key import KEY_FILE
+
+PROTOCOL: Final = 1
+LARGEST_REQUEST: Final = 64 << 20
+"""Bytes; two configurations of the largest size fit, with every character escaped."""
+PREDICT_SECONDS: Final = 30.0
+"""For reading the whole map, which takes a thousand requests."""
+PROXMOX_FILE: Final = "/etc/pve/corosync.conf"
+Json = dict[str, Any]
+
+
+def add_agent(parser: argparse.ArgumentParser) -> None:
+    """Declare the arguments of ``agent``."""
+    parser.add_argument("operation", choices=_OPERATIONS, metavar="OPERATION", help=", ".join(_OPERATIONS))
+    parser.add_argument("-c", "--config", default="", metavar="FILE", help="configuration file (default: the daemon's)")
+    parser.set_defaults(run=agent)
+
+
+def agent(options: argparse.Namespace) -> int:
+    """Carry out one operation, even if the caller goes away."""
+    signal.signal(signal.SIGHUP, lambda _number, _frame: None)  # SIG_IGN would be inherited by a daemon.
+    try:
+        request = json.loads(sys.stdin.buffer.read(LARGEST_REQUEST))
+        if request["protocol"] != PROTOCOL:
+            raise Failed("this host's corosyncctl is of an incompatible version")
+    except (ValueError, KeyError, TypeError):
+        raise Failed("expected a request from another corosyncctl on standard input") from None
+    # The retries are here because the caller's would find standard input consumed.
+    print(json.dumps(patiently(lambda: _OPERATIONS[options.operation](options.config, request), 10)))
+    return 0
+
+
+def _daemon(probe: bool = False) -> tuple[str, Snapshot | None]:
+    try:
+        return "running", take_probed() if probe else take()
+    except LibraryError:
+        return "stopped", None
+    except (Hung, TimedOut):
+        return "hung", None
+
+
+def _key_file(config: str) -> str:
+    path = source.choose(config)[0]
+    with suppress(Failed):
+        return editor(path, read_text(path) or "").get(TOTEM, "keyfile") or KEY_FILE
+    return KEY_FILE
+
+
+def _inspect(config: str, request: Json) -> Json:
+    daemon, snapshot = _daemon(request.get("probe", False))
+    paths = [path for path in source.choose(config) if path]
+    loaded = load(config, hint=str(snapshot.node) if snapshot else "")
+    pending = None
+    if snapshot:
+        with time_limit(PREDICT_SECONDS):
+            pending = predict(loaded, try_ports=False)
+    key_file = request.get("key_file") or _key_file(config)
+    return {
+        "version": service.version(snapshot),
+        "daemon": daemon,
+        "snapshot": snapshot and snapshot.as_json(),
+        "node": snapshot.node if snapshot else loaded.local and loaded.local.node_id,
+        "files": {path: text for path in paths if (text := read_text(path)) is not None},
+        "default_file": paths[0] if config or service.has_corosyncd() else source.DEFAULT_FILES[1],
+        "errors": [str(each) for each in loaded.errors],
+        "pending": [*pending.refused, *(each.name for each in pending.at_once)] if pending else [],
+        "needs_restart": [each.name for each in pending.after_restart] if pending else [],
+        "key_file": key_file,
+        "key_digest": digest(key_file),
+        "proxmox": os.path.exists(PROXMOX_FILE),
+    }
+
+
+def _check(config: str, request: Json) -> Json:
+    """Validate files as this host's daemon would, without installing them. ``new_key`` stands in for a key file to come."""
+    _, snapshot = _daemon()
+    path, text = next(iter(request["files"].items()))
+    with tempfile.TemporaryDirectory() as folder:
+        Path(folder, USERS_DIRECTORY).symlink_to(Path(path).absolute().parent / USERS_DIRECTORY)
+        if request["new_key"]:
+            replace_file(f"{folder}/key", os.urandom(256), 0o400)
+            file = editor(path, text)
+            file.put(TOTEM, "keyfile", f"{folder}/key")
+            text = file.text
+        copy = Path(folder, Path(path).name)
+        copy.write_bytes(text.encode(errors="surrogateescape"))
+        loaded = load(str(copy), hint=str(snapshot.node) if snapshot else "")
+    errors = [str(each).replace(str(copy), path) for each in loaded.errors]
+    if errors or loaded.local is None:
+        return {"errors": errors}
+    errors += filter(None, [quorum_contradiction(loaded)])
+    if loaded.local.node_id != request["node"]:
+        errors.append(f"this host would run as node {loaded.local.node_id}, not {request['node']}; check its name and addresses")
+    errors += [f"this host does not have the address {each}" for each in loaded.local.links.values() if is_elsewhere(each)]
+    keys = dict(loaded.keys)
+    votes = {node.node_id: keys.get(f"nodelist.node.{node.position}.quorum_votes") for node in loaded.nodes}
+    reply: Json = {
+        "links": {node.node_id: list(node.links) for node in loaded.nodes},
+        "votes": {node: value.python() if value else 1 for node, value in votes.items()},
+    }
+    if snapshot and not errors:
+        with time_limit(PREDICT_SECONDS):
+            predicted = predict(loaded)
+        errors += predicted.refused
+        reply["consequences"] = {each.label: [each.before, each.after] for each in predicted.consequences}
+        reply["needs_restart"] = [each.name for each in predicted.after_restart]
+    return reply | {"errors": errors}
+
+
+def _write(_config: str, request: Json) -> Json:
+    """Install files in the given order. Each has ``data``, the digest of its ``previous`` content, and perhaps a ``mode``."""
+    files = {path: base64.b64decode(each["data"]) for path, each in request["files"].items()}
+    with locked(os.path.dirname(os.path.abspath(list(files)[-1]))):
+        todo = {path: data for path, data in files.items() if digest(path) != hashlib.sha256(data).hexdigest()}
+        for path in todo:
+            if digest(path) != request["files"][path]["previous"]:
+                raise Failed(f"{path} was changed by someone else in the meantime")
+        for path, data in todo.items():
+            replace_file(path, data, request["files"][path].get("mode"))
+    return {}
+
+
+def _key(_config: str, request: Json) -> Json:
+    return {"data": base64.b64encode(Path(request["key_file"]).read_bytes()).decode()}
+
+
+def _reload(_config: str, _request: Json) -> Json:
+    return {"failed": [f"{each.name}: {each.status}: {each.detail}" for each in reload_cluster() if each.failed]}
+
+
+def _start(config: str, _request: Json) -> Json:
+    return {"how": service.start(config, running=_daemon()[0] != "stopped")}
+
+
+def _retire(config: str, _request: Json) -> Json:
+    """Stop the daemon for good: with its old nodelist it would form a cluster of its own."""
+    service.stop()
+    for path in filter(None, source.choose(config)):
+        with suppress(FileNotFoundError):
+            os.replace(path, f"{path}.removed")
+    return {}
+
+
+def _report(config: str, _request: Json) -> Json:
+    from corosyncctl.diagnose.bundle import collect
+
+    return {"files": collect(config)}
+
+
+_OPERATIONS: Final[dict[str, Callable[[str, Json], Json]]] = {
+    "inspect": _inspect,
+    "check": _check,
+    "write": _write,
+    "key": _key,
+    "reload": _reload,
+    "start": _start,
+    "retire": _retire,
+    "report": _report,
+}

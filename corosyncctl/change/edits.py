@@ -1,0 +1,143 @@
+"""The edits of a configuration that the cluster commands make. Repeating one changes nothing, so a command can be rerun."""
+
+from __future__ import annotations
+
+import re
+import tempfile
+from collections.abc import Mapping
+from functools import lru_cache
+from pathlib import Path
+from typing import Final
+
+from corosyncctl.change.editor import Editor, editor
+from corosyncctl.commands.convert import convert
+from corosyncctl.tool import Failed
+from corosyncd.config import conf_file, source, yaml_file
+from corosyncd.config.differences import comparable
+from corosyncd.config.document import read_document
+from corosyncd.config.problems import Problems
+
+NODES: Final = ("nodelist", "node")
+TOTEM: Final = ("totem",)
+QUORUM: Final = ("quorum",)
+INTERFACES: Final = ("totem", "interface")
+_SHARED: Final = re.compile(r"(?!totem\.(keyfile|nodeid|config_version|interface\.\d+\.bindnetaddr)$)(totem|nodelist|quorum)\.")
+REDACTED: Final = "(redacted)"
+_INLINE_KEY: Final = re.compile(
+    r"""((?:^|[\s{,#])["']?key["']?[ \t]*:[ \t]*)(?:[|>].*(?:\n[ \t]+[^\s:]+$)*|\S.*)""", re.MULTILINE
+)
+
+
+def name_of(node: Mapping[str, str]) -> str:
+    """Return the name of a nodelist entry; without one, its first address."""
+    return node.get("name") or next(iter(addresses_of(node).values()), "")
+
+
+def addresses_of(node: Mapping[str, str]) -> dict[int, str]:
+    """Return the addresses of a nodelist entry by link number."""
+    return {link: node[key] for link in range(8) if (key := f"ring{link}_addr") in node}
+
+
+def add_node(file: Editor, name: str, node_id: int, addresses: Mapping[int, str]) -> None:
+    """Add a node with one vote."""
+    nodes = file.sections(NODES)
+    if name not in map(name_of, nodes):
+        values = {"name": name, "nodeid": str(node_id)} | {f"ring{link}_addr": address for link, address in addresses.items()}
+        file.append(NODES, values)
+        _adjust_quorum(file, 1)
+
+
+def remove_node(file: Editor, name: str) -> None:
+    """Remove a node."""
+    for index, node in enumerate(file.sections(NODES)):
+        if name_of(node) == name:
+            file.remove(NODES, index)
+            _adjust_quorum(file, -_number(node.get("quorum_votes", "1")))
+            return
+
+
+def _adjust_quorum(file: Editor, votes: int) -> None:
+    if file.get(QUORUM, "provider") is None:
+        return
+    if expected := file.get(QUORUM, "expected_votes"):
+        file.put(QUORUM, "expected_votes", str(max(1, _number(expected) + votes)))
+    has_arbiter = file.sections((*QUORUM, "device")) or file.get(QUORUM, "auto_tie_breaker") not in (None, "0", "no", "false")
+    weights = [node.get("quorum_votes", "1") for node in file.sections(NODES)]
+    if file.get(QUORUM, "two_node") == "0":  # The administrator's decision.
+        return
+    if weights != ["1", "1"]:
+        file.put(QUORUM, "two_node", None)
+    elif not has_arbiter:
+        file.put(QUORUM, "two_node", "1")
+
+
+def add_link(file: Editor, link: int, addresses: Mapping[str, str]) -> None:
+    """Give every node, by name, its address on a new link."""
+    for index, node in enumerate(file.sections(NODES)):
+        if f"ring{link}_addr" not in node and name_of(node) in addresses:
+            file.set(NODES, index, f"ring{link}_addr", addresses[name_of(node)])
+
+
+def remove_link(file: Editor, link: int) -> None:
+    """Remove a link's addresses and settings."""
+    for index, node in enumerate(file.sections(NODES)):
+        if f"ring{link}_addr" in node:
+            file.delete(NODES, index, f"ring{link}_addr")
+    for index, section in reversed(list(enumerate(file.sections(INTERFACES)))):
+        if section.get("linknumber", section.get("ringnumber", "0")) == str(link):
+            file.remove(INTERFACES, index)
+
+
+def version_of(name: str, text: str) -> int:
+    """Return a file's config_version, or 0."""
+    return _number(editor(name, text).get(TOTEM, "config_version") or "0")
+
+
+def _number(text: str) -> int:
+    if not text.isdecimal():
+        raise Failed(f"expected a number in the configuration, got {text!r}")
+    return int(text)
+
+
+@lru_cache(maxsize=16)  # Most nodes have the same text.
+def settings_of(name: str, text: str) -> dict[str, str]:
+    """Return a file's keys in a form that is independent of its format and order; nothing if it cannot be parsed."""
+    problems, data = Problems(), text.encode(errors="surrogateescape")
+    if is_conf := source.is_corosync_conf(name, data):
+        problems.corosync_confs.add(name)
+    tree = (conf_file if is_conf else yaml_file).parse(name, data, problems)
+    return {} if problems.errors else comparable(read_document(tree, problems))
+
+
+def shared_settings(name: str, text: str, *, version: bool = False) -> dict[str, str]:
+    """Return the settings on which all nodes must agree; config_version only on request."""
+    settings = settings_of(name, text)
+    return {key: value for key, value in settings.items() if _SHARED.match(key) or (version and key == "totem.config_version")}
+
+
+def copy_for(node: str, name: str, text: str, target: str) -> str:
+    """Return a file as another node needs it: in the format of its file ``target``, and with its own system.local_node."""
+    if source.is_corosync_conf(name) != source.is_corosync_conf(target):
+        with tempfile.TemporaryDirectory() as folder:
+            copy = Path(folder, Path(name).name)
+            copy.write_bytes(text.encode(errors="surrogateescape"))
+            converted = convert(str(copy))
+        if converted.errors:
+            raise Failed(f"{name} cannot be converted for {node}: {converted.errors[0].message}")
+        text = converted.text
+    file = editor(target, text)
+    if file.get(("system",), "local_node") is not None:
+        file.put(("system",), "local_node", node)
+    return file.text
+
+
+def secrets_in(name: str, text: str) -> list[str]:
+    """Return the words of totem.key, which in YAML may span several lines."""
+    return [word for word in settings_of(name, text).get("totem.key", "").split() if len(word) > 3]
+
+
+def redacted(name: str, text: str) -> str:
+    """Return a file without the value of totem.key, even if it is commented out or the file cannot be parsed."""
+    for secret in secrets_in(name, text):
+        text = text.replace(secret, REDACTED)
+    return _INLINE_KEY.sub(rf"\1{REDACTED}", text)

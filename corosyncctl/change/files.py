@@ -1,0 +1,91 @@
+"""Reads and atomically replaces this host's configuration and key files."""
+
+from __future__ import annotations
+
+import fcntl
+import hashlib
+import os
+import stat
+import tempfile
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import Final
+
+from corosyncctl.tool import Failed
+from corosyncd.config.source import MAXIMUM_FILE_SIZE
+
+LOCK_SECONDS: Final = 10.0
+
+
+def _read(path: str) -> bytes | None:
+    try:
+        with open(path, "rb") as file:
+            data = file.read(MAXIMUM_FILE_SIZE + 1)
+    except FileNotFoundError:
+        return None
+    if len(data) > MAXIMUM_FILE_SIZE:
+        raise Failed(f"{path} is larger than {MAXIMUM_FILE_SIZE} bytes")
+    return data
+
+
+def read_text(path: str) -> str | None:
+    """Return a file's text with its line endings and undecodable bytes, or None if it does not exist."""
+    data = _read(path)
+    return None if data is None else data.decode(errors="surrogateescape")
+
+
+def digest(path: str) -> str | None:
+    """Return a file's SHA-256, or None if it does not exist."""
+    data = _read(path)
+    return None if data is None else hashlib.sha256(data).hexdigest()
+
+
+def replace_file(path: str, data: bytes, mode: int | None = None) -> None:
+    """Write a file whole or not at all, and keep the previous one as ``FILE.bak``. Its owner and, by default, its mode stay."""
+    target = Path(path).resolve()
+    target.parent.mkdir(parents=True, exist_ok=True)
+    descriptor, temporary = tempfile.mkstemp(prefix=f".{target.name}.", dir=target.parent)
+    try:
+        with open(descriptor, "wb") as file:
+            if target.exists():
+                old = target.stat()
+                os.fchown(descriptor, old.st_uid, old.st_gid)
+                mode = mode or stat.S_IMODE(old.st_mode)
+                Path(f"{target}.bak").unlink(missing_ok=True)
+                os.link(target, f"{target}.bak")
+            os.fchmod(descriptor, mode or 0o644)
+            file.write(data)
+            file.flush()
+            os.fsync(descriptor)
+        os.replace(temporary, target)
+    finally:
+        Path(temporary).unlink(missing_ok=True)
+    with _directory(str(target.parent)) as directory:
+        os.fsync(directory)
+
+
+@contextmanager
+def _directory(path: str) -> Iterator[int]:
+    descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        yield descriptor
+    finally:
+        os.close(descriptor)
+
+
+@contextmanager
+def locked(folder: str) -> Iterator[None]:
+    """Exclude other writers of a directory, including a key rotation. Raises Failed."""
+    os.makedirs(folder, exist_ok=True)
+    deadline = time.monotonic() + LOCK_SECONDS
+    with _directory(folder) as descriptor:
+        while True:
+            with suppress(BlockingIOError):
+                fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                break
+            if time.monotonic() > deadline:
+                raise Failed(f"another command is changing {folder}")
+            time.sleep(0.1)
+        yield

@@ -1,0 +1,142 @@
+"""Runs ``corosyncctl agent`` on the nodes: locally as a child process, elsewhere over ssh."""
+
+from __future__ import annotations
+
+import json
+import shlex
+import sys
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass
+from typing import Any, Final, NamedTuple
+
+from corosyncctl import ssh
+from corosyncctl.change.agent import PROTOCOL, Json
+from corosyncctl.change.editor import Editor, editor
+from corosyncctl.change.edits import NODES, addresses_of, name_of
+from corosyncctl.cluster.snapshot import Snapshot
+from corosyncctl.tool import Failed, printable
+
+SECONDS: Final = {"reload": 240.0, "start": 120.0, "retire": 200.0, "report": 120.0}
+"""Time limits of the operations that wait for a daemon or an init system."""
+DEFAULT_SECONDS: Final = 60.0
+
+
+class Host(NamedTuple):
+    """A node. ssh reaches it by its name or, if that does not resolve, by its address."""
+
+    name: str
+    id: int = 0
+    address: str = ""
+    local: bool = False
+
+
+THIS_HOST: Final = Host("this host", local=True)
+
+
+@dataclass(frozen=True, slots=True)
+class State:
+    """What the agent's ``inspect`` reports."""
+
+    version: str
+    daemon: str
+    """running, stopped or hung."""
+    snapshot: Snapshot | None
+    node: int | None
+    files: dict[str, str]
+    """The configuration by path; there are two if the host has both formats."""
+    default_file: str
+    errors: list[str]
+    pending: list[str]
+    """What a reload would change, or why it would be refused."""
+    needs_restart: list[str]
+    key_file: str
+    key_digest: str | None
+    proxmox: bool
+
+    @classmethod
+    def from_json(cls, data: Json) -> State:
+        """Parse a reply."""
+        fields = {name: data[name] for name in cls.__dataclass_fields__}
+        fields["snapshot"] = data["snapshot"] and Snapshot.from_json(data["snapshot"])
+        return cls(**fields)
+
+    def file(self) -> Editor:
+        """Return the file that the daemon reads. Raises Failed."""
+        for path, text in self.files.items():
+            return editor(path, text)
+        raise Failed(f"{self.default_file} does not exist; 'corosyncctl setup' creates a cluster")
+
+    def hosts(self) -> list[Host]:
+        """Return the nodes of the file, taking this state for the local one. Raises Failed."""
+        found = []
+        for node in self.file().sections(NODES):
+            if not node.get("nodeid", "").isdecimal():
+                raise Failed(
+                    f"{name_of(node)} has no nodeid in {self.file().name}; add the one that corosyncctl status --json shows"
+                )
+            address = next(iter(addresses_of(node).values()), "")
+            found.append(Host(name_of(node), int(node["nodeid"]), address, int(node["nodeid"]) == self.node))
+        return found
+
+
+class Agents:
+    """The agents of a cluster."""
+
+    def __init__(self, config: str = "") -> None:
+        """``config`` is the path of the configuration on every host; by default each uses its own."""
+        self._options = [f"--config={config}"] if config else []
+        self._by_address: set[Host] = set()
+
+    def ask(
+        self, operation: str, requests: Mapping[Host, Json], done: Callable[[Host, Json], None] | None = None
+    ) -> dict[Host, Json]:
+        """Run an operation on these hosts in parallel. The reply of one that failed has only the key ``failure``."""
+        replies: dict[Host, Json] = {}
+        unresolved = []
+
+        def finished(host: Host, reply: ssh.Reply) -> None:
+            if "Could not resolve hostname" in reply.error and host.address and host not in self._by_address:
+                unresolved.append(host)
+            else:
+                replies[host] = _parse(reply)
+                if done:
+                    done(host, replies[host])
+
+        words = ["corosyncctl", "agent", operation, *self._options]
+        commands = {
+            host: [sys.executable, "-P", "-m", *words]
+            if host.local
+            else ssh.command(host.address if host in self._by_address else host.name, shlex.join(words))
+            for host in requests
+        }
+        inputs = {host: json.dumps({"protocol": PROTOCOL, **request}).encode() for host, request in requests.items()}
+        ssh.run_all(commands, inputs, SECONDS.get(operation, DEFAULT_SECONDS), finished)
+        if unresolved:
+            self._by_address.update(unresolved)
+            replies |= self.ask(operation, {host: requests[host] for host in unresolved}, done)
+        return {host: replies[host] for host in requests}
+
+    def states(self, hosts: Iterable[Host], **request: Any) -> dict[Host, State | str]:
+        """Return each host's state, or why it is not known."""
+        replies = self.ask("inspect", dict.fromkeys(hosts, request))
+        return {host: reply.get("failure") or State.from_json(reply) for host, reply in replies.items()}
+
+    def local_state(self) -> State:
+        """Return this host's state. Raises Failed."""
+        state = self.states([THIS_HOST])[THIS_HOST]
+        if isinstance(state, str):
+            raise Failed(state)
+        return state
+
+
+def _parse(reply: ssh.Reply) -> Json:
+    if "corosyncctl: command not found" in reply.error or "corosyncctl: not found" in reply.error:
+        return {"failure": "corosyncctl is not installed there, or is not on root's PATH"}
+    if "invalid choice: 'agent'" in reply.error:
+        return {"failure": "corosyncctl is too old there; upgrade it"}
+    if reply.error:
+        return {"failure": reply.error.removeprefix("corosyncctl: ")}
+    try:
+        return dict(json.loads(reply.output.splitlines()[-1]))  # A login script may have printed more.
+    except (ValueError, TypeError, IndexError):
+        return {"failure": f"unexpected reply {printable(reply.output[-80:])!r}"}

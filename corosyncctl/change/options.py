@@ -1,0 +1,12 @@
+"""The options that all cluster changes share. It is apart from them so that ``config`` loads quickly."""
+
+import argparse
+
+
+def add_common_arguments(parser: argparse.ArgumentParser, *, skip: bool = True) -> None:
+    """Declare the options of every cluster change."""
+    parser.add_argument("--dry-run", action="store_true", help="validate on all nodes and show the change, but do not make it")
+    parser.add_argument("-c", "--config", default="", metavar="FILE", help="configuration file on every node (default: its own)")
+    if skip:
+        text = "leave out a node that is down; run 'config sync' before it starts again (may be repeated)"
+        parser.add_argument("--skip", action="append", default=[], metavar="NODE", help=text)

@@ -1,0 +1,96 @@
+"""Starts and stops this host's daemon through its init system."""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+import subprocess
+import sys
+import tempfile
+import time
+from contextlib import suppress
+from importlib.util import find_spec
+from typing import Final
+
+from coroipc.errors import Busy, LibraryError, TryAgain
+from corosyncctl.cluster.snapshot import Snapshot, time_limit
+from corosyncctl.tool import Failed
+from corosyncd import VERSION
+from libcfg import Cfg, ShutdownFlag
+from libcmap import Cmap
+
+SERVICE_SECONDS: Final = 90.0
+_ALREADY_RUNNING: Final = 18
+"""The exit status of either daemon."""
+
+
+def has_corosyncd() -> bool:
+    """Whether corosyncd's daemon is installed, and not only its commands."""
+    return find_spec("posix_ipc") is not None
+
+
+def version(snapshot: Snapshot | None) -> str:
+    """Return the name of the daemon that runs, or that would, with the installed version."""
+    if snapshot.corosyncd if snapshot else has_corosyncd():
+        return f"corosyncd {VERSION}"
+    found = re.search(r"version '([^']+)'", _run("/usr/sbin/corosync", "-v")[1])
+    return f"Corosync {found[1]}" if found else "Corosync"
+
+
+def start(config: str, *, running: bool) -> str:
+    """Start the daemon and enable it at boot. Return what was done. Raises Failed."""
+    if shutil.which("systemctl"):
+        status, output = _run("systemctl", "enable", "--now", "corosync")
+        if status == 0:
+            return "started and enabled"
+        if os.path.isdir("/run/systemd/system"):
+            raise Failed(f"systemctl could not start corosync; see journalctl -u corosync: {output}")
+    if shutil.which("rc-service"):
+        status, output = _run("sh", "-c", "rc-update add corosync && rc-service corosync start")
+        how = "started and enabled"
+    else:
+        daemon = (sys.executable, "-m", "corosyncd.daemon") if has_corosyncd() else ("corosync",)
+        status, output = (0, "") if running else _run(*daemon, *(("-c", config) if config else ()))
+        how = "started; without an init system it will not start at boot"
+    if status not in (0, _ALREADY_RUNNING):
+        raise Failed(f"the daemon did not start (status {status}): {output}")
+    return how
+
+
+def stop() -> None:
+    """Shut the daemon down unless a client objects, and disable it at boot. Raises Failed."""
+    try:
+        with time_limit(SERVICE_SECONDS):
+            with suppress(LibraryError), Cfg() as cfg:
+                cfg.try_shutdown(ShutdownFlag.REQUEST)
+            while _is_listening():
+                time.sleep(0.1)
+    except Busy:
+        raise Failed("a client objects to the shutdown, for example Pacemaker; stop it on this node first") from None
+    if shutil.which("systemctl"):
+        _run("systemctl", "disable", "--now", "corosync")
+    if shutil.which("rc-service"):
+        _run("sh", "-c", "rc-service corosync stop; rc-update del corosync")
+
+
+def _is_listening() -> bool:
+    try:
+        with suppress(TryAgain):
+            Cmap().close()
+    except LibraryError:
+        return False
+    return True
+
+
+def _run(*command: str) -> tuple[int, str]:
+    """The exit status and the end of the output, which goes to a file because a daemon would keep a pipe open."""
+    with tempfile.TemporaryFile() as output:
+        try:
+            status = subprocess.call(
+                command, stdin=subprocess.DEVNULL, stdout=output, stderr=output, start_new_session=True, timeout=SERVICE_SECONDS
+            )
+        except (OSError, subprocess.TimeoutExpired) as error:
+            return -1, str(error)
+        output.seek(0)
+        return status, " ".join(output.read(1 << 16).decode(errors="replace").split())[-400:]

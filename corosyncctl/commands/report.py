@@ -1,0 +1,54 @@
+"""``corosyncctl report``: collects a support bundle from this node, or from all."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import os
+import re
+import time
+
+from corosyncctl import terminal
+from corosyncctl.change.hosts import Agents, Host
+from corosyncctl.cluster.snapshot import SCHEMA
+from corosyncctl.diagnose.bundle import case_of, collect, write_bundle
+from corosyncctl.tool import Failed, printable
+
+
+def add_report(parser: argparse.ArgumentParser) -> None:
+    """Declare the arguments of ``report``."""
+    parser.add_argument("-o", "--output", metavar="FILE", help="default: corosync-report-DATE-TIME.tar.gz")
+    parser.add_argument("--ssh", action="store_true", help="include all other nodes, over ssh")
+    parser.add_argument("-c", "--config", default="", metavar="FILE", help="configuration file (default: the daemon's)")
+    parser.set_defaults(run=_report)
+
+
+def _report(options: argparse.Namespace) -> int:
+    output = options.output or f"corosync-report-{time.strftime('%Y%m%d-%H%M%S')}.tar.gz"
+    if os.path.lexists(output):
+        raise Failed(f"{output} exists; specify another file with -o")
+    own = collect(options.config)
+    case = case_of(own)
+    nodes, failures = {case.here: own}, {}
+    hosts = [Host(name, node) for node, name in case.names.items() if options.ssh and node != case.here]
+    with terminal.progress("collect", (host.name for host in hosts)) as finished:
+        replies = Agents(options.config).ask(
+            "report",
+            {host: {} for host in hosts},
+            lambda host, reply: finished(host.name, reply.get("failure", "done"), "files" in reply),
+        )
+    for host, reply in replies.items():
+        if "files" in reply:
+            nodes[host.id] = reply["files"]
+        else:
+            failures[host.name] = reply["failure"]
+    # Folders go by node id, and file names are sanitised, so that no name can act as a path.
+    members = {
+        f"node-{node}/{re.sub(r'[^A-Za-z0-9.-]', '_', name)}": text for node in nodes for name, text in nodes[node].items()
+    }
+    members["manifest.json"] = json.dumps({"schema": SCHEMA, "node": case.here, "ssh": options.ssh, "unreachable": failures})
+    write_bundle(output, members)
+    print(
+        printable(f"{output}  written. It has addresses, names and logs, but no keys. Read it with corosyncctl explain --report.")
+    )
+    return int(bool(failures))

@@ -1,0 +1,72 @@
+"""``corosyncctl config sync``: give every node this node's configuration, and bring it into force."""
+
+from __future__ import annotations
+
+import argparse
+from contextlib import suppress
+
+from corosyncctl.change.edits import copy_for, settings_of, version_of
+from corosyncctl.change.hosts import Host, State
+from corosyncctl.change.rollout import Rollout, conclude, participants, rolling_out
+from corosyncctl.tool import Failed, listed
+from corosyncd.config import source
+
+
+def sync(options: argparse.Namespace) -> int:
+    """Copy, reload and verify. Raises Failed."""
+    with rolling_out(options) as rollout:
+        local = rollout.agents.local_state()
+        hosts = participants(local, options.skip)
+        if local.errors:
+            raise Failed(local.errors[0])
+        rollout.inspect(hosts)
+        file = local.file()
+        for host in hosts:
+            rollout.files[host] = _files(host, rollout.states[host], file.name, file.text)
+        version = version_of(file.name, file.text)
+        newest = _versions(rollout)
+        newer = [host for host in hosts if newest[host] > version]
+        if edited := [host.name for host in newer if _content(rollout.files[host]) != _content(rollout.states[host].files)]:
+            if not options.force:
+                raise Failed(f"{listed(edited)} has a newer config_version; sync from there, or add --force to overrule it")
+            version = max(newest.values()) + 1
+        elif newer:  # An interrupted run has raised it.
+            version = max(newest.values())
+        elif version and version == rollout.running_version and local.pending:
+            version += 1  # The file was edited, but its version was not.
+        rollout.set_version(version, bool(version))
+        if local.key_digest and (odd := [host.name for host in hosts if rollout.states[host].key_digest != local.key_digest]):
+            raise Failed(f"the key file on {listed(odd)} is missing or differs from this node's; copy the one in force first")
+        rollout.validate()
+        if not options.dry_run:
+            rollout.write()
+            rollout.reload()
+    return conclude(options, f"{listed(host.name for host in hosts)} have the same configuration.")
+
+
+def _files(host: Host, state: State, path: str, text: str) -> dict[str, str]:
+    """A file in the other format is converted, unless it is equivalent already: it would lose its comments."""
+    if host.local:
+        return dict(state.files)
+    files = {}
+    for target in state.files or [state.default_file]:
+        files[target] = copy_for(host.name, path, text, target)
+        converted = source.is_corosync_conf(target) != source.is_corosync_conf(path)
+        if converted and settings_of(target, files[target]) == settings_of(target, state.files.get(target, "")):
+            files[target] = state.files[target]
+    return files
+
+
+def _content(files: dict[str, str]) -> list[dict[str, str]]:
+    return [settings_of(*file) | {"totem.config_version": ""} for file in files.items()]
+
+
+def _versions(rollout: Rollout) -> dict[Host, int]:
+    """The higher of each host's config_version in its file and in force."""
+    found = {}
+    for host, state in rollout.states.items():
+        own = state.snapshot and state.snapshot.find(str(host.id))
+        found[host] = (own and own.config_version) or 0
+        with suppress(Failed):  # A broken file is what is being replaced.
+            found[host] = max([found[host], *(version_of(*file) for file in state.files.items())])
+    return found
