@@ -14,7 +14,7 @@ from importlib import import_module
 from typing import Final
 
 from coroipc.errors import AccessDenied, CorosyncError, LibraryError, SecurityError, TryAgain
-from corosyncctl.tool import FAILURE, UNREACHABLE, Failed, command_line
+from corosyncctl.tool import FAILURE, UNREACHABLE, Failed, command_line, printable_lines
 from corosyncd import VERSION
 from corosyncd.extras import needs
 
@@ -26,14 +26,21 @@ COMMANDS: Final = {
     "events": ("diagnose.events", "show this node's history: membership, quorum, links, pauses, reloads"),
     "explain": ("diagnose.explain", "explain why a node left, why quorum was lost, or which links are down"),
     "doctor": ("diagnose.doctor", "check the settings, network and host for problems"),
+    "report": ("commands.report", "write a support bundle: state, history, logs and configuration, without keys"),
+    "metrics": ("commands.serve", "print Prometheus metrics"),
+    "serve": ("commands.serve", "serve Prometheus metrics and a live status page over HTTP"),
+    "setup": ("commands.nodes", "create an encrypted cluster on installed hosts, over ssh, and start it"),
+    "node": ("commands.nodes", "add or remove a node, over ssh"),
+    "link": ("commands.links", "add or remove a link, over ssh"),
     "reload": ("commands.administration", "reload the configuration on every node"),
     "leave": ("commands.administration", "stop this node's daemon, unless the other nodes would lose quorum"),
     "expel": ("commands.administration", "kill the daemon on another node"),
     "reopen-logs": ("commands.administration", "reopen this node's log files after rotation"),
-    "config": ("commands.config", "create, check, show, convert or compare configuration files"),
+    "config": ("commands.config", "create, check, show, convert, compare or distribute configuration files"),
     "key": ("commands.key", "generate or rotate the cluster's encryption key"),
     "install": ("commands.install", "install the service unit, commands and man pages on this host"),
     "wait": ("commands.administration", "wait until the cluster is quorate or the given nodes are members"),
+    "agent": ("change.agent", "carry out this host's part of another node's command; not for direct use"),
 }
 """Every command: its module, which has a function ``add_COMMAND``, and its help."""
 PATIENCE: Final = 10.0
@@ -65,7 +72,7 @@ def main(arguments: list[str] | None = None) -> int:
             print(f"corosyncctl: {explain(error)}", file=sys.stderr)
             return UNREACHABLE if isinstance(error, (LibraryError, SecurityError, AccessDenied)) else FAILURE
         except Failed as error:
-            print(f"corosyncctl: {error}", file=sys.stderr)
+            print(f"corosyncctl: {printable_lines(str(error))}", file=sys.stderr)
             return error.status
         except OSError as error:  # A file that was named, or that this user may not write.
             print(f"corosyncctl: {error.filename or 'the system'}: {error.strerror}", file=sys.stderr)

@@ -110,6 +110,13 @@ class Keeper:
             print(f"node {node.number}: {state}{', cut off' if node.number in self._cut else ''}")
 
 
+def serve_page(node: Node) -> str:
+    """Start ``corosyncctl serve`` for a node, on a free port. Return the page's URL, or why there is none."""
+    server = node.popen(sys.executable, "-m", "corosyncctl", "serve", "--listen", "127.0.0.1:0", "--config", node.file)
+    assert server.stdout is not None
+    return server.stdout.readline().strip().removeprefix("page: ")
+
+
 def introduce(lab: Lab) -> None:
     """Say how to reach each node."""
     for node in lab:
@@ -117,6 +124,7 @@ def introduce(lab: Lab) -> None:
         print(f"  try            COROSYNC_INSTANCE={node.instance} {PROGRAM}")
         print(f"  log            {node.output}")
         print(f"  configuration  {node.file}")
+    print(f"live page of node 1: {serve_page(lab[1])}")
     print("Clients started with that variable connect to that node. 'help' lists the commands, 'stop' shuts everything down.")
 
 

@@ -69,7 +69,7 @@ WORDS: Final = {
     ),
     Cause.SILENCE: Words(
         "it stopped responding (host, power, cable or firewall)",
-        "check that the host is up, and fetch its record with --ssh",
+        "check that the host is up, and run corosyncctl explain --ssh",
     ),
 }
 

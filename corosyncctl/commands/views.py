@@ -1,0 +1,186 @@
+"""``corosyncctl status --ssh`` and ``--watch``: every node's view side by side, and a view that updates."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import signal
+import time
+from collections import Counter
+from collections.abc import Callable, Iterable
+from contextlib import nullcontext, suppress
+from typing import Any, Final, NamedTuple
+
+from rich.console import Group, RenderableType
+from rich.live import Live
+from rich.table import Table
+from rich.text import Text
+
+from corosyncctl.change.edits import shared_settings
+from corosyncctl.change.hosts import Agents, Host, State
+from corosyncctl.cluster.snapshot import SCHEMA, Link, Snapshot
+from corosyncctl.cluster.verdict import CRITICAL, WARNING, verdict
+from corosyncctl.commands.dry_run import KEY
+from corosyncctl.monitor.overview import margin, problems
+from corosyncctl.monitor.sampler import Sampler
+from corosyncctl.terminal import console, table, text
+from corosyncctl.tool import UNREACHABLE, listed
+from corosyncd.config.differences import differences
+
+WATCH_SECONDS: Final = 0.25
+WATCH_SSH_SECONDS: Final = 2.0
+READING_AGE: Final = 2.0
+
+
+class Screen(NamedTuple):
+    """One state of a view. In a pipe, ``--watch`` prints it again only when ``essence`` changes."""
+
+    content: RenderableType
+    data: dict[str, Any]
+    status: int
+    essence: object
+
+
+def show(options: argparse.Namespace) -> int:
+    """Print the view once, or until interrupted."""
+    agents = Agents(options.config)
+    if not options.watch:
+        screen = _cluster(agents)
+        _print(screen, options.json)
+        return screen.status
+    if options.ssh:
+        return _watch(lambda: _cluster(agents), WATCH_SSH_SECONDS, options.json)
+    sampler = Sampler(options.config)
+    sampler.start()
+    return _watch(lambda: _local(sampler), WATCH_SECONDS, options.json)
+
+
+def _print(screen: Screen, as_json: bool) -> None:
+    if as_json:
+        print(json.dumps(screen.data), flush=True)
+    else:
+        console().print(screen.content)
+
+
+def _watch(look: Callable[[], Screen], seconds: float, as_json: bool) -> int:
+    for number in (signal.SIGINT, signal.SIGTERM):  # So that the terminal is restored.
+        signal.signal(number, signal.default_int_handler)
+    terminal, shown = console(), None
+    live = (
+        Live(console=terminal, auto_refresh=False)
+        if terminal.is_terminal and not terminal.is_dumb_terminal and not as_json
+        else None
+    )
+    with suppress(KeyboardInterrupt), live or nullcontext():
+        while True:
+            screen = look()
+            screen = screen._replace(content=Group(text(time.strftime("%Y-%m-%d %H:%M:%S"), "dim"), screen.content, text("")))
+            if live:
+                live.update(screen.content, refresh=True)
+            elif screen.essence != shown:
+                _print(screen, as_json)
+            shown = screen.essence
+            time.sleep(seconds)
+    return 0
+
+
+def _link(link: Link | None) -> Text:
+    if link is None:
+        return text("-")
+    latency = f"{link.latency_seconds * 1000:6.2f} ms" if link.latency_seconds else ""
+    state = text("up", "green") if link.connected else text("down", "red")
+    return state + text(f"  {latency:9}  MTU {link.mtu}" if link.mtu else "")
+
+
+def _links(views: Iterable[Snapshot]) -> Table:
+    """A row for each direction between two nodes."""
+    pairs = [(view, node) for view in views for node in view.nodes if node.id != view.node]
+    numbers = sorted({link.number for _, node in pairs for link in node.links})
+    result = table("FROM", "TO", "MEMBER", *(f"LINK {number}" for number in numbers))
+    for view, node in pairs:
+        links = {link.number: link for link in node.links}
+        member = text("yes") if node.member else text("no", "red")
+        result.add_row(text(view.name(view.node)), text(node.name), member, *(_link(links.get(number)) for number in numbers))
+    return result
+
+
+def _local(sampler: Sampler) -> Screen:
+    reading = sampler.current(READING_AGE)
+    if reading is None:
+        error = sampler.error or "the daemon does not respond"
+        return Screen(text(error, "red"), {"schema": SCHEMA, "error": error}, UNREACHABLE, error)
+    view, found = reading.snapshot, problems(sampler, reading)
+    head = f"{view.cluster} · {len(view.nodes) - len(view.missing)} of {len(view.nodes)} nodes · {verdict(view)} · {margin(view)}"
+    lines = [text(f"{each.cause} {each.next_step}", "yellow") for each in found]
+    content = Group(
+        text(head, "bold" if view.quorate else "bold red"), text(""), _links([view]), *([text("")] * bool(lines)), *lines
+    )
+    return Screen(content, view.as_json(), 0, (head, view.sequence, view.problems(), found))
+
+
+def _cluster(agents: Agents) -> Screen:
+    local = agents.local_state()
+    if local.snapshot:
+        nodes = local.snapshot.nodes
+        hosts = [Host(node.name, node.id, node.links[0].address if node.links else "", node.id == local.node) for node in nodes]
+    else:
+        hosts = local.hosts()
+    states = agents.states(hosts, probe=True)
+    known = {host: state for host, state in states.items() if isinstance(state, State)}
+    rows = [_row(host, state, known) for host, state in states.items()]
+    result = table("NODE", "VERSION", "QUORUM", "RING", "MEMBERS", "CONFIGURATION")
+    for row, state in zip(rows, states.values(), strict=True):
+        view = state.snapshot if isinstance(state, State) else None
+        cells = [text(f"daemon {row['daemon']}" if row["daemon"] else "unreachable", "red"), text("-"), text("-")]
+        if view:
+            cells[0] = text("quorate", "green") if view.quorate else text("NO QUORUM", "red")
+            cells[1:] = (
+                text(f"{view.representative:x}.{view.sequence:x}"),
+                text(f"{len(view.nodes) - len(view.missing)} of {len(view.nodes)}"),
+            )
+        agreement = text(row["configuration"], "" if row["configuration"].startswith("same") else "red")
+        result.add_row(text(row["name"]), text(row["version"] or "-"), *cells, agreement)
+    views = [state.snapshot for state in known.values() if state.snapshot]
+    notes = [text(f"{row['name']}: {'; '.join(row['problems'])}", "yellow") for row in rows if row["problems"]]
+    own = next((state.snapshot for host, state in known.items() if host.local), None)
+    status = UNREACHABLE if own is None else CRITICAL if not own.quorate else WARNING if notes else 0
+    head = text(f"{own.cluster} · {verdict(own)}" if own else "the local daemon is not responding", "bold")
+    content = Group(head, text(""), result, text(""), _links(views), *([text("")] * bool(notes)), *notes)
+    data = (own.as_json() if own else {"schema": SCHEMA}) | {"views": rows}
+    return Screen(content, data, status, [(row["problems"], row["configuration"], row["version"]) for row in rows])
+
+
+def _row(host: Host, state: State | str, known: dict[Host, State]) -> dict[str, Any]:
+    row: dict[str, Any] = {"name": host.name, "id": host.id, "version": None, "daemon": None, "snapshot": None}
+    if isinstance(state, str):
+        return row | {"configuration": "unknown", "problems": [state]}
+    troubles = _disagreements(state, known)
+    view = state.snapshot
+    own = view and view.find(str(view.node))
+    same = "same" + (f" (version {own.config_version})" if own and own.config_version else "")
+    return row | {
+        "version": state.version,
+        "daemon": state.daemon,
+        "snapshot": view and view.as_json(),
+        "configuration": ", ".join(troubles) or same,
+        "problems": [*(view.problems() if view else [f"the daemon is {state.daemon}"]), *troubles.values()],
+    }
+
+
+def _disagreements(state: State, known: dict[Host, State]) -> dict[str, str]:
+    """How a node deviates from most nodes, or from its own files: a word for the table, and a sentence."""
+
+    def settings(each: State) -> tuple[tuple[str, str], ...]:
+        return tuple(sorted(next((shared_settings(*file, version=True) for file in each.files.items()), {}).items()))
+
+    if state.errors:
+        return {"invalid": state.errors[0]}
+    found = {}
+    usual = Counter(settings(each) for each in known.values() if not each.errors).most_common(1)[0][0]
+    if rows := differences(dict(usual), dict(settings(state))):
+        found["differs"] = f"its file differs in {listed(row.key for row in rows)}; see corosyncctl config sync"
+    if state.key_digest != Counter(each.key_digest for each in known.values()).most_common(1)[0][0]:
+        found["key differs"] = "its key file differs"
+    if pending := [*state.pending, *state.needs_restart]:
+        found["key not in force" if pending == [KEY] else "not in force"] = f"not in force: {listed(pending)}"
+    return found

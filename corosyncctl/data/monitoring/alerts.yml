@@ -1,0 +1,117 @@
+# Prometheus alert rules for corosyncctl serve. Scrape every node: each side of a partition has its own view.
+# No rule aggregates across cluster_name, so several clusters can share a job.
+groups:
+  - name: corosync
+    rules:
+      - alert: CorosyncDown
+        expr: corosync_up == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The daemon on {{ $labels.instance }} is down or hung. Run corosyncctl explain there."
+      - alert: CorosyncExporterDown
+        expr: up == 0 and on (job, instance) last_over_time(corosync_up[1d])
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot be scraped. Check the host and corosync-serve.service."
+      - alert: CorosyncNoQuorum
+        expr: corosync_quorate == 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has no quorum. Run corosyncctl explain quorum there."
+      - alert: CorosyncQuorumAtRisk
+        expr: corosync_votes - corosync_votes_largest < corosync_votes_needed and corosync_votes < corosync_votes_expected and corosync_quorate == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Votes are missing, and the next failure would cost {{ $labels.cluster_name }} its quorum."
+      - alert: CorosyncNodeMissing
+        expr: corosync_node_member == 0 and ignoring (peer, peer_id) corosync_quorate == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.peer }} is not a member. Run corosyncctl explain --ssh."
+      - alert: CorosyncQuorumDeviceNotVoting
+        expr: corosync_qdevice_votes == 0 and corosync_qdevice_configured == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The quorum device does not vote on {{ $labels.instance }}. Run corosync-qdevice-tool -s there."
+      - alert: CorosyncRingStalled
+        expr: corosync_ring_stalled == 1
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "Messages are not being delivered on {{ $labels.instance }}. Run corosyncctl explain there."
+      - alert: CorosyncMembershipUnstable
+        expr: increase(corosync_membership_changes_total[15m]) > 10
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The ring keeps re-forming on {{ $labels.instance }}. Run corosyncctl explain --ssh."
+      - alert: CorosyncLinkDown
+        expr: corosync_link_up == 0 and ignoring (link) corosync_node_member == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Link {{ $labels.link }} to {{ $labels.peer }} is down. Run corosyncctl explain links."
+      - alert: CorosyncLinkFlapping
+        expr: increase(corosync_link_down_total[15m]) > 3.5
+        labels: {severity: warning}
+        annotations:
+          summary: "Link {{ $labels.link }} to {{ $labels.peer }} keeps going down. Check its cables and switches."
+      - alert: CorosyncLinkLossy
+        expr: >-
+          1 - rate(corosync_link_pongs_total[5m]) / rate(corosync_link_pings_total[5m]) > 0.05
+          and increase(corosync_link_pings_total[5m]) > 50 and corosync_link_up == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Link {{ $labels.link }} to {{ $labels.peer }} loses over 5 % of its heartbeats."
+      - alert: CorosyncLinkSlow
+        expr: corosync_link_latency_seconds > 0.01
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Link {{ $labels.link }} to {{ $labels.peer }} has over 10 ms of latency."
+      - alert: CorosyncLinkMtuShrank
+        expr: corosync_link_mtu_bytes < 0.9 * max_over_time(corosync_link_mtu_bytes[1d])
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The path MTU of link {{ $labels.link }} to {{ $labels.peer }} has dropped. Run corosyncctl doctor."
+      - alert: CorosyncPaused
+        expr: timestamp(corosync_last_long_pause_timestamp_seconds) - corosync_last_long_pause_timestamp_seconds < 900
+        labels: {severity: warning}
+        annotations:
+          summary: "The daemon on {{ $labels.instance }} was not scheduled for most of a token timeout."
+      - alert: CorosyncEngineRestarted
+        expr: increase(corosync_engine_restarts_total[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The engine {{ $labels.engine }} died on {{ $labels.instance }}. Run corosyncctl events there."
+      - alert: CorosyncEngineDisabled
+        expr: corosync_engine_disabled == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "The engine {{ $labels.engine }} is disabled on {{ $labels.instance }}. Restart the daemon."
+      - alert: CorosyncConfigNotInForce
+        expr: corosync_config_in_force == 0 or corosync_reload_refused == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The file on {{ $labels.instance }} is not in force. Run corosyncctl reload --dry-run there."
+      - alert: CorosyncConfigVersionsDiffer
+        expr: max by (job, cluster_name) (corosync_config_version) != min by (job, cluster_name) (corosync_config_version)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The nodes of {{ $labels.cluster_name }} run different configurations. Run corosyncctl status --ssh."
+      - alert: CorosyncKeyNotInForce
+        expr: corosync_key_in_force == 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The key file on {{ $labels.instance }} is not in force: the node could not rejoin after a restart."

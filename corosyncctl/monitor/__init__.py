@@ -1,0 +1,1 @@
+"""Continuous observation of the local daemon: metrics and the live page."""

@@ -1,0 +1,141 @@
+"""Readings for metrics and live views. To spare the daemon, they fetch single keys over connections that stay open."""
+
+from __future__ import annotations
+
+import os
+import time
+from contextlib import ExitStack, closing
+from typing import Final, NamedTuple
+
+from coroipc.errors import CorosyncError
+from corosyncctl.cluster.flight_record import DEFAULT_FOLDER
+from corosyncctl.cluster.node_list import ConfiguredNode, configured_nodes, setting
+from corosyncctl.cluster.probe import STALL_SECONDS, Probe
+from corosyncctl.cluster.snapshot import Reader, Snapshot, number
+from corosyncctl.commands.dry_run import KEY, predict
+from corosyncd.config import source
+from corosyncd.config.load import load
+from corosyncd.icmap.runtime_keys import RELOAD_ERROR, engine_deaths
+from corosyncd.knet.key import KEY_FILE
+from libquorum import Quorum, Track
+
+_COUNTERS: Final = (
+    *("srp.operational_entered", "srp.operational_token_lost", "srp.mtt_rx_token", "srp.time_since_token_last_received"),
+    *("totem.pauses", "totem.broken_pairs", "schedmiss.0.timestamp"),
+)
+
+
+class Reading(NamedTuple):
+    """A snapshot with the counters that only monitoring needs."""
+
+    time: float
+    """Seconds since the epoch."""
+    snapshot: Snapshot
+    counters: dict[str, int]
+    """Those of the statistics map that the daemon has, without the prefix ``stats.``."""
+    pings: dict[tuple[int, int], tuple[int, int]]
+    """knet's heartbeats sent and answered, by node and link."""
+    engine_deaths: dict[str, int]
+    """Empty on upstream."""
+    device_configured: bool
+    reload_refused: bool
+
+
+class InForce(NamedTuple):
+    """Whether the files are what the daemon runs with; None if that cannot be known."""
+
+    configuration: bool | None = None
+    key: bool | None = None
+
+
+class Connection:
+    """Everything that is kept open to one daemon. All methods raise CorosyncError, and block while the daemon hangs."""
+
+    def __init__(self) -> None:
+        """Connect."""
+        with ExitStack() as stack:
+            self._reader = stack.enter_context(closing(Reader()))
+            self._changes = stack.enter_context(Quorum())
+            self._changes.trackstart(Track.CHANGES)
+            self._reader.cmap.track("nodelist.", prefix=True)
+            self._reader.cmap.track("config.", prefix=True)
+            keys = [entry.key.split(".") for entry in self._reader.cmap.iterate("runtime.services.")]
+            self._engines = [key[2] for key in keys if key[-1] == "service_id"]
+            self.state_directory = ""
+            """Where the flight record is; empty on upstream."""
+            if number(self._reader.statistics, "stats.totem.pauses") is not None:
+                self.state_directory = str(setting(self._reader.cmap, "system.state_dir") or DEFAULT_FOLDER)
+            self._resources = stack.pop_all()
+        self._nodelist: list[ConfiguredNode] | None = None
+        self._probe: Probe | None = None
+        self._stalled: bool | None = None
+        self.reloads = 0
+        """Rises whenever the configuration in force may have changed."""
+
+    def wait(self, seconds: float) -> bool:
+        """Wait for a change of membership, quorum or configuration. Return whether there was one."""
+        changed = self._changes.next_event(seconds) is not None
+        changed |= bool(list(self._changes.events(0)))
+        if list(self._reader.cmap.events(0)):
+            self._nodelist, changed = None, True
+            self.reloads += 1
+        return changed
+
+    def probe(self, *, start: bool, timeout: float = 0.0) -> bool | None:
+        """Follow the test message in flight, or ``start`` another. Return whether the ring is stalled; None if unknown."""
+        try:
+            if self._probe is None and start:
+                self._probe = Probe()
+            if self._probe is not None:
+                if start:
+                    self._probe.start()
+                waiting = self._probe.waiting(timeout)
+                self._stalled = True if waiting >= STALL_SECONDS else self._stalled if waiting else False
+        except CorosyncError:  # The cpg engine is restarting or disabled.
+            self._close_probe()
+        return self._stalled
+
+    def read(self) -> Reading:
+        """Take a reading."""
+        cmap, statistics = self._reader.cmap, self._reader.statistics
+        if self._nodelist is None:
+            self._nodelist = configured_nodes(cmap)
+        snapshot = self._reader.snapshot(self._nodelist)._replace(stalled=self._stalled)
+        pings = {}
+        for node, link in [(peer, each) for peer in snapshot.nodes for each in peer.links if each.mtu is not None]:
+            prefix = f"stats.knet.node{node.id}.link{link.number}."
+            sent, answered = (number(statistics, prefix + name) or 0 for name in ("tx_ping_packets", "rx_pong_packets"))
+            pings[node.id, link.number] = (sent, answered)
+        return Reading(
+            time=time.time(),
+            snapshot=snapshot,
+            counters={key: value for key in _COUNTERS if (value := number(statistics, f"stats.{key}")) is not None},
+            pings=pings,
+            engine_deaths={name: number(cmap, engine_deaths(name)) or 0 for name in self._engines if snapshot.corosyncd},
+            device_configured=setting(cmap, "quorum.device.model") is not None,
+            reload_refused=bool(setting(cmap, RELOAD_ERROR)),
+        )
+
+    def _close_probe(self) -> None:
+        if self._probe is not None:
+            self._probe.close()
+        self._probe = self._stalled = None
+
+    def close(self) -> None:
+        """Disconnect."""
+        self._close_probe()
+        self._resources.close()
+
+
+def compare_files(config: str, snapshot: Snapshot) -> tuple[InForce, list[str]]:
+    """Compare the configuration and key file with the daemon. Return the result, and the paths of the files."""
+    loaded = load(config, hint=str(snapshot.node))
+    key_file = str(next((value.python() for key, value in loaded.keys if key == "totem.keyfile"), KEY_FILE))
+    paths = [*filter(None, source.choose(config)), key_file]
+    if any(os.path.exists(path) and not os.access(path, os.R_OK) for path in paths):
+        return InForce(), paths
+    pending = predict(loaded, try_ports=False)
+    if pending.refused:
+        return InForce(configuration=False), paths
+    changes = {change.name for change in (*pending.at_once, *pending.after_restart)}
+    return InForce(not changes - {KEY}, KEY not in changes if snapshot.corosyncd and loaded.knet_key else None), paths

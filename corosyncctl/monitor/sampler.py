@@ -1,0 +1,192 @@
+"""Keeps a recent reading of the daemon, and the last hour's history.
+
+Threads of its own talk to the daemon, so one that hangs blocks only them: the reading ages, and counts as missing.
+"""
+
+from __future__ import annotations
+
+import os
+import threading
+import time
+from collections import deque
+from contextlib import closing, suppress
+from typing import Final, NamedTuple
+
+from coroipc.errors import AccessDenied, CorosyncError, LibraryError, TryAgain
+from corosyncctl.cluster.snapshot import heard_between
+from corosyncctl.diagnose.causes import members_changed
+from corosyncctl.diagnose.events import recent
+from corosyncctl.monitor.readings import Connection, InForce, Reading, compare_files
+from corosyncctl.tool import printable
+
+BACKGROUND_SECONDS: Final = 5.0
+"""Between two readings that nobody asked for, between two test messages, and between two points of a latency plot."""
+PATIENCE_SECONDS: Final = 4.0
+"""A daemon that has not replied within this time counts as hung."""
+COMPARE_SECONDS: Final = 300.0
+RECHECK_SECONDS: Final = 20.0
+"""Between two comparisons of unchanged files that are in force, and of those that are not: a new key takes effect unannounced."""
+HISTORY_SECONDS: Final = 3600.0
+MEMBERSHIPS_KEPT: Final = 500
+LATENCIES_KEPT: Final = 60
+_STARTING: Final = "the daemon has not replied yet"
+_REASONS: Final[dict[type, str]] = {LibraryError: "the daemon is not running", AccessDenied: "the daemon denies this user access"}
+_TICK_SECONDS: Final = 0.1
+_RECONNECT_SECONDS: Final = 0.5
+
+
+class Membership(NamedTuple):
+    """The members from a moment on; None while they are not known."""
+
+    time: float
+    members: frozenset[int] | None
+
+
+class Sampler:
+    """Observes the local daemon from ``start`` until the process ends. Other threads may use it freely."""
+
+    def __init__(self, config: str = "") -> None:
+        """``config`` is the file to compare with the daemon."""
+        self._config = config
+        self._updated = threading.Condition()
+        self._wanted = threading.Event()
+        self._asked_at: float | None = None
+        self._read_at = float("-inf")
+        self._error = _STARTING
+        self._reloads = (0.0, 0)
+        self.last: Reading | None = None
+        """The latest reading, however old; see ``error``."""
+        self.state_directory = ""
+        self.in_force = InForce()
+        self.stalls = 0
+        self.heard: set[tuple[int, int]] = set()
+        self.memberships: deque[Membership] = deque(maxlen=MEMBERSHIPS_KEPT)
+        self.history: deque[Reading] = deque(maxlen=LATENCIES_KEPT)
+
+    def start(self) -> None:
+        """Start observing."""
+        for target in (self._observe, self._compare):
+            threading.Thread(target=target, daemon=True).start()
+
+    @property
+    def error(self) -> str:
+        """Why ``last`` is not current; empty if it is."""
+        asked_at = self._asked_at
+        if asked_at is not None and time.monotonic() - asked_at >= PATIENCE_SECONDS:
+            return "the daemon does not respond: it is hung, or this host is overloaded"
+        return self._error
+
+    def request(self, age: float) -> bool:
+        """Ask for a new reading if the last is older than ``age`` seconds. Return whether it is."""
+        if outdated := time.monotonic() - self._read_at > age:
+            self._wanted.set()
+        return outdated
+
+    def current(self, age: float) -> Reading | None:
+        """Return a reading of at most this age, or None if the daemon is down or does not reply in time."""
+        with self._updated:
+            before = self._read_at
+            if self.request(age) and not self._updated.wait_for(
+                lambda: self._read_at > before or self.error not in ("", _STARTING), PATIENCE_SECONDS
+            ):
+                return None
+            return None if self.error else self.last
+
+    def _observe(self) -> None:
+        while True:
+            self._asked_at = self._asked_at or time.monotonic()
+            try:
+                with closing(Connection()) as connection:
+                    self._follow(connection)
+            except TryAgain:
+                pass  # It is starting or synchronising, and counts as hung if that lasts.
+            except (CorosyncError, OSError) as error:
+                with self._updated:
+                    self._error, self._asked_at = _REASONS.get(type(error)) or printable(str(error)), None
+                    self._remember(time.time(), None)
+                    self._updated.notify_all()
+            time.sleep(_RECONNECT_SECONDS)
+
+    def _follow(self, connection: Connection) -> None:
+        self.state_directory = connection.state_directory
+        if self.last is None and self.state_directory:
+            self._recall()
+        connected_at = time.monotonic()
+        due, stalled, probed_at = True, None, float("-inf")
+        while True:
+            now = time.monotonic()
+            self._asked_at = self._asked_at or now
+            if start := now - probed_at >= BACKGROUND_SECONDS:
+                probed_at = now
+            before, stalled = stalled, connection.probe(start=start)
+            self.stalls += bool(stalled and not before)
+            due = due or stalled != before or self._wanted.is_set() or now - self._read_at >= BACKGROUND_SECONDS
+            if due:
+                with suppress(TryAgain):
+                    self._publish(connection.read())
+                    self._reloads, due = (connected_at, connection.reloads), False
+            if not due:
+                self._asked_at = None
+            due |= connection.wait(_TICK_SECONDS)
+
+    def _publish(self, reading: Reading) -> None:
+        snapshot = reading.snapshot
+        with self._updated:
+            if self.last is not None and self.error:
+                self._remember(self.last.time, None)
+            interval = snapshot.token_timeout_seconds / 3
+            earlier = next((each for each in reversed(self.history) if reading.time - each.time > interval), None)
+            self.heard = heard_between(earlier.snapshot, snapshot) if earlier else set()
+            if not self.history or not 0 <= reading.time - self.history[-1].time < BACKGROUND_SECONDS - 1:
+                self.history.append(reading)
+            self._remember(reading.time, frozenset(node.id for node in snapshot.nodes if node.member))
+            self.last, self._error, self._asked_at, self._read_at = reading, "", None, time.monotonic()
+            self._wanted.clear()
+            self._updated.notify_all()
+
+    def _remember(self, moment: float, members: frozenset[int] | None) -> None:
+        if not self.memberships or self.memberships[-1].members != members:
+            self.memberships.append(Membership(moment, members))
+        while len(self.memberships) > 1 and self.memberships[1].time < moment - HISTORY_SECONDS:
+            self.memberships.popleft()
+
+    def _recall(self) -> None:
+        """Fill the history from the flight record, so that it outlasts a restart of this process."""
+        members: frozenset[int] | None = None
+        with self._updated:
+            self.memberships.clear()
+            for each in recent(self.state_directory):
+                if each.kind in ("start", "stop"):
+                    members = frozenset() if each.kind == "start" else None
+                    self._remember(each.time.timestamp(), None)
+                elif each.kind == "ring" and members is not None:
+                    joined, left = members_changed(each)
+                    members = members - left | joined
+                    self._remember(each.time.timestamp(), members)
+
+    def past(self) -> tuple[list[Membership], list[Reading]]:
+        """Return copies of the memberships and of the readings for plots."""
+        with self._updated:
+            return list(self.memberships), list(self.history)
+
+    def _compare(self) -> None:
+        """Comparing is costly and may wait for DNS, so it is done apart, and only after a file or the daemon has changed."""
+        paths: list[str] = []
+        compared: object = None
+        while True:
+            time.sleep(_RECONNECT_SECONDS)
+            period = RECHECK_SECONDS if False in self.in_force else COMPARE_SECONDS
+            state = (self._reloads, [_modified(path) for path in paths], time.monotonic() // period)
+            if self.last is not None and not self.error and state != compared:
+                try:
+                    self.in_force, paths = compare_files(self._config, self.last.snapshot)
+                    compared = state
+                except (CorosyncError, OSError):
+                    self.in_force = InForce()
+
+
+def _modified(path: str) -> int | None:
+    try:
+        return os.stat(path).st_ctime_ns
+    except OSError:
+        return None

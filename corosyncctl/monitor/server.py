@@ -1,0 +1,143 @@
+"""The HTTP server of ``corosyncctl serve``: read-only routes, and the limits on connections."""
+
+from __future__ import annotations
+
+import asyncio
+import signal
+import socket
+import threading
+import time
+from collections.abc import Awaitable, Callable, Collection, Sequence
+from contextlib import suppress
+from importlib.resources import files
+from ipaddress import ip_address
+from typing import Any, Final
+from urllib.parse import urlsplit
+
+import uvicorn
+from starlette.applications import Starlette
+from starlette.requests import Request
+from starlette.responses import JSONResponse, PlainTextResponse, Response
+from starlette.routing import Route
+from starlette.types import ASGIApp, Receive, Scope, Send
+from uvicorn.protocols.http.h11_impl import H11Protocol
+
+from corosyncctl.monitor import metrics, overview
+from corosyncctl.monitor.sampler import Sampler
+
+MAXIMUM_CONNECTIONS: Final = 64
+"""Per listening address; further ones are closed immediately."""
+CONNECTION_SECONDS: Final = 10.0
+"""A connection serves one request, and is closed after this time even if the client is slow."""
+SCRAPE_AGE: Final = 1.0
+PAGE_AGE: Final = 2.0
+"""Seconds for which a reading is reused, so that more clients cost the daemon nothing."""
+HEADERS: Final = [
+    (
+        "Content-Security-Policy",
+        "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; base-uri 'none'; "
+        "form-action 'none'; frame-ancestors 'none'",
+    ),
+    ("X-Content-Type-Options", "nosniff"),
+    ("Referrer-Policy", "no-referrer"),
+    ("Cache-Control", "no-store"),
+    ("Connection", "close"),
+]
+_FILES: Final = {
+    "/": ("index.html", "text/html"),
+    "/page.js": ("page.js", "text/javascript"),
+    "/page.css": ("page.css", "text/css"),
+}
+
+
+def metrics_route(sampler: Sampler) -> Route:
+    """``/metrics``."""
+
+    def scrape(_request: Request) -> Response:
+        content = metrics.render(sampler.current(SCRAPE_AGE), sampler.in_force, sampler.stalls)
+        return Response(content, headers={"Content-Type": metrics.CONTENT_TYPE})
+
+    return Route("/metrics", scrape)
+
+
+def page_routes(sampler: Sampler) -> list[Route]:
+    """The page's files, and ``/state.json``, which leaves out the view if the client has ``seen`` it."""
+    lock = threading.Lock()
+    cached: dict[str, Any] = {"time": None}
+
+    def state(request: Request) -> Response:
+        nonlocal cached
+        sampler.request(PAGE_AGE)
+        reading, error = sampler.last, sampler.error
+        reply = {"now": time.time(), "host": socket.gethostname(), "error": error}
+        if reading is None or request.query_params.get("seen") == (version := repr(reading.time)):
+            return JSONResponse(reply)
+        with lock:
+            if cached["time"] != reading.time:
+                cached = overview.as_json(sampler, reading)
+            return JSONResponse(reply | {"version": version, "view": cached})
+
+    def static(name: str, media_type: str) -> Callable[[Request], Awaitable[Response]]:
+        content = (files("corosyncctl") / "data" / "page" / name).read_bytes()
+
+        async def respond(_request: Request) -> Response:
+            return Response(content, media_type=media_type)
+
+        return respond
+
+    return [Route("/state.json", state), *(Route(path, static(*file)) for path, file in _FILES.items())]
+
+
+def is_allowed(header: str, names: Collection[str]) -> bool:
+    """Whether a Host header is an address or a known name. Any other may be a web site that has rebound its name to this host."""
+    with suppress(ValueError):
+        host = urlsplit(f"//{header}").hostname or ""
+        return "@" not in header and (host.rstrip(".") in names or bool(ip_address(host)))
+    return False
+
+
+def application(routes: Sequence[Route], names: Collection[str] | None) -> ASGIApp:
+    """Return the routes behind a check of the Host header, unless ``names`` is None."""
+    inner = Starlette(routes=routes)
+
+    async def checked(scope: Scope, receive: Receive, send: Send) -> None:
+        if names is None or is_allowed(Request(scope).headers.get("host", ""), names):
+            await inner(scope, receive, send)
+        else:
+            await PlainTextResponse("Unknown host name; start corosyncctl serve with --allow-host.\n", 400)(scope, receive, send)
+
+    return checked
+
+
+class _Limited(H11Protocol):
+    """uvicorn neither refuses idle connections nor limits the time for a request's headers."""
+
+    def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
+        super().connection_made(transport)
+        crowded = len(self.connections) > MAXIMUM_CONNECTIONS
+        self._deadline = self.loop.call_later(0 if crowded else CONNECTION_SECONDS, transport.abort)
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self._deadline.cancel()
+        super().connection_lost(exc)
+
+
+def run(listeners: Sequence[tuple[socket.socket, ASGIApp]]) -> None:
+    """Serve until SIGINT or SIGTERM."""
+    stopped = threading.Event()
+    signal.signal(signal.SIGPIPE, signal.SIG_IGN)
+    for number in (signal.SIGINT, signal.SIGTERM):
+        signal.signal(number, lambda _number, _frame: stopped.set())
+
+    def serve(listener: socket.socket, app: ASGIApp) -> None:
+        options: dict[str, Any] = {"ws": "none", "lifespan": "off", "loop": "asyncio", "proxy_headers": False}
+        config = uvicorn.Config(app, http=_Limited, headers=HEADERS, server_header=False, log_level="error", **options)
+        try:
+            uvicorn.Server(config).run([listener])
+        finally:
+            stopped.set()
+
+    for each in listeners:
+        threading.Thread(target=serve, args=each, daemon=True).start()
+    while not stopped.wait(1):
+        pass

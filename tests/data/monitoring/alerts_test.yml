@@ -1,0 +1,168 @@
+# promtool test rules: in each test, the fault begins after 20 minutes.
+rule_files: [../../../corosyncctl/data/monitoring/alerts.yml]
+tests:
+  - interval: 1m
+    input_series:
+      - {series: 'corosync_up{instance="a"}', values: 1x19 0x39}
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 19m, exp_samples: []}
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 22m
+        exp_samples: [{labels: '{alertname="CorosyncDown", instance="a"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'corosync_up{instance="a", job="j"}', values: 1x19 stale}
+      - {series: 'up{instance="a", job="j"}', values: 1x19 0x39}
+      - {series: 'up{instance="other", job="j"}', values: 0x59}
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 19m, exp_samples: []}
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{labels: '{alertname="CorosyncExporterDown", instance="a", job="j"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'corosync_quorate{instance="a", cluster_name="c"}', values: 1x19 0x39}
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 19m, exp_samples: []}
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 22m
+        exp_samples: [{labels: '{alertname="CorosyncNoQuorum", instance="a", cluster_name="c"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'corosync_votes{instance="a", cluster_name="c"}', values: 3x19 2x39}
+      - {series: 'corosync_votes_largest{instance="a", cluster_name="c"}', values: 1x59}
+      - {series: 'corosync_votes_needed{instance="a", cluster_name="c"}', values: 2x59}
+      - {series: 'corosync_votes_expected{instance="a", cluster_name="c"}', values: 3x59}
+      - {series: 'corosync_quorate{instance="a", cluster_name="c"}', values: 1x59}
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 19m, exp_samples: []}
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{labels: '{alertname="CorosyncQuorumAtRisk", instance="a", cluster_name="c"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'corosync_node_member{instance="a", cluster_name="c", peer="b", peer_id="2"}', values: 1x19 0x39}
+      - {series: 'corosync_quorate{instance="a", cluster_name="c"}', values: 1x59}
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 19m, exp_samples: []}
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{labels: '{alertname="CorosyncNodeMissing", instance="a", cluster_name="c", peer="b", peer_id="2"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'corosync_qdevice_votes{instance="a", cluster_name="c"}', values: 0x59}
+      - {series: 'corosync_qdevice_configured{instance="a", cluster_name="c"}', values: 0x19 1x39}
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 19m, exp_samples: []}
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{labels: '{alertname="CorosyncQuorumDeviceNotVoting", instance="a", cluster_name="c"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'corosync_ring_stalled{instance="a", cluster_name="c"}', values: 0x19 1x39}
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 19m, exp_samples: []}
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 22m
+        exp_samples: [{labels: '{alertname="CorosyncRingStalled", instance="a", cluster_name="c"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'corosync_membership_changes_total{instance="a", cluster_name="c"}', values: 2x19 4+2x39}
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 19m, exp_samples: []}
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 50m
+        exp_samples: [{labels: '{alertname="CorosyncMembershipUnstable", instance="a", cluster_name="c"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'corosync_link_up{instance="a", cluster_name="c", peer="b", peer_id="2", link="0"}', values: 0x59}
+      - {series: 'corosync_node_member{instance="a", cluster_name="c", peer="b", peer_id="2"}', values: 0x19 1x39}
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 19m, exp_samples: []}
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{labels: '{alertname="CorosyncLinkDown", instance="a", cluster_name="c", peer="b", peer_id="2", link="0"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'corosync_link_down_total{instance="a", cluster_name="c", peer="b", peer_id="2", link="0"}', values: 1x9 2x9 3+1x39}
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 19m, exp_samples: []}
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{labels: '{alertname="CorosyncLinkFlapping", instance="a", cluster_name="c", peer="b", peer_id="2", link="0"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'corosync_link_pings_total{instance="a", cluster_name="c", peer="b", peer_id="2", link="0"}', values: 0+100x59}
+      - {series: 'corosync_link_pongs_total{instance="a", cluster_name="c", peer="b", peer_id="2", link="0"}', values: 0+100x19 1980+80x39}
+      - {series: 'corosync_link_up{instance="a", cluster_name="c", peer="b", peer_id="2", link="0"}', values: 1x59}
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 19m, exp_samples: []}
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples: [{labels: '{alertname="CorosyncLinkLossy", instance="a", cluster_name="c", peer="b", peer_id="2", link="0"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'corosync_link_latency_seconds{instance="a", cluster_name="c", peer="b", peer_id="2", link="0"}', values: 0.001x19 0.02x39}
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 19m, exp_samples: []}
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples: [{labels: '{alertname="CorosyncLinkSlow", instance="a", cluster_name="c", peer="b", peer_id="2", link="0"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'corosync_link_mtu_bytes{instance="a", cluster_name="c", peer="b", peer_id="2", link="0"}', values: 1397x19 1093x39}
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 19m, exp_samples: []}
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{labels: '{alertname="CorosyncLinkMtuShrank", instance="a", cluster_name="c", peer="b", peer_id="2", link="0"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'corosync_last_long_pause_timestamp_seconds{instance="a", cluster_name="c"}', values: -1000x19 1190x39}
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 19m, exp_samples: []}
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 22m
+        exp_samples: [{labels: '{alertname="CorosyncPaused", instance="a", cluster_name="c"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'corosync_engine_restarts_total{instance="a", cluster_name="c", engine="cpg"}', values: 0x19 1x39}
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 19m, exp_samples: []}
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 22m
+        exp_samples: [{labels: '{alertname="CorosyncEngineRestarted", instance="a", cluster_name="c", engine="cpg"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'corosync_engine_disabled{instance="a", cluster_name="c", engine="cpg"}', values: 0x19 1x39}
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 19m, exp_samples: []}
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 22m
+        exp_samples: [{labels: '{alertname="CorosyncEngineDisabled", instance="a", cluster_name="c", engine="cpg"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'corosync_config_in_force{instance="a", cluster_name="c"}', values: 1x19 0x39}
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 19m, exp_samples: []}
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples: [{labels: '{alertname="CorosyncConfigNotInForce", instance="a", cluster_name="c"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'corosync_config_version{instance="a", cluster_name="c"}', values: 4x19 5x39}
+      - {series: 'corosync_config_version{instance="b", cluster_name="c"}', values: 4x59}
+      - {series: 'corosync_config_version{instance="x", cluster_name="other"}', values: 9x59}
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 19m, exp_samples: []}
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{labels: '{alertname="CorosyncConfigVersionsDiffer", cluster_name="c"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'corosync_key_in_force{instance="a", cluster_name="c"}', values: 1x19 0x39}
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 19m, exp_samples: []}
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{labels: '{alertname="CorosyncKeyNotInForce", instance="a", cluster_name="c"}', value: 1}]
