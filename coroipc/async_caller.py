@@ -121,6 +121,10 @@ class AsyncCaller:
         except TimeoutError:
             return []
 
+    def pending_events(self, maximum: int = EVENT_BATCH) -> list[bytes]:
+        """The events that wait now, for a client that watches ``fileno`` itself. Raises LibraryError, BadHandle."""
+        return self._open_channel().take_events(maximum)
+
     async def aclose(self) -> None:
         """End the connection; calls under way end with LibraryError or BadHandle. Repeatable."""
         if self._closing:

@@ -8,7 +8,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from corosynclab import Lab
+from corosynclab import DEADLINE, Lab
+from corosynclab.pytest_plugin import MakeLab
 
 
 @pytest.fixture
@@ -36,14 +37,31 @@ def test_the_simple_dictionary(cluster: Lab) -> None:
     assert [next_line(first), next_line(first)] == ["{}", "{'colour': 'red'}"]
 
 
+def test_the_asyncio_dictionary(cluster: Lab) -> None:
+    program = cluster[1].popen(sys.executable, "-m", "docs.tutorial.service", "1", "--create", stderr=subprocess.DEVNULL)
+    assert next_line(program) == "ready {}"
+    assert program.communicate("colour=red\n", DEADLINE)[0] == "colour is now b'red'\n"
+    assert program.returncode == 0
+
+
 @pytest.mark.extensive
-def test_the_replicated_dictionary(cluster: Lab) -> None:
-    first, second = [cluster[1].popen(sys.executable, "-m", "docs.tutorial.service", "3") for _ in range(2)]
-    assert next_line(first) == "writable {}"
-    assert next_line(second) == "writable {}"
-    tell(first, "colour=red")
-    assert next_line(first) == "colour=red confirmed"
-    third = cluster[1].popen(sys.executable, "-m", "docs.tutorial.service", "3")
-    assert next_line(third) == "writable {'colour': 'red'}"
-    tell(second, "")
-    assert second.wait() == 0
+def test_the_ticket_dispenser(local_cluster: MakeLab) -> None:
+    lab = local_cluster(3)
+
+    def start(node: int, *options: str) -> subprocess.Popen[str]:
+        return lab[node].popen(sys.executable, "-m", "docs.tutorial.tickets", *options, stderr=subprocess.DEVNULL)
+
+    def draw(program: subprocess.Popen[str]) -> str:
+        tell(program, "bakery")
+        return next_line(program)
+
+    first, second, third = start(1, "--create"), start(2), start(3)
+    assert [next_line(program) for program in (first, second, third)] == ["ready {}"] * 3
+    assert [draw(first), draw(second)] == ["ticket 1", "ticket 2"]
+    lab[1].kill()
+    assert draw(third) == "ticket 3"
+    lab.start(1)
+    assert draw(first) == "ticket 4"
+    second.terminate()
+    second.wait()
+    assert next_line(start(2)) == "ready {'bakery': 4}"

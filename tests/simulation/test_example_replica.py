@@ -33,27 +33,22 @@ def test_replicas_have_the_same_entries_in_the_same_order(simulated_cluster: Mak
     for number in range(30):
         ledgers[number % 3].add(f"entry {number}", number)
     assert cluster.run_until(lambda: sum(len(ledger.acknowledged) for ledger in ledgers) == 31, 10.0)
+    cluster.run(1.0)
     assert ledgers[0].entries == ledgers[1].entries == ledgers[2].entries
     assert len(ledgers[0].entries) == 31
 
 
-def test_own_delivery_is_no_proof_that_anybody_else_has_the_entry(simulated_cluster: MakeCluster) -> None:
-    """The trap: node 3 still hears the token and nobody hears node 3. It delivers its own message, in the full view, alone."""
+def test_a_replica_that_nobody_hears_applies_nothing_and_retries(simulated_cluster: MakeCluster) -> None:
     cluster = simulated_cluster(3)
     first, second, third = replicas(cluster)
     for other in (1, 2):
         cluster.network.cut(3, other)
-    third.add("lost", 100)
-    cluster.run(0.5)
-    assert third.delivered_here == ["lost"]
-    assert "lost" in dict(third.entries)
-    assert third.acknowledged == []
-    cluster.run(5.0)
-    assert second.active
-    assert not third.active
-    first.add("kept", 1)
-    assert cluster.run_until(lambda: "kept" in first.acknowledged, 5.0)
-    assert "lost" not in dict(first.entries)
+    third.add("delayed", 100)
+    cluster.run(5.5)
+    assert (second.active, third.active, third.entries) == (True, False, [("first", 1)])
+    for other in (1, 2):
+        cluster.network.mend(3, other)
+    assert cluster.run_until(lambda: first.entries == third.entries == [("first", 1), ("delayed", 100)], 10.0)
 
 
 def test_a_minority_acknowledges_nothing_and_catches_up(simulated_cluster: MakeCluster) -> None:
@@ -67,6 +62,7 @@ def test_a_minority_acknowledges_nothing_and_catches_up(simulated_cluster: MakeC
     assert (third.acknowledged, first.acknowledged) == ([], ["first", "of the majority"])
     cluster.heal()
     assert cluster.run_until(lambda: third.acknowledged == ["of the minority"], 10.0)
+    cluster.run(1.0)
     assert first.entries == second.entries == third.entries == [("first", 1), ("of the majority", 7), ("of the minority", 5)]
 
 
@@ -83,6 +79,7 @@ def test_no_acknowledged_entry_is_ever_lost(seed: int, simulated_cluster: MakeCl
         cluster.run(random.uniform(0.0, 1.5))
     cluster.heal()
     assert cluster.run_until(lambda: sum(len(ledger.acknowledged) for ledger in ledgers) == 41, 30.0)
+    cluster.run(1.0)
     assert all(ledger.entries == ledgers[0].entries for ledger in ledgers)
     assert len(dict(ledgers[0].entries)) == len(ledgers[0].entries) == 41
 

@@ -17,7 +17,7 @@ from corosyncd.log.catalog import CATALOG
 ROOT = Path(__file__).parents[3]
 PINNED = ROOT / "tests/data/public_api.txt"
 LIBRARIES = ["libcfg", "libcmap", "libcpg", "libquorum", "libsam", "libvotequorum"]
-MODULES = [*LIBRARIES, "corosyncd.engines.api", "corosyncd.engines.testing", "corosynclab", "corosyncsim"]
+MODULES = [*LIBRARIES, "libcpg.replication", "corosyncd.engines.api", "corosyncd.engines.testing", "corosynclab", "corosyncsim"]
 NAMES_ONLY = ("corosynclab", "corosyncsim")
 """Only the documented methods of their classes are stable, and the tests of those pages run them."""
 

@@ -1,0 +1,212 @@
+"""The replicated dictionary against PySyncObj's, and the time to join with a large state.
+
+``python -m bench.replication`` needs ``pip install pysyncobj``, and takes about a minute and a half. In both systems a write is
+confirmed once a majority of three processes has it in memory. PySyncObj runs with and without batching, at its leader.
+"""
+
+from __future__ import annotations
+
+import argparse
+import logging
+import os
+import statistics
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from functools import partial
+from itertools import count, pairwise
+from pathlib import Path
+from queue import SimpleQueue
+from typing import Any, Final
+
+from corosynclab import Lab, wait_until
+from corosynclab.loopback import free_port
+from corosynclab.node import PACKAGES
+from libcpg.replication import ReplicatedDictionary
+from libcpg.replication.dictionary_state import write_command
+
+NODES: Final = (1, 2, 3)
+WINDOW: Final = 64
+VALUE: Final = bytes(64)
+KEYS: Final = [f"key {number}" for number in range(1000)]
+STATE_VALUE: Final = 1000
+"""Bytes of each value of the large state."""
+PYSYNCOBJ: Final[dict[str, dict[str, Any]]] = {
+    "no batching": {"appendEntriesUseBatch": False},
+    "1 ms batches": {"appendEntriesPeriod": 0.001, "autoTickPeriod": 0.001},
+}
+"""With its defaults, every write waits for a 100 ms timer."""
+MODULE: Final = (sys.executable, "-m", "bench.replication")
+
+Write = Callable[[str, Callable[[bool], None]], object]
+"""Starts writing a key, and later calls back with whether that was confirmed."""
+Figures = tuple[float, float, float]
+"""Median milliseconds of a lone write, writes per second, and microseconds of CPU time per write in all processes."""
+
+
+def cpu_seconds(pids: list[int]) -> float:
+    fields = [Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split() for pid in pids]
+    return sum(int(each[11]) + int(each[12]) for each in fields) / os.sysconf("SC_CLK_TCK")
+
+
+def measure(write: Write, pids: list[int], seconds: float) -> Figures:
+    done: SimpleQueue[bool] = SimpleQueue()
+    numbers = count()
+
+    def run(window: int, duration: float) -> list[float]:
+        """Return the times at which writes were confirmed."""
+        times = [time.perf_counter()]
+        for _ in range(window):
+            write(KEYS[next(numbers) % len(KEYS)], done.put)
+        while window:
+            if not done.get(timeout=60):
+                raise RuntimeError("a write was not confirmed")
+            times.append(time.perf_counter())
+            if times[-1] < times[0] + duration:
+                write(KEYS[next(numbers) % len(KEYS)], done.put)
+            else:
+                window -= 1
+        return times
+
+    latency = statistics.median(after - before for before, after in pairwise(run(1, seconds / 3)))
+    used = cpu_seconds(pids)
+    times = run(WINDOW, seconds)
+    writes = len(times) - 1
+    return 1000 * latency, writes / (times[-1] - times[0]), 1e6 * (cpu_seconds(pids) - used) / writes
+
+
+def read_line(process: subprocess.Popen[str]) -> str:
+    assert process.stdout is not None
+    return str(process.stdout.readline().strip())
+
+
+@contextmanager
+def dictionary(lab: Lab, group: str, node: int) -> Iterator[tuple[ReplicatedDictionary, dict[int, subprocess.Popen[str]]]]:
+    """Run one replica here and two in other processes. Node 1 leads."""
+    with ExitStack() as stack:
+        others = {number: lab[number].popen(*MODULE, "--replica", group) for number in NODES if number != node}
+        for process in others.values():
+            stack.callback(process.wait)
+            stack.callback(process.kill)
+        replica = stack.enter_context(lab[node].connect(ReplicatedDictionary, group, NODES, create=True))
+        replica.wait_ready(60)
+        for process in others.values():
+            read_line(process)
+        yield replica, others
+
+
+def measure_dictionary(lab: Lab, node: int, seconds: float) -> Figures:
+    with dictionary(lab, os.urandom(8).hex(), node) as (replica, others):
+        assert replica.status.leader == 1
+
+        def write(key: str, done: Callable[[bool], None]) -> None:
+            replica.submit_with_callback(write_command(key, VALUE), lambda outcome: done(isinstance(outcome, bytes)))
+
+        daemons = [pid for each in lab for pid in each.processes()]
+        return measure(write, [os.getpid(), *(process.pid for process in others.values()), *daemons], seconds)
+
+
+def measure_join(lab: Lab, megabytes: int) -> float:
+    """Return the seconds from a restarted replica's constructor until its first linearizable read."""
+    keys = megabytes * 10**6 // STATE_VALUE
+    group = os.urandom(8).hex()
+    with dictionary(lab, group, 1) as (replica, others):
+        for first in range(0, keys, 10_000):
+            numbers = range(first, min(first + 10_000, keys))
+            for future in [replica.submit_nowait(write_command(str(each), os.urandom(STATE_VALUE)), 120) for each in numbers]:
+                future.result()
+        others[3].kill()
+        others[3].wait()
+        joiner = lab[3].popen(*MODULE, "--replica", group)
+        seconds, size = read_line(joiner).split()
+        joiner.kill()
+        assert int(size) == keys
+        return float(seconds)
+
+
+def run_replica(group: str) -> None:
+    start = time.perf_counter()
+    with ReplicatedDictionary(group, NODES) as replica:
+        size = replica.read(lambda state: len(state.data), timeout=120)
+        print(time.perf_counter() - start, size, flush=True)
+        sys.stdin.read()
+
+
+def start_pysyncobj(addresses: list[str], **settings: Any) -> tuple[Any, Any]:
+    import pysyncobj
+    from pysyncobj.batteries import ReplDict
+
+    data = ReplDict()
+    configuration = pysyncobj.SyncObjConf(connectionTimeout=30, connectionRetryTime=0.1, **settings)
+    return pysyncobj.SyncObj(addresses[0], addresses[1:], configuration, consumers=[data]), data
+
+
+def measure_pysyncobj(variant: str, seconds: float) -> Figures:
+    port = free_port(["127.0.0.1"])[0]
+    addresses = [f"127.0.0.1:{port + number}" for number in NODES]
+    with ExitStack() as stack:
+        followers = []
+        for number in (1, 2):
+            command = [*MODULE, "--follower", variant, *addresses[number:], *addresses[:number]]
+            followers.append(
+                stack.enter_context(subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True))
+            )
+            stack.callback(followers[-1].kill)
+            read_line(followers[-1])
+        node, data = start_pysyncobj(addresses, **PYSYNCOBJ[variant])
+        stack.callback(node.destroy_synchronous)
+        wait_until(lambda: node.isReady() and node._isLeader(), "a leader of PySyncObj")
+
+        def write(key: str, done: Callable[[bool], None]) -> None:
+            data.set(key, VALUE, callback=lambda _, error: done(error == 0))
+
+        return measure(write, [os.getpid(), *(process.pid for process in followers)], seconds)
+
+
+def run_follower(variant: str, *addresses: str) -> None:
+    """Its long election timeout makes the measuring process the leader."""
+    node, _ = start_pysyncobj(list(addresses), raftMinTimeout=20, raftMaxTimeout=25, **PYSYNCOBJ[variant])
+    print("ready", flush=True)
+    sys.stdin.read()
+    node.destroy()
+
+
+def compare(options: argparse.Namespace) -> None:
+    with Lab(len(NODES), packages=options.build.absolute(), totem={"transport": options.transport}) as lab:
+        lab.start()
+        systems = {
+            "libcpg.replication, at the leader": partial(measure_dictionary, lab, 1),
+            "libcpg.replication, at a follower": partial(measure_dictionary, lab, 2),
+        } | {f"PySyncObj, {variant}": partial(measure_pysyncobj, variant) for variant in PYSYNCOBJ}
+        rounds = [[system(options.seconds) for system in systems.values()] for _ in range(options.repeats)]
+        print(f"| | one write, median | writes/s, {WINDOW} in flight | CPU time per write |\n|---|--:|--:|--:|")
+        for name, samples in zip(systems, zip(*rounds, strict=True), strict=True):
+            latency, rate, cpu = map(statistics.median, zip(*samples, strict=True))
+            print(f"| {name} | {latency:.2f} ms | {rate:,.0f} | {cpu:.0f} µs |", flush=True)
+        joins = [measure_join(lab, options.megabytes) for _ in range(options.repeats)]
+        print(f"\nJoining with {options.megabytes} MB of state: {statistics.median(joins):.2f} s")
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(prog="bench.replication", description=(__doc__ or "").splitlines()[0])
+    parser.add_argument("--build", type=Path, default=PACKAGES, metavar="FOLDER", help="another build, such as build/compiled")
+    parser.add_argument("--transport", choices=("udpu", "knet"), default="udpu", help="unencrypted, like PySyncObj (udpu)")
+    parser.add_argument("--seconds", type=float, default=3.0, help="of each load (3)")
+    parser.add_argument("--repeats", type=int, default=3, help="report the medians of this many runs (3)")
+    parser.add_argument("--megabytes", type=int, default=100, help="of state to join with (100)")
+    parser.add_argument("--replica", help=argparse.SUPPRESS)
+    parser.add_argument("--follower", nargs=1 + len(NODES), help=argparse.SUPPRESS)
+    options = parser.parse_args()
+    logging.disable()  # Without batching, PySyncObj logs each truncation of its log.
+    if options.replica:
+        run_replica(options.replica)
+    elif options.follower:
+        run_follower(*options.follower)
+    else:
+        compare(options)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,36 @@
+"""Replicated state machines for long-running services with in-memory state.
+
+Example::
+
+    with ReplicatedDictionary("settings", replicas=[1, 2, 3], create=True) as settings:
+        settings.set("colour", b"red")
+        print(settings.get("colour"))
+"""
+
+from libcpg.replication.async_replica import AsyncReplica
+from libcpg.replication.core import Core
+from libcpg.replication.dictionary import AsyncReplicatedDictionary, ReplicatedDictionary
+from libcpg.replication.dictionary_state import Change
+from libcpg.replication.errors import CommandFailed, NotApplied, OutcomeUnknown, StateLost
+from libcpg.replication.log import StateMachine
+from libcpg.replication.replica import Replica
+from libcpg.replication.status import State, Status
+from libcpg.replication.watch import AsyncWatch, Watch
+
+__all__ = [
+    "AsyncReplica",
+    "AsyncReplicatedDictionary",
+    "AsyncWatch",
+    "Change",
+    "CommandFailed",
+    "Core",
+    "NotApplied",
+    "OutcomeUnknown",
+    "Replica",
+    "ReplicatedDictionary",
+    "State",
+    "StateLost",
+    "StateMachine",
+    "Status",
+    "Watch",
+]

@@ -1,0 +1,329 @@
+"""``AsyncReplica``: drives the protocol from an asyncio event loop, and reconnects to the daemon."""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import hashlib
+import logging
+import math
+import os
+import socket
+from collections.abc import Callable, Collection
+from contextlib import AbstractContextManager, nullcontext, suppress
+from functools import partial
+from typing import Any, Final, Generic, Self, TypeVar, Unpack
+
+from coroipc.errors import BadHandle, CorosyncError, Exist, InheritedConnection, InvalidParameter, LibraryError
+from coroipc.forking import detach_in_child, detach_socket, no_fork
+from coroipc.handshake import Daemon, locate
+from coroipc.layouts import encode
+from libcpg.async_api import AsyncCpg
+from libcpg.messages import McastRequest
+from libcpg.replication.core import FAILURE_TIMEOUT, Core, check_settings
+from libcpg.replication.log import StateMachine, logger
+from libcpg.replication.status import State, Status
+from libcpg.replication.submissions import Outcome, Submission
+from libcpg.session import MCAST_FLOW_LIMIT, Event, Group, group_name
+
+M = TypeVar("M", bound=StateMachine)
+R = TypeVar("R")
+
+TIMEOUT: Final = 10.0
+"""Default seconds to wait for a confirmation."""
+CONNECT_TIMEOUT: Final = 10.0
+RECONNECT_PAUSE: Final = 0.2
+_CONGESTION_PAUSE: Final = 0.002
+_LEVELS: Final = {State.LOST: logging.ERROR, State.NO_MAJORITY: logging.WARNING}
+
+
+class _Connection(AsyncCpg):
+    """A connection that can be served from event loop callbacks."""
+
+    def pending_events(self) -> list[Event]:
+        return [event for event in map(self._event, self._caller.pending_events()) if event is not None]
+
+    def send(self, data: bytes) -> None:
+        self._caller.send(encode(McastRequest(data)), MCAST_FLOW_LIMIT)
+
+
+class AsyncReplica(Generic[M]):
+    """The asyncio variant of ``Replica``. Use it with ``async with``, or call ``connect`` and ``aclose``.
+
+    The state machine and ``on_change`` run in the event loop. A loop that is blocked for ``failure_timeout`` counts as failed.
+    """
+
+    def __init__(
+        self,
+        group: Group,
+        machine: M,
+        replicas: Collection[int],
+        *,
+        create: bool = False,
+        failure_timeout: float = FAILURE_TIMEOUT,
+        on_change: Callable[[Status], object] | None = None,
+        **daemon: Unpack[Daemon],
+    ) -> None:
+        """Takes the same arguments as ``Replica``, but does not connect yet."""
+        check_settings(replicas, failure_timeout)
+        self._group = group_name(group)
+        self._machine = machine
+        self._make_core = partial(Core, machine, replicas=replicas, create=create, failure_timeout=failure_timeout)
+        self._on_change = on_change
+        self._daemon = daemon
+        self._status = Status(State.DISCONNECTED)
+        self._exclusive: AbstractContextManager[object] = nullcontext()
+        """Held while the state machine may change."""
+        self._core: Core | None = None
+        self._node = 0
+        self._claim: socket.socket | None = None
+        self._connection: _Connection | None = None
+        self._task: asyncio.Task[None] | None = None
+        """Replaces or closes a connection."""
+        self._timer: asyncio.TimerHandle | None = None
+        self._turn_due = False
+        self._failure: BaseException | None = None
+        self._pid = os.getpid()
+
+    @property
+    def status(self) -> Status:
+        """The current Status."""
+        return self._status
+
+    async def connect(self) -> None:
+        """Join the group, once. Raises as the constructor of ``Replica`` does."""
+        if self._claim is not None:
+            raise BadHandle("the replica is already connected or closed")
+        self._loop = asyncio.get_running_loop()
+        self._pid = os.getpid()
+        self._claim = _claim(self._group, self._daemon)
+        try:
+            await self._join()
+        except BaseException:
+            self._claim.close()
+            self._claim = None
+            raise
+
+    def submit(self, command: bytes, timeout: float | None = TIMEOUT) -> asyncio.Future[bytes]:
+        """Queue a command immediately, and return a future to await. Otherwise like ``Replica.submit``.
+
+        After cancellation, the outcome is unknown.
+        """
+        return self._start(partial(self._open_core().submit, command), timeout)
+
+    async def read(self, query: Callable[[M], R], *, local: bool = False, timeout: float | None = TIMEOUT) -> R:
+        """``Replica.read`` for asyncio."""
+        core = self._open_core()
+        if not (local and core.has_state):
+            await self._start(core.barrier, timeout)
+            self._open_core()
+        return query(self._machine)
+
+    async def wait_ready(self, timeout: float | None = TIMEOUT) -> None:
+        """``Replica.wait_ready`` for asyncio."""
+        await self._start(self._open_core().barrier, timeout)
+
+    def force_recovery(self) -> None:
+        """``Replica.force_recovery`` for asyncio."""
+        self._open_core().force_recovery()
+        self._wake()
+
+    async def aclose(self) -> None:
+        """``Replica.close`` for asyncio."""
+        if os.getpid() == self._pid and self._core is not None:
+            self._stop("the replica was closed")
+            if self._task is not None:
+                await asyncio.shield(self._task)
+
+    async def __aenter__(self) -> Self:
+        await self.connect()
+        return self
+
+    async def __aexit__(self, *unused: object) -> None:
+        await self.aclose()
+
+    def _open_core(self) -> Core:
+        if os.getpid() != self._pid:
+            raise InheritedConnection(f"process {self._pid} runs this replica")
+        if self._core is None or self._status.state is State.CLOSED:
+            reason = "the replica is not running" if self._failure is None else f"the replica stopped on {self._failure!r}"
+            raise BadHandle(reason) from self._failure
+        return self._core
+
+    def _start(
+        self, queue: Callable[[Callable[[Outcome], object], float], Submission], timeout: float | None
+    ) -> asyncio.Future[bytes]:
+        future = _Confirmation(loop=self._loop)
+        future.submission = queue(future.finish, deadline_for(timeout, self._loop.time()))
+        self._wake()
+        return future
+
+    async def _join(self) -> None:
+        connection = _Connection(timeout=CONNECT_TIMEOUT, **self._daemon)
+        try:
+            await connection.connect()
+            node = await connection.local_nodeid()
+            if self._core is None:
+                self._core, self._node = self._make_core((node, self._pid)), node
+            elif node != self._node:
+                raise InvalidParameter(f"the daemon's node id has changed from {self._node} to {node}")
+            await connection.join(self._group)
+        except BaseException:
+            await connection.aclose()
+            raise
+        self._connection = connection
+        self._loop.add_reader(connection.fileno(), self._turn)
+        self._wake()
+
+    async def _reconnect(self, broken: _Connection) -> None:
+        await broken.aclose()
+        reported = ""
+        while True:
+            await asyncio.sleep(RECONNECT_PAUSE)
+            try:
+                return await self._join()
+            except (CorosyncError, OSError) as error:
+                if reported != (reported := str(error)):
+                    logger.warning("cannot reconnect yet: %s", error)
+
+    def _detach(self) -> _Connection | None:
+        connection, self._connection = self._connection, None
+        if connection is not None:
+            self._loop.remove_reader(connection.fileno())
+        return connection
+
+    def _wake(self) -> None:
+        """Run a turn once the tasks that are ready have run, so that their commands share a batch."""
+        if not self._turn_due:
+            self._turn_due = True
+            self._loop.call_soon(self._turn)
+
+    def _turn(self) -> None:
+        self._turn_due = False
+        core = self._core
+        if core is None or self._status.state is State.CLOSED or os.getpid() != self._pid:
+            return
+        try:
+            with self._exclusive:
+                self._exchange(core)
+        except BaseException as error:
+            logger.exception("stopping this replica, since its state may be damaged")
+            self._failure = error
+            self._stop(f"the replica stopped on {error!r}")
+            if isinstance(error, Exception):
+                return
+            raise
+        due = min(core.deadline, self._loop.time() + _CONGESTION_PAUSE) if core.congested else core.deadline
+        if due == -math.inf:
+            self._wake()
+        elif self._timer is None or due < self._timer.when():
+            if self._timer is not None:
+                self._timer.cancel()
+            self._timer = self._loop.call_at(due, self._on_timer)
+        self._publish(core.status)
+
+    def _on_timer(self) -> None:
+        self._timer = None
+        self._turn()
+
+    def _exchange(self, core: Core) -> None:
+        now = self._loop.time()
+        try:
+            events = [] if self._connection is None else self._connection.pending_events()
+        except CorosyncError as error:
+            events = []
+            self._lose_connection(core, error)
+        for event in events:
+            core.handle(event, now)
+        core.advance(now, self._send, linger=True)
+
+    def _send(self, data: bytes) -> None:
+        assert self._connection is not None  # The core sends only while it is in the group.
+        # A lost connection is readable, so the next turn deals with it.
+        with suppress(LibraryError):
+            self._connection.send(data)
+
+    def _lose_connection(self, core: Core, error: CorosyncError) -> None:
+        logger.warning("reconnecting: %s", error)
+        core.disconnected()
+        if (connection := self._detach()) is not None:
+            self._task = self._loop.create_task(self._reconnect(connection))
+
+    def _publish(self, status: Status) -> None:
+        if status == self._status:
+            return
+        starting, self._status = self._status.epoch == 0 and status.state is not State.LOST, status
+        level = logging.INFO if starting else _LEVELS.get(status.state, logging.INFO)
+        leader = "" if status.leader is None else f"; node {status.leader} leads epoch {status.epoch}"
+        logger.log(level, "replica of %r: %s%s", self._group.decode(errors="replace"), status.state.value, leader)
+        if self._on_change is not None:
+            try:
+                self._on_change(status)
+            except Exception:
+                logger.exception("on_change raised an exception")
+
+    def _stop(self, reason: str) -> None:
+        if self._core is None or self._status.state is State.CLOSED:
+            return
+        self._core.close(reason)
+        if self._timer is not None:
+            self._timer.cancel()
+        if self._task is not None:
+            self._task.cancel()
+        self._task = self._loop.create_task(self._release(self._task, self._detach()))
+        self._publish(self._core.status)
+
+    async def _release(self, reconnecting: asyncio.Task[None] | None, connection: _Connection | None) -> None:
+        try:
+            if reconnecting is not None:
+                await asyncio.wait([reconnecting])
+            if connection is not None:
+                await connection.aclose()
+        finally:
+            if self._claim is not None:
+                self._claim.close()
+
+
+class _Confirmation(asyncio.Future[bytes]):
+    """A future whose cancellation reaches its submission without the cost of a callback."""
+
+    submission: Submission
+
+    def finish(self, outcome: Outcome) -> None:
+        del self.submission  # Breaks a reference cycle.
+        if isinstance(outcome, bytes):
+            self.set_result(outcome)
+        else:
+            self.set_exception(outcome)
+
+    def cancel(self, msg: Any = None) -> bool:
+        if not self.done():
+            self.submission.cancel()
+        return super().cancel(msg)
+
+
+def deadline_for(timeout: float | None, now: float) -> float:
+    """Return when a timeout ends. Raises InvalidParameter."""
+    if timeout is not None and not timeout >= 0:
+        raise InvalidParameter(f"timeout: expected seconds or None, got {timeout}")
+    return math.inf if timeout is None else now + timeout
+
+
+def _claim(group: bytes, daemon: Daemon) -> socket.socket:
+    """Reserve this node's place among the replicas until the socket is closed. Raises Exist.
+
+    Two processes that took turns as one replica could each vote without knowing what the other had acknowledged. The group's
+    member list cannot prevent that, since a replica is not a member while it reconnects.
+    """
+    address, _ = locate("cpg", daemon)
+    with no_fork:
+        claim = socket.socket(socket.AF_UNIX)
+        detach_in_child(claim, detach_socket)
+    try:
+        claim.bind(f"\0libcpg.replication/{hashlib.sha256(os.fsencode(address) + group).hexdigest()}")
+    except OSError as error:
+        claim.close()
+        if error.errno == errno.EADDRINUSE:
+            raise Exist(f"a replica of {group!r} on this node") from None
+        raise
+    return claim

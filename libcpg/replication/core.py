@@ -1,0 +1,414 @@
+"""The replication protocol, without I/O.
+
+A leader numbers the entries, and an entry is confirmed once a majority reports it. Safety does not depend on the group's
+guarantees: messages may be lost, since logs have gaps after a transitional configuration and Corosync drops multicasts under
+overload. The group provides multicast and fast failure detection. ``election`` has the rules for changing the leader.
+"""
+
+from __future__ import annotations
+
+import math
+import os
+from collections.abc import Callable, Collection
+from typing import Final
+
+from coroipc.errors import BadHandle, BadOperation, InvalidParameter
+from libcpg.messages import ConfigurationChange, Deliver, TotemConfiguration
+from libcpg.replication import wire
+from libcpg.replication.election import Ballot, Quorums, Reports
+from libcpg.replication.errors import StateLost
+from libcpg.replication.log import Log, StateMachine, logger
+from libcpg.replication.peers import Peers
+from libcpg.replication.status import State, Status
+from libcpg.replication.submissions import Outcome, Submission, Submissions, check_command
+from libcpg.replication.transfer import Sizes, SnapshotSource, Transfer
+from libcpg.replication.wire import ENTRY, HEADER, NUMBER, Kind, Report
+from libcpg.session import Event
+
+FAILURE_TIMEOUT: Final = 3.0
+"""Default seconds of silence after which a replica that is still in the group counts as failed."""
+REPLICA_LIMIT: Final = 32
+_TICKS_PER_TIMEOUT: Final = 6
+"""Heartbeats and retransmissions per failure timeout."""
+
+
+def check_settings(replicas: Collection[int], failure_timeout: float) -> None:
+    """Raise InvalidParameter unless these are valid."""
+    valid = isinstance(replicas, Collection) and all(isinstance(node, int) and 0 < node < 1 << 32 for node in replicas)
+    if not valid or not 0 < len(replicas) == len(set(replicas)) <= REPLICA_LIMIT:
+        raise InvalidParameter(f"replicas: expected 1 to {REPLICA_LIMIT} distinct node ids, such as [1, 2, 3], got {replicas!r}")
+    if not 0 < failure_timeout < math.inf:
+        raise InvalidParameter(f"failure_timeout: expected a positive number of seconds, got {failure_timeout!r}")
+
+
+class Core:
+    """One replica, for simulations and custom event loops.
+
+    Pass it each event of the group with ``handle``. Call ``advance`` after events and submissions, and at ``deadline``. Times are
+    seconds on a monotonic clock. If the state machine raises through ``advance``, ``close`` the replica.
+    """
+
+    def __init__(
+        self,
+        machine: StateMachine,
+        address: tuple[int, int],
+        replicas: Collection[int],
+        *,
+        create: bool = False,
+        failure_timeout: float = FAILURE_TIMEOUT,
+        random_bytes: Callable[[int], bytes] = os.urandom,
+        sizes: Sizes = Sizes(),  # noqa: B008 - immutable
+    ) -> None:
+        """``address`` is this member's node id and pid. Only one Core per node and group may exist at a time.
+
+        See Replica for the other arguments. Simulations can replace ``random_bytes`` and ``sizes``. Raises InvalidParameter.
+        """
+        check_settings(replicas, failure_timeout)
+        if address[0] not in replicas:
+            raise InvalidParameter(f"this is node {address[0]}, which is not one of the replicas {sorted(replicas)}")
+        self.status = Status(State.DISCONNECTED)
+        """Updated by ``advance``."""
+        self._node = address[0]
+        self._random_bytes = random_bytes
+        self._incarnation = self._random_id()
+        self._sizes = sizes
+        self._interval = failure_timeout / _TICKS_PER_TIMEOUT
+        self._quorums = Quorums(len(replicas))
+        self._peers = Peers(address, replicas, failure_timeout)
+        self._log = Log(machine)
+        self._snapshots = SnapshotSource(self._log, sizes, failure_timeout)
+        self._submissions = Submissions()
+        # See Report.
+        self._history = self._promised = self._leader = self._log_epoch = 0
+        self._flags = wire.CREATE if create else 0
+        self._ballot: Ballot | None = None
+        """Set while this replica is a candidate or the leader."""
+        self._transfer: Transfer | None = None
+        self._tick_at = -math.inf
+        self._ballot_sent_at = self._batch_sent_at = -math.inf
+        self._announced: Report | None = None
+        self._diverged = self._lingering = False
+
+    @property
+    def has_state(self) -> bool:
+        """Whether the state machine holds the group's state, however old, rather than its initial one."""
+        return self._log_epoch > 0
+
+    @property
+    def deadline(self) -> float:
+        """When ``advance`` must next be called."""
+        return -math.inf if self._lingering else min(self._tick_at, self._submissions.expiry)
+
+    @property
+    def congested(self) -> bool:
+        """Whether ``send`` has refused a message. If so, call ``advance`` again after a short delay."""
+        return bool(self._peers.outbox)
+
+    def submit(self, command: bytes, done: Callable[[Outcome], object], deadline: float = math.inf) -> Submission:
+        """Queue a command. ``advance`` calls ``done`` with its result or error. Raises TooBig, QueueFull, BadHandle."""
+        check_command(command)
+        return self._queue(Submission(command, done, deadline))
+
+    def barrier(self, done: Callable[[Outcome], object], deadline: float = math.inf) -> Submission:
+        """Call ``done`` once the state machine reflects everything confirmed anywhere before this call, or with an error."""
+        return self._queue(Submission(b"", done, deadline))
+
+    def force_recovery(self) -> None:
+        """Continue from the newest state present. Raises BadOperation unless the state is LOST or WAITING."""
+        if self.status.state not in (State.LOST, State.WAITING):
+            raise BadOperation(f"force_recovery: expected the state LOST or WAITING, got {self.status.state.name}")
+        self._flags |= wire.FORCE
+
+    def disconnected(self) -> None:
+        """Note that the connection to the daemon is lost. The replica continues once it has joined the group again."""
+        self._peers.disconnect()
+
+    def close(self, reason: str = "the replica was closed") -> None:
+        """Stop for good, and fail all submissions."""
+        self.status = self.status._replace(state=State.CLOSED, leader=None, is_leader=False)
+        self._peers.disconnect()
+        self._submissions.expire(math.inf, reason)
+        self._submissions.report()
+
+    def handle(self, event: Event, now: float) -> None:
+        """Process an event of the group."""
+        if self.status.state is State.CLOSED:
+            return
+        if isinstance(event, Deliver):
+            if self._peers.joined and (received := self._peers.receive(event, now)):
+                try:
+                    self._receive(event, *received, now)
+                except wire.MALFORMED as error:
+                    self._peers.warn(event, f"it is malformed ({error})")
+            return
+        if isinstance(event, ConfigurationChange):
+            self._peers.change_members(event)
+        elif isinstance(event, TotemConfiguration):
+            self._peers.excuse_silence(now)
+        self._retransmit()
+
+    def advance(self, now: float, send: Callable[[bytes], object], *, linger: bool = False) -> None:
+        """Apply confirmed commands, run timers and callbacks, and multicast through ``send``, which may raise TryAgain.
+
+        With ``linger``, a call that reports results leaves the next batch to the next call, which is due immediately. Clients
+        that wake in between then share that batch.
+        """
+        if self.status.state is State.CLOSED:
+            return
+        if now >= self._tick_at:
+            self._tick_at = now + self._interval
+            self._announced = None
+            self._snapshots.expire(now)
+        present = self._peers.alive(now)
+        if self._peers.joined:
+            self._follow(present, now)
+            self._flush(send)  # Acknowledge before applying, which can take a while.
+            self._commit()
+            self._elect(present, now)
+            self._commit()
+        self._update_status(present)
+        if now >= self._submissions.expiry:
+            self._submissions.expire(now, f"no confirmation in time ({self.status.state.value})")
+        self._lingering = linger and self._submissions.has_queue and bool(self._submissions.finished)
+        if self.status.state is State.READY and not self._lingering:
+            self._send_batches(now)
+        elif self.status.state is State.LOST:
+            self._submissions.fail_queue(lambda: StateLost(State.LOST.value))
+        if self._peers.joined:
+            self._flush(send)
+        self._submissions.report()
+
+    # Messages
+
+    def _report(self) -> Report:
+        log = self._log
+        promise = self._incarnation, self._history, self._promised, self._leader
+        return Report(*promise, self._log_epoch, log.last, log.commit, log.digest, self._flags)
+
+    def _post(self, kind: Kind, *body: bytes | memoryview) -> None:
+        self._announced = self._report()
+        self._peers.post(kind, self._announced, *body)
+
+    def _flush(self, send: Callable[[bytes], object]) -> None:
+        """Send the outbox, and a report if anything has changed but the commit index, which the others work out themselves."""
+        self._peers.flush(send)
+        before, report = self._announced, self._report()
+        if not self.congested and (before is None or before[:6] != report[:6] or before.flags != report.flags):
+            self._post(Kind.REPORT)
+            self._peers.flush(send)
+
+    def _retransmit(self) -> None:
+        self._announced = None
+        self._ballot_sent_at = self._batch_sent_at = -math.inf
+        if self._transfer is not None:
+            self._transfer.retry()
+
+    def _is_overdue(self, sent_at: float, now: float) -> bool:
+        return sent_at == -math.inf or (now - sent_at >= self._interval and not self.congested)
+
+    def _receive(self, message: Deliver, kind: int, sender: Report, now: float) -> None:
+        data = message.data
+        if kind == Kind.ELECT:
+            ballot = Ballot.decode(sender, data[HEADER.size :])
+            if ballot.is_open_to(self._node, self._report()):
+                self._promise(ballot)
+        elif (sender.promised, sender.leader) != (self._promised, self._leader) or kind == Kind.REPORT:
+            return
+        elif self._leads():
+            if kind == Kind.REQUEST:
+                wire.list_bounds(data, HEADER.size + ENTRY.size)
+                self._append(data[HEADER.size :])
+            elif kind == Kind.FETCH:
+                self._serve(message.nodeid, *wire.FETCH.unpack_from(data, HEADER.size), now=now)
+        elif kind == Kind.APPEND:
+            entries = wire.unpack_list(data, HEADER.size + NUMBER.size)
+            for entry in entries:
+                wire.list_bounds(entry, ENTRY.size)
+            self._accept(NUMBER.unpack_from(data, HEADER.size)[0], entries)
+        elif kind == Kind.CHUNK and self._transfer is not None and self._transfer.epoch == self._promised:
+            recipient, identifier, index, size, offset = wire.CHUNK.unpack_from(data, HEADER.size)
+            if recipient == self._node:
+                self._transfer.add_chunk(identifier, index, size, offset, memoryview(data)[HEADER.size + wire.CHUNK.size :])
+
+    # Elections
+
+    def _random_id(self) -> int:
+        return int.from_bytes(self._random_bytes(8), "little") or 1
+
+    def _leads(self) -> bool:
+        return self._ballot is not None and self._log_epoch == self._promised
+
+    def _elect(self, peers: Reports, now: float) -> None:
+        """Stand for election if there is no leader, or, as the leader, to admit a replica to a new epoch."""
+        ballot = self._ballot
+        missing = [node for node, report in peers.items() if ballot is None or not ballot.was_accepted_by(report)]
+        if self._leads() and not missing:
+            return
+        if ballot is None and any(report.flags & wire.READY for report in peers.values()):
+            return
+        present = {**peers, self._node: self._report()}
+        nomination = self._quorums.nominate(present)
+        if nomination is None or nomination.node != self._node:
+            return
+        usable = ballot is not None and (self._leads() or bool(ballot.creates) == nomination.creates)
+        if ballot is None or not usable or not all(ballot.is_open_to(node, peers[node]) for node in missing):
+            voters = {node: (report.incarnation, report.promised) for node, report in present.items()}
+            epoch = max(report.promised for report in present.values()) + 1
+            ballot = Ballot(epoch, self._incarnation, self._random_id() if nomination.creates else 0, voters)
+            self._promise(ballot)
+            missing = list(peers)
+        if missing and self._is_overdue(self._ballot_sent_at, now):
+            self._ballot_sent_at = now
+            self._post(Kind.ELECT, ballot.encode())
+        supporters = {node: report for node, report in present.items() if node not in missing}
+        if not self._leads() and self._quorums.nominate(supporters) == (self._node, bool(ballot.creates)):
+            if ballot.creates:
+                logger.warning("starting a new history from %s", "this replica's state" if self.has_state else "an empty state")
+            self._enter_epoch(ballot.creates or self._history)
+
+    def _promise(self, ballot: Ballot) -> None:
+        self._promised, self._leader = ballot.epoch, ballot.candidate
+        self._ballot = ballot if ballot.candidate == self._incarnation else None
+        self._flags &= ~wire.READY
+        if ballot.creates and not self.has_state:
+            self._history = ballot.creates  # It has nothing to forget in a history that begins now.
+        self._peers.clear_outbox()
+        self._retransmit()
+
+    def _enter_epoch(self, history: int) -> None:
+        self._history, self._log_epoch = history, self._promised
+        self._flags &= ~(wire.CREATE | wire.FORCE)
+        self._transfer = None
+
+    # The leader
+
+    def _append(self, entry: bytes) -> None:
+        if not self._log.contains(*ENTRY.unpack_from(entry)):
+            self._log.append(entry)
+            self._post(Kind.APPEND, NUMBER.pack(self._log.last), wire.pack_list([entry]))
+
+    def _serve(self, node: int, last: int, identifier: int, offset: int, *, now: float) -> None:
+        if last >= self._log.base:
+            self._snapshots.keep_log(now)
+            self._post(Kind.APPEND, NUMBER.pack(last + 1), wire.pack_list(self._log.after(last, self._sizes.catch_up)))
+        elif chunk := self._snapshots.chunk(node, identifier, offset, now):
+            self._post(Kind.CHUNK, *chunk)
+
+    # Followers
+
+    def _find_leader(self, peers: Reports) -> int | None:
+        """Return the node that leads the promised epoch, if it has won and is alive."""
+        for node, report in peers.items():
+            if report.incarnation == self._leader and report.promised == report.log_epoch == self._promised:
+                return node
+        return self._node if self._leads() else None
+
+    def _accept(self, first: int, entries: list[bytes]) -> None:
+        if self._transfer is not None and self._transfer.epoch == self._promised:
+            self._transfer.add_entries(first, entries)
+        elif self._log_epoch == self._promised and first <= self._log.last + 1:
+            for entry in entries[self._log.last + 1 - first :]:
+                self._log.append(entry)
+
+    def _follow(self, peers: Reports, now: float) -> None:
+        """Fetch whatever this replica lacks of the leader's log."""
+        node = self._find_leader(peers)
+        if node is None or node == self._node:
+            return
+        leader, transfer = peers[node], self._transfer
+        if transfer is not None and transfer.epoch == self._promised and transfer.complete:
+            self._install(transfer, leader.history)
+            transfer = None
+        in_epoch = self._log_epoch == self._promised
+        if in_epoch and self._log.last >= leader.last:
+            return
+        if transfer is None or transfer.source != (leader.incarnation, leader.history):
+            transfer = self._transfer = Transfer(leader.incarnation, leader.history, self._sizes)
+        if transfer.epoch != self._promised:
+            shares_history = self.has_state and self._history == leader.history
+            held = self._log.last if in_epoch else self._log.commit if shares_history else -1
+            transfer.begin_epoch(self._promised, leader.last, held)
+        if transfer.complete:
+            self._install(transfer, leader.history)
+            return
+        if transfer.asked_at is not None and self._is_overdue(transfer.asked_at, now):
+            transfer.retry()
+        for request in transfer.requests(now):
+            self._post(Kind.FETCH, request)
+
+    def _install(self, transfer: Transfer, history: int) -> None:
+        log = self._log
+        if self._log_epoch != self._promised:
+            log.discard_uncommitted()
+        foreign = self.has_state and history != self._history
+        if foreign:
+            logger.warning("replacing this replica's state after a forced recovery; confirmed commands may be lost")
+        if transfer.has_snapshot and (foreign or not self.has_state or transfer.snapshot_index > log.last):
+            self._snapshots.release()
+            log.restore(transfer.snapshot_index, transfer.snapshot)
+        first = transfer.last - len(transfer.entries) + 1
+        for entry in transfer.entries[log.last + 1 - first :]:
+            log.append(entry)
+        self._enter_epoch(history)
+
+    # Confirmation
+
+    def _commit(self) -> None:
+        log, majority = self._log, self._quorums.majority
+        # Logs of one epoch are prefixes of its leader's, so equal indexes mean equal entries.
+        alike = [
+            each for each in self._peers.reports.values() if (each.history, each.log_epoch) == (self._history, self._log_epoch)
+        ]
+        if log.commit < log.last:
+            lengths = sorted([log.last, *(report.last for report in alike)])
+            confirmed = max([lengths[-majority] if len(lengths) >= majority else 0, *(report.commit for report in alike)])
+            log.apply_up_to(min(confirmed, log.last))
+            self._snapshots.trim_log()
+        if not self._diverged and any(report.commit == log.commit and report.digest != log.digest for report in alike):
+            self._diverged = True
+            logger.error("replicas have computed different results from the same commands: apply() is not deterministic")
+        session = log.sessions.get(self._node)
+        if self._submissions.batch and session is not None and session[:2] == (self._incarnation, self._submissions.number):
+            self._submissions.confirm_batch(session.results)
+
+    def _queue(self, submission: Submission) -> Submission:
+        if self.status.state is State.CLOSED:
+            raise BadHandle("the replica is closed")
+        self._submissions.add(submission)
+        return submission
+
+    def _send_batches(self, now: float) -> None:
+        submissions = self._submissions
+        while self._is_overdue(self._batch_sent_at, now) if submissions.batch else submissions.start_batch(self._sizes.batch):
+            self._batch_sent_at = now
+            entry = ENTRY.pack(self._node, self._incarnation, submissions.number) + submissions.encode_batch()
+            if self._leads():
+                self._append(entry)
+                self._commit()  # A single replica is its own majority.
+            else:
+                self._post(Kind.REQUEST, entry)
+
+    def _update_status(self, peers: Reports) -> None:
+        leader, epoch = self._find_leader(peers), self._promised
+        following = sum((each.leader, each.promised, each.log_epoch) == (self._leader, epoch, epoch) for each in peers.values())
+        # A brief gap does not interrupt a ready replica, but one that was away catches up first.
+        current = self._log_epoch == epoch and (self._transfer is None or self.status.state is State.READY)
+        if self._peers.joined and leader is not None and current and following + 1 >= self._quorums.majority:
+            self.status = Status(State.READY, leader, leader == self._node, epoch, self._history)
+            self._flags = wire.READY
+            return
+        self._flags &= ~wire.READY
+        self.status = self.status._replace(state=self._obstacle(peers), leader=None, is_leader=False)
+
+    def _obstacle(self, peers: Reports) -> State:
+        present = {**peers, self._node: self._report()}
+        nomination = self._quorums.nominate(present)
+        if nomination is None or not nomination.creates:
+            self._flags &= ~wire.FORCE  # The consent was for a situation that has passed.
+        if not self._peers.joined:
+            return State.DISCONNECTED
+        if len(present) < self._quorums.majority:
+            return State.NO_MAJORITY
+        if nomination is not None:
+            return State.RECOVERING
+        return State.LOST if self._quorums.is_lost(present) else State.WAITING

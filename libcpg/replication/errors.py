@@ -1,0 +1,27 @@
+"""The ways in which a replicated command can fail."""
+
+from coroipc.errors import FailedOperation, TimedOut
+
+
+class NotApplied(TimedOut):
+    """The command never left this replica, so it is safe to submit it again. Reads that time out raise this too."""
+
+    advice = "the command was not applied and can be retried"
+
+
+class OutcomeUnknown(TimedOut):
+    """The command was sent but not confirmed. It has been or will be applied at most once."""
+
+    advice = "the command may or may not take effect; read the state before retrying"
+
+
+class StateLost(FailedOperation):
+    """Too many replicas have restarted to be sure of the state. The command was not applied."""
+
+    advice = "call force_recovery() to continue from the newest surviving state, or pass create=True if this is the first start"
+
+
+class CommandFailed(FailedOperation):
+    """The command was confirmed, and ``apply`` raised an exception."""
+
+    advice = "the state machine rejected the command"

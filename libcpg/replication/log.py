@@ -1,0 +1,148 @@
+"""The log, the state machine that it drives, and the last results of each replica's commands."""
+
+from __future__ import annotations
+
+import logging
+import struct
+from collections import deque
+from itertools import islice
+from typing import Final, NamedTuple, Protocol
+from zlib import crc32
+
+from libcpg.replication.wire import ENTRY, pack_list, unpack_list
+
+logger: Final = logging.getLogger("libcpg.replication")
+
+ENTRY_OVERHEAD: Final = 48
+"""Bytes of memory per entry, beyond its length."""
+_SNAPSHOT: Final = struct.Struct("<IQ")
+"""Digest, and the size of the session list. That list and the state machine's data follow."""
+
+
+class StateMachine(Protocol):
+    """The replicated part of an application. Only one of its methods runs at a time."""
+
+    def apply(self, command: bytes, /) -> bytes:
+        """Execute a confirmed command and return its result.
+
+        Both effect and result must depend only on the state and the command: no clocks, random numbers, I/O or set order.
+        An exception becomes the submitter's CommandFailed and undoes nothing, so validate first. MemoryError and OSError are
+        not deterministic, and stop this replica.
+        """
+
+    def snapshot(self) -> bytes:
+        """Return the whole state."""
+
+    def restore(self, snapshot: bytes, /) -> None:
+        """Replace the whole state with another replica's snapshot. An exception stops this replica."""
+
+
+class Failure(bytes):
+    """The text of an exception, in place of a result."""
+
+
+class Session(NamedTuple):
+    """The latest applied batch of one replica. A replica has one batch in flight, so this suffices to detect retries."""
+
+    incarnation: int
+    number: int
+    results: list[bytes]
+
+
+class Log:
+    """The entries after index ``base``, up to ``last``. Those up to ``commit`` have been applied."""
+
+    def __init__(self, machine: StateMachine) -> None:
+        self.base = self.commit = self.last = 0
+        self.digest = 0
+        self.sessions: dict[int, Session] = {}
+        self._machine = machine
+        self._applied: deque[bytes] = deque()
+        self.applied_bytes = 0
+        self._pending: deque[bytes] = deque()
+
+    def append(self, entry: bytes) -> None:
+        self._pending.append(entry)
+        self.last += 1
+
+    def contains(self, node: int, incarnation: int, number: int) -> bool:
+        """Return whether this batch has been appended before."""
+        session = self.sessions.get(node)
+        if session is not None and session.incarnation == incarnation and session.number >= number:
+            return True
+        return any(ENTRY.unpack_from(entry) == (node, incarnation, number) for entry in self._pending)
+
+    def after(self, index: int, size_limit: int) -> list[bytes]:
+        """Return the entries after ``index`` (at least ``base``) that fit into ``size_limit`` bytes, but at least one."""
+        entries: list[bytes] = []
+        start = index - self.base
+        for part in (self._applied, self._pending):
+            for entry in islice(part, start, None):
+                size_limit -= len(entry) + 4
+                if size_limit < 0 and entries:
+                    return entries
+                entries.append(entry)
+            start = max(start - len(part), 0)
+        return entries
+
+    def discard_uncommitted(self) -> None:
+        self._pending.clear()
+        self.last = self.commit
+
+    def apply_up_to(self, index: int) -> None:
+        while self.commit < index:
+            entry = self._pending.popleft()
+            node, incarnation, number = ENTRY.unpack_from(entry)
+            # An empty command is a read barrier, or has been withdrawn.
+            results = [self._apply(command) if command else b"" for command in unpack_list(entry, ENTRY.size)]
+            self.sessions[node] = Session(incarnation, number, results)
+            self.digest = crc32(b"\0".join([b"!" if type(result) is Failure else result for result in results]), self.digest)
+            self.commit += 1
+            self._applied.append(entry)
+            self.applied_bytes += len(entry) + ENTRY_OVERHEAD
+
+    def trim(self, size_limit: int, up_to: int) -> None:
+        """Drop the oldest applied entries until ``size_limit`` bytes remain, but none after index ``up_to``."""
+        while self.applied_bytes > size_limit and self.base < up_to:
+            self.applied_bytes -= len(self._applied.popleft()) + ENTRY_OVERHEAD
+            self.base += 1
+
+    def snapshot(self) -> bytes:
+        """Return the state as of ``commit``."""
+        sessions = pack_list(
+            [
+                ENTRY.pack(node, incarnation, number) + pack_list([bytes([type(each) is Failure]) + each for each in results])
+                for node, (incarnation, number, results) in self.sessions.items()
+            ]
+        )
+        return b"".join([_SNAPSHOT.pack(self.digest, len(sessions)), sessions, self._machine.snapshot()])
+
+    def restore(self, index: int, snapshot: bytearray) -> None:
+        """Replace everything with a snapshot taken at ``index``. Empties ``snapshot``, to halve the peak memory."""
+        self.digest, size = _SNAPSHOT.unpack_from(snapshot)
+        with memoryview(snapshot)[_SNAPSHOT.size :] as view:
+            sessions, state = bytes(view[:size]), bytes(view[size:])
+        snapshot.clear()
+        self.sessions = {}
+        for session in unpack_list(sessions):
+            node, incarnation, number = ENTRY.unpack_from(session)
+            results = [Failure(each[1:]) if each[0] else each[1:] for each in unpack_list(session, ENTRY.size)]
+            self.sessions[node] = Session(incarnation, number, results)
+        self._applied.clear()
+        self._pending.clear()
+        self.applied_bytes = 0
+        self.base = self.commit = self.last = index
+        self._machine.restore(state)
+
+    def _apply(self, command: bytes) -> bytes:
+        try:
+            result = self._machine.apply(command)
+            if not isinstance(result, bytes):
+                raise TypeError(f"apply() must return bytes, got {type(result).__name__}")
+        except (MemoryError, OSError):
+            raise
+        except Exception as error:
+            # Stopping instead would let one bad command stop every replica, and with them the state.
+            logger.debug("apply() raised an exception", exc_info=True)
+            return Failure(f"{type(error).__name__}: {error}".encode(errors="replace"))
+        return result

@@ -1,0 +1,218 @@
+"""``Replica``: the blocking front end. It runs an ``AsyncReplica`` in a thread, so the protocol continues between calls."""
+
+from __future__ import annotations
+
+import asyncio
+import ctypes
+import os
+import threading
+import time
+import weakref
+from collections import deque
+from collections.abc import Callable, Collection
+from concurrent.futures import Future
+from contextlib import suppress
+from functools import partial
+from queue import SimpleQueue
+from typing import Generic, Self, TypeVar, Unpack
+
+from coroipc.caller import CLOSE_TIMEOUT
+from coroipc.errors import BadOperation, CorosyncError, QueueFull
+from coroipc.handshake import Daemon
+from libcpg.replication.async_replica import TIMEOUT, AsyncReplica, deadline_for
+from libcpg.replication.core import FAILURE_TIMEOUT
+from libcpg.replication.errors import NotApplied
+from libcpg.replication.log import StateMachine
+from libcpg.replication.status import Status
+from libcpg.replication.submissions import QUEUED_COMMANDS_LIMIT, Outcome, check_command
+from libcpg.session import Group
+
+M = TypeVar("M", bound=StateMachine)
+R = TypeVar("R")
+
+# Unlike os.write, this keeps the interpreter lock, so a thread can finish a burst of submissions before the batch is formed.
+_write = ctypes.PyDLL(None)["write"]
+_write.argtypes = [ctypes.c_int, ctypes.c_char_p, ctypes.c_size_t]
+
+
+class Replica(Generic[M]):
+    """One replica of a state machine. Thread-safe; use it as a context manager.
+
+    The state machine and ``on_change`` run in the replica's own thread. They must not block, or wait for this replica.
+    """
+
+    def __init__(
+        self,
+        group: Group,
+        machine: M,
+        replicas: Collection[int],
+        *,
+        create: bool = False,
+        failure_timeout: float = FAILURE_TIMEOUT,
+        on_change: Callable[[Status], object] | None = None,
+        **daemon: Unpack[Daemon],
+    ) -> None:
+        """Join ``group`` without waiting for the other replicas. If the daemon restarts later, the replica reconnects.
+
+        ``replicas`` lists the node ids that run a replica, and must be the same on all of them. ``create`` permits starting from
+        the machine's initial state if all replicas are present and none has state. ``failure_timeout`` is how many seconds a
+        replica may be silent before the others stop relying on it. ``on_change`` receives each new Status.
+
+        Raises Exist (this node already runs a replica of the group), InvalidParameter, LibraryError, TimedOut, AccessDenied.
+        """
+        self._replica = AsyncReplica(
+            group, machine, replicas, create=create, failure_timeout=failure_timeout, on_change=on_change, **daemon
+        )
+        self._machine = machine
+        # Reentrant, so that callbacks and signal handlers can read.
+        self._exclusive = self._replica._exclusive = threading.RLock()
+        self._inbox: deque[tuple[bytes, Callable[[Outcome], object], float]] = deque()
+        self._wake_due = self._ended = False
+        self._pid = os.getpid()
+        self._loop = asyncio.SelectorEventLoop()
+        self._wake_reader, self._wake_writer = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)
+        for descriptor in (self._wake_reader, self._wake_writer):
+            # Not in close(): another thread may be about to write.
+            weakref.finalize(self, os.close, descriptor).atexit = False
+        self._loop.add_reader(self._wake_reader, self._drain)
+        self._closing = self._loop.create_future()
+        connected: Future[None] = Future()
+        self._thread = threading.Thread(target=self._run, args=(connected,), name="libcpg-replica", daemon=True)
+        self._thread.start()
+        try:
+            connected.result()
+        except BaseException:
+            self.close()
+            raise
+
+    @property
+    def status(self) -> Status:
+        """The current Status."""
+        return self._replica.status
+
+    def submit(self, command: bytes, timeout: float | None = TIMEOUT) -> bytes:
+        """Apply a command on all replicas, and return its result once a majority has it.
+
+        The command is retried through leader changes and reconnections for ``timeout`` seconds (None: indefinitely), and is
+        applied at most once. Raises NotApplied, OutcomeUnknown, StateLost, CommandFailed, TooBig, QueueFull, BadHandle.
+        """
+        check_command(command)
+        return self._wait(command, timeout)
+
+    def submit_nowait(self, command: bytes, timeout: float | None = TIMEOUT) -> Future[bytes]:
+        """Like ``submit``, but return a future, which cannot be cancelled. Commands are applied in submission order."""
+        future: Future[bytes] = Future()
+        future.set_running_or_notify_cancel()
+        self.submit_with_callback(command, partial(_finish, future), timeout)
+        return future
+
+    def submit_with_callback(self, command: bytes, done: Callable[[Outcome], object], timeout: float | None = TIMEOUT) -> None:
+        """Like ``submit_nowait``, but cheaper: the replica's thread calls ``done`` with the result or the exception."""
+        check_command(command)
+        self._post(command, done, timeout)
+
+    def read(self, query: Callable[[M], R], *, local: bool = False, timeout: float | None = TIMEOUT) -> R:
+        """Return ``query(machine)``. The query must not modify the state, and should copy anything mutable that it returns.
+
+        The read is linearizable: it reflects every command confirmed anywhere before the call. A ``local`` read needs no majority
+        and may be stale; it waits only until the replica first has state. Raises NotApplied (timeout), StateLost, BadHandle.
+        """
+        if not (local and self._replica._open_core().has_state):
+            self.wait_ready(timeout)
+        with self._exclusive:
+            self._replica._open_core()
+            return query(self._machine)
+
+    def wait_ready(self, timeout: float | None = TIMEOUT) -> None:
+        """Wait until this replica is up to date and part of a majority. Raises NotApplied (timeout), StateLost, BadHandle."""
+        self._wait(b"", timeout)
+
+    def force_recovery(self) -> None:
+        """Continue from the newest state among the replicas present, or from the initial state if they have none.
+
+        Confirmed commands may be lost. Raises BadOperation unless the state is LOST or WAITING.
+        """
+        core = self._replica._open_core()
+        with self._exclusive:
+            core.force_recovery()
+        _write(self._wake_writer, b"x", 1)
+
+    def close(self) -> None:
+        """Leave the group. Pending commands raise NotApplied or OutcomeUnknown. Idempotent, and safe in a signal handler."""
+        if os.getpid() != self._pid:
+            return
+        with suppress(RuntimeError):  # The loop is closed already.
+            self._loop.call_soon_threadsafe(self._closing.cancel)
+        if threading.current_thread() is not self._thread:
+            # Bounded, because a signal handler may have interrupted a read whose lock the thread is waiting for.
+            self._thread.join(2 * CLOSE_TIMEOUT)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *unused: object) -> None:
+        self.close()
+
+    def _wait(self, command: bytes, timeout: float | None) -> bytes:
+        if threading.current_thread() is self._thread:
+            raise BadOperation("a callback cannot wait for its own replica; use submit_nowait or a local read")
+        outcomes: SimpleQueue[Outcome] = SimpleQueue()
+        self._post(command, outcomes.put, timeout)
+        outcome = outcomes.get()
+        if not isinstance(outcome, bytes):
+            raise outcome
+        return outcome
+
+    def _post(self, command: bytes, done: Callable[[Outcome], object], timeout: float | None) -> None:
+        """Pass a command, or an empty one for a barrier, to the replica's thread."""
+        self._replica._open_core()
+        if len(self._inbox) >= QUEUED_COMMANDS_LIMIT:
+            raise QueueFull(f"{len(self._inbox)} commands are waiting for the replica's thread")
+        self._inbox.append((command, done, deadline_for(timeout, time.monotonic())))
+        if not self._wake_due:
+            self._wake_due = True
+            _write(self._wake_writer, b"x", 1)
+        if self._ended:
+            self._reject()
+
+    def _drain(self) -> None:
+        os.read(self._wake_reader, 4096)
+        self._wake_due = False
+        core = self._replica._core
+        assert core is not None
+        for _ in range(len(self._inbox)):
+            command, done, deadline = self._inbox.popleft()
+            try:
+                core.submit(command, done, deadline) if command else core.barrier(done, deadline)
+            except CorosyncError as error:
+                done(error)
+        self._replica._turn()
+
+    def _reject(self) -> None:
+        with suppress(IndexError):
+            while True:
+                self._inbox.popleft()[1](NotApplied("the replica was closed"))
+
+    def _run(self, connected: Future[None]) -> None:
+        try:
+            self._loop.run_until_complete(self._replica.connect())
+            connected.set_result(None)
+            self._loop.run_until_complete(asyncio.wait([self._closing]))
+            self._loop.run_until_complete(self._replica.aclose())
+        except BaseException as error:
+            if connected.done():
+                self._replica._stop(f"the replica stopped on {error!r}")
+                self._loop.run_until_complete(self._replica.aclose())
+                raise
+            connected.set_exception(error)
+        finally:
+            self._ended = True
+            self._reject()
+            self._loop.close()
+
+
+def _finish(future: Future[bytes], outcome: Outcome) -> None:
+    if isinstance(outcome, bytes):
+        future.set_result(outcome)
+    else:
+        future.set_exception(outcome)

@@ -1,0 +1,130 @@
+"""This replica's own commands, from submission to result.
+
+One batch is in flight at a time, and commands submitted meanwhile form the next. So they are applied in submission order, and
+batches grow with the load.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import deque
+from collections.abc import Callable
+from typing import Final
+
+from coroipc.errors import CorosyncError, InvalidParameter, QueueFull, TooBig
+from libcpg.replication.errors import CommandFailed, NotApplied, OutcomeUnknown
+from libcpg.replication.log import Failure, logger
+from libcpg.replication.wire import pack_list
+
+COMMAND_LIMIT: Final = 512 << 10
+"""Bytes of one command."""
+QUEUED_COMMANDS_LIMIT: Final = 65536
+QUEUED_BYTES_LIMIT: Final = 64 << 20
+_EXPIRY_RESOLUTION: Final = 0.01
+"""Seconds between two scans for timeouts, at least."""
+
+Outcome = bytes | CorosyncError
+"""A command's result, or the reason why there is none."""
+
+
+class Submission:
+    """A command that awaits confirmation. An empty command is a read barrier."""
+
+    __slots__ = ("command", "deadline", "done")
+
+    def __init__(self, command: bytes, done: Callable[[Outcome], object], deadline: float) -> None:
+        self.command = command
+        self.done: Callable[[Outcome], object] | None = done
+        self.deadline = deadline
+
+    def cancel(self) -> None:
+        """Report no outcome and stop sending the command. A copy that was already sent may still be applied."""
+        self.done = None
+
+
+def check_command(command: bytes) -> None:
+    """Raise TypeError, InvalidParameter or TooBig unless this is a valid command."""
+    if not isinstance(command, bytes):
+        raise TypeError(f"expected a command as bytes, got {type(command).__name__}")
+    if not command:
+        raise InvalidParameter("a command cannot be empty")
+    if len(command) > COMMAND_LIMIT:
+        raise TooBig(f"a command of {len(command)} bytes, expected at most {COMMAND_LIMIT}")
+
+
+class Submissions:
+    """The batch in flight, and the queue behind it."""
+
+    def __init__(self) -> None:
+        self.batch: list[Submission] = []
+        self.number = 0
+        """Of the latest batch."""
+        self.expiry = math.inf
+        """No submission times out before this."""
+        self.finished: deque[tuple[Submission, Outcome]] = deque()
+        self._queue: deque[Submission] = deque()
+        self._queued_bytes = 0
+
+    @property
+    def has_queue(self) -> bool:
+        return bool(self._queue)
+
+    def add(self, submission: Submission) -> None:
+        """Raises QueueFull."""
+        size = self._queued_bytes + len(submission.command)
+        if len(self._queue) >= QUEUED_COMMANDS_LIMIT or size > QUEUED_BYTES_LIMIT:
+            raise QueueFull(f"{len(self._queue)} commands of {self._queued_bytes} bytes are waiting")
+        self._queue.append(submission)
+        self._queued_bytes = size
+        if submission.deadline < self.expiry:
+            self.expiry = submission.deadline
+
+    def start_batch(self, size_limit: int) -> bool:
+        """Move queued commands into a new batch, and return whether there were any."""
+        queue, size = self._queue, 0
+        while queue and (not self.batch or size + len(queue[0].command) <= size_limit):
+            submission = queue.popleft()
+            self._queued_bytes -= len(submission.command)
+            if submission.done is not None:
+                size += len(submission.command) + 4
+                self.batch.append(submission)
+        self.number += bool(self.batch)
+        return bool(self.batch)
+
+    def encode_batch(self) -> bytes:
+        """Return the batch's commands. Abandoned ones are blanked, so that a retry cannot apply them long after their timeout."""
+        return pack_list([b"" if submission.done is None else submission.command for submission in self.batch])
+
+    def confirm_batch(self, results: list[bytes]) -> None:
+        for submission, result in zip(self.batch, results, strict=True):
+            self.finished.append((submission, CommandFailed(result.decode()) if type(result) is Failure else result))
+        self.batch = []
+
+    def fail_queue(self, error: Callable[[], CorosyncError]) -> None:
+        self.finished.extend((submission, error()) for submission in self._queue)
+        self._queue.clear()
+        self._queued_bytes = 0
+
+    def expire(self, now: float, reason: str) -> None:
+        """Fail the submissions whose deadline has passed, and forget cancelled ones."""
+        for submission in self.batch:
+            if submission.deadline <= now and submission.done is not None:
+                # The original stays in the batch as a placeholder.
+                error = OutcomeUnknown if submission.command else NotApplied
+                self.finished.append((Submission(b"", submission.done, now), error(reason)))
+                submission.cancel()
+        self.finished.extend((submission, NotApplied(reason)) for submission in self._queue if submission.deadline <= now)
+        self._queue = deque(each for each in self._queue if each.deadline > now and each.done is not None)
+        self._queued_bytes = sum(len(submission.command) for submission in self._queue)
+        earliest = min((each.deadline for each in (*self.batch, *self._queue) if each.done is not None), default=math.inf)
+        self.expiry = max(earliest, now + _EXPIRY_RESOLUTION)
+
+    def report(self) -> None:
+        """Call back for everything that has finished."""
+        while self.finished:
+            submission, outcome = self.finished.popleft()
+            if submission.done is not None:
+                try:
+                    submission.done(outcome)
+                except Exception:
+                    logger.exception("a command's callback raised an exception")

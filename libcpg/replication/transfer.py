@@ -1,0 +1,165 @@
+"""State transfer. The receiver pulls the snapshot chunk by chunk, so a slow or stopped receiver costs the leader nothing."""
+
+from __future__ import annotations
+
+import math
+from typing import Final, NamedTuple
+
+from libcpg.replication.log import Log, logger
+from libcpg.replication.wire import CHUNK, FETCH
+
+SNAPSHOT_LIMIT: Final = 1 << 30
+"""Bytes of a snapshot."""
+_SNAPSHOT_LIFETIME: Final = 5
+"""Failure timeouts for which an unused snapshot is kept. It outlasts the election that a slow ``snapshot`` can cause."""
+
+
+class Sizes(NamedTuple):
+    """Buffer sizes in bytes. They need not be equal on all replicas."""
+
+    batch: int = 256 << 10
+    """Commands in one log entry, unless a single command is larger."""
+    chunk: int = 256 << 10
+    """One part of a snapshot."""
+    catch_up: int = 768 << 10
+    """The entries in one reply to a fetch. It exceeds ``batch``, so that a replica can catch up under load."""
+    window: int = 2 << 20
+    """Snapshot data in flight. Commands queue behind it on the ring."""
+    log: int = 16 << 20
+    """Applied entries kept for replicas that fall behind."""
+    log_during_transfer: int = 256 << 20
+
+
+class SnapshotSource:
+    """The leader's snapshot. It is kept, with the log after it, while receivers may need it."""
+
+    def __init__(self, log: Log, sizes: Sizes, failure_timeout: float) -> None:
+        self._log = log
+        self._sizes = sizes
+        self._lifetime = _SNAPSHOT_LIFETIME * failure_timeout
+        self._data = b""
+        self._identifier = self._index = 0
+        self._expiry = self._failed_until = -math.inf
+
+    def chunk(self, recipient: int, identifier: int, offset: int, now: float) -> tuple[bytes, memoryview] | None:
+        """Return a CHUNK's body. If the requested snapshot is gone, that is the start of the current one."""
+        if not identifier and self._log.applied_bytes > max(self._sizes.log, len(self._data)):
+            self.release()  # For a new receiver, a new snapshot is shorter than the log since the old one.
+        if not self._data and not self._take(now):
+            return None
+        self._expiry = now + self._lifetime
+        if identifier != self._identifier or offset >= len(self._data):
+            offset = 0
+        head = CHUNK.pack(recipient, self._identifier, self._index, len(self._data), offset)
+        return head, memoryview(self._data)[offset : offset + self._sizes.chunk]
+
+    def keep_log(self, now: float) -> None:
+        """Note that a receiver is still catching up."""
+        self._expiry = now + self._lifetime
+
+    def trim_log(self) -> None:
+        log = self._log
+        log.trim(self._sizes.log, self._index if self._data else log.commit)
+        log.trim(self._sizes.log_during_transfer, log.commit)
+        if log.base > self._index:
+            self.release()
+
+    def expire(self, now: float) -> None:
+        if now >= self._expiry:
+            self.release()
+
+    def release(self) -> None:
+        self._data = b""
+
+    def _take(self, now: float) -> bool:
+        if now < self._failed_until:
+            return False
+        try:
+            data = self._log.snapshot()
+            if len(data) > SNAPSHOT_LIMIT:
+                raise ValueError(f"the snapshot has {len(data)} bytes, expected at most {SNAPSHOT_LIMIT}")
+        except Exception:
+            # Stopping instead would stop each successive leader too, and lose the state.
+            logger.exception("cannot take a snapshot, so other replicas cannot recover")
+            self._failed_until = now + self._lifetime
+            return False
+        self._data, self._index = data, self._log.commit
+        self._identifier += 1
+        return True
+
+
+class Transfer:
+    """What a follower has received of its leader's state and log.
+
+    It is installed all at once. Until then the follower's old log must stay intact, since it may hold the only surviving copy of
+    a confirmed entry.
+    """
+
+    def __init__(self, leader: int, history: int, sizes: Sizes) -> None:
+        self.source = leader, history
+        self.epoch = 0
+        self.target = 0
+        """The transfer is complete at this index, which covers the log that the leader began its epoch with."""
+        self.last = -1
+        """The last index held, or -1 if only a snapshot will do."""
+        self.entries: list[bytes] = []
+        self.snapshot = bytearray()
+        self.snapshot_index = 0
+        self.asked_at: float | None = None
+        self._sizes = sizes
+        self._identifier = self._size = self._requested = self._stride = 0
+
+    def begin_epoch(self, epoch: int, target: int, last: int) -> None:
+        """Continue after ``last``. Entries may differ between epochs, but a snapshot has only confirmed ones and is kept."""
+        self.epoch, self.target = epoch, target
+        self.last = self.snapshot_index if self.has_snapshot else last
+        self.entries = []
+        self.retry()
+
+    @property
+    def has_snapshot(self) -> bool:
+        return 0 < self._size == len(self.snapshot)
+
+    @property
+    def complete(self) -> bool:
+        return self.last >= self.target
+
+    def retry(self) -> None:
+        """Consider all outstanding requests lost."""
+        self.asked_at = None
+        self._requested = len(self.snapshot)
+
+    def requests(self, now: float) -> list[bytes]:
+        """Return the fetch requests to send now."""
+        if len(self.snapshot) < self._size:
+            offsets = range(self._requested, min(self._size, len(self.snapshot) + self._sizes.window), self._stride)
+            self._requested += len(offsets) * self._stride
+            requests = [FETCH.pack(self.last, self._identifier, offset) for offset in offsets]
+        else:
+            requests = [FETCH.pack(self.last, 0, 0)] if self.asked_at is None else []
+        if self.asked_at is None:
+            self.asked_at = now
+        return requests
+
+    def add_entries(self, first: int, entries: list[bytes]) -> None:
+        if 0 < first <= self.last + 1 < first + len(entries):
+            self.entries += entries[self.last + 1 - first :]
+            self.last = first + len(entries) - 1
+            self.asked_at = None
+
+    def add_chunk(self, identifier: int, index: int, size: int, offset: int, data: memoryview) -> None:
+        """Raises ValueError for an impossible chunk."""
+        if not data or offset + len(data) > size or size > SNAPSHOT_LIMIT:
+            raise ValueError(f"a chunk of {len(data)} bytes at offset {offset} of {size}")
+        if identifier != self._identifier:
+            if offset or index <= self.last:
+                return
+            self._identifier, self._size, self._stride, self._requested = identifier, size, len(data), len(data)
+            self.snapshot, self.snapshot_index = bytearray(), index
+            self.entries, self.last = [], -1
+        if offset == len(self.snapshot):
+            self.snapshot += data
+            self._requested = max(self._requested, len(self.snapshot))
+            self.asked_at = None
+            if self.has_snapshot:
+                self.last = index

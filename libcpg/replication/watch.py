@@ -1,0 +1,132 @@
+"""Watches: bounded queues of a dictionary's changes."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import suppress
+from queue import Empty, SimpleQueue
+from typing import Final, Self
+
+from coroipc.caller import deadline_after, remaining
+from coroipc.errors import BadHandle, QueueFull
+from libcpg.replication.dictionary_state import Change, DictionaryState
+
+WATCH_LIMIT: Final = 64 << 20
+"""Bytes of unread changes per watch, counting 200 per change on top of its key and values."""
+_CHANGE_OVERHEAD: Final = 200
+
+
+class Subscription:
+    """What both kinds of watch share. The replica writes to it, and one consumer reads."""
+
+    initial: dict[str, bytes]
+    """The matching items at the start of the watch. The changes continue from exactly this state."""
+
+    def __init__(self, state: DictionaryState, prefix: str, wake: Callable[[], object]) -> None:
+        self.initial = {key: value for key, value in state.data.items() if key.startswith(prefix)}
+        self._prefix = prefix
+        self._wake = wake
+        self._changes: deque[Change] = deque()
+        # One counter per side, so that neither needs a lock.
+        self._written = self._read = 0
+        self._closed = self._overflowed = False
+        state.observers = (*(each for each in state.observers if not (isinstance(each, Subscription) and each._closed)), self)
+
+    def __call__(self, change: Change) -> None:
+        if self._closed or not change.key.startswith(self._prefix):
+            return
+        self._written += _size(change)
+        if self._written - self._read > WATCH_LIMIT:
+            self._overflowed = True
+            self.close()
+            return
+        self._changes.append(change)
+        if len(self._changes) == 1:
+            self._wake()
+
+    def close(self) -> None:
+        """Stop watching. Iteration ends after the changes already queued."""
+        self._closed = True
+        self._wake()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *unused: object) -> None:
+        self.close()
+
+    def _poll(self) -> Change | None:
+        closed = self._closed  # Read first: a change may arrive just before the close.
+        if self._changes:
+            change = self._changes.popleft()
+            self._read += _size(change)
+            return change
+        if closed and self._overflowed:
+            raise QueueFull("this watch fell too far behind and has ended; start a new one")
+        if closed:
+            raise BadHandle("the watch is closed")
+        return None
+
+
+class Watch(Subscription):
+    """An iterator over changes, for one thread. It ends when the watch or its dictionary is closed."""
+
+    def __init__(self, state: DictionaryState, prefix: str) -> None:
+        """Use ``ReplicatedDictionary.watch``."""
+        self._signals: SimpleQueue[None] = SimpleQueue()  # Unlike an Event, it is safe in a signal handler.
+        super().__init__(state, prefix, self._signal)
+
+    def _signal(self) -> None:
+        if self._signals.empty():
+            self._signals.put(None)
+
+    def next_change(self, timeout: float | None = None) -> Change | None:
+        """Return the next change, or None after ``timeout`` seconds. Raises QueueFull (overflow), BadHandle (closed)."""
+        deadline = deadline_after(timeout)
+        while (change := self._poll()) is None:
+            try:
+                self._signals.get(timeout=remaining(deadline))
+            except Empty:
+                return None
+        return change
+
+    def __iter__(self) -> Iterator[Change]:
+        with suppress(BadHandle):
+            yield from iter(self.next_change, None)
+
+
+class AsyncWatch(Subscription):
+    """The asyncio variant of ``Watch``, for ``async for``."""
+
+    def __init__(self, state: DictionaryState, prefix: str) -> None:
+        """Use ``AsyncReplicatedDictionary.watch``."""
+        self._signal = asyncio.Event()
+        super().__init__(state, prefix, self._signal.set)
+
+    async def next_change(self, timeout: float | None = None) -> Change | None:
+        """``Watch.next_change`` for asyncio."""
+        await asyncio.sleep(0)  # A backlog must not starve the replica, which runs in the same loop.
+        with suppress(TimeoutError):
+            async with asyncio.timeout(timeout):
+                while (change := self._poll()) is None:
+                    self._signal.clear()
+                    await self._signal.wait()
+                return change
+        return None
+
+    async def __aiter__(self) -> AsyncIterator[Change]:
+        with suppress(BadHandle):
+            while (change := await self.next_change()) is not None:
+                yield change
+
+
+def close_watches(state: DictionaryState) -> None:
+    for observer in state.observers:
+        if isinstance(observer, Subscription):
+            observer.close()
+
+
+def _size(change: Change) -> int:
+    return _CHANGE_OVERHEAD + len(change.key) + len(change.value or b"") + len(change.previous or b"")

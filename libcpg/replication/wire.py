@@ -1,0 +1,90 @@
+"""The messages between replicas. Each starts with its sender's Report, so each is also a heartbeat and an acknowledgement."""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Sequence
+from enum import IntEnum
+from itertools import accumulate, pairwise
+from typing import Final, NamedTuple
+
+MAGIC: Final = b"RSM1"
+"""Identifies the protocol and its version."""
+
+READY: Final = 1
+"""Report flag: the sender is part of a working majority, which an election would disturb."""
+CREATE: Final = 2
+"""Report flag: a new history may be created if all replicas are present and none has state."""
+FORCE: Final = 4
+"""Report flag: a new history may be created from the newest state present."""
+
+HEADER: Final = struct.Struct("<4sIB7QIB")
+"""MAGIC, checksum of the replica list, Kind, Report."""
+ENTRY: Final = struct.Struct("<IQQ")
+"""Node id, incarnation and batch number of a log entry. A list of commands follows."""
+NUMBER: Final = struct.Struct("<Q")
+VOTER: Final = struct.Struct("<IQQ")
+"""Node id, incarnation, promised epoch."""
+FETCH: Final = struct.Struct("<qQQ")
+"""Last index held (-1 without usable state), snapshot id (0 unless a transfer has begun), offset."""
+CHUNK: Final = struct.Struct("<IQQQQ")
+"""Recipient's node id, snapshot id, its log index, its size, offset. The data follows."""
+_COUNT: Final = struct.Struct("<I")
+
+MALFORMED: Final = (ValueError, struct.error)
+"""What decoding raises."""
+
+
+class Kind(IntEnum):
+    """What follows the header."""
+
+    REPORT = 0
+    """Nothing."""
+    ELECT = 1
+    """The id of the history to create, or 0, then a VOTER for each participant."""
+    REQUEST = 2
+    """An entry for the leader to append."""
+    APPEND = 3
+    """An index, then a list of consecutive entries."""
+    FETCH = 4
+    CHUNK = 5
+
+
+class Report(NamedTuple):
+    """A replica's protocol state."""
+
+    incarnation: int
+    """Random id of this process. A restarted replica has a new one."""
+    history: int
+    """Id of the history that it has followed without forgetting anything; 0 until it has recovered."""
+    promised: int
+    """It accepts nothing from epochs below this one."""
+    leader: int
+    """The incarnation to which it made that promise."""
+    log_epoch: int
+    """The epoch whose leader's log it has a prefix of; 0 if it has no state."""
+    last: int
+    commit: int
+    digest: int
+    """Checksum of all results up to ``commit``."""
+    flags: int
+
+
+def pack_list(items: Sequence[bytes]) -> bytes:
+    """Encode a count, the lengths, and then the items."""
+    return b"".join([struct.pack(f"<{len(items) + 1}I", len(items), *map(len, items)), *items])
+
+
+def list_bounds(data: bytes, offset: int) -> list[int]:
+    """Return the offsets between the items of the list that fills ``data`` from ``offset`` on. Raises MALFORMED."""
+    (count,) = _COUNT.unpack_from(data, offset)
+    lengths = struct.unpack_from(f"<{count}I", data, offset + 4)
+    bounds = list(accumulate(lengths, initial=offset + 4 + 4 * count))
+    if bounds[-1] != len(data):
+        raise ValueError(f"a list ends at byte {bounds[-1]} of {len(data)}")
+    return bounds
+
+
+def unpack_list(data: bytes, offset: int = 0) -> list[bytes]:
+    """Decode the list that fills ``data`` from ``offset`` on. Raises MALFORMED."""
+    return [data[start:end] for start, end in pairwise(list_bounds(data, offset))]

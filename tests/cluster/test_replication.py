@@ -1,0 +1,155 @@
+"""The blocking and asyncio front ends of libcpg.replication, on real daemons."""
+
+import asyncio
+import os
+import sys
+import threading
+from contextlib import ExitStack
+from pathlib import Path
+
+import pytest
+
+from corosynclab import DEADLINE, Lab, wait_until
+from libcpg import BadHandle, BadOperation, Cpg, Exist, InheritedConnection, InvalidParameter, LibraryError
+from libcpg.replication import AsyncReplicatedDictionary, Change, NotApplied, OutcomeUnknown, Replica, ReplicatedDictionary, State
+from libcpg.replication.dictionary_state import DictionaryState, write_command
+
+NODES = [1, 2]
+
+
+@pytest.fixture(scope="module")
+def lab():
+    with Lab(len(NODES)) as lab:
+        lab.start()
+        yield lab
+
+
+@pytest.fixture
+def start(lab, request):
+    with ExitStack() as stack:
+
+        def start(node, *arguments, kind=ReplicatedDictionary, **options):
+            return stack.enter_context(lab[node].connect(kind, request.node.name, *arguments, **options))
+
+        yield start
+
+
+def test_restarted_replica_recovers_a_state_of_many_chunks(start):
+    first, second = start(1, NODES, create=True), start(2, NODES)
+    items = {f"key {number}": os.urandom(300_000) for number in range(8)}
+    for future in [second.submit_nowait(write_command(*item), DEADLINE) for item in items.items()]:
+        future.result()
+    epoch = second.status.epoch
+    second.close()
+    wait_until(lambda: first.status.state is State.NO_MAJORITY, "the loss of the majority")
+    with pytest.raises(NotApplied, match="no majority"):
+        first.set("key 0", b"", timeout=0.01)
+    assert first.items(local=True) == items
+    restarted = start(2, NODES)
+    assert restarted.items(local=True, timeout=DEADLINE) == items
+    assert restarted.status.epoch > epoch
+
+
+def test_example_in_the_manual(lab):
+    page = (Path(__file__).parents[2] / "docs/howto/replication.md").read_text()
+    example = page.partition("```python\n")[2].partition("```")[0].replace("[1, 2, 3]", "[1]")
+    assert "this node runs the backup\n{} Change(key='owner/backup'" in lab[1].run(sys.executable, "-c", example).stdout
+
+
+def test_threads_increment_without_losing_updates(start):
+    replicas = start(1, NODES, create=True), start(2, NODES)
+    changes = replicas[0].watch("counter", timeout=DEADLINE)
+
+    def increment(replica):
+        for _ in range(3):
+            for _ in range(100):
+                before = replica.get("counter", timeout=DEADLINE)
+                if replica.compare_and_set("counter", before, (before or b"") + b"+", DEADLINE):
+                    break
+
+    threads = [threading.Thread(target=increment, args=(replica,)) for replica in replicas * 2]
+    for thread in threads:
+        thread.start()
+    for thread in threads:
+        thread.join()
+    assert [replicas[0].delete("counter", DEADLINE) for _ in range(2)] == [True, False]
+    replicas[0].close()
+    assert [change.value for change in changes] == [*(b"+" * count for count in range(1, 13)), None]
+
+
+def test_asyncio_replica_works_with_a_blocking_one(lab, start, request):
+    other = start(1, NODES, create=True)
+
+    async def program():
+        async with AsyncReplicatedDictionary(request.node.name, NODES, instance=lab[2].instance) as replica:
+            changes = await replica.watch(timeout=DEADLINE)
+            replica.submit(write_command("cancelled", b"")).cancel()
+            await replica.set("key", b"1", DEADLINE)
+            assert await replica.compare_and_set("key", b"1", b"2", DEADLINE)
+            assert await asyncio.to_thread(other.items, timeout=DEADLINE) == await replica.items(local=True) == {"key": b"2"}
+            assert await replica.delete("key", DEADLINE)
+            assert await replica.get("key", timeout=DEADLINE) is None
+            pending = replica.submit(write_command("too late", b""))
+        with pytest.raises(NotApplied, match="closed"):
+            await pending
+        return [change async for change in changes]
+
+    assert asyncio.run(program()) == [Change("key", b"1", None, 1), Change("key", b"2", b"1", 2), Change("key", None, b"2", 3)]
+
+
+@pytest.mark.filterwarnings("ignore:.*use of fork:DeprecationWarning")
+def test_misuse_gets_clear_errors(start):
+    with pytest.raises(InvalidParameter, match="this is node 1"):
+        start(1, [2])
+    with pytest.raises(LibraryError):
+        ReplicatedDictionary("group", [1], instance="no such daemon")
+    replica = start(1, [1], create=True)
+    with pytest.raises(Exist, match="on this node"):
+        start(1, [1], create=True)
+    errors = []
+
+    def observer(change):
+        with pytest.raises(BadOperation, match="callback") as raised:
+            replica.get("k")
+        errors.append(raised.value)
+
+    replica.read(lambda state: setattr(state, "observers", (observer,)))
+    replica.set("k", b"v", DEADLINE)
+    assert len(errors) == 1
+    if (pid := os.fork()) == 0:
+        try:
+            replica.close()
+            replica.get("k", local=True)
+        except InheritedConnection:
+            os._exit(0)
+        finally:
+            os._exit(1)
+    assert os.waitpid(pid, 0)[1] == 0
+    assert replica.get("k", timeout=DEADLINE) == b"v"
+
+
+def test_replica_stops_when_its_state_may_be_damaged(lab, start, request):
+    class Failing(DictionaryState):
+        def apply(self, command):
+            raise MemoryError
+
+    changes = []
+    replica = start(1, Failing(), [1], kind=Replica, create=True, on_change=changes.append)
+    with pytest.raises(OutcomeUnknown, match="MemoryError"):
+        replica.submit(b"x", DEADLINE)
+    with lab[1].connect(Cpg) as cpg:
+        wait_until(lambda: not cpg.membership(request.node.name), "the replica to leave its group")
+    assert changes[-1].state is State.CLOSED
+    with pytest.raises(BadHandle, match="MemoryError"):
+        replica.read(len, local=True)
+
+
+def test_replica_keeps_its_state_and_its_commands_across_a_daemon_restart(lab, start):
+    first, second = start(1, NODES, create=True), start(2, NODES)
+    second.set("before", b"", DEADLINE)
+    lab[2].kill()
+    wait_until(lambda: second.status.state is State.DISCONNECTED, "the replica to notice")
+    pending = second.submit_nowait(write_command("during", b""), None)
+    lab.start(2)
+    pending.result(DEADLINE)
+    assert first.items(timeout=DEADLINE) == {"before": b"", "during": b""}

@@ -1,0 +1,1 @@
+"""Verification of libcpg.replication: a linearizability checker, a simulator and a chaos run."""

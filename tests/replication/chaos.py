@@ -1,0 +1,160 @@
+"""The replicated dictionary on a mixed ring of real daemons, under random faults. Needs what `make interop` needs."""
+
+import argparse
+import json
+import math
+import shutil
+import signal
+import sys
+import time
+from collections import Counter
+from pathlib import Path
+from random import Random
+from tempfile import mkdtemp
+
+from corosynclab import Lab, wait_until
+from tests.replication.linearizability import Operation, violations
+
+SETTINGS = {"totem": {"token": 1000, "token_coefficient": 0}, "system": {"sched_rr": "no"}}
+
+
+class Chaos:
+    def __init__(self, lab, seed, folder):
+        self.lab, self.random, self.folder = lab, Random(seed), folder
+        self.origin = time.monotonic()
+        self.counts = Counter()
+        self.clients = {}
+        self.nodes = sorted(lab.nodes)
+        for node in self.nodes:
+            self.start_client(node, "create" if node == 1 else "join")
+
+    def start_client(self, node, role="join"):
+        command = [sys.executable, "-Xfaulthandler", "-m", "tests.replication.client", len(self.nodes), self.origin, role]
+        with (self.folder / f"{node}.history").open("a") as history, (self.folder / f"{node}.log").open("a") as log:
+            self.clients[node] = self.lab[node].popen(*command, stdout=history, stderr=log)
+
+    def check_running(self, node):
+        status = self.clients[node].poll()
+        assert status is None, f"the replica on node {node} exited with status {status}; see {self.folder}"
+
+    def has_said(self, node, word):
+        self.check_running(node)
+        return f'{{"{word}": {self.clients[node].pid}}}' in (self.folder / f"{node}.history").read_text()
+
+    def wait_all(self, word):
+        for node in self.nodes:
+            wait_until(lambda node=node: self.has_said(node, word), f"replica {node} to have {word}; see {self.folder}")
+
+    def run(self, seconds):
+        self.wait_all("recovered")
+        faults = [self.partition, self.one_way, self.loss, self.restart, self.pause, self.kill_daemon, self.pause_daemon]
+        end = time.monotonic() + seconds
+        while time.monotonic() < end:
+            # Each fault is a generator that undoes itself when resumed. Up to two overlap, on different nodes.
+            chosen = zip(self.random.sample(faults, self.random.randint(1, 2)), self.random.sample(self.nodes, 2), strict=False)
+            running = []
+            for fault, node in chosen:
+                print(f"{time.strftime('%X')} {fault.__name__} {node}", flush=True)
+                self.counts[fault.__name__] += 1
+                running.append(fault(node))
+                next(running[-1])
+                time.sleep(self.random.uniform(0.1, 4))
+            for fault in running:
+                next(fault, None)
+            for node in self.nodes:
+                self.check_running(node)
+            time.sleep(self.random.uniform(0, 4))
+        self.wait_all("recovered")
+        for client in self.clients.values():
+            client.send_signal(signal.SIGUSR1)
+        self.wait_all("finished")
+        for client in self.clients.values():
+            client.send_signal(signal.SIGUSR2)
+            assert client.wait(60) == 0
+
+    def partition(self, node):
+        self.lab.partition([], {node, *self.random.sample(self.nodes, self.random.randrange(len(self.nodes) // 2))})
+        yield
+        self.lab.heal()
+
+    def one_way(self, node):
+        self.lab[node].faults.mute()
+        yield
+        self.lab[node].faults.clear()
+
+    def loss(self, node):
+        self.lab[node].faults.drop(100)
+        yield
+        self.lab[node].faults.clear()
+
+    def restart(self, node):
+        """Kill a replica, sometimes again while it recovers, unless too many have no state already."""
+        if sum(each == node or not self.has_said(each, "recovered") for each in self.nodes) <= len(self.nodes) // 2:
+            for _ in range(self.random.randint(1, 2)):
+                self.clients[node].kill()
+                self.clients[node].wait()
+                self.start_client(node)
+                self.counts["replicas killed"] += 1
+                time.sleep(self.random.uniform(0.3, 1.2))
+        yield
+
+    def pause(self, node):
+        self.clients[node].send_signal(signal.SIGSTOP)
+        yield
+        self.clients[node].send_signal(signal.SIGCONT)
+
+    def kill_daemon(self, node):
+        self.lab[node].kill()
+        yield
+        self.lab[node].start()
+
+    def pause_daemon(self, node):
+        self.lab[node].signal(signal.SIGSTOP)
+        yield
+        self.lab[node].signal(signal.SIGCONT)
+
+    def check(self):
+        """Return what was wrong."""
+        calls, leaders, problems = {}, {}, []
+        for node in self.nodes:
+            for line in map(json.loads, (self.folder / f"{node}.history").read_text().splitlines()):
+                if "call" in line:
+                    calls.setdefault(line.pop("call"), {"end": math.inf}).update(line)
+                elif line.get("state") == "LOST":
+                    problems.append(f"node {node} reported lost state")
+                elif "leads" in line and leaders.setdefault(line["leads"], line["pid"]) != line["pid"]:
+                    problems.append(f"epoch {line['leads']} has two leaders")
+            problems += [line for line in (self.folder / f"{node}.log").read_text().splitlines() if " ERROR " in line]
+        self.counts["epochs"] = len(leaders)
+        history = []
+        for call in calls.values():
+            outcome = call.pop("error", "confirmed" if call["end"] < math.inf else "interrupted")
+            self.counts[outcome] += 1
+            if outcome != "NotApplied":
+                history.append(Operation(**call))
+        return problems + [f"key {key} is not linearizable" for key in violations(history)]
+
+
+def main():
+    parser = argparse.ArgumentParser(prog="python -m tests.replication.chaos", description=__doc__)
+    parser.add_argument("--minutes", type=float, default=10)
+    parser.add_argument("--nodes", type=int, default=3)
+    parser.add_argument("--upstream", type=int, default=1, help="how many of the nodes run Corosync (1)")
+    parser.add_argument("--seed", type=int, default=1)
+    options = parser.parse_args()
+    folder = Path(mkdtemp(prefix="replication-chaos-"))
+    upstream = range(1, options.upstream + 1)
+    with Lab(options.nodes, namespaces=True, upstream=upstream, **SETTINGS) as lab:
+        lab.start()
+        chaos = Chaos(lab, options.seed, folder)
+        chaos.run(60 * options.minutes)
+    problems = chaos.check()
+    print(", ".join(f"{name}: {number}" for name, number in sorted(chaos.counts.items())))
+    if problems:
+        sys.exit("\n".join([*problems, f"histories and logs are in {folder}"]))
+    print("linearizable")
+    shutil.rmtree(folder)
+
+
+if __name__ == "__main__":
+    main()

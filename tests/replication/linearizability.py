@@ -1,0 +1,80 @@
+"""Checks that a history of dictionary operations is linearizable.
+
+Linearizability is local (Herlihy and Wing, 1990), so each key is checked alone. The search is Wing and Gong's, with memoisation.
+"""
+
+import math
+from collections import defaultdict
+from typing import NamedTuple
+
+
+class Operation(NamedTuple):
+    """One call. If its outcome is unknown, ``end`` is infinite: it may take effect at any later time, or never.
+
+    Calls that were reported as not applied are left out of a history, so that any effect of theirs is a violation.
+    """
+
+    kind: str
+    """get, set, delete or cas."""
+    key: str
+    start: float
+    end: float
+    value: str | None = None
+    expected: str | None = None
+    result: str | bool | None = None
+    """The value for get, whether the key existed for delete, and success for cas."""
+
+
+def step(state, operation):
+    """Return the value after an operation, and the result that it must have had."""
+    match operation.kind:
+        case "get":
+            return state, state
+        case "set":
+            return operation.value, None
+        case "delete":
+            return None, state is not None
+        case "cas":
+            return (operation.value, True) if state == operation.expected else (state, False)
+    raise ValueError(f"unknown operation {operation.kind}")
+
+
+def is_linearizable(operations):
+    """Return whether the operations on one key, which is initially absent, have a legal order."""
+    known = sorted((each for each in operations if each.end < math.inf), key=lambda each: each.start)
+    unknown = [each for each in operations if each.end == math.inf and each.kind != "get"]
+    everything = (1 << len(known)) - 1
+    # For each set of completed operations and value, the sets of unknown operations that were spent on reaching it.
+    seen = defaultdict(list)
+    stack = [(0, 0, None, False)]
+    while stack:
+        done, spent, state, after_unknown = stack.pop()
+        if done == everything:
+            return True
+        if any(earlier & spent == earlier for earlier in seen[done, state]):
+            continue
+        seen[done, state].append(spent)
+        candidates, horizon = [], math.inf
+        for index in range((~done & (done + 1)).bit_length() - 1, len(known)):
+            if known[index].start > horizon:
+                break
+            if not done >> index & 1:
+                horizon = min(horizon, known[index].end)
+                candidates.append(index)
+        for index, operation in enumerate(unknown):
+            # An unknown write that directly overwrites another makes that one needless.
+            if not spent >> index & 1 and operation.start <= horizon and (operation.kind == "cas" or not after_unknown):
+                stack.append((done, spent | 1 << index, step(state, operation)[0], True))
+        for index in sorted(candidates, key=lambda index: -known[index].end):
+            after, result = step(state, known[index])
+            if result == known[index].result:
+                stack.append((done | 1 << index, spent, after, False))
+    return False
+
+
+def violations(history):
+    """Return the keys whose operations are not linearizable."""
+    by_key = defaultdict(list)
+    for operation in history:
+        by_key[operation.key].append(operation)
+    return [key for key, operations in by_key.items() if not is_linearizable(operations)]

@@ -1,0 +1,169 @@
+"""Replicas in virtual time, over a process group that is deliberately worse than a real one.
+
+Messages are lost at the sender, and at single receivers around a partition. Each replica reads at its own pace.
+"""
+
+import heapq
+from collections import deque
+from itertools import count
+from random import Random
+
+from coroipc.errors import TryAgain
+from libcpg import Address, ConfigurationChange, Deliver, TotemConfiguration
+from libcpg.replication import Core, State
+from libcpg.replication.dictionary_state import DictionaryState
+from libcpg.replication.transfer import Sizes
+
+FAILURE_TIMEOUT = 0.6
+TINY = Sizes(batch=64, chunk=48, catch_up=192, window=144, log=400, log_during_transfer=4000)
+"""So that a few keys already need truncation and a snapshot of many chunks."""
+
+
+class Process:
+    """One life of a replica."""
+
+    def __init__(self, world, node, create):
+        self.world, self.node, self.pid = world, node, next(world.pids)
+        self.state = world.machine()
+        options = {"failure_timeout": FAILURE_TIMEOUT, "random_bytes": world.random.randbytes, "sizes": world.sizes}
+        self.core = world.core_class(self.state, (node, self.pid), world.nodes, create=create, **options)
+        self.inbox = deque()
+        self.connected = True
+        self.view = None
+        self.paused_until = self.congested_until = 0.0
+        self._due = None
+
+    def wake(self, delay=None):
+        world = self.world
+        due = max(world.now + (world.random.expovariate(1 / world.latency) if delay is None else delay), self.paused_until)
+        if self._due is None or due < self._due:
+            self._due = due
+            world.at(due, self._turn, due)
+
+    def _turn(self, due):
+        world = self.world
+        if due != self._due or world.processes.get(self.node) is not self:
+            return
+        self._due = None
+        if world.now < self.paused_until:
+            self.wake()
+            return
+        for _ in range(min(len(self.inbox), world.random.choice((1, 4, 64)))):
+            self.core.handle(self.inbox.popleft(), world.now)
+        self.core.advance(world.now, self._send, linger=self.node % 2 == 0)
+        world.observe(self)
+        self.wake(None if self.inbox else 0.02 if self.core.congested else max(self.core.deadline - world.now, 0.0))
+
+    def _send(self, data):
+        if self.world.now < self.congested_until:
+            raise TryAgain
+        self.world.multicast(self, data)
+
+
+class World:
+    def __init__(self, replicas=3, seed=1, *, core_class=Core, machine=DictionaryState, sizes=TINY, create=True):
+        self.random = Random(seed)
+        self.nodes = tuple(range(1, replicas + 1))
+        self.core_class, self.machine, self.sizes = core_class, machine, sizes
+        self.now = 0.0
+        self.latency = 0.002
+        self.loss = 0.0
+        self.blocked = lambda sender, receiver, data: False
+        self.pids = count(100)
+        self.processes = {}
+        self.leaders = {}
+        """The process that has led each epoch."""
+        self.violations = []
+        self._sides = self._links = dict.fromkeys(self.nodes, 0)
+        self._timers, self._order = [], count()
+        for node in self.nodes:
+            self.start(node, create=create)
+
+    def __getitem__(self, node):
+        return self.processes[node]
+
+    def at(self, time, action, *arguments):
+        heapq.heappush(self._timers, (time, next(self._order), action, arguments))
+
+    def run(self, seconds, until=None):
+        """Advance time, and return whether ``until`` came true."""
+        end = self.now + seconds
+        while self._timers and self._timers[0][0] <= end:
+            if until is not None and until():
+                return True
+            self.now, _, action, arguments = heapq.heappop(self._timers)
+            action(*arguments)
+        self.now = end
+        return until is not None and until()
+
+    def ready(self, *nodes):
+        """Return whether these replicas, by default all, are ready in one epoch."""
+        statuses = [self[node].core.status for node in nodes or self.nodes]
+        return all(status.state is State.READY and status.epoch == statuses[0].epoch for status in statuses)
+
+    def start(self, node, *, create=False):
+        """Start a replica, in place of any that runs."""
+        self.processes[node] = Process(self, node, create)
+        self._announce()
+
+    def kill(self, node):
+        del self.processes[node]
+        self._announce()
+
+    def pause(self, node, seconds):
+        self[node].paused_until = self.now + seconds
+
+    def disconnect(self, node, seconds):
+        """Restart a node's daemon, but not its replica."""
+        process = self[node]
+        process.connected, process.view = False, None
+        process.inbox.clear()
+        process.core.disconnected()
+        self._announce()
+        self.at(self.now + seconds, self._reconnect, process)
+
+    def partition(self, *sides, detection=0.05):
+        """Cut the links now, and report it after ``detection`` seconds. Without arguments, heal."""
+        self._links = {node: next((number for number, side in enumerate(sides, 1) if node in side), 0) for node in self.nodes}
+        self.at(self.now + detection, self._form_rings)
+
+    def multicast(self, sender, data):
+        if self.loss and self.random.random() < self.loss:
+            return
+        event = Deliver(b"group", sender.node, sender.pid, data)
+        for node, receiver in self.processes.items():
+            if receiver is not sender and receiver.connected and self._sides[node] == self._sides[sender.node]:
+                reachable = self._links[node] == self._links[sender.node] or self.random.random() < 0.3
+                if reachable and not self.blocked(sender.node, node, data):
+                    receiver.inbox.append(event)
+                    receiver.wake()
+
+    def observe(self, process):
+        status = process.core.status
+        if status.is_leader and (status.history, status.epoch) not in self.leaders:
+            self.leaders[status.history, status.epoch] = process
+        elif status.is_leader and self.leaders[status.history, status.epoch] is not process:
+            self.violations.append(f"epoch {status.epoch} has two leaders")
+
+    def _reconnect(self, process):
+        process.connected = True
+        self._announce()
+
+    def _form_rings(self):
+        self._sides = self._links
+        self._announce()
+        for process in self.processes.values():
+            if process.connected:
+                process.inbox.append(TotemConfiguration(1, 0, ()))
+                process.wake()
+
+    def _announce(self):
+        connected = [process for process in self.processes.values() if process.connected]
+        for process in connected:
+            view = tuple(
+                Address(each.node, each.pid) for each in connected if self._sides[each.node] == self._sides[process.node]
+            )
+            if view != process.view:
+                process.view = view
+                process.inbox.append(ConfigurationChange(b"group", view, (), ()))
+                process.wake()

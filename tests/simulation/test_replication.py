@@ -1,0 +1,90 @@
+"""Random histories of the replicated dictionary, and the checker that judges them. `python -m tests.replication` runs more."""
+
+import math
+from itertools import combinations, permutations
+from random import Random
+
+import pytest
+
+from tests.replication.defects import DEFECTS
+from tests.replication.linearizability import Operation, is_linearizable, step
+from tests.replication.simulation import Simulation
+
+SEEDS_OF_DEFECTS = {
+    "RestartedReplicaCounts": 1,
+    "HalfIsAMajority": 6,
+    "LeaderConfirmsAlone": 1,
+    "RetriesAreApplied": 1,
+    "GapsAreIgnored": 5,
+    "ReadsAreLocal": 1,
+    "LongestLogWins": 56,
+}
+"""Find new ones with `python -m tests.replication --defect NAME`."""
+
+
+def put(start, end, value):
+    return Operation("set", "k", start, end, value)
+
+
+def get(start, end, value):
+    return Operation("get", "k", start, end, result=value)
+
+
+def cas(start, end, expected, value, succeeded):
+    return Operation("cas", "k", start, end, value, expected, succeeded)
+
+
+BAD_HISTORIES = {
+    "lost write": [put(0, 1, "a"), get(2, 3, None)],
+    "stale read": [put(0, 1, "a"), put(2, 3, "b"), get(4, 5, "a")],
+    "read from the future": [get(0, 1, "a"), put(2, math.inf, "a")],
+    "value never written": [get(0, 1, "a")],
+    "reads go back": [put(0, 9, "a"), get(1, 2, "a"), get(3, 4, None)],
+    "two winners": [cas(0, 2, None, "a", True), cas(1, 3, None, "b", True)],
+    "needless failure": [put(0, 1, "a"), cas(2, 3, "a", "b", False)],
+    "applied twice": [put(0, math.inf, "a"), get(1, 2, "a"), put(3, 4, "b"), get(5, 6, "a")],
+}
+
+
+@pytest.mark.parametrize("name", BAD_HISTORIES)
+def test_checker_rejects(name):
+    assert not is_linearizable(BAD_HISTORIES[name])
+
+
+def has_legal_order(history):
+    unknown = [each for each in history if each.end == math.inf]
+    known = [each for each in history if each.end < math.inf]
+    for applied in (subset for size in range(len(unknown) + 1) for subset in combinations(unknown, size)):
+        for order in permutations([*known, *applied]):
+            state, legal = None, all(first.start <= second.end for first, second in combinations(order, 2))
+            for operation in order:
+                state, result = step(state, operation)
+                legal = legal and (operation.end == math.inf or result == operation.result)
+            if legal:
+                return True
+    return False
+
+
+def test_checker_agrees_with_exhaustive_search():
+    random, verdicts = Random(1), []
+    for _ in range(300):
+        history = []
+        for _ in range(5):
+            start, values = random.uniform(0, 5), random.choices((None, "a", "b"), k=2)
+            times = start, random.choice((start + 0.5, start + 2, math.inf))
+            history.append(random.choice((put(*times, values[0]), get(*times, values[0]), cas(*times, *values, start % 1 < 0.6))))
+        verdicts.append(has_legal_order(history))
+        assert is_linearizable(history) == verdicts[-1], history
+    assert 50 < sum(verdicts) < 250
+
+
+@pytest.mark.parametrize("seed", range(1, 15))
+def test_history_is_linearizable_and_the_group_recovers(seed):
+    simulation = Simulation(seed)
+    assert simulation.run() == []
+    assert simulation.counts["confirmed"] > 10
+
+
+@pytest.mark.parametrize("defect", DEFECTS)
+def test_defect_makes_the_history_non_linearizable(defect):
+    assert "not linearizable" in Simulation(SEEDS_OF_DEFECTS[defect], DEFECTS[defect]).run()[0]
