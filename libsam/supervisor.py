@@ -135,20 +135,11 @@ class Supervisor:
         """In an instance: become the program, once the supervisor is ready."""
         try:
             supervisor.close()
-            self._disown()
             admitted = program.admitted()
         except OSError:
             admitted = False
         if not admitted:
             os._exit(SUPERVISOR_FAILURE)
-
-    def _disown(self) -> None:
-        """Let go of the supervisor's connections without ending them, which ``close`` would do."""
-        nowhere = os.open(os.devnull, os.O_RDONLY | os.O_CLOEXEC)
-        for holder in (self._quorum, self._status_keys):
-            if holder is not None and holder.connection is not None:
-                os.dup2(nowhere, holder.connection.fileno(), inheritable=False)
-        os.close(nowhere)
 
     def _attend(self, instance: _Instance) -> tuple[Verdict, int]:
         """From an instance's fork to its end: what follows, and the exit status that it stands for."""
