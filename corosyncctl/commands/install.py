@@ -99,7 +99,8 @@ def install(options: argparse.Namespace) -> int:
                 subprocess.run(command, check=False, stderr=subprocess.DEVNULL)  # there may be no systemd that runs
     if not options.remove and not packaging:
         start = "rc-service corosync start" if options.openrc else "systemctl enable --now corosync"
-        print(f"\nNext: write the configuration (corosyncctl config new), copy it with its key to every node, then: {start}")
+        print("\nNext, once every node has the software: corosyncctl setup NAME=ADDRESS ...")
+        print(f"Or run corosyncctl config new, copy the configuration and the key to every node, then: {start}")
     return 0
 
 
@@ -127,7 +128,8 @@ def items(root: Path, *, openrc: bool) -> Iterator[Item]:
         yield Item(root / "etc/init.d/corosync", template("openrc"))
     else:
         units = "usr/lib/systemd/system" if packaging else "etc/systemd/system"
-        yield Item(root / units / "corosync.service", template("corosync.service"))
+        for name in ("corosync.service", "corosync-serve.service"):
+            yield Item(root / units / name, template(name))
     yield Item(root / "etc/logrotate.d/corosync", template("logrotate"))
     yield Item(root / ("usr/lib/tmpfiles.d" if packaging else "etc/tmpfiles.d") / "corosync.conf", template("tmpfiles.conf"))
     for name in COMMANDS:

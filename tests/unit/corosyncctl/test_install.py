@@ -18,6 +18,8 @@ def test_everything_is_put_in_place_and_removed_again(tmp_path: Path, capsys: py
     assert main(install) == 0
     unit = (tmp_path / "usr/lib/systemd/system/corosync.service").read_text()
     assert f"ExecStart={sys.prefix}/bin/corosyncd -f $COROSYNC_OPTIONS\n" in unit
+    serve = (tmp_path / "usr/lib/systemd/system/corosync-serve.service").read_text()
+    assert f"ExecStart={sys.prefix}/bin/corosyncctl serve " in serve
     assert {path.name for path in (tmp_path / "usr/sbin").iterdir()} == set(COMMANDS)
     assert "corosyncctl quorum" in (tmp_path / "usr/share/man/man8/corosyncctl.8").read_text()
     assert main(install) == 0  # again, over itself
