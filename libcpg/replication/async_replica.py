@@ -72,6 +72,7 @@ class AsyncReplica(Generic[M]):
         self._on_change = on_change
         self._daemon = daemon
         self._status = Status(State.DISCONNECTED)
+        """The status last passed to ``on_change``."""
         self._exclusive: AbstractContextManager[object] = nullcontext()
         """Held while the state machine may change."""
         self._core: Core | None = None
@@ -88,7 +89,7 @@ class AsyncReplica(Generic[M]):
     @property
     def status(self) -> Status:
         """The current Status."""
-        return self._status
+        return self._status if self._core is None else self._core.status
 
     async def connect(self) -> None:
         """Join the group, once. Raises as the constructor of ``Replica`` does."""
@@ -145,7 +146,7 @@ class AsyncReplica(Generic[M]):
     def _open_core(self) -> Core:
         if os.getpid() != self._pid:
             raise InheritedConnection(f"process {self._pid} runs this replica")
-        if self._core is None or self._status.state is State.CLOSED:
+        if self._core is None or self._core.status.state is State.CLOSED:
             reason = "the replica is not running" if self._failure is None else f"the replica stopped on {self._failure!r}"
             raise BadHandle(reason) from self._failure
         return self._core

@@ -16,6 +16,7 @@ APPLICATION = """
 import libcpg, multiprocessing
 master = libcpg.Cpg(timeout=60)
 master.join("preload")
+master.next_event(60)
 with multiprocessing.get_context("fork").Pool(1) as pool:
     pool.apply(int)
 

@@ -160,7 +160,8 @@ def test_signal_handler_closes_in_the_middle_of_a_call(server, monkeypatch, step
 
 
 def test_close_ends_another_threads_call(server):
-    connection = library(server, timeout=0.05)
+    connection = library(server)
+    connection.timeout = 0.05
     errors = []
 
     def call():

@@ -9,6 +9,7 @@ import struct
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from types import FrameType
 
 import pytest
 
@@ -17,9 +18,8 @@ from coroipc.channel import Channel
 from coroipc.errors import BadHandle, LibraryError, TooBig
 from coroipc.library import BlockingLibrary
 from coroipc.messages import request, response
-from coroipc.semaphores import ProcessSharedSemaphore
 from tests.data.coroipc_process import PATIENCE, ServerProcess, running_server
-from tests.data.coroipc_server import COUNT, ECHO, EVENTS, LATE
+from tests.data.coroipc_server import COUNT, ECHO, EVENTS
 
 ONE_EVENT = request(EVENTS, struct.pack("<II", 1, 64))
 
@@ -126,32 +126,31 @@ def _handler(number: signal.Signals, handle: Callable[[], object]) -> Iterator[N
         signal.signal(number, before)
 
 
-def _raise() -> None:
-    raise Raised
+def _raise_if_asleep(number: int, frame: FrameType) -> None:
+    """On a busy host an alarm can arrive anywhere, so it repeats until it interrupts a sleep."""
+    name, local = frame.f_code.co_name, frame.f_locals
+    if (name == "_sleep" and local["self"].asleep) or (name == "_polled" and local["milliseconds"] is None):
+        raise Raised
 
 
 @pytest.mark.pure
-def test_what_a_handler_raises_in_a_sleep_leaves_the_connection_whole(
-    server: ServerProcess, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    def alarm_during(owner: type, sleep: str) -> None:
-        original = getattr(owner, sleep)
-
-        def with_alarm(*arguments: object) -> object:
-            signal.setitimer(signal.ITIMER_REAL, 0.005)
-            return original(*arguments)
-
-        monkeypatch.setattr(owner, sleep, with_alarm)
-
-    with _handler(signal.SIGALRM, _raise), server.caller() as caller:
-        alarm_during(ProcessSharedSemaphore, "_sleep")
-        alarm_during(Channel, "wait_for")
-        for _ in range(3):
-            with pytest.raises(Raised):
-                caller.call(request(LATE, struct.pack("<I", 300)), PATIENCE)
-            with pytest.raises(Raised):
-                caller.next_event(None)
-        monkeypatch.undo()
+@pytest.mark.timeout(120, method="thread")
+def test_what_a_handler_raises_in_a_sleep_leaves_the_connection_whole(server: ServerProcess) -> None:
+    with server.caller() as caller:
+        before = signal.signal(signal.SIGALRM, _raise_if_asleep)
+        os.kill(server.pid, signal.SIGSTOP)
+        try:
+            os.waitid(os.P_PID, server.pid, os.WSTOPPED)
+            signal.setitimer(signal.ITIMER_REAL, 0.005, 0.005)
+            for _ in range(3):
+                with pytest.raises(Raised):
+                    caller.call(request(ECHO, b"abandoned"), PATIENCE)
+                with pytest.raises(Raised):
+                    caller.next_event(None)
+        finally:
+            signal.setitimer(signal.ITIMER_REAL, 0)
+            signal.signal(signal.SIGALRM, before)
+            os.kill(server.pid, signal.SIGCONT)
         assert caller.call(request(ECHO, b"mine"), PATIENCE) == response(ECHO, body=b"mine")
 
 
