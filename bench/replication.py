@@ -193,7 +193,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(prog="bench.replication", description=(__doc__ or "").splitlines()[0])
     parser.add_argument("--build", type=Path, default=PACKAGES, metavar="FOLDER", help="another build, such as build/compiled")
     parser.add_argument("--transport", choices=("udpu", "knet"), default="udpu", help="unencrypted, like PySyncObj (udpu)")
-    parser.add_argument("--seconds", type=float, default=3.0, help="of each load (3)")
+    parser.add_argument("--seconds", type=float, default=2.0, help="of each load (2)")
     parser.add_argument("--repeats", type=int, default=3, help="report the medians of this many runs (3)")
     parser.add_argument("--megabytes", type=int, default=100, help="of state to join with (100)")
     parser.add_argument("--replica", help=argparse.SUPPRESS)
