@@ -61,14 +61,17 @@ def is_linearizable(operations):
             if not done >> index & 1:
                 horizon = min(horizon, known[index].end)
                 candidates.append(index)
+        legal = [index for index in candidates if step(state, known[index])[1] == known[index].result]
+        # An operation that only observed this value can always go first, so it needs no alternatives.
+        if observed := sum(1 << index for index in legal if known[index].kind == "get" or known[index].result is False):
+            stack.append((done | observed, spent, state, False))
+            continue
         for index, operation in enumerate(unknown):
             # An unknown write that directly overwrites another makes that one needless.
             if not spent >> index & 1 and operation.start <= horizon and (operation.kind == "cas" or not after_unknown):
                 stack.append((done, spent | 1 << index, step(state, operation)[0], True))
-        for index in sorted(candidates, key=lambda index: -known[index].end):
-            after, result = step(state, known[index])
-            if result == known[index].result:
-                stack.append((done | 1 << index, spent, after, False))
+        for index in sorted(legal, key=lambda index: -known[index].end):
+            stack.append((done | 1 << index, spent, step(state, known[index])[0], False))
     return False
 
 
