@@ -36,6 +36,8 @@ class FlightRecorder:
         self._folder = Path(folder)
         self._queue: queue.Queue[Record | None] = queue.Queue(QUEUE_LIMIT)
         self._lost = 0
+        self.failure = ""
+        """Why the last write failed; empty if it succeeded."""
         self._boot = _BOOT_ID.read_text().strip() if _BOOT_ID.exists() else ""
         self._thread = threading.Thread(target=self._write, name="flight recorder", daemon=True)
         self._thread.start()
@@ -71,8 +73,10 @@ class FlightRecorder:
                     (self._folder / FILES[current]).write_bytes(b"")
                 if lines:
                     _append(self._folder / FILES[current], lines.encode("utf-8", "backslashreplace"))
-            except OSError:
+                    self.failure = ""
+            except OSError as error:
                 self._lost += len(batch)
+                self.failure = f"The flight record in {self._folder} cannot be written: {error.strerror}"
             if batch[-1] is None:
                 return
 

@@ -36,6 +36,7 @@ class Sink:
         self._syslog = syslog
         self._files: dict[str, LogFile] = {}
         self._recorder: FlightRecorder | None = None
+        self._recorder_failure = ""
         self.apply(settings)
 
     def apply(self, settings: Settings) -> None:
@@ -92,6 +93,10 @@ class Sink:
         if settings.to_syslog and record.priority <= own.syslog_threshold():
             lines = self._render(record, Target.SYSLOG)
             self._syslog.write(lines, own.syslog_facility, record.priority, record.seconds)
+        if self._recorder is not None and (failure := self._recorder.failure) != self._recorder_failure:
+            self._recorder_failure = failure
+            if failure:
+                self.write(Record(os.getpid(), time.time(), OWN_SUBSYSTEM, Priority.ERROR, one_line(failure)))
 
     def close(self) -> None:
         """Close what is open."""
