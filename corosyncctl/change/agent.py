@@ -85,7 +85,7 @@ def _inspect(config: str, request: Json) -> Json:
     paths = [path for path in source.choose(config) if path]
     loaded = load(config, hint=str(snapshot.node) if snapshot else "")
     pending = None
-    if snapshot:
+    if snapshot and request.get("compare", True):
         with time_limit(PREDICT_SECONDS):
             pending = predict(loaded, try_ports=False)
     key_file = request.get("key_file") or _key_file(config)

@@ -122,8 +122,8 @@ class Agents:
         return {host: reply.get("failure") or State.from_json(reply) for host, reply in replies.items()}
 
     def local_state(self) -> State:
-        """Return this host's state. Raises Failed."""
-        state = self.states([THIS_HOST])[THIS_HOST]
+        """Return this host's state, without comparing its file with its daemon. Raises Failed."""
+        state = self.states([THIS_HOST], compare=False)[THIS_HOST]
         if isinstance(state, str):
             raise Failed(state)
         return state

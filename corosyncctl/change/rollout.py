@@ -165,14 +165,18 @@ class Rollout:
         self.begun = True
         partitions = {tuple(node.id for node in view.nodes if node.member): host for host, view in reversed(views.items())}
         self.step("reload", "reload", {host: {} for host in partitions.values()}, lambda _: "reloaded its partition")
-        self.wait("verify", views, "in force", lambda state: state.pending and f"not in force: {listed(state.pending)}")
+        self.wait(
+            "verify", views, "in force", lambda state: state.pending and f"not in force: {listed(state.pending)}", compare=True
+        )
 
     def start(self, hosts: Iterable[Host]) -> None:
         """Start and enable the daemons."""
         self.begun = True
         self.step("start", "start", {host: {} for host in hosts}, lambda reply: str(reply["how"]))
 
-    def wait(self, title: str, hosts: Iterable[Host], result: str, obstacle: Callable[[State], object]) -> None:
+    def wait(
+        self, title: str, hosts: Iterable[Host], result: str, obstacle: Callable[[State], object], *, compare: bool = False
+    ) -> None:
         """Poll each host until ``obstacle`` returns nothing for it."""
         waiting = list(hosts)
         deadline = time.monotonic() + SETTLE_SECONDS
@@ -185,7 +189,7 @@ class Rollout:
                     else obstacle(state)
                     if state.snapshot
                     else f"the daemon is {state.daemon}"
-                    for host, state in self.agents.states(waiting).items()
+                    for host, state in self.agents.states(waiting, compare=compare).items()
                 }
                 for host, problem in problems.items():
                     if late or not problem:

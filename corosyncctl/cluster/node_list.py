@@ -4,7 +4,7 @@ import re
 from itertools import count
 from typing import NamedTuple
 
-from coroipc.errors import CorosyncError
+from coroipc.errors import CorosyncError, NotExist
 from libcmap import Cmap, Plain
 
 LINKS = range(8)
@@ -40,6 +40,24 @@ def node_names(cmap: Cmap) -> dict[int, str]:
             return names
         names[node] = str(setting(cmap, f"nodelist.node.{place}.name") or "")
     return names
+
+
+def node_list(cmap: Cmap) -> list[ConfiguredNode]:
+    """As ``configured_nodes``, in little more than half the requests. It relies on all nodes having the same links."""
+
+    def get(place: int, name: str) -> Plain | None:
+        try:
+            return cmap.get(f"nodelist.node.{place}.{name}")
+        except NotExist:
+            return None
+
+    links = [link for link in LINKS if get(0, f"ring{link}_addr") is not None]
+    found: list[ConfiguredNode] = []
+    while isinstance(node := get(place := len(found), "nodeid"), int):
+        addresses = {link: str(address) for link in links if (address := get(place, f"ring{link}_addr")) is not None}
+        votes = get(place, "quorum_votes")
+        found.append(ConfiguredNode(node, str(get(place, "name") or ""), addresses, votes if isinstance(votes, int) else 1))
+    return sorted(found, key=lambda each: each.id)
 
 
 def configured_nodes(cmap: Cmap) -> list[ConfiguredNode]:

@@ -13,7 +13,7 @@ from types import FrameType
 from typing import Any, Final, NamedTuple, NoReturn
 
 from coroipc.errors import CorosyncError, NotExist, TryAgain
-from corosyncctl.cluster.node_list import ConfiguredNode, configured_nodes, setting
+from corosyncctl.cluster.node_list import ConfiguredNode, node_list, setting
 from corosyncctl.tool import UNREACHABLE, Failed, printable
 from libcfg import Cfg
 from libcmap import Cmap, Map
@@ -268,7 +268,7 @@ class Reader:
         """Read the current state. A caller that polls may pass the nodelist, which is the slowest part to read."""
         self._quorum.trackstart(Track.CURRENT)
         ring = next(event for event in self._quorum.events() if isinstance(event, QuorumNotification))
-        configured = {node.id: node for node in (configured_nodes(self.cmap) if nodelist is None else nodelist)}
+        configured = {node.id: node for node in (node_list(self.cmap) if nodelist is None else nodelist)}
         configured |= {node: ConfiguredNode(node, "", {}) for node in ring.members if node not in configured}
         engines = (entry.key for entry in self.cmap.iterate("runtime.engines."))
         own = self._info(self._local)

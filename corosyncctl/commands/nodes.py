@@ -122,7 +122,7 @@ def _add(options: argparse.Namespace) -> int:
         _provide(rollout, joiner, path, text, options.force)
         rollout.set_version(version := edits.version_of(path, text), bool(version))
         if local.key_digest:
-            if KEY in local.pending:
+            if KEY in rollout.states[hosts[0]].pending:
                 raise Failed("this node's key file is not the one in force; see corosyncctl doctor")
             _provide_key(rollout, [joiner], rollout.fetch_key(hosts[0]), options.force)
         rollout.validate()

@@ -32,7 +32,7 @@ def sync(options: argparse.Namespace) -> int:
             version = max(newest.values()) + 1
         elif newer:  # An interrupted run has raised it.
             version = max(newest.values())
-        elif version and version == rollout.running_version and local.pending:
+        elif version and version == rollout.running_version and rollout.states[hosts[0]].pending:
             version += 1  # The file was edited, but its version was not.
         rollout.set_version(version, bool(version))
         if local.key_digest and (odd := [host.name for host in hosts if rollout.states[host].key_digest != local.key_digest]):

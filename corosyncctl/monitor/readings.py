@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 
 from coroipc.errors import CorosyncError
 from corosyncctl.cluster.flight_record import DEFAULT_FOLDER
-from corosyncctl.cluster.node_list import ConfiguredNode, configured_nodes, setting
+from corosyncctl.cluster.node_list import ConfiguredNode, node_list, setting
 from corosyncctl.cluster.probe import STALL_SECONDS, Probe
 from corosyncctl.cluster.snapshot import Reader, Snapshot, number
 from corosyncctl.commands.dry_run import KEY, predict
@@ -99,7 +99,7 @@ class Connection:
         """Take a reading."""
         cmap, statistics = self._reader.cmap, self._reader.statistics
         if self._nodelist is None:
-            self._nodelist = configured_nodes(cmap)
+            self._nodelist = node_list(cmap)
         snapshot = self._reader.snapshot(self._nodelist)._replace(stalled=self._stalled)
         pings = {}
         for node, link in [(peer, each) for peer in snapshot.nodes for each in peer.links if each.mtu is not None]:

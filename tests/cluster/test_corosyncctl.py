@@ -16,6 +16,7 @@ import pytest
 from corosyncctl.cluster.snapshot import take
 from corosyncctl.tool import Failed
 from corosynclab import DEADLINE, Lab, Node, wait_until
+from libcpg import Cpg
 
 NODES = [("node1", True, 1), ("node2", True, 1), ("node3", True, 1)]
 NO_KEY = "corosyncctl: there is no key example.answer; corosyncctl map list shows all\n"
@@ -70,6 +71,13 @@ def test_a_whole_cluster(cluster: Lab) -> None:
     assert ctl(node, "wait --members node9") == (1, "corosyncctl: unknown node node9; the nodes are node1, node2, node3\n")
     assert ctl(node, "quorum expect 9") == (1, "corosyncctl: 9 is not valid with the 3 votes present; expect 3 to 5\n")
     assert ctl(node, "groups") == (0, "No client has joined a group.\n")
+
+
+def test_a_group_name_is_shown_as_text(cluster: Lab) -> None:
+    with cluster[1].connect(Cpg) as cpg:
+        cpg.join("grüppe\x1b[7m\0".encode())
+        assert cpg.next_event(DEADLINE)
+        assert ctl(cluster[1], "groups")[1].startswith("grüppe\\x1b[7m  1 member\n")
 
 
 def test_the_map(cluster: Lab) -> None:
@@ -210,6 +218,7 @@ def test_the_flight_record(cluster: Lab) -> None:
     status, text = ctl(cluster[1], "events --since 1h --json")
     events = [json.loads(line) for line in text.splitlines()]
     assert status == 0
+    assert {event["node"] for event in events if event["kind"] == "link up"} == {2, 3}
     assert [event["kind"] for event in events if event["kind"] in ("start", "quorate", "no quorum")] == [
         "start",
         "quorate",

@@ -24,7 +24,7 @@ last, gaps = {}, 0
 with libcpg.Cpg() as cpg:
     cpg.join("traffic")
     sent = 0
-    while not select.select([sys.stdin], [], [], 0.02)[0]:
+    while not select.select([sys.stdin], [], [], 0.25)[0]:
         try:
             cpg.mcast(str(sent).encode())
             sent += 1
@@ -93,11 +93,12 @@ def hosts():
 
 
 @pytest.mark.extensive
-@pytest.mark.parametrize("killed_after", [None, "write", "reload"])
-def test_life_cycle_under_traffic(hosts, killed_after):
-    def change(line):
-        if killed_after:
-            kill_after(hosts, line, "start" if line.startswith("setup") and killed_after == "reload" else killed_after)
+@pytest.mark.parametrize("killed", [True, False], ids=["killed halfway", "with dry runs"])
+def test_life_cycle_under_traffic(hosts, killed):
+    def change(line, *steps):
+        if killed:
+            for step in steps or ["write"]:
+                kill_after(hosts, line, step)
         else:
             before = [node.file.read_bytes() for node in hosts.lab if node.file.exists()]
             assert run(hosts, f"{line} --dry-run").endswith("Dry run: nothing was changed.\n")
@@ -107,14 +108,14 @@ def test_life_cycle_under_traffic(hosts, killed_after):
     def addresses(link, *numbers):
         return " ".join(f"node{number}={hosts.lab.network.addresses(number)[link]}" for number in numbers)
 
-    change(f"setup --name example {addresses(0, 1, 2, 3)}")
+    change(f"setup --name example {addresses(0, 1, 2, 3)}", "write", "start")
     for number in (1, 2, 3):
         hosts[number].file.write_text(hosts[number].file.read_text() + f"# A comment of node{number}.\n")
     clients = [hosts[number].popen(sys.executable, "-c", TRAFFIC) for number in (1, 3)]
     watcher = hosts[1].popen(sys.executable, "-c", QUORUM_WATCH)
-    change(f"node add {addresses(0, 4)}")
+    change(f"node add {addresses(0, 4)}", "write", "reload")
     change(f"link add {addresses(1, 1, 2, 3, 4)}")
-    change("node remove node2")
+    change("node remove node2", "stop", "write")
     hosts[1].file.write_text(re.sub("(?m)^totem:", "totem:\n  join: 60", hosts[1].file.read_text()))
     comments = [hosts[number].file.read_text().splitlines()[-1] for number in (1, 3)]
     change("config sync")
