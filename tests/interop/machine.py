@@ -69,7 +69,7 @@ class Machine:
         execute("umount", self.root)
         shutil.rmtree(self._folder)
 
-    def prepare(self, script: str, source: Path) -> None:
+    def prepare(self, script: str, source: Path, timeout: float = 10 * DEADLINE) -> None:
         """Run a shell script while the machine is off, with this host's network. Raises LabError.
 
         It runs in a copy of the folder ``source`` of this host, and may change that.
@@ -78,7 +78,7 @@ class Machine:
         variables = {name: value for name, value in os.environ.items() if name.startswith("PIP_")} | _ENVIRONMENT
         settings = [f"--setenv={name}={value}" for name, value in variables.items()]
         copy = (f"--overlay={source}::/src", "--chdir=/src")
-        execute(*self._command(*pip, *copy, *settings), "sh", "-euc", script, timeout=10 * DEADLINE)
+        execute(*self._command(*pip, *copy, *settings), "sh", "-euc", script, timeout=timeout)
 
     def boot(self) -> None:
         """Switch it on, and wait until systemd says that everything has started. Raises LabError."""
@@ -103,10 +103,10 @@ class Machine:
                 seen |= {name: value for name, _, value in (line.partition("=") for line in lines)}
         self._leader = int(seen["X_NSPAWN_LEADER_PID"])
 
-    def run(self, *command: str, check: bool = True) -> subprocess.CompletedProcess[str]:
+    def run(self, *command: str, check: bool = True, timeout: float = DEADLINE) -> subprocess.CompletedProcess[str]:
         """Run a command in the machine, as root in /root. Raises LabError where it fails and ``check`` is true."""
         enter = ("nsenter", f"--target={self._leader}", "--all", "--wdns=/root", "--")
-        return execute(*enter, *command, check=check, env=_ENVIRONMENT)
+        return execute(*enter, *command, check=check, timeout=timeout, env=_ENVIRONMENT)
 
     def power_off(self) -> None:
         """As if its plug were pulled."""

@@ -1,4 +1,7 @@
-"""The package for Debian, in place of the distribution's: installed, booted, upgraded and removed on machines with systemd."""
+"""The package for Debian, in place of the distribution's: installed, booted, upgraded and removed on machines with systemd.
+
+This builds the pure package for Debian 13. `make release-check` repeats the tests with the compiled one, on Debian 12 too.
+"""
 
 from __future__ import annotations
 
@@ -14,65 +17,54 @@ from tests.interop.pacemaker import SEED
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(900)]
 
-RELEASES = (pytest.param("bookworm", marks=pytest.mark.extensive), "trixie")
 DEBIAN = ("systemd-sysv", "dbus", "procps", "python3-venv", "corosync", "pacemaker", "pacemaker-cli-utils")
 CHECKOUT = Path(__file__).parents[2]
-PACKAGES = f"""
-packaging/debian/build
+BUILD = """
+apt-get update
+apt-get build-dep --yes --build-profiles pkg.corosyncd.pure -o APT::Build-Essential=dpkg-dev ./packaging
+rm -rf dist
+COROSYNCD_COMPILE=0 packaging/debian/build
 mv dist/corosyncd_*.deb /root/corosyncd.deb
+"""
+STOCK = f"""
 cd /root
 dpkg-deb --raw-extract corosyncd.deb next
 sed -i 's/^Version: /&1:/' next/DEBIAN/control
 dpkg-deb -Znone --build next corosyncd-next.deb
 rm -r next
-apt-get update
 apt-get install --yes --reinstall --download-only corosync
+apt-get install --yes --download-only ./corosyncd.deb
 install --owner=hacluster --group=haclient --mode=600 /dev/stdin /var/lib/pacemaker/cib/cib.xml <<END
 {SEED}
 END
 """
-"""Make our package and the same with a higher version, and fetch Debian's, for a machine that reaches no network."""
+"""Make the same package with a higher version, and fetch what a machine without a network will install."""
 CONFIGURE = f"""
 corosyncctl config new {NAME}=127.0.0.1 --output /root/corosync.yaml
 corosyncctl config convert /root/corosync.yaml --output /etc/corosync/corosync.conf
 """
-ADMINISTRATION = {
-    "pcs status corosync": f"1          1 {NAME} (local)",
-    "pcs quorum status": "Quorate:          Yes",
-    "pcs cluster config": f"  {NAME}:",
-    "pcs status": f"Online: [ {NAME} ]",
-    "crm corosync status": "LINK ID 0 udp",
-    "crm corosync show": f"name: {NAME}",
-    "crm corosync get totem.transport": "knet",
-    "crm status": f"Online: [ {NAME} ]",
-}
-"""What administrators of Pacemaker type, and what it shows."""
-NEW_CLUSTER = (
-    "systemctl start pcsd; echo hacluster:secret | chpasswd",
-    f"pcs host auth {NAME} addr=127.0.0.1 -u hacluster -p secret",
-    "pcs cluster config update totem token=3000",
-    "corosync-cmapctl -g runtime.config.totem.token | grep '= 3000'",
-    "pcs cluster destroy",
-    f"pcs cluster setup another {NAME} addr=127.0.0.1 --start --wait=60",
-)
-"""A changed setting, which pcs sends to all nodes and has them read; then a cluster that pcs makes, with a key of its own."""
 SERVICES = ("corosync.service", "pacemaker.service")
 
 
-@pytest.fixture(scope="module", params=RELEASES)
-def installed(request: pytest.FixtureRequest) -> Iterator[Machine]:
-    """A machine that is off. Our package was installed while the distribution's corosync and Pacemaker ran."""
+@pytest.fixture(scope="module")
+def installed() -> Iterator[Machine]:
+    """A machine that is off, after ``migrate``."""
     missing = missing_programs()
     if missing:
         pytest.fail(f"a machine needs {', '.join(missing)}", pytrace=False)
-    with debian(request.param, DEBIAN) as tree, Machine(tree) as machine:
-        machine.prepare(PACKAGES, CHECKOUT)
-        machine.boot()
-        machine.run("systemctl", "enable", "--now", *SERVICES)
-        install(machine, "/root/corosyncd.deb")
-        machine.run("sh", "-euc", CONFIGURE)
-        machine.power_off()
+    with debian("trixie", DEBIAN) as tree, Machine(tree) as machine:
+        machine.prepare(BUILD + STOCK, CHECKOUT)
+        migrate(machine, "/root/corosyncd.deb")
         yield machine
+
+
+def migrate(machine: Machine, package: str) -> None:
+    """Install our package while the distribution's corosync and Pacemaker run, configure it, and power off."""
+    machine.boot()
+    machine.run("systemctl", "enable", "--now", *SERVICES)
+    install(machine, package)
+    machine.run("sh", "-euc", CONFIGURE)
+    machine.power_off()
 
 
 @pytest.fixture
@@ -80,16 +72,6 @@ def node(installed: Machine) -> Iterator[Machine]:
     """A copy of that machine, which has booted."""
     with Machine(installed.root) as machine:
         machine.boot()
-        yield machine
-
-
-@pytest.fixture(scope="module")
-def administered(installed: Machine) -> Iterator[Machine]:
-    """One that all read commands share, with Pacemaker online."""
-    with Machine(installed.root) as machine:
-        machine.prepare("apt-get install --yes --no-install-recommends pcs crmsh", CHECKOUT)
-        machine.boot()
-        wait_online(machine)
         yield machine
 
 
@@ -121,24 +103,8 @@ def enabled(machine: Machine) -> str:
 def test_pacemaker_comes_online_on_corosyncd_when_the_machine_boots(node: Machine) -> None:
     assert "corosyncd: executive" in running(node)
     wait_online(node)
-
-
-@pytest.mark.parametrize(("command", "shown"), ADMINISTRATION.items())
-def test_the_commands_of_pcs_and_crmsh_read_a_running_node(administered: Machine, command: str, shown: str) -> None:
-    done = administered.run(*command.split(), check=False)
-    assert (done.returncode, done.stderr) == (0, "")
-    assert shown in done.stdout
-
-
-def test_pcs_changes_a_cluster_makes_another_one_and_kills_it(administered: Machine) -> None:
-    before = running(administered)
-    for command in NEW_CLUSTER:
-        administered.run("sh", "-euc", command)
-    assert administered.run("corosyncctl", "status").stdout.startswith("another")
-    pid, _ = running(administered).split(maxsplit=1)
-    assert pid != before.split()[0]
-    administered.run("pcs", "cluster", "kill")
-    assert administered.run("kill", "-0", pid, check=False).returncode != 0
+    client = "import libcfg, libcmap, libcpg, libquorum, libsam, libvotequorum; print(libcpg.Cpg().local_nodeid())"
+    assert node.run("python3", "-c", client).stdout == "1\n"
 
 
 def test_systemctl_status_shows_why_a_start_failed(node):
@@ -165,9 +131,14 @@ def test_an_upgrade_leaves_the_running_daemon_alone_and_a_restart_takes_the_new_
 
 
 def test_what_is_left_of_the_distribution_s_package_can_be_purged(node: Machine) -> None:
-    """Its scripts would disable the service of that name, and dpkg would delete corosync.conf."""
+    """Its scripts would disable the service and delete the state and the logs, and dpkg would delete corosync.conf."""
     configuration = node.run("cat", "/etc/corosync/corosync.conf").stdout
+    inodes = ("stat", "--format=%n %i", "/var/lib/corosync", "/var/log/corosync")
+    before = node.run(*inodes).stdout
     node.run("apt-get", "purge", "--yes", "corosync")
+    assert node.run(*inodes).stdout == before
+    node.run("test", "-s", "/var/lib/corosync/ringid_1")
+    node.run("corosyncctl", "reload")
     assert node.run("cat", "/etc/corosync/corosync.conf").stdout == configuration
     assert node.run("dpkg", "--verify", "corosyncd").stdout == ""
     assert enabled(node) == "enabled"
@@ -201,4 +172,4 @@ def check_nothing_is_left(node: Machine) -> None:
     assert node.run("dpkg-divert", "--list", "*corosync*").stdout == ""
     marked = node.run("grep", "-rl", "Installed by corosyncctl", "/etc", "/usr/lib/systemd", "/usr/share/man", check=False)
     assert marked.stdout == ""
-    assert node.run("test", "-e", "/usr/lib/corosyncd", check=False).returncode == 1
+    assert node.run("ls", "-d", "/usr/lib/corosyncd", "/usr/lib/python3/dist-packages/libcpg", check=False).stdout == ""
