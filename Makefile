@@ -18,15 +18,16 @@ INPUTS  ?= 200000
 SEED    ?=
 MODULE  ?=
 SECONDS ?= 1800
+ONLY    ?=
 
 # Where it is set, every start would compile all modules, and every run of pytest all tests.
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help setup demo lab test extensive pythons compiled lint types imports docs man check interop packages chaos soak reconfigure bounds fuzz mutate bench failover deb wheel format clean
+.PHONY: help setup demo lab test extensive pythons compiled lint types imports docs man check interop packages release-check incidents changes monitoring chaos soak reconfigure bounds fuzz mutate bench failover deb wheel format clean
 
 help:  ## this list
-	@grep -hE '^[a-z]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /\t/' | expand -t 12
+	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /\t/' | expand -t 15
 
 setup: $(STAMP)  ## a virtual environment with everything in it
 
@@ -84,8 +85,20 @@ check: lint types imports docs test extensive  ## everything that needs neither 
 interop: $(STAMP)  ## against the distribution's corosync: needs root, iproute2 and corosync (see tests/interop)
 	$(BIN)/python -m pytest -m 'not extensive' --numprocesses 3 --dist loadfile tests/interop  # they wait for timers most of the time
 
-packages: $(STAMP)  ## the package for Debian on booted machines of each release, of which make interop takes the newest: needs what interop needs
-	$(BIN)/python -m pytest tests/interop/test_package.py
+packages: $(STAMP)  ## the compiled Debian package on booted Debian 12 and 13: two steps of release-check
+	$(BIN)/python -m tests.release debian12 debian13
+
+release-check: $(STAMP)  ## what is too slow for CI; needs root, and names what else it needs: ONLY="upgrade musl" selects steps
+	$(BIN)/python -m tests.release $(ONLY)
+
+incidents: $(STAMP)  ## sixteen staged incidents, diagnosed by status, explain and doctor: needs what interop needs, and iputils-ping
+	$(BIN)/python -m pytest --numprocesses 2 tests/interop/test_incidents.py
+
+changes: $(STAMP)  ## setup, node, link and config sync under traffic, also killed halfway: needs what interop needs, and openssh-server
+	$(BIN)/python -m pytest tests/interop/test_cluster_changes.py
+
+monitoring: $(STAMP)  ## alert rules, dashboard and live page: needs what interop needs, prometheus and chromium
+	$(BIN)/python -m pytest tests/interop/test_prometheus.py tests/interop/test_page.py
 
 chaos: $(STAMP)  ## real daemons under random faults, judged by checkers: MINUTES=30 NODES=5 UPSTREAM=0 TRANSPORT=knet SEED=; needs what interop needs
 	$(BIN)/python -m tests.chaos --minutes $(or $(MINUTES),30) --corosyncd $(NODES) --upstream $(UPSTREAM) --transport $(TRANSPORT) $(if $(SEED),--seed $(SEED))
@@ -110,11 +123,12 @@ bench: $(COMPILED)  ## clusters of corosyncd, pure and compiled, and of Corosync
 	$(BIN)/python -m bench --compiled $(COMPILED) --rings udpu knet encrypted wide
 	$(BIN)/python -m bench --compiled $(COMPILED) --rings encrypted --sched-rr yes
 	$(BIN)/python -m bench.packet_loss --compiled $(COMPILED)
+	$(BIN)/python -m bench.cluster_size --compiled $(COMPILED)
 
 failover: $(STAMP)  ## kill daemons of corosyncd and of upstream in turn: how soon the others go on (about 15 minutes)
 	$(BIN)/python -m bench.failover
 
-deb:  ## a package for the Debian release of this machine, in dist/: it takes the place of the package corosync
+deb:  ## in dist/: the source package and the compiled package for this Debian release; needs apt build-dep ./packaging
 	packaging/debian/build
 
 wheel: $(STAMP)  ## in dist/: a pure wheel, and a compiled one for each supported Python of this machine

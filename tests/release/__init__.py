@@ -1,0 +1,1 @@
+"""The checks that are too slow for CI: ``make release-check``."""

@@ -1,0 +1,1 @@
+"""Programs that the checks run with another Python, or inside another machine."""

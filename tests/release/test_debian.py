@@ -1,0 +1,173 @@
+"""The compiled package on booted Debian 12 and 13. The tests of the pure package run here again."""
+
+import shutil
+from contextlib import contextmanager
+
+import pytest
+
+from corosynclab import wait_until
+from tests.interop.machine import NAME, Machine
+from tests.interop.test_package import *  # noqa: F403 - its tests, which use the fixture ``installed`` of this module
+from tests.interop.test_package import DEBIAN, SERVICES, STOCK, enabled, install, migrate, running, wait_online
+from tests.release.cache import CHECKOUT, PREVIOUS, TIME_LIMIT, builder, cached_by, commit, debian, source_files
+
+pytestmark = pytest.mark.timeout(2 * TIME_LIMIT)
+
+BUILD = """
+apt-get update
+apt-get build-dep --yes ./packaging
+rm -rf dist
+packaging/debian/build
+cp -r dist /root
+cd /root/dist
+lintian --allow-root --fail-on none *.dsc *.deb >lintian.txt
+"""
+ADMINISTRATION = {
+    "pcs status corosync": f"1          1 {NAME} (local)",
+    "pcs quorum status": "Quorate:          Yes",
+    "pcs cluster config": f"  {NAME}:",
+    "pcs status": f"Online: [ {NAME} ]",
+    "crm corosync status": "LINK ID 0 udp",
+    "crm corosync show": f"name: {NAME}",
+    "crm corosync get totem.transport": "knet",
+    "crm status": f"Online: [ {NAME} ]",
+}
+"""What administrators of Pacemaker type, and what it shows."""
+NEW_CLUSTER = (
+    "systemctl start pcsd; echo hacluster:secret | chpasswd",
+    f"pcs host auth {NAME} addr=127.0.0.1 -u hacluster -p secret",
+    "pcs cluster config update totem token=3000",
+    "corosync-cmapctl -g runtime.config.totem.token | grep '= 3000'",
+    "pcs cluster destroy",
+    f"pcs cluster setup another {NAME} addr=127.0.0.1 --start --wait=60",
+)
+"""A changed setting, which pcs sends to all nodes and has them read; then a cluster that pcs makes, with a key of its own."""
+
+
+def build(name, release, script, source, recipe):
+    """Return the files that a script has left in /root/dist of a machine with the build tools."""
+
+    def fill(folder):
+        with Machine(builder(release)) as machine:
+            machine.prepare(script, source, TIME_LIMIT)
+            shutil.copytree(machine.root / "root/dist", folder, dirs_exist_ok=True)
+
+    return cached_by(f"{name}-{release}", (script, recipe), fill)
+
+
+@pytest.fixture(scope="module", params=["bookworm", "trixie"])
+def release(request):
+    return request.param
+
+
+@pytest.fixture(scope="module")
+def dist(release):
+    content = {name: (CHECKOUT / name).read_bytes() for name in source_files(":!tests", ":!docs", ":!bench")}
+    return build("package", release, BUILD, CHECKOUT, content)
+
+
+@contextmanager
+def stocked(release, dist):
+    """Yield a machine with Debian's corosync, on which our package and its dependencies are ready to install."""
+    with Machine(debian("node", release, DEBIAN)) as machine:
+        shutil.copy(*dist.glob("*.deb"), machine.root / "root/corosyncd.deb")
+        machine.prepare("apt-get update" + STOCK, CHECKOUT)
+        yield machine
+
+
+@pytest.fixture(scope="module")
+def installed(release, dist):
+    with stocked(release, dist) as machine:
+        migrate(machine, "/root/corosyncd.deb")
+        yield machine
+
+
+@pytest.fixture(scope="module")
+def administered(installed):
+    """One that all read commands share, with Pacemaker online."""
+    with Machine(installed.root) as machine:
+        machine.prepare("apt-get install --yes --no-install-recommends pcs crmsh", CHECKOUT)
+        machine.boot()
+        wait_online(machine)
+        yield machine
+
+
+def test_lintian_finds_no_error(dist):
+    assert [line for line in (dist / "lintian.txt").read_text().splitlines() if line.startswith("E:")] == []
+
+
+def test_daemon_and_libraries_are_compiled(node):
+    node.run("journalctl", "--sync")
+    assert "corosyncd runs compiled" in node.run("journalctl", "--unit=corosync").stdout
+    assert node.run("python3", "-c", "import coroipc.ringbuffer as module; print(module.__file__)").stdout.endswith(".so\n")
+
+
+def test_metrics_unit_is_disabled_and_works_with_the_recommended_packages(installed):
+    with Machine(installed.root) as node:
+        node.prepare("apt-get install --yes python3-prometheus-client python3-starlette python3-uvicorn", CHECKOUT)
+        node.boot()
+        assert node.run("systemctl", "is-enabled", "corosync-serve", check=False).stdout == "disabled\n"
+        node.run("systemctl", "start", "corosync-serve")
+        fetch = "import urllib.request as web; print(web.urlopen('http://127.0.0.1:9665/metrics').read().decode())"
+        wait_until(
+            lambda: "\ncorosync_up 1" in node.run("python3", "-c", fetch, check=False).stdout,
+            "the metrics",
+            lambda: node.run("journalctl", "--unit=corosync-serve").stdout,
+        )
+
+
+def test_upgrade_from_the_previous_package_keeps_configuration_and_state(release, dist):
+    previous = build("previous-package", release, "packaging/debian/build; cp -r dist /root", commit(PREVIOUS), PREVIOUS)
+    files = ("sh", "-euc", "sha256sum /etc/corosync/authkey /etc/corosync/corosync.conf /var/lib/corosync/ringid_1")
+    with stocked(release, dist) as node:
+        shutil.copy(*previous.glob("*.deb"), node.root / "root/corosyncd-previous.deb")
+        migrate(node, "/root/corosyncd-previous.deb")
+        node.boot()
+        wait_online(node)
+        daemon, stored = running(node), node.run(*files).stdout
+        record = node.run("sh", "-c", "cat /var/lib/corosync/fdata-events-*").stdout
+        assert "the running daemon is still the old version" in install(node, "/root/corosyncd.deb")
+        node.run("apt-get", "purge", "--yes", "corosync")
+        assert (running(node), node.run(*files).stdout, enabled(node)) == (daemon, stored, "enabled")
+        assert node.run("dpkg", "--verify", "corosyncd").stdout == ""
+        node.run("systemctl", "restart", *SERVICES)
+        wait_online(node)
+        assert running(node) != daemon
+        assert record
+        assert record in node.run("sh", "-c", "cat /var/lib/corosync/fdata-events-*").stdout
+        node.run("corosyncctl", "reload")
+
+
+@pytest.mark.parametrize("release", ["trixie"], indirect=True)
+def test_corosync_3_1_9_in_a_mixed_ring_survives_reloads_of_cipher_and_compression(release, dist):
+    unpack = """
+        apt-get satisfy --yes iproute2 nftables "$(dpkg-deb --field /root/corosyncd.deb Depends)"
+        dpkg-deb --fsys-tarfile /root/corosyncd.deb | tar -x -C / ./usr/lib/corosyncd ./usr/lib/python3
+        cp -r tests /root
+    """  # Beside Debian's corosync, which installing would remove.
+    with stocked(release, dist) as node:
+        node.prepare(unpack, CHECKOUT)
+        node.boot()
+        node.run("systemctl", "stop", *SERVICES)
+        node.run("hostname", "lab")  # Otherwise every node would take itself for node1.
+        assert "'3.1.9'" in node.run("corosync", "-v").stdout
+        done = node.run("/usr/lib/corosyncd/bin/python", "-m", "tests.release.programs.mixed_reload", timeout=600)
+        assert done.stdout.endswith("all nodes survived\n")
+
+
+@pytest.mark.parametrize(("command", "shown"), ADMINISTRATION.items())
+def test_the_commands_of_pcs_and_crmsh_read_a_running_node(administered: Machine, command: str, shown: str) -> None:
+    done = administered.run(*command.split(), check=False)
+    assert (done.returncode, done.stderr) == (0, "")
+    assert shown in done.stdout
+
+
+def test_pcs_changes_a_cluster_makes_another_one_and_kills_it(administered: Machine) -> None:
+    before = running(administered)
+    for command in NEW_CLUSTER:
+        administered.run("sh", "-euc", command)
+    assert administered.run("corosyncctl", "status").stdout.startswith("another")
+    pid, _ = running(administered).split(maxsplit=1)
+    assert pid != before.split()[0]
+    administered.run("pcs", "cluster", "kill")
+    assert administered.run("kill", "-0", pid, check=False).returncode != 0

@@ -1,0 +1,52 @@
+"""The newest Python as conda-forge builds it, musl, and the oldest libraries that pyproject.toml allows."""
+
+import re
+import sys
+import tomllib
+
+from tests.release.cache import CHECKOUT, copy_source, shell
+from tests.release.interpreters import conda_forge, encrypted_ring, environment, musl
+
+EXTRAS = tomllib.loads((CHECKOUT / "pyproject.toml").read_text())["project"]["optional-dependencies"]
+RUNTIME_EXTRAS = ("ctl", "daemon", "knet", "compression", "fast", "metrics", "serve")
+
+
+def install(python, folder, *requirements):
+    copy_source(folder / "source")
+    shell('set -f; "$PYTHON" -m pip install --quiet $WHAT', cwd=folder, PYTHON=python, WHAT=" ".join(requirements))
+
+
+def run_tests(python, *paths):
+    shell('"$PYTHON" -m pytest --numprocesses 2 -m "not extensive" $PATHS', PYTHON=python, PATHS=" ".join(paths))
+
+
+def test_conda_forge_python_3_14(tmp_path):
+    python = environment(conda_forge("3.14"), tmp_path)
+    install(python, tmp_path, "./source[test]")
+    assert encrypted_ring(python) == "pure"
+    run_tests(python, "tests/unit", "tests/cluster/test_demo.py", "tests/cluster/test_libsam.py")
+
+
+def test_oldest_dependencies(tmp_path):
+    bounds = [re.match(r"([\w-]+)>=([\d.]+)", each) for extra in RUNTIME_EXTRAS for each in EXTRAS[extra] if "[" not in each]
+    python = environment(conda_forge("3.11"), tmp_path)
+    install(python, tmp_path, "./source[test]", *(f"{bound[1]}=={bound[2]}" for bound in bounds))
+    assert encrypted_ring(python) == "pure"
+    run_tests(python, *(f"tests/unit/{name}" for name in ("config", "coroipc", "corosyncctl", "knet", "link", "log")))
+
+
+def test_musl(tmp_path):
+    copy_source(tmp_path / "source")
+    script = """
+        "$MUSL" -m venv --without-pip venv
+        "$PYTHON" -m pip install --quiet --only-binary :all: --python-version 3.13 --platform musllinux_1_2_x86_64 \\
+            --platform musllinux_1_1_x86_64 --target venv/lib/python3.13/site-packages \\
+            './source[daemon,knet]' pytest pytest-timeout pytest-xdist hypothesis
+    """
+    shell(script, cwd=tmp_path, MUSL=musl(), PYTHON=sys.executable)
+    python = tmp_path / "venv/bin/python"
+    assert "musl" in shell('"$PYTHON" -c \'print(open("/proc/self/maps").read())\' | grep "libc.*so"', PYTHON=python)
+    assert encrypted_ring(python) == "pure"
+    run_tests(
+        python, "tests/unit/coroipc/test_ringbuffer.py", "tests/unit/coroipc/test_semaphores.py", "tests/cluster/test_demo.py"
+    )
