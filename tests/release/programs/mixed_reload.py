@@ -13,7 +13,7 @@ CHANGES = (
     ("aes192", "sha1", "lz4"),
     ("aes256", "sha384", "lzma"),
     ("aes128", "sha256", "bzip2"),
-    ("aes256", "sha512", "none"),
+    ("aes256", "sha512", "zlib"),
     ("aes192", "sha256", "lz4hc"),
 )
 
