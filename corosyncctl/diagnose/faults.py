@@ -101,7 +101,8 @@ def find(
     found += losses
     found += _stall(snapshot, lately, bool(found))
     found += _links_down(peers, network, heard, explained, run, now - timedelta(seconds=2 * snapshot.token_timeout_seconds))
-    found += [] if found else _unstable(lately)
+    if not found and not any(node.reachable for node in snapshot.missing):  # A node that fails to join also re-forms the ring.
+        found += _unstable(lately)
     for name in snapshot.disabled_engines:
         cause = f"The engine {name} is disabled after repeated failures."
         found.append(Fault(Kind.ENGINE, cause, "Check the log, then restart the daemon."))
@@ -242,7 +243,7 @@ def _losses(peers: list[Node], run: Sequence[Event], lately: Sequence[Event]) ->
     return [
         Fault(
             Kind.LOSS,
-            f"{what} between this node and {listed(node.name for node in nodes)}, last logged at {evidence[-1].time:%H:%M:%S}.",
+            f"{what} on the way to {listed(node.name for node in nodes)}, last logged at {evidence[-1].time:%H:%M:%S}.",
             "Check both ends for interface errors and drops (ip -s link), the cables and switch ports, and the hosts' load.",
             tuple(dict.fromkeys((each.fields["node"], each.fields["link"]) for each in evidence if "link" in each.fields)),
             tuple(evidence[-3:]),

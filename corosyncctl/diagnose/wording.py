@@ -52,8 +52,8 @@ WORDS: Final = {
         "its daemon exited with an error (status {detail})", "fix the logged error, then run there: systemctl start corosync"
     ),
     Cause.HUNG: Words(
-        "its daemon exists but does not respond: it is stopped, hung, or starved of CPU time",
-        "check its state there (ps -o pid,stat,wchan -C corosync,corosyncd) and the host's load; restart it if it stays so",
+        "its daemon exists but is stopped, hung, or starved of CPU time",
+        "check its state there (ps axo stat,args | grep corosync) and the host's load; if it persists, restart it",
     ),
     Cause.FIREWALL: Words(
         "a firewall blocks the ring: the daemon is running, and {detail}",
@@ -95,6 +95,8 @@ def words_for(case: Case, group: list[Explanation]) -> Words:
         return Words("no cause is recorded on this node", NEVER_JOINED)
     names = listed(case.names.get(node, f"node {node}") for node in found.culprits or [each.node for each in group])
     because, next_step = (text.format(culprits=names, detail=printable(found.detail)) for text in WORDS[found.cause])
+    if found.cause is Cause.SILENCE and case.asked:
+        next_step = "check that the host is up, then its cables, switch ports and firewall"
     if len(group) > 1 and re.search(r"\bits?\b", because):
         because = f"in each case, {because}"
     if 1 < len(group) == len(case.names) - 1:

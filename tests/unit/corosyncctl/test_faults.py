@@ -91,6 +91,10 @@ def test_the_way_back_to_quorum(snapshot, text):
     assert "quorum expect" not in way_back(snapshot, None) + way_back(snapshot, snapshot.missing[:1])
 
 
+def test_failed_attempts_to_join_do_not_make_the_ring_unstable():
+    assert find(view(members=(1, 2)), record((90, SAME), (80, SAME), (70, SAME)), NOW) == []
+
+
 def test_an_old_record_without_link_up_calls_no_healed_link_broken():
     records = {2: record((99, ALL), (91, LEFT), (90, DOWN), (60, BACK))}
     assert list(links_down(Case(1, NAMES, view(), records))) == []
