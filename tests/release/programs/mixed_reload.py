@@ -30,5 +30,5 @@ with Lab(3, namespaces=True, upstream=[UPSTREAM], totem=ENCRYPTED_KNET | {"token
             for node in lab:
                 shown = node.run("corosync-cmapctl", "-g", "totem.crypto_cipher", "totem.knet_compression_model").stdout
                 assert [line.split()[-1] for line in shown.splitlines()] == [cipher, model]
-                assert node.run("corosync-cfgtool", "-s").stdout.count("\tconnected") == 2
+                node.poll(["corosync-cfgtool", "-s"], lambda links: links.count("\tconnected") == 2, "both peers connected")
 print("all nodes survived")
