@@ -13,7 +13,7 @@ from corosyncd.totem.events import RingId
 from corosyncd.totem.gather import enter_gather, foreign
 from corosyncd.totem.membership import GatherReason
 from corosyncd.totem.ordering import WINDOW, FrameSource, SortQueue
-from corosyncd.totem.pacing import STEP
+from corosyncd.totem.pacing import FULL_BATCH
 from corosyncd.totem.sequence import MASK, precedes
 from corosyncd.totem.state import RingState, State
 from corosyncd.totem.timers import STOPPED
@@ -192,8 +192,10 @@ def token(state: RingState, frame: bytes, swapped: bool, now: float) -> None:
     if ((visitor.seq - queue.high_seq) & MASK) >= WINDOW:
         _impossible_seq(state, visitor, queue, now)
         return
-    if recovery is None and _paces(state, visitor, now):
+    if now < state.pacing.until and recovery is None and _can_wait(state, visitor, frame):
         state.paced_token = frame
+        state.start_token_timers(now)
+        state.timers.pace = state.pacing.until
         return
     state.paced_token = b""
     state.timers.pace = STOPPED
@@ -230,14 +232,11 @@ def token(state: RingState, frame: bytes, swapped: bool, now: float) -> None:
         install(state, recovery, now)
 
 
-def _paces(state: RingState, token: OrfToken, now: float) -> bool:
-    """Hold the token for more messages, unless somebody waits for a retransmit or this visit could not carry more."""
+def _can_wait(state: RingState, token: OrfToken, frame: bytes) -> bool:
+    """Whether to hold the token for more messages: not twice, not if a retransmit is due, and not if the visit is full."""
     packer = state.packer
-    if not state.pacing.holds(packer.backlog_bytes(), now) or token.rtr or packer.backlog() >= state.config.window_size:
-        return False
-    state.start_token_timers(now)
-    state.timers.pace = now + STEP
-    return True
+    has_room = packer.backlog_bytes() < FULL_BATCH and packer.backlog() < state.config.window_size
+    return has_room and not token.rtr and frame is not state.paced_token
 
 
 def _adapt_to_loss(state: RingState, requested: bool, frames: list[bytes], now: float) -> None:

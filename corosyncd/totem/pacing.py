@@ -1,7 +1,7 @@
 """Token pacing: a node whose clients send a stream of small messages holds the token briefly, to send them in larger batches.
 
-A rotation costs every node about as much CPU time as a hundred small messages. Unpaced, a real-time executive rotates as fast
-as it can, starves its clients and carries two messages per visit. See docs/internals/decisions.md.
+A rotation costs as much CPU time as dozens of small messages. Unpaced, a real-time executive rotates as fast as it can, starves
+its clients and carries two messages per visit. See docs/internals/decisions.md.
 """
 
 from __future__ import annotations
@@ -9,74 +9,72 @@ from __future__ import annotations
 from math import inf
 from typing import Final
 
-STEP: Final = 0.0008
-"""Seconds between two checks that the stream continues."""
-LONGEST_ROTATION: Final = 0.0028
-"""Seconds since the previous visit after which the token is not held. However many nodes pace, they add no more than this."""
+PERIOD: Final = 0.0025
+"""Seconds between two paced visits. However many nodes pace, they stretch a rotation to no more than this."""
 FULL_BATCH: Final = 128 << 10
 """Queued bytes that are worth a visit immediately."""
-WORTHWHILE: Final = 48
-"""Messages that a paced visit must carry to justify its delay."""
 SAMPLE_VISITS: Final = 32
-FAILURES: Final = 4
-"""Consecutive paced visits that were not worthwhile, after which pacing stops."""
-BACKOFF: Final = 0.5
-"""Seconds before it is tried again."""
+"""Unpaced visits that give the baseline rate. They are a stream if they carry more messages than that, within ``SAMPLE_TIME``."""
+SAMPLE_TIME: Final = 0.1
+REVIEW_VISITS: Final = 8
+WORTHWHILE: Final = 16
+"""Messages that a paced visit must carry on average."""
+EARLY_RATIO: Final = 0.8
+GAIN: Final = 1.05
+"""Pacing must reach this multiple of the baseline rate; ``EARLY_RATIO`` during its first ``SAMPLE_TIME``, which is noisy."""
+TERM: Final = 1.0
+"""Seconds after which the baseline is measured again."""
+SHORTEST_BACKOFF: Final = 0.1
+LONGEST_BACKOFF: Final = 10.0
 
 
 class Pacing:
-    """Holds the token only while that pays: a client that waits for its deliveries stops sending, which ends the hold."""
+    """Paces only while that raises the node's message rate, so clients that wait for their deliveries are left alone."""
 
-    __slots__ = (
-        "_active",
-        "_busy_visits",
-        "_checked",
-        "_failures",
-        "_retry_at",
-        "_sampled",
-        "_stalled",
-        "_visited_at",
-        "_visits",
-        "submitted",
-    )
+    __slots__ = ("_backoff", "_baseline", "_began", "_messages", "_retry_at", "_reviewed", "_visits", "submitted", "until")
 
     def __init__(self) -> None:
         self.submitted = 0
         """Messages since the last visit."""
-        self._active = False
-        self._checked = -1
-        """``submitted`` when the token was last held; -1 if it has not been held for this visit."""
-        self._stalled = False
-        self._failures = 0
-        self._visited_at = self._retry_at = -inf
-        self._visits = self._busy_visits = self._sampled = 0
-
-    def holds(self, queued_bytes: int, now: float) -> bool:
-        """Whether the token should wait for another ``STEP``."""
-        if not self._active or queued_bytes >= FULL_BATCH or now - self._visited_at >= LONGEST_ROTATION:
-            return False
-        self._stalled = self.submitted == self._checked
-        self._checked = self.submitted
-        return not self._stalled
+        self.until = -inf
+        """A token that arrives before this time waits."""
+        self._baseline = 0.0
+        """Messages per second without pacing; 0 while the node does not pace."""
+        self._backoff = SHORTEST_BACKOFF
+        self._retry_at = self._began = -inf
+        self._visits = self._messages = self._reviewed = 0
 
     def visited(self, now: float) -> None:
-        """The visit takes place."""
-        if not self._active:
-            self._sample(now)
-        elif self._stalled or self.submitted < WORTHWHILE:
-            self._failures += 1
-            if self._failures >= FAILURES:
-                self._active, self._retry_at = False, now + BACKOFF
-        else:
-            self._failures = 0
-        self._visited_at = now
-        self._checked, self._stalled, self.submitted = -1, False, 0
+        """A visit takes place."""
+        self._visits += 1
+        self._messages += self.submitted
+        self.submitted = 0
+        if not self._baseline:
+            if self._visits >= SAMPLE_VISITS:
+                self._sample(now)
+        elif self._visits % REVIEW_VISITS == 0:
+            self._review(now)
+        self.until = now + PERIOD if self._baseline else -inf
 
     def _sample(self, now: float) -> None:
-        """A stream fills most visits, and more than one message each: a request-reply client never does."""
-        self._visits += 1
-        self._sampled += self.submitted
-        self._busy_visits += int(self.submitted > 0)
-        if self._visits >= SAMPLE_VISITS:
-            self._active = 2 * self._busy_visits > self._visits and self._sampled > self._visits and now >= self._retry_at
-            self._visits = self._busy_visits = self._sampled = self._failures = 0
+        elapsed = now - self._began
+        streaming = self._messages > self._visits and 0 < elapsed < SAMPLE_TIME
+        self._begin(self._messages / elapsed if streaming and now >= self._retry_at else 0.0, now)
+
+    def _review(self, now: float) -> None:
+        elapsed = now - self._began
+        recent, self._reviewed = self._messages - self._reviewed, self._messages
+        required = self._baseline * elapsed * (EARLY_RATIO if elapsed < SAMPLE_TIME else GAIN)
+        pays = self._messages >= required
+        if pays and recent >= WORTHWHILE * REVIEW_VISITS and elapsed < TERM:
+            return
+        if pays and elapsed >= SAMPLE_TIME:
+            self._backoff = SHORTEST_BACKOFF
+        else:
+            self._retry_at = now + self._backoff
+            self._backoff = min(2 * self._backoff, LONGEST_BACKOFF)
+        self._begin(0.0, now)
+
+    def _begin(self, baseline: float, now: float) -> None:
+        self._baseline, self._began = baseline, now
+        self._visits = self._messages = self._reviewed = 0

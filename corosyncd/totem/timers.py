@@ -31,7 +31,7 @@ class Timers:
     forward: float = STOPPED
     """The executive's throttle lets the token go."""
     pace: float = STOPPED
-    """A token that waits for more messages is looked at again."""
+    """A token that has waited for more messages makes its visit."""
     merge: float = STOPPED
     """The representative looks for other rings."""
     join: float = STOPPED

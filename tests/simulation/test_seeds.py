@@ -8,7 +8,7 @@ import sys
 
 import pytest
 
-from corosyncd.totem.pacing import Pacing
+from corosyncd.totem import operational, pacing
 from corosyncsim.__main__ import EXIT_READER_GONE, main
 from corosyncsim.injection import faults
 from corosyncsim.injection.faults import Fault, Load, Plan, draw
@@ -84,9 +84,10 @@ def test_a_violation_makes_the_command_fail(capsys: pytest.CaptureFixture[str], 
 def test_paced_streams_survive_loss_and_crashes(seed, monkeypatch):
     """Random plans never send fast enough for a node to hold the token."""
     holds = []
-    original = Pacing.holds
-    monkeypatch.setattr(Pacing, "holds", lambda *arguments: holds.append(original(*arguments)) or holds[-1])
-    monkeypatch.setattr("corosyncd.totem.pacing.WORTHWHILE", 4)
+    original = operational._can_wait
+    monkeypatch.setattr(operational, "_can_wait", lambda *arguments: holds.append(original(*arguments)) or holds[-1])
+    for name in ("WORTHWHILE", "EARLY_RATIO", "GAIN"):
+        monkeypatch.setattr(pacing, name, 0)
     events = (Fault(0.45, faults.CRASH, 0.1, (seed % 3 + 1,)), Fault(0.8, faults.PARTITION, 0.3, (2,)))
     load = Load(pause=0.0005, burst=3, large=0.0, largest=20_000, answers=0.0, safe=0.1)
     timeouts = {"token": 200, "token_coefficient": 0, "join": 30, "merge": 50, "window_size": 100}

@@ -4,44 +4,54 @@ from itertools import pairwise
 
 import pytest
 
-from corosyncd.totem.pacing import LONGEST_ROTATION, STEP
+from corosyncd.totem.pacing import PERIOD, Pacing
 from tests.support.totem_cluster import formed
 
-TICK = 0.00005
-"""One rotation of the test cluster."""
-SECONDS = 0.05
+ROTATION = 0.0005
+SECONDS = 60.0
 
 
-def offer(count, messages_due):
-    """Node 2 sends ``messages_due(undelivered)`` messages per tick; returns its messages per visit, and the longest rotation."""
-    cluster = formed(count)
-    sender, statistics = cluster[2], cluster[2].ring.statistics
-    visits, sent = statistics.orf_token_rx, 0
-    configurations = len(sender.trace)
-    sender.sent.clear()
-    end = cluster.now + SECONDS
-    while cluster.now < end:
-        due = messages_due(sent - len(sender.trace) + configurations)
-        sender.send(*[b"m"] * due)
-        sent += due
-        cluster.run(TICK)
-    tokens = [time for time, receiver, _ in sender.sent if receiver]
-    longest = max(later - earlier for earlier, later in pairwise(tokens))
-    return sent / (statistics.orf_token_rx - visits), longest, sent
+def run(messages_in):
+    """``messages_in(seconds)`` gives the messages of a rotation. Returns their rate, and the share of the time spent pacing."""
+    pacing, now, messages, paced = Pacing(), 0.0, 0, 0.0
+    while now < SECONDS:
+        rotation = max(ROTATION, pacing.until - now)
+        now += rotation
+        paced += rotation * (rotation > ROTATION)
+        pacing.submitted = messages_in(rotation)
+        messages += pacing.submitted
+        pacing.visited(now)
+    return messages / now, paced / now
 
 
-def test_a_stream_is_batched_within_the_longest_rotation():
-    per_visit, longest, _ = offer(3, lambda undelivered: 2)
-    assert per_visit > 40
-    assert longest < LONGEST_ROTATION + STEP + 2 * TICK
+def test_a_stream_that_rotations_starve_is_paced():
+    rate, share = run(lambda seconds: 2 + round(100_000 * (seconds - ROTATION)))
+    assert share > 0.97
+    assert rate > 75_000
 
 
-def test_a_request_reply_client_is_never_delayed():
-    _, longest, _ = offer(3, lambda undelivered: int(not undelivered))
-    assert longest < STEP
+def test_a_request_reply_client_is_never_paced():
+    assert run(lambda seconds: 1)[1] == 0
 
 
-@pytest.mark.parametrize("window", [4, 60])
+@pytest.mark.parametrize("window", [2, 64, 400])
 def test_a_client_with_a_window_loses_almost_nothing(window):
-    _, _, sent = offer(3, lambda undelivered: window - undelivered)
-    assert sent > 0.8 * window * SECONDS / TICK
+    assert run(lambda seconds: window)[0] > 0.99 * window / ROTATION
+
+
+def test_a_sender_with_a_fixed_rate_is_rarely_delayed():
+    assert run(lambda seconds: round(20_000 * seconds))[1] < 0.03
+
+
+def test_the_ring_holds_the_token_for_one_period_and_keeps_the_order():
+    cluster = formed(3)
+    sender = cluster[2]
+    sender.sent.clear()
+    bodies = [b"%d" % number for number in range(800)]
+    for start in range(0, len(bodies), 2):
+        sender.send(*bodies[start : start + 2])
+        cluster.run(0.00005)
+    rotations = [later - earlier for earlier, later in pairwise(time for time, receiver, _ in sender.sent if receiver)]
+    assert max(rotations) == pytest.approx(PERIOD, abs=0.0002)
+    cluster.run(0.01)
+    assert cluster[1].messages == [(2, body) for body in bodies]
