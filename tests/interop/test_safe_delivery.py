@@ -2,19 +2,21 @@
 
 import pytest
 
-from corosynclab import DEADLINE, Lab
-from libcpg import ConfigurationChange, Cpg, Deliver, Guarantee
-from libcpg.safe_delivery import TransitionalConfiguration
+from corosynclab import DEADLINE, Lab, wait_until
+from libcmap import Cmap, Map
+from libcpg import ConfigurationChange, Cpg, Deliver, Guarantee, TotemConfiguration, TransitionalConfiguration
 
 pytestmark = pytest.mark.interop
 
 LARGE = bytes(600)
-LOSE_LARGE = "add table ip t; add chain ip t i { type filter hook input priority 0; }; add rule ip t i udp length 600-900 drop"
+LOSE_LARGE = "add table ip t; add chain ip t i { type filter hook input priority 0; }; add rule ip t i udp length 850-1100 drop"
 
 
 def until(client, last):
     events = []
     for event in client.events(timeout=DEADLINE):
+        if isinstance(event, TotemConfiguration):
+            continue
         events.append(event)
         if last(event):
             return events
@@ -41,12 +43,14 @@ def test_a_safe_message_waits_for_an_upstream_member_and_is_transitional_if_that
                 assert [event.data for event in events] == [b"first", b"second"]
 
             lab[3].run("nft", LOSE_LARGE)
-            sender.mcast(LARGE, Guarantee.SAFE)
-            lab[3].wait_logged("Retransmit List")
+            with lab[1].connect(Cmap, Map.STATS) as statistics:
+                before = statistics.get("stats.srp.mcast_retx")
+                sender.mcast(LARGE, Guarantee.SAFE)
+                wait_until(lambda: statistics.get("stats.srp.mcast_retx") > before, "node 3 to request the message")
             lab.cut(3)
             for client in (sender, peer):
                 transitional, delivery, _change = until(client, has_members(2))
                 assert isinstance(transitional, TransitionalConfiguration)
                 assert [member.nodeid for member in transitional.members] == [1, 2]
                 assert isinstance(delivery, Deliver)
-                assert delivery.data == LARGE
+                assert (delivery.data, delivery.transitional) == (LARGE, True)
