@@ -24,7 +24,9 @@ LARGEST_OVERHEAD: Final = 180
 UNDISCOVERED_MTU: Final = 540
 """knet reports at most this payload until path MTU discovery has finished."""
 _SAME_OUTAGE: Final = timedelta(seconds=2)
+_MTU_STEP: Final = "Correct the MTU of the switches, tunnels and interfaces on that path; test it with ping -M do -s SIZE."
 _FAILING: Final = timedelta(seconds=3)
+_MTU_AFTERMATH: Final = timedelta(seconds=30)
 
 
 class Peer(NamedTuple):
@@ -150,18 +152,17 @@ def is_narrow(snapshot: Snapshot, link: Link, network: Network) -> bool:
 
 def _narrow_paths(snapshot: Snapshot, peers: list[Node], network: Network, run: Sequence[Event]) -> Iterator[Fault]:
     links = [(node, link) for node in peers for link in node.links if link.connected]
-    step = "Correct the MTU of the switches, tunnels and interfaces on that path; test it with ping -M do -s SIZE."
     if narrow := [(node, link) for node, link in links if is_narrow(snapshot, link, network)]:
         link = narrow[0][1]
         cause = (
             f"{_describe(narrow)}: the path MTU is below the interface's {network.mtus[link.number]} bytes. "
             f"knet has lowered its payload to {link.mtu} bytes."
         )
-        yield Fault(Kind.MTU, cause, step, _keys(narrow), _last(run, "link_mtu_low"))
+        yield Fault(Kind.MTU, cause, _MTU_STEP, _keys(narrow), _last(run, "link_mtu_low"))
     holes = [each for each in links if network.peer(each[1]).long_passes is False and each not in narrow]
     if holes and not snapshot.fixed_mtu:
         cause = f"{_describe(holes)}: small pings are answered, but those of the interface's MTU are lost (MTU black hole)."
-        yield Fault(Kind.MTU, cause, step, _keys(holes))
+        yield Fault(Kind.MTU, cause, _MTU_STEP, _keys(holes))
 
 
 def _stall(snapshot: Snapshot, lately: Sequence[Event], explained: bool) -> Iterator[Fault]:
@@ -238,13 +239,18 @@ def _losses(peers: list[Node], run: Sequence[Event], lately: Sequence[Event]) ->
     if not nodes:
         return []
     evidence = sorted((each for node in nodes for each in signs[node.id]), key=lambda each: each.time)
+    shrunk = [each for each in _last(lately, "link_mtu_low") if each.time >= evidence[0].time - _MTU_AFTERMATH]
+    if shrunk or any(each.fields.get("mtu_suspected") for each in evidence):
+        names = listed(node.name for node in nodes)
+        cause = f"Large packets were lost on the way to {names} (path MTU), last logged at {evidence[-1].time:%H:%M:%S}."
+        return [Fault(Kind.MTU, cause, _MTU_STEP, evidence=(*evidence[-2:], *shrunk))]
     flapping = all(each.name == "link_down" for each in evidence)
     what = "Flapping links (packet loss, or an overloaded host)" if flapping else "Packet loss"
     return [
         Fault(
             Kind.LOSS,
             f"{what} on the way to {listed(node.name for node in nodes)}, last logged at {evidence[-1].time:%H:%M:%S}.",
-            "Check both ends for interface errors and drops (ip -s link), the cables and switch ports, and the hosts' load.",
+            "Test the path MTU with corosyncctl doctor; then check both ends for errors and drops (ip -s link), and their load.",
             tuple(dict.fromkeys((each.fields["node"], each.fields["link"]) for each in evidence if "link" in each.fields)),
             tuple(evidence[-3:]),
         )

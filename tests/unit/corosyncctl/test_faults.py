@@ -91,6 +91,11 @@ def test_the_way_back_to_quorum(snapshot, text):
     assert "quorum expect" not in way_back(snapshot, None) + way_back(snapshot, snapshot.missing[:1])
 
 
+def test_loss_that_ends_in_a_lower_mtu_is_an_mtu_fault():
+    lowered = event(NOW - timedelta(seconds=80), "KNET", "notice", "", "", "link_mtu_low", {"node": 3, "link": 0})
+    assert [each.kind for each in find(view(), [*record((90, LATE)), lowered], NOW)] == [Kind.MTU]
+
+
 def test_failed_attempts_to_join_do_not_make_the_ring_unstable():
     assert find(view(members=(1, 2)), record((90, SAME), (80, SAME), (70, SAME)), NOW) == []
 
