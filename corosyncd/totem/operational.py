@@ -368,7 +368,7 @@ def _stands_still(state: RingState, token: OrfToken, queue: SortQueue, now: floa
 def _diagnose_losses(state: RingState, queue: SortQueue, now: float) -> None:
     missing = state.ordering.missing
     if missing:
-        state.diagnostics.lacks((request.seq for request in missing), now)
+        state.diagnostics.lacks([request.seq for request in missing if request.seq not in queue.frames], now)
     state.diagnostics.check(queue, state.config.token, now)
     if missing and now - state.retransmits_listed_at >= RETRANSMIT_NOTICE_INTERVAL:
         state.retransmits_listed_at = now

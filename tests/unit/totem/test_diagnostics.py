@@ -200,3 +200,11 @@ def test_a_node_that_stays_alone_logs_the_nodes_that_it_does_not_reach() -> None
     watched.configuration(regular(1, 2), 40.0)
     watched.check(40.0 + 2 * THROTTLE_SECONDS)
     assert told() == []
+
+
+def test_requests_that_a_node_has_no_room_to_serve_are_not_its_own_losses() -> None:
+    cluster = formed(2, {"max_messages": 2, "window_size": 2})
+    cluster.passes = lambda sender, receiver, frame: frame[3] != FrameType.MCAST
+    cluster[1].send(*[LARGE] * 20)
+    cluster.run(0.05)
+    assert warnings(cluster, 1) == []
