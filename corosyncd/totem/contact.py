@@ -14,13 +14,13 @@ JOIN_VALIDITY: Final = 0.5
 class Contact:
     """What tokens and joins have shown. All times are on this node's clock."""
 
-    __slots__ = ("_joined_at", "_node_id", "_passed_at", "_paused", "_rejected_at", "_rotation", "_rotation_began", "revoked")
+    __slots__ = ("_joined_at", "_node_id", "_passed_at", "_rejected_at", "_rotation", "_rotation_began", "_tokens_due", "revoked")
 
     def __init__(self, node_id: int) -> None:
         self.revoked = False
         """Set when evidence is withdrawn; the reader clears it."""
         self._node_id = node_id
-        self._paused = False
+        self._tokens_due = 0
         self._passed_at = -inf
         self._rotation_began = -inf
         self._rotation: frozenset[int] = frozenset()
@@ -32,12 +32,15 @@ class Contact:
         self._passed_at = now
 
     def paused(self) -> None:
-        """The process was not scheduled, so joins may have waited for any time. None vouches until a token has arrived."""
-        self._paused = True
+        """The process was not scheduled, so joins may have waited for any time.
+
+        None vouches until two tokens have arrived: the first may have waited too, with old joins queued behind it.
+        """
+        self._tokens_due = 2
 
     def token_received(self, members: frozenset[int], now: float) -> None:
         """Every member has held the token since its previous visit. The arrival time proves nothing: it may have waited."""
-        self._paused = False
+        self._tokens_due = max(self._tokens_due - 1, 0)
         self._rotation = members
         self._rotation_began = self._passed_at
         self._passed_at = now
@@ -50,7 +53,7 @@ class Contact:
         if self._node_id in join.failed or sender in join.failed or self._node_id not in join.proc:
             self._rejected_at[sender] = now
             self.revoked = True
-        elif join.ring_seq == installed_sequence and not self._paused:
+        elif join.ring_seq == installed_sequence and not self._tokens_due:
             self._joined_at[sender] = now
 
     def deadline(self, node: int, term: float, now: float) -> float:
