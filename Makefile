@@ -32,7 +32,7 @@ help:  ## this list
 setup: $(STAMP)  ## a virtual environment with everything in it
 
 $(STAMP): pyproject.toml
-	$(PYTHON) -m venv $(VENV)
+	test -x $(BIN)/pip || $(PYTHON) -m venv $(VENV)  # another Python would corrupt an existing one
 	$(BIN)/pip install --quiet --disable-pip-version-check --editable '.[dev]'
 	touch $@
 
