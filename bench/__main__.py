@@ -75,7 +75,7 @@ def _options() -> argparse.Namespace:
         metavar="FOLDER",
         help="where the compiled build is (make bench: build/compiled); else it is left out",
     )
-    parser.add_argument("--only", choices=SIDES, help="measure one side alone")
+    parser.add_argument("--only", nargs="+", choices=SIDES, default=(), help="measure only these sides")
     parser.add_argument(
         "--rings",
         nargs="+",
@@ -106,14 +106,14 @@ def _options() -> argparse.Namespace:
     defaults = QUICK if options.quick else FULL
     options.seconds = options.seconds or defaults["seconds"]
     options.repeats = options.repeats or int(defaults["repeats"])
-    if options.only == COMPILED and options.compiled is None:
+    if COMPILED in options.only and options.compiled is None:
         parser.error("--only compiled needs --compiled FOLDER")
     return options
 
 
 def _plan(options: argparse.Namespace) -> Plan:
     return Plan(
-        sides=(options.only,) if options.only else tuple(side for side in SIDES if side != COMPILED or options.compiled),
+        sides=tuple(options.only) or tuple(side for side in SIDES if side != COMPILED or options.compiled),
         compiled=options.compiled or Path(),
         windows=tuple(window for window in WINDOWS if window.name in options.rings),
         repeats=options.repeats,
