@@ -35,6 +35,7 @@ def test_a_session_goes_as_the_page_shows_and_leaves_nothing(tmp_path: Path) -> 
     with keeper(name, tmp_path) as process:
         output, errors = process.communicate("\n".join(commands), timeout=DEADLINE)
     shown = re.sub(rf"{tmp_path}/corosynclab-\w+/", "/tmp/corosynclab-5s2fxh0k/", output).replace(name, "lab")
+    shown = re.sub(r"127\.0\.0\.1:\d+/", "127.0.0.1:33227/", shown)
     assert shown.splitlines() == [line for line in lines if not line.startswith(PROMPT)]
     assert (process.returncode, errors) == (0, "")
     assert list(tmp_path.iterdir()) == []
