@@ -11,6 +11,11 @@ TRANSITIONAL_EVENT: Final = 1000
 """Far above Corosync's own event ids."""
 
 
+def asks_for_safe_delivery(flags: int) -> bool:
+    """Whether a join's flags come from such a client. The whole upper half must match: C clients pass any flags through."""
+    return flags & 0xFFFF0000 == SAFE_DELIVERY_FLAG
+
+
 @message(RESPONSE, Response.JOIN, "cpg_join")
 class SafeJoinResponse(NamedTuple):
     """The reply to a join with ``SAFE_DELIVERY_FLAG``. Other daemons reply with the header alone."""

@@ -21,7 +21,7 @@ from corosyncd.engines.wire import CPG_NAME_MAX
 from corosyncd.totem.events import RingId
 from libcpg import messages
 from libcpg.messages import ATOMIC_MESSAGE_LIMIT, Fragment, Guarantee, Request, Response
-from libcpg.safe_delivery import SAFE_DELIVERY_FLAG, SafeJoinResponse
+from libcpg.safe_delivery import SafeJoinResponse
 from libcpg.zero_copy import FILE_PREFIX, AllocateRequest, ExecuteRequest, FreeRequest
 
 _MCAST: Final = int(Request.MCAST)
@@ -214,7 +214,7 @@ class CpgEngine(Engine):
         """The answer comes before the join has come round."""
         request = decode(messages.JoinRequest, body)
         status = self._membership.start_join(connection, request)
-        if status == Status.OK and request.flags & SAFE_DELIVERY_FLAG:
+        if status == Status.OK and connection.knows_safe_delivery:
             return encode(SafeJoinResponse())
         return status_response(Response.JOIN, status)
 

@@ -18,7 +18,7 @@ from corosyncd.engines.cpg.wire import Function
 from corosyncd.engines.engine import Client, Host, MulticastClass
 from corosyncd.totem.events import NO_RING, RingId
 from libcpg.messages import Address, JoinFlag, JoinRequest, Reason, TotemConfiguration
-from libcpg.safe_delivery import SAFE_DELIVERY_FLAG, TransitionalConfiguration
+from libcpg.safe_delivery import TransitionalConfiguration, asks_for_safe_delivery
 
 Changes = list[tuple[bytes, list[Place]]]
 """(group, processes), one for each group concerned, by the groups' names."""
@@ -110,7 +110,7 @@ class Membership:
             return Status.NO_RESOURCES
         connection.group, connection.pid = request.group, request.pid
         connection.initial_owed = bool(request.flags & JoinFlag.INITIAL_TOTEM_CONFIGURATION)
-        connection.knows_safe_delivery = bool(request.flags & SAFE_DELIVERY_FLAG)
+        connection.knows_safe_delivery = asks_for_safe_delivery(request.flags)
         self._claims[request.pid, request.group] = connection
         connection.enter(State.JOIN_STARTED)
         process = wire.encode_process(request.group, request.pid, Reason.JOIN)
