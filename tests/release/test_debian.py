@@ -89,6 +89,8 @@ def administered(installed):
         machine.prepare("apt-get install --yes --no-install-recommends pcs crmsh", CHECKOUT)
         machine.boot()
         wait_online(machine)
+        # Until a DC is elected, pcs may still show the node as unclean.
+        wait_until(lambda: "partition with quorum" in machine.run("crm_mon", "-1").stdout, "the election of a DC")
         yield machine
 
 
