@@ -38,7 +38,7 @@ def shell(script, *, cwd=CHECKOUT, **variables):
 
 
 def cached_by(name, recipe, fill):
-    """Return the directory that ``fill(directory)`` has filled. It is filled anew when ``recipe`` changes."""
+    """Return the directory that ``fill(directory)`` has filled. It is rebuilt when ``recipe`` changes."""
     folder = CACHE / name
     digest = hashlib.sha256(repr(recipe).encode()).hexdigest()
     CACHE.mkdir(parents=True, exist_ok=True)
