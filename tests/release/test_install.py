@@ -1,6 +1,7 @@
 """Each way of installing with pip, into a new environment outside the checkout."""
 
 import re
+from urllib.parse import quote
 
 import pytest
 
@@ -21,7 +22,8 @@ def dist(tmp_path_factory):
 @pytest.mark.parametrize("kind", ["sdist", "wheel", "git"])
 def test_pure_build_forms_an_encrypted_ring(dist, tmp_path, kind):
     (sdist,), (wheel,) = dist.glob("*.tar.gz"), dist.glob("*.whl")
-    url = {"sdist": sdist.as_uri(), "wheel": wheel.as_uri(), "git": f"git+{CHECKOUT.as_uri()}"}[kind]
+    repository = f"git+file://localhost{quote(str(CHECKOUT))}"  # Debian 12's pip rejects a git URL without a host.
+    url = {"sdist": sdist.as_uri(), "wheel": wheel.as_uri(), "git": repository}[kind]
     python = environment("/usr/bin/python3", tmp_path)
     shell('"$PYTHON" -m pip install --quiet "corosyncd[daemon,knet,fast] @ $URL"', cwd=tmp_path, PYTHON=python, URL=url)
     assert encrypted_ring(python) == "pure"
