@@ -20,7 +20,9 @@ def add_link(parser: argparse.ArgumentParser) -> None:
     commands = parser.add_subparsers(metavar="COMMAND", required=True)
     text = "add a link on every node, and wait until it is up"
     add = commands.add_parser("add", help=text, description=f"{text.capitalize()}.")
-    add.add_argument("node", nargs="+", type=new_cluster._node, metavar="NAME=ADDRESS", help="every node's address on the link")
+    add.add_argument(
+        "node", nargs="+", type=new_cluster.parse_node, metavar="NAME=ADDRESS", help="every node's address on the link"
+    )
     add.add_argument("--link", type=int, choices=LINKS, metavar="N", help="its number, 0 to 7 (default: the lowest free one)")
     add.set_defaults(run=_add)
     text = "remove a link on every node, unless two members depend on it"
@@ -34,7 +36,7 @@ def add_link(parser: argparse.ArgumentParser) -> None:
 def _add(options: argparse.Namespace) -> int:
     nodes: list[NewNode] = options.node
     with rolling_out(options) as rollout:
-        if fault := new_cluster._fault(nodes, new_cluster.DEFAULT_NAME):
+        if fault := new_cluster.fault_of(nodes, new_cluster.DEFAULT_NAME):
             raise Failed(fault)
         local = rollout.agents.local_state()
         hosts = participants(local, options.skip)

@@ -36,7 +36,7 @@ class NewNode(NamedTuple):
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments."""
     text = "a node's name and its address, or its addresses on several networks: node1=10.0.0.1,10.1.0.1"
-    parser.add_argument("node", nargs="+", type=_node, metavar="NAME=ADDRESS[,ADDRESS…]", help=text)
+    parser.add_argument("node", nargs="+", type=parse_node, metavar="NAME=ADDRESS[,ADDRESS…]", help=text)
     parser.add_argument("--name", default=DEFAULT_NAME, help=f"the cluster's name (default: {DEFAULT_NAME})")
     parser.add_argument(
         "-o",
@@ -49,7 +49,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--force", action="store_true", help="overwrite the configuration; an existing key is always kept")
 
 
-def _node(text: str) -> NewNode:
+def parse_node(text: str) -> NewNode:
+    """Parse the argument NAME=ADDRESS[,ADDRESS…]."""
     name, _, addresses = text.partition("=")
     if not _NAME.fullmatch(name):
         raise argparse.ArgumentTypeError(f"{text!r}: expected NAME=ADDRESS, as in node1=10.0.0.1")
@@ -58,7 +59,7 @@ def _node(text: str) -> NewNode:
 
 def new(options: argparse.Namespace) -> int:
     """Write both files; 1 where something is in the way."""
-    fault = _fault(options.node, options.name)
+    fault = fault_of(options.node, options.name)
     text = configuration(options.node, options.name, os.path.abspath(options.key_file))
     if not fault and source.is_corosync_conf(options.output):
         problems = Problems()
@@ -84,8 +85,8 @@ def new(options: argparse.Namespace) -> int:
     return 0
 
 
-def _fault(nodes: list[NewNode], name: str) -> str:
-    """Why these make no cluster; "" where they do."""
+def fault_of(nodes: list[NewNode], name: str) -> str:
+    """Return why these nodes and this name cannot form a cluster, or "" if they can."""
     if not _NAME.fullmatch(name):
         return f"{name!r} is not a valid cluster name; use letters, digits and . _ -"
     links = len(nodes[0].addresses)

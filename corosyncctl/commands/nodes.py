@@ -29,7 +29,7 @@ _FORCE = "replace the configuration and key of a host that has different ones; t
 
 def add_setup(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``setup``."""
-    parser.add_argument("node", nargs="+", type=new_cluster._node, metavar=_NODE, help="a node and its address on each link")
+    parser.add_argument("node", nargs="+", type=new_cluster.parse_node, metavar=_NODE, help="a node and its address on each link")
     parser.add_argument("--name", default=new_cluster.DEFAULT_NAME, help="the cluster's name (default: %(default)s)")
     parser.add_argument("--force", action="store_true", help=_FORCE)
     add_common_arguments(parser, skip=False)
@@ -41,7 +41,7 @@ def add_node(parser: argparse.ArgumentParser) -> None:
     commands = parser.add_subparsers(metavar="COMMAND", required=True)
     text = "add an installed host to every node's configuration, give it the key, and start it"
     add = commands.add_parser("add", help=text, description=f"{text.capitalize()}.")
-    add.add_argument("node", type=new_cluster._node, metavar=_NODE, help="the node and its address on each link")
+    add.add_argument("node", type=new_cluster.parse_node, metavar=_NODE, help="the node and its address on each link")
     add.add_argument("--id", type=int, metavar="N", help="its node id (default: one above the highest)")
     add.add_argument("--force", action="store_true", help=_FORCE)
     add.set_defaults(run=_add)
@@ -56,7 +56,7 @@ def add_node(parser: argparse.ArgumentParser) -> None:
 def _setup(options: argparse.Namespace) -> int:
     nodes: list[NewNode] = options.node
     with rolling_out(options) as rollout:
-        if fault := new_cluster._fault(nodes, options.name):
+        if fault := new_cluster.fault_of(nodes, options.name):
             raise Failed(fault)
         own = set(interface_addresses())
         hosts = [Host(node.name, number, node.addresses[0], node.addresses[0] in own) for number, node in enumerate(nodes, 1)]
@@ -107,7 +107,7 @@ def _provide_key(rollout: Rollout, hosts: Iterable[Host], key: bytes, force: boo
 def _add(options: argparse.Namespace) -> int:
     new: NewNode = options.node
     with rolling_out(options) as rollout:
-        if fault := new_cluster._fault([new], new_cluster.DEFAULT_NAME):
+        if fault := new_cluster.fault_of([new], new_cluster.DEFAULT_NAME):
             raise Failed(fault)
         local = rollout.agents.local_state()
         hosts = [host for host in participants(local, options.skip) if host.name != new.name or host.local]
