@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Final
 
 from bench import conditions
+from coroipc.syscalls import pidfd_open
 from corosynclab import DEADLINE, Lab, LabError, Node
 
 RUNS: Final = 11
@@ -61,7 +62,7 @@ def measure(node: Node, command: str) -> tuple[float, float]:
         start, before = time.perf_counter(), resource.getrusage(resource.RUSAGE_CHILDREN)
         with subprocess.Popen([path, *arguments], env=environment, stdout=subprocess.DEVNULL) as process:
             # Not ``wait(timeout)``, which looks only every 50 ms whether the process has ended.
-            end = os.pidfd_open(process.pid)
+            end = pidfd_open(process.pid)
             ended, _, _ = select.select([end], [], [], DEADLINE)
             taken.append(time.perf_counter() - start)
             os.close(end)

@@ -34,6 +34,8 @@ from typing import Any, NamedTuple
 
 import pytest
 
+from coroipc.syscalls import pidfd_open
+
 PACKAGES = {
     "corosyncd/totem": "totem/test_*.py",
     "corosyncd/executive": "executive/test_*.py",
@@ -361,7 +363,7 @@ def _wait(child: int, seconds: Sequence[float], started: Sequence[int] | memoryv
     ``seconds`` is a limit for each test, ``started[0]`` the number of the one that is running.
     Time in which one of its processes was ready to run and others had the processor does not count.
     """
-    handle, last, starved, used, test = os.pidfd_open(child), time.monotonic(), 0.0, 0.0, 0
+    handle, last, starved, used, test = pidfd_open(child), time.monotonic(), 0.0, 0.0, 0
     while not select.select([handle], [], [], 1.0)[0] and used <= seconds[test]:
         now, delay = time.monotonic(), _starved(child)
         used += max(0.0, now - last - max(0.0, delay - starved))

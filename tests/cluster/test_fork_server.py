@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from coroipc import messages
+from coroipc.syscalls import pidfd_open
 from corosyncd.daemon.children.fork_server import Exited, ForkServer, PriorityRefused, Spawned
 from corosyncd.daemon.system.process import SIGNALS
 from corosyncd.link.messages import Hello, SaveState, Stop
@@ -84,7 +85,7 @@ def test_engines_have_a_title_and_ignore_the_signals_that_are_the_executives(for
 
 def test_the_fork_server_takes_its_engines_with_it(fork_server: ForkServer) -> None:
     executives = [Executive(fork_server) for _ in range(3)]
-    engines = [os.pidfd_open(report.pid) for report in reports(fork_server, 3) if isinstance(report, Spawned)]
+    engines = [pidfd_open(report.pid) for report in reports(fork_server, 3) if isinstance(report, Spawned)]
     for executive in executives:
         executive.expect(Hello)
     assert fork_server.close() == 0
@@ -105,7 +106,7 @@ def test_engines_die_with_a_killed_fork_server() -> None:
     server = ForkServer.start()
     try:
         executive = Executive(server)
-        descriptor = os.pidfd_open(spawned(server))
+        descriptor = pidfd_open(spawned(server))
         executive.start()
         os.kill(server.pid, signal.SIGKILL)
         wait_for_death(descriptor)
@@ -127,7 +128,7 @@ def test_everybody_dies_with_a_killed_executive() -> None:
         executive.start()
         os.write(writable, b"%d %d" % (server.pid, engine))
         signal.pause()
-    family = [os.pidfd_open(int(number)) for number in os.read(readable, 100).split()]
+    family = [pidfd_open(int(number)) for number in os.read(readable, 100).split()]
     os.close(readable)
     os.close(writable)
     os.kill(pid, signal.SIGKILL)

@@ -17,17 +17,14 @@ def install(python, folder, *requirements):
 
 
 def run_tests(python, *paths):
-    shell('"$PYTHON" -m pytest --numprocesses 2 -m "not extensive" $PATHS', PYTHON=python, PATHS=" ".join(paths))
+    shell('"$PYTHON" -m pytest --numprocesses 3 --dist loadfile -m "not extensive" $PATHS', PYTHON=python, PATHS=" ".join(paths))
 
 
 def test_conda_forge_python_3_14(tmp_path):
     python = environment(conda_forge("3.14"), tmp_path)
     install(python, tmp_path, "./source[test]")
     assert encrypted_ring(python) == "pure"
-    calls_os_pidfd_open = (
-        "tests/unit/libsam/test_programs.py::test_an_interrupted_supervisor_dies_of_it_and_never_runs_the_program"
-    )
-    run_tests(python, "tests/unit", "tests/cluster/test_demo.py", f"--deselect={calls_os_pidfd_open}")
+    run_tests(python, "tests/unit", "tests/cluster")
 
 
 def test_oldest_dependencies(tmp_path):
@@ -50,6 +47,4 @@ def test_musl(tmp_path):
     python = tmp_path / "venv/bin/python"
     assert "musl" in shell('"$PYTHON" -c \'print(open("/proc/self/maps").read())\' | grep "libc.*so"', PYTHON=python)
     assert encrypted_ring(python) == "pure"
-    expects_glibc = "tests/unit/coroipc/test_ringbuffer.py::test_a_created_ring_has_the_files_that_c_clients_expect"
-    rings = ("tests/unit/coroipc/test_ringbuffer.py", "tests/unit/coroipc/test_semaphores.py")
-    run_tests(python, *rings, "tests/cluster/test_demo.py", f"--deselect={expects_glibc}")
+    run_tests(python, "tests/unit/coroipc", "tests/unit/link", "tests/cluster/test_demo.py")

@@ -16,6 +16,7 @@ from typing import Final
 
 from msgpack import packb
 
+from coroipc.syscalls import memfd_create
 from corosyncd.config import helper
 from corosyncd.config.load import HostFacts, load
 from corosyncd.icmap.config_map import ConfigMap
@@ -98,7 +99,7 @@ class ConfigurationTarget:
 
     def __init__(self) -> None:
         self.dropped: Counter[str] = Counter()
-        self._file = os.memfd_create("configuration", os.MFD_CLOEXEC)
+        self._file = memfd_create("configuration")
         self._path = f"/proc/self/fd/{self._file}"
         example = EXAMPLE.read_text()
         files = [MINIMAL, *(MINIMAL + section for section in SECTIONS), *SECTIONS, *example.split("\n\n"), example, COROSYNC_CONF]

@@ -11,6 +11,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
+from coroipc.syscalls import memfd_create
 from corosyncd.daemon.children.persistent_counter import StoreError, highest_expected_votes, ring_sequence
 from corosyncd.totem.config import derive
 from corosyncd.totem.events import Multicast, Unicast
@@ -28,7 +29,7 @@ class StoredTarget:
     def __init__(self) -> None:
         self.dropped: Counter[str] = Counter()
         # In memory: truncating a file that exists makes some file systems write it out at once.
-        self._file = os.memfd_create("stored number", os.MFD_CLOEXEC)
+        self._file = memfd_create("stored number")
         path = Path(f"/proc/self/fd/{self._file}")
         self._files = tuple(replace(stored, path=path) for stored in (ring_sequence(path, NODE), highest_expected_votes(path)))
         self._parameters = derive({}, 1)

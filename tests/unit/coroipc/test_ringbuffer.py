@@ -5,6 +5,7 @@ from __future__ import annotations
 import ctypes
 import errno
 import os
+import platform
 import stat
 import struct
 from collections import deque
@@ -47,7 +48,8 @@ def test_a_created_ring_has_the_files_that_c_clients_expect(tmp_path: Path) -> N
     assert header[12:4108].rstrip(b"\0").decode() == prefix + "-header"
     assert header[4108:8204].rstrip(b"\0").decode() == prefix + "-data"
     assert header[8204:8208] == bytes.fromhex("01000000")
-    assert header[8208:8240] == bytes.fromhex("000000000000000080000000") + bytes(20)
+    shared = 0x80 if platform.libc_ver()[0] == "glibc" else 0  # musl marks private semaphores instead.
+    assert header[8208:8240] == struct.pack("=QI20x", 0, shared)
     client = RingBuffer.open(prefix, os.getuid())
     assert ring.reference_count == client.reference_count == 2
     client.close()

@@ -288,6 +288,7 @@ def test_an_interrupted_supervisor_dies_of_it_and_never_runs_the_program() -> No
     lines, status = run("""
         import select
         from coroipc.errors import LibraryError
+        from coroipc.syscalls import pidfd_open
 
         sam = Sam()
         sam.initialize(0, Policy.RESTART)
@@ -296,7 +297,7 @@ def test_an_interrupted_supervisor_dies_of_it_and_never_runs_the_program() -> No
         except KeyboardInterrupt:
             say("the supervisor runs the program")
         sam.start()
-        supervisor = os.pidfd_open(os.getppid())
+        supervisor = pidfd_open(os.getppid())
         os.kill(os.getppid(), signal.SIGINT)
         select.select([supervisor], [], [])
         try:
