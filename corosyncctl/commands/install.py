@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import os
 import shutil
 import subprocess
 import sys
@@ -88,11 +89,15 @@ def install(options: argparse.Namespace) -> int:
         return 0
     if not options.yes and not _confirmed():
         return 1
-    for item in todo:
-        if options.remove:
-            item.path.unlink(missing_ok=True)
-        else:
-            item.put()
+    umask = os.umask(0o022)  # Hardened hosts give root a mask that would hide the man pages and completions from other users.
+    try:
+        for item in todo:
+            if options.remove:
+                item.path.unlink(missing_ok=True)
+            else:
+                item.put()
+    finally:
+        os.umask(umask)
     if not packaging:
         for command in (["systemctl", "daemon-reload"], ["systemd-tmpfiles", "--create", "corosync.conf"]):
             if shutil.which(command[0]):

@@ -28,6 +28,16 @@ def test_everything_is_put_in_place_and_removed_again(tmp_path: Path, capsys: py
     assert [path for path in tmp_path.rglob("*") if not path.is_dir()] == []
 
 
+def test_a_strict_umask_does_not_hide_the_files_from_other_users(tmp_path):
+    before = os.umask(0o077)
+    try:
+        assert main(["install", "--root", str(tmp_path), "--yes"]) == 0
+    finally:
+        assert os.umask(before) == 0o077
+    modes = {(path.is_dir(), path.stat().st_mode & 0o777) for path in tmp_path.rglob("*") if not path.is_symlink()}
+    assert modes == {(True, 0o755), (False, 0o644)}
+
+
 def test_what_others_have_made_stays(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     theirs = tmp_path / "usr/sbin/corosync-cfgtool"
     theirs.parent.mkdir(parents=True)
