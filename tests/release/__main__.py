@@ -37,7 +37,7 @@ STEPS = {
     "upgrade": Step(f"{PYTEST}test_upgrade.py", LAB),
     "debian12": Step(f"{PYTEST}test_debian.py -k bookworm", MACHINES),
     "debian13": Step(f"{PYTEST}test_debian.py -k trixie", MACHINES),
-    "install": Step(f"{PYTEST}test_install.py", (*COMPILER, "python3-venv", "micromamba")),
+    "install": Step(f"{PYTEST}test_install.py", (*COMPILER, *MACHINES, "python3-venv", "micromamba")),
     "python3.14": Step(f"{PYTEST}test_pythons.py -k conda", (*COMPILER, "micromamba")),
     "oldest": Step(f"{PYTEST}test_pythons.py -k oldest", (*COMPILER, "micromamba")),
     "musl": Step(

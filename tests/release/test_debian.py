@@ -130,6 +130,8 @@ def test_upgrade_from_the_previous_package_keeps_configuration_and_state(release
         record = node.run("sh", "-c", "cat /var/lib/corosync/fdata-events-*").stdout
         assert "the running daemon is still the old version" in install(node, "/root/corosyncd.deb")
         node.run("apt-get", "purge", "--yes", "corosync")
+        node.run("corosync-cfgtool", "-R", check=False)  # The old daemon may refuse, but must survive the new files.
+        assert node.run("corosyncctl", "status").stdout.startswith("cluster")
         assert (running(node), node.run(*files).stdout, enabled(node)) == (daemon, stored, "enabled")
         assert node.run("dpkg", "--verify", "corosyncd").stdout == ""
         node.run("systemctl", "restart", *SERVICES)

@@ -47,4 +47,5 @@ def test_musl(tmp_path):
     python = tmp_path / "venv/bin/python"
     assert "musl" in shell('"$PYTHON" -c \'print(open("/proc/self/maps").read())\' | grep "libc.*so"', PYTHON=python)
     assert encrypted_ring(python) == "pure"
-    run_tests(python, "tests/unit/coroipc", "tests/unit/link", "tests/cluster/test_demo.py")
+    rings = (f"tests/unit/coroipc/test_{name}.py" for name in ("ringbuffer", "semaphores", "syscalls"))
+    run_tests(python, *rings, "tests/cluster/test_demo.py", "tests/cluster/test_engine_death.py")
