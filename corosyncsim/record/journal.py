@@ -110,6 +110,7 @@ class Sent(NamedTuple):
     time: float
     size: int
     digest: int
+    safe: bool = False
 
 
 @dataclass(slots=True)
@@ -192,9 +193,9 @@ class ClientJournal:
         """It asks to leave its group."""
         self.left_at = self.kernel.now
 
-    def sends(self, data: bytes) -> None:
+    def sends(self, data: bytes, *, safe: bool = False) -> None:
         """A message of the group is handed to the library."""
-        self.sent.append(Sent(self.kernel.now, len(data), crc32(data)))
+        self.sent.append(Sent(self.kernel.now, len(data), crc32(data), safe))
 
     def not_sent(self) -> None:
         """The library has refused the last one."""

@@ -5,6 +5,7 @@
 | ``program 1 a`` | a program called ``a`` starts on node 1 |
 | ``join a red`` | it joins the group ``red`` |
 | ``say a hello`` | it sends a message to its group |
+| ``say-safe a hello`` | the same with safe delivery |
 | ``quit a`` | it leaves its group |
 | ``die a`` | it ends without a word |
 """
@@ -18,10 +19,10 @@ from corosyncsim.cluster import Cluster
 from corosyncsim.record.journal import ClientJournal
 from corosyncsim.scenarios.scenario import BadScenario, Command
 from corosyncsim.services.member import Member
-from libcpg.messages import Address, ConfigurationChange, Deliver
+from libcpg.messages import Address, ConfigurationChange, Deliver, Guarantee
 from libcpg.session import Event
 
-OF_A_PROGRAM: Final = frozenset({"join", "say", "quit", "die"})
+OF_A_PROGRAM: Final = frozenset({"join", "say", "say-safe", "quit", "die"})
 """Commands whose first word is a program's name."""
 
 
@@ -33,7 +34,8 @@ def steps_of(clients: Iterable[ClientJournal]) -> Iterator[Command]:
         name = f"p{client.number}"
         yield Command("program", (str(client.node_id), name), at=client.began_at)
         yield Command("join", (name, client.group.decode()), at=client.began_at)
-        yield from (Command("say", (name, f"{name}.{count}"), at=sent.time) for count, sent in enumerate(client.sent, 1))
+        for count, sent in enumerate(client.sent, 1):
+            yield Command("say-safe" if sent.safe else "say", (name, f"{name}.{count}"), at=sent.time)
         if client.left_at is not None:
             yield Command("quit", (name,), at=client.left_at)
         if client.ended_at is not None:
@@ -61,6 +63,7 @@ class NamedPrograms:
             "program": self._program,
             "join": self._join,
             "say": self._say,
+            "say-safe": self._say,
             "quit": self._quit,
             "die": self._die,
         }
@@ -82,7 +85,7 @@ class NamedPrograms:
 
     def _say(self, cluster: Cluster, command: Command) -> list[str]:
         name, word = _words(command, "a program and a message")
-        self._called(command, name).mcast(word.encode())
+        self._called(command, name).mcast(word.encode(), Guarantee.SAFE if command.verb == "say-safe" else Guarantee.AGREED)
         return []
 
     def _quit(self, cluster: Cluster, command: Command) -> list[str]:

@@ -12,7 +12,7 @@ from typing import Final
 from corosyncsim.record.journal import ClientJournal, Place
 from corosyncsim.services.program import Park, Program, ReadEvent, Script, patiently
 from corosyncsim.services.services import Services
-from libcpg.messages import ConfigurationChange, Deliver
+from libcpg.messages import ConfigurationChange, Deliver, Guarantee
 from libcpg.session import Event, Session
 
 AGAIN: Final = 0.01
@@ -76,10 +76,10 @@ class Member:
         self._program.journal.group = group.encode() if isinstance(group, str) else group
         self._do(lambda: self._session.join(group))
 
-    def mcast(self, data: bytes) -> None:
+    def mcast(self, data: bytes, guarantee: int = Guarantee.AGREED) -> None:
         """Send to the group."""
-        self._program.journal.sends(data)
-        self._do(lambda: self._session.mcast(data))
+        self._program.journal.sends(data, safe=guarantee == Guarantee.SAFE)
+        self._do(lambda: self._session.mcast(data, guarantee))
 
     def leave(self) -> None:
         """Leave the group; the effect is the ConfigurationChange that lists this member as left."""

@@ -132,9 +132,10 @@ class Population:
                 if self._stopped:
                     break
                 data = self._message(journal)
+                guarantee = self._guarantee(data)
                 try:
-                    journal.sends(data)
-                    yield from session.mcast(data, self._guarantee(data))
+                    journal.sends(data, safe=guarantee == cpg.Guarantee.SAFE)
+                    yield from session.mcast(data, guarantee)
                 except (TryAgain, Interrupted, NotExist):
                     journal.not_sent()
                     break

@@ -13,6 +13,7 @@ from corosyncsim.injection.faults import Fault, Load, Plan, draw
 from corosyncsim.network import Conditions
 from corosyncsim.run import execute
 from corosyncsim.scenarios.scenario import blocks
+from corosyncsim.scenarios.scenario_programs import steps_of
 from corosyncsim.scenarios.scenario_runner import perform
 from corosyncsim.scenarios.shrink import shrink
 from corosyncsim.services import service_faults
@@ -114,7 +115,7 @@ def test_a_run_of_whole_nodes_shrinks_to_what_its_members_did(capsys: pytest.Cap
     text = printed[printed.index("# Property 17") : printed.index("1 runs,")]
     made, *steps = blocks(text)[0].commands()
     assert len(plan.faults) > 5
-    assert {step.verb for step in steps} <= {"start", "program", "join", "say", "quit", "check"}, "no chance, and no fault"
+    assert {step.verb for step in steps} <= {"start", "program", "join", "say", "say-safe", "quit", "check"}, "no chance or fault"
     assert len(steps) <= 8
     assert len(made.options["nodes"].split(",")) < 3
     assert (steps[-1].at or 0.0) < plan.duration
@@ -132,3 +133,11 @@ def test_run_prints_a_shrunk_scenario_unless_told_not_to(capsys: pytest.CaptureF
     assert "\ncluster nodes=" in capsys.readouterr().out
     assert main([*arguments, "--no-shrink"]) == 1
     assert "\ncluster nodes=" not in capsys.readouterr().out
+
+
+def test_the_steps_of_a_member_keep_the_guarantee_of_each_message():
+    verbs = ["say", "say-safe", "say"]
+    commands = ["cluster nodes=1,2 services=yes", "form", "program 1 a", "join a red", *(f"{verb} a word" for verb in verbs)]
+    _, runner = perform("\n".join([*commands, "run 1s"]))
+    steps = steps_of(runner.cluster.programs.services.journal.clients)
+    assert [step.verb for step in steps] == ["program", "join", *verbs]
