@@ -20,6 +20,15 @@ from corosyncd.totem.statistics import Statistics
 from corosyncd.totem.wire import is_safe
 
 
+class _Gap:
+    """The first missing frame of the old ring. Only the unfinished messages of the ``survivors`` continue behind it."""
+
+    __slots__ = ("survivors",)
+
+    def __init__(self, survivors: frozenset[int]) -> None:
+        self.survivors = survivors
+
+
 class Delivery:
     """Feeds the assembly and keeps the packer's queue in step with it."""
 
@@ -29,9 +38,8 @@ class Delivery:
         self._effects = effects
         self._packer = packer
         self._assembly = Assembly(effects, statistics, packer)
-        self._pending: deque[bytes | Configuration | frozenset[int]] = deque()
-        """The end of the old ring and the new configurations, when a barrier stands among them. A set of nodes stands for the
-        first gap: only their unfinished messages survive it."""
+        self._pending: deque[bytes | Configuration | _Gap] = deque()
+        """The end of the old ring and the new configurations, when a barrier stands among them."""
         self._transitional = False
         self.stopped = False
         self._resumable = False
@@ -75,7 +83,7 @@ class Delivery:
         self._pending += first[:cut]
         self._pending.append(transitional)
         self._pending += first[cut:]
-        self._pending.append(frozenset(transitional.members))
+        self._pending.append(_Gap(frozenset(transitional.members)))
         self._pending += rest
         self._pending.append(regular)
         self._drain()
@@ -108,8 +116,8 @@ class Delivery:
         pending = self._pending
         while pending and not self.stopped:
             item = pending.popleft()
-            if isinstance(item, frozenset):
-                self._assembly.keep(item)
+            if isinstance(item, _Gap):
+                self._assembly.keep(item.survivors)
             elif not isinstance(item, Configuration):
                 if is_safe(item):
                     self._assembly.accept_safe(item, self._transitional)
