@@ -29,7 +29,7 @@ _MOVES = (
     (
         "corosyncd.daemon",
         "corosyncd.daemon.runtime",
-        "knet_keys network_monitor node reload statistics_keys transports",
+        "network_monitor node reload statistics_keys transports",
     ),
     ("corosyncd.daemon", "corosyncd.daemon.startup", "background boot command options preflight start_steps"),
     ("corosyncd.daemon", "corosyncd.daemon.system", "engine_options event_loop notify pid_lock priority process start_error"),

@@ -13,8 +13,10 @@ import pytest
 import yaml
 
 from corosynclab import DEADLINE, Lab
+from corosynclab.lab import ENCRYPTED_KNET
 from corosynclab.node import PACKAGES
 from tests.release.cache import PREVIOUS, commit
+from tests.support.replaced_files import install, use_everything
 
 pytestmark = pytest.mark.timeout(600)
 
@@ -117,3 +119,12 @@ def test_rolling_upgrade_loses_nothing(tmp_path):
             replicas[node.number] = Replica(node, tmp_path)
             assert confirmed <= replicas[node.number].wait_writable()
         print(f"{len(confirmed)} confirmed writes are on every node")
+
+
+def test_previous_daemon_keeps_running_on_the_new_files(tmp_path):
+    """Upgrading the package restarts nothing, and is often done on all nodes at once."""
+    install(commit(PREVIOUS), tmp_path / "installed")
+    with Lab(2, totem=ENCRYPTED_KNET, packages=tmp_path / "installed") as lab:
+        lab.start()
+        install(PACKAGES, tmp_path / "installed")
+        use_everything(lab)

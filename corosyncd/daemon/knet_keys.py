@@ -1,0 +1,62 @@
+"""``stats.knet.*`` for a daemon of commit 2941238 that is still running after its files were upgraded.
+
+That daemon imports this file when its statistics are first read, and exits if it cannot. So this must remain a real file that
+uses only names of that commit. The current daemon uses ``corosyncd.daemon.runtime.knet_keys``.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from corosyncd.icmap.values import Value, uint8, uint32, uint64
+from corosyncd.knet.config import LinkConfig
+from corosyncd.knet.knet import Knet
+from corosyncd.knet.link import KINDS, Link
+from corosyncd.knet.packets import LARGEST_PACKET, Overhead
+from corosyncd.knet.path_mtu import PathMtu
+
+_HANDLE: Final = (
+    "tx_uncompressed_packets",
+    *(f"{way}_compressed_{what}" for way in ("tx", "rx") for what in ("packets", "original_bytes", "size_bytes")),
+    "tx_crypt_byte_overhead",
+)
+_TIMED: Final = ("tx_compress", "rx_compress", "tx_crypt", "rx_crypt")
+"""Upstream measures these; here they stay as they are before the first measurement."""
+_NEVER: Final = (1 << 64) - 1
+
+
+def knet_keys(knet: Knet) -> dict[str, Value]:
+    """``stats.knet.*``: every link to every node, this node's own one among them, and what is encrypted."""
+    own = f"stats.knet.node{knet.config.node_id}.link0."
+    keys = _link_keys(own, Link(knet.config.node_id, 0, "", LinkConfig(1.0, 1.0), PathMtu(0, Overhead(), 1.0, 0, 0.0), 0.0))
+    keys |= {own + "connected": uint8(1), own + "up_count": uint32(1), own + "mtu": uint32(LARGEST_PACKET)}
+    for host in knet.hosts.values():
+        for link in host.links.values():
+            keys |= _link_keys(f"stats.knet.node{host.node_id}.link{link.number}.", link)
+    handle = dict.fromkeys((*_HANDLE, *(f"{timed}_time_{what}" for timed in _TIMED for what in ("ave", "max"))), 0)
+    handle |= {f"{timed}_time_min": _NEVER for timed in _TIMED}
+    handle |= {"tx_crypt_packets": knet.sealed_packets, "rx_crypt_packets": knet.opened_packets}
+    handle["key_number"] = knet.key
+    return keys | {f"stats.knet.handle.{name}": uint64(value) for name, value in handle.items()}
+
+
+def _link_keys(prefix: str, link: Link) -> dict[str, Value]:
+    counters = link.counters
+    totals = {
+        f"{way}_total_{what}": sum(counters[f"{way}_{kind}_{what}"] for kind in KINDS)
+        for way in ("tx", "rx")
+        for what in ("packets", "bytes")
+    }
+    u64 = counters | totals | {"tx_total_errors": 0, "rx_total_retries": 0}
+    u32 = {f"tx_{kind}_{what}": 0 for kind in KINDS for what in ("errors", "retries")} | {
+        "mtu": link.path.payload,
+        "latency_min": link.latency_min,
+        "latency_max": link.latency_max,
+        "latency_ave": link.latency,
+        "latency_samples": link.samples,
+        "up_count": link.up_count,
+        "down_count": link.down_count,
+    }
+    keys = {prefix + "enabled": uint8(1), prefix + "connected": uint8(link.connected)}
+    keys |= {prefix + name: uint64(value) for name, value in u64.items()}
+    return keys | {prefix + name: uint32(value) for name, value in u32.items()}

@@ -1,0 +1,18 @@
+"""A running daemon imports none of its own modules, so an upgrade on disk cannot mix two versions in one process."""
+
+from corosynclab import Lab
+from corosynclab.lab import ENCRYPTED_KNET
+from corosynclab.node import PACKAGES
+from tests.support.replaced_files import install, use_everything
+
+
+def test_a_node_keeps_running_after_its_modules_are_replaced(tmp_path):
+    install(PACKAGES, tmp_path / "installed")
+    with Lab(2, totem=ENCRYPTED_KNET, packages=tmp_path / "installed") as lab:
+        lab.start()
+        for module in (*tmp_path.rglob("*.py"), *tmp_path.rglob("*.so")):
+            module.unlink()
+            module.with_name(f"{module.name.partition('.')[0]}.py").write_text("raise SystemExit('another version')")
+        use_everything(lab)
+        assert lab[1].logged("returned no result: another version") == 1
+        assert not lab[1].logged("Traceback")
