@@ -21,7 +21,7 @@ HOT = {
     "corosyncd/totem": "assembly config contact delivery effects loss operational ordering pacing packing "
     "ring sequence state statistics timers wire",
     # Packets, encryption, sockets.
-    "corosyncd/knet": "assembly compression crypto host knet link packets quality survey",
+    "corosyncd/knet": "assembly compression crypto host keyring knet link packets quality survey",
     "corosyncd/transport": "datagrams knet udp udpu",
     # Between the executive and its engines.
     "corosyncd/executive": "config_map_owner driver engine_state executive flow_control orders quorum_lease "

@@ -7,7 +7,8 @@ file, or reads it late, holds the change up and is not cut off.
 An upstream node sends with its new key behind its own next message, whatever the others have, and drops the old one behind the
 message after that. Its first packet with the new key makes the others follow. This node's file is read by another process, which
 upstream nodes do not wait for. So the token waits here until the new key is loaded, for at most half the token timeout: without
-the token nobody gets to the next message.
+the token nobody gets to the next message. An upstream node that had the token earlier has switched already, so its heartbeats are
+answered late, once the key is loaded.
 
 Source: docs/protocol/knet.md §5.5, docs/protocol/services.md §6.4.
 """
@@ -83,6 +84,7 @@ class KeyChange:
         if encryption is not None and encryption.mark() != self._marks[max(self._marks)]:
             mark = encryption.mark()
             self._marks[self._knet.add_key(encryption.crypto(self._random))] = mark
+            self._knet.catch_up(self._clock())
             if self._announced is None:
                 self._check_at = self._clock() + self._ring.config.token
             self._announce(CryptoPhase(USE, mark))

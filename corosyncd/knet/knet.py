@@ -15,6 +15,7 @@ from corosyncd.knet.compression import Compression, CompressionCounters, decompr
 from corosyncd.knet.config import KnetConfig, LinkMode
 from corosyncd.knet.crypto import Crypto
 from corosyncd.knet.host import Host
+from corosyncd.knet.keyring import Keyring
 from corosyncd.knet.link import Link
 from corosyncd.knet.packets import (
     COMMON,
@@ -110,12 +111,7 @@ class Knet:
         self._copy_ticks = 0
         self._survey = Survey()
         self._links: list[Link] = []
-        self._crypto = crypto
-        """Seals what is sent."""
-        self.key = 0
-        """Its number: a later key has a higher one."""
-        self._keys: dict[int, Crypto | None] = {0: crypto}
-        """All that open what comes; None stands for packets in clear."""
+        self._keyring = Keyring(crypto, self._is_clear_packet)
         self.configure(config, now)
 
     def configure(self, config: KnetConfig, now: float) -> None:
@@ -149,31 +145,47 @@ class Knet:
 
         Returns its number.
         """
-        number = max(self._keys) + 1
-        self._keys[number] = crypto
-        return number
+        return self._keyring.add(crypto)
+
+    def catch_up(self, now: float) -> None:
+        """After ``add_key``: handle the recent heartbeats that were sealed with that key before it was loaded.
+
+        Upstream nodes switch keys without waiting, and take a link down after as little as one unanswered ping.
+        """
+        since = now - max([link.config.ping_timeout for link in self._links], default=0.0)
+        for arrival, address, packet in self._keyring.take_early(since):
+            if len(packet) == PING.size and self._is_clear_packet(packet):
+                kind, node_id = read_common(packet)
+                self._control(self.hosts[node_id], kind, packet, address, arrival)
+        if self.datagrams:
+            self.next_timer = now
+
+    @property
+    def key(self) -> int:
+        """The number of the key that seals outgoing packets. A later key has a higher one."""
+        return self._keyring.number
 
     def use_key(self, number: int, now: float) -> None:
         """Seal with that key from now on, unless a later one is in use. Its overhead may differ: the paths are measured anew."""
         if number <= self.key:
             return
-        self.key, self._crypto = number, self._keys[number]
+        self._keyring.use(number)
         for link in self._links:
             link.path.restart(self._overhead, now)
         self._measure()
 
     def drop_keys(self) -> None:
         """Open nothing any more that another key than the present one has sealed."""
-        self._keys = {self.key: self._crypto}
+        self._keyring.drop_others()
 
     @property
     def fingerprint(self) -> int:
         """``Encryption.fingerprint`` of the key that seals outgoing packets."""
-        return self._crypto.fingerprint if self._crypto else 0
+        return self._keyring.current.fingerprint if self._keyring.current else 0
 
     @property
     def _overhead(self) -> Overhead:
-        return self._crypto.overhead if self._crypto else _NO_OVERHEAD
+        return self._keyring.current.overhead if self._keyring.current else _NO_OVERHEAD
 
     def clear(self) -> None:
         """Begin to count at zero."""
@@ -219,7 +231,7 @@ class Knet:
         node_id = self.config.node_id
         ping = PING.pack(VERSION, PacketType.PING, node_id, link, bytes(TIME.size), EXIT_SEQUENCE ^ 0x8000, False)
         packets = [ping, *fragments(frame, EXIT_SEQUENCE, node_id, payload=len(frame), to_all=True) * NOTICE_COPIES]
-        return self._crypto.seal(packets) if self._crypto else packets
+        return self._keyring.current.seal(packets) if self._keyring.current else packets
 
     def _fragments(self, message: bytes, *, to_all: bool) -> list[bytes]:
         self._sequence = self._sequence % 0xFFFF + 1
@@ -235,13 +247,14 @@ class Knet:
 
     def _seal(self, messages: list[list[bytes]]) -> list[list[bytes]]:
         """All packets in one call: that costs a third of a call for each."""
-        if self._crypto is None:
+        crypto = self._keyring.current
+        if crypto is None:
             return messages
         packets = [packet for message in messages for packet in message]
         self.sealed_packets += len(packets)
         if len(messages) == 1:
-            return [self._crypto.seal(packets)]
-        sealed = iter(self._crypto.seal(packets))
+            return [crypto.seal(packets)]
+        sealed = iter(crypto.seal(packets))
         return [[next(sealed) for _ in message] for message in messages]
 
     def _carry_in_turn(self, host: Host, messages: list[list[bytes]]) -> None:
@@ -256,13 +269,11 @@ class Knet:
     def receive(self, datagrams: list[bytes], address: str, now: float) -> list[tuple[bytes, int]]:
         """Take datagrams from that source address; returns the frames of the ring that they complete, each with its host."""
         frames: list[tuple[bytes, int]] = []
-        opened = [packet for packet in self._open(datagrams, now) if packet is not None]
-        if len(opened) < len(datagrams):
-            self._unreadable(None, address, now)
         # The fragments of a message come behind one another: what they have in common is looked at once.
-        for packets in _by_message(opened):
+        for packets in _by_message(self._open(datagrams, address, now)):
             head = packets[0]
             if len(head) < _SMALLEST_PACKET or head[VERSION_AT] != VERSION:
+                self._keyring.keep(packets, address, now)
                 self._unreadable(head, address, now)
                 continue
             kind, node_id = read_common(head)
@@ -278,28 +289,18 @@ class Knet:
                     self._control(host, kind, packet, address, now)
         return frames
 
-    def _open(self, datagrams: list[bytes], now: float) -> list[bytes | None]:
-        if len(self._keys) == 1:
-            if self._crypto is None:
-                return [*datagrams]
+    def _open(self, datagrams: list[bytes], address: str, now: float) -> list[bytes]:
+        keyring = self._keyring
+        packets = keyring.open(datagrams)
+        if keyring.current is not None:
             self.opened_packets += len(datagrams)
-            return self._crypto.open(datagrams)
-        self.opened_packets += len(datagrams)
-        packets: list[bytes | None] = [None] * len(datagrams)
-        # The present key opens most packets; "in clear" comes last, since it takes anything for a packet.
-        for number in sorted(self._keys, key=lambda number: (self._keys[number] is None, number != self.key, -number)):
-            missing = [index for index, packet in enumerate(packets) if packet is None]
-            if not missing:
-                break
-            sealed = [datagrams[index] for index in missing]
-            crypto = self._keys[number]
-            opened = crypto.open(sealed) if crypto else sealed
-            for index, packet in zip(missing, opened, strict=True):
-                packets[index] = packet
-            if number > self.key and (any(opened) if crypto else any(self._is_clear_packet(each) for each in sealed)):
-                # Whoever sends with it may have forgotten the old one already.
-                self.use_key(number, now)
-        return packets
+        if keyring.newest_seen > keyring.number:  # Whoever sends with it may have forgotten the old one already.
+            self.use_key(keyring.newest_seen, now)
+        opened = [packet for packet in packets if packet is not None]
+        if len(opened) < len(datagrams):
+            keyring.keep([each for each, packet in zip(datagrams, packets, strict=True) if packet is None], address, now)
+            self._unreadable(None, address, now)
+        return opened
 
     def _is_clear_packet(self, datagram: bytes) -> bool:
         """Whether it starts with a peer's header, rather than with the salt of an unknown key."""
@@ -370,6 +371,8 @@ class Knet:
                 self._tell_mtu(link)
             host.choose_carriers(self.config.mode)
             self._measure()
+        else:  # To a node without a key, a heartbeat with a digest but no cipher is just too long.
+            self._keyring.keep([packet], address, now)
 
     def _answer(self, link: Link, kind: PacketType, packet: bytes, what: str) -> None:
         """The packet itself goes back, with another type and host."""
@@ -377,7 +380,7 @@ class Knet:
         self._put_control(link, what, answer)
 
     def _put_control(self, link: Link, what: str, packet: bytes) -> None:
-        packets = self._crypto.seal([packet]) if self._crypto else [packet]
+        packets = self._keyring.current.seal([packet]) if self._keyring.current else [packet]
         if what:  # Upstream does not count its answers to probes.
             link.count(what, packets)
         self.datagrams.append(Datagrams(link.number, link.address, packets))

@@ -235,3 +235,17 @@ def test_a_change_on_a_network_that_loses_frames_ends_on_one_ring(seed: int) -> 
         ring.reload(rng.choice((1, 2, 3)))
         ring.run(rng.choice((0.1, 1.0)))
     ring.run_until(lambda: ring.speaks("a third") and ring.cluster.formed((1, 2, 3)), 300.0)
+
+
+def test_reading_the_file_answers_the_pings_of_a_node_that_has_switched_already():
+    ring = EncryptedCluster(2)
+    early, late = ring.links.nodes[1], ring.members[2]
+    early.use_key(early.add_key(encryption("new").crypto(os.urandom)), ring.links.now)
+    late.knet.clear()
+    ring.links.run(0.45)
+    ring.cluster.now = ring.links.now
+    link = late.knet.hosts[1].links[0]
+    assert link.counters["tx_pong_packets"] == 0
+    late.change.file_read(encryption("new"))
+    assert link.counters["tx_pong_packets"] > 0
+    assert link.latency_max < 10_000, "waiting for the key is not the network's latency"

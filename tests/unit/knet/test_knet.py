@@ -267,3 +267,48 @@ def test_node_that_is_switching_encryption_off_follows_the_first_clear_packet() 
     network.nodes[2].send([frame(b"in clear")])
     network.run(0.01)
     assert network.frames[1] == [frame(b"in clear")]
+
+
+SEALS = {
+    "clear": lambda: None,
+    "old": lambda: crypto("old"),
+    "new": lambda: crypto("new", hash_name="sha512"),
+    "digest": lambda: crypto("new", cipher="none"),
+}
+
+
+def switched_early(old, new, seconds):
+    """Node 1 sends with a new key for so long before node 2 loads it. Return the link counters of both."""
+    network = Network(keys={node: SEALS[old]() for node in (1, 2)})
+    network.run(15.0)
+    network.nodes[1].use_key(network.nodes[1].add_key(SEALS[new]()), network.now)
+    for node in network.nodes.values():
+        node.clear()
+    network.run(seconds)
+    network.nodes[2].add_key(SEALS[new]())
+    network.nodes[2].catch_up(network.now)
+    network.run(0.01)
+    return network.nodes[1].hosts[2].links[0].counters, network.nodes[2].hosts[1].links[0].counters
+
+
+@pytest.mark.parametrize(("old", "new"), [("old", "new"), ("clear", "new"), ("clear", "digest"), ("old", "clear")])
+def test_heartbeats_that_arrived_before_their_key_are_handled_once_it_is_loaded(old, new):
+    early, late = switched_early(old, new, 0.45)
+    assert early["rx_pong_packets"] == early["tx_ping_packets"] > 0
+    assert late["rx_pong_packets"] == late["tx_ping_packets"] > 0
+
+
+def test_heartbeats_older_than_the_ping_timeout_are_not_answered():
+    early, _ = switched_early("old", "new", 5.0)
+    assert early["tx_ping_packets"] > 10
+    assert 1 <= early["rx_pong_packets"] <= 2
+
+
+def test_early_heartbeats_do_not_make_a_node_switch_keys():
+    """A node outside the ring may have the new file long before the other members have read theirs."""
+    network = Network(keys={1: crypto("new"), 2: crypto("old")})
+    network.run(1.0)
+    network.nodes[2].add_key(crypto("new"))
+    network.nodes[2].catch_up(network.now)
+    assert network.nodes[2].datagrams
+    assert network.nodes[2].key == 0
