@@ -234,7 +234,9 @@ def test_the_commands_of_both_projects_say_the_same(pair: Pair, command: str) ->
 def test_corosyncctl_shows_the_same_on_either_daemon(pair: Pair) -> None:
     commands = (own(("corosyncctl", "status")), own(("corosyncctl", "map", "list", "totem.")))
     upstream, corosyncd = pair.both(lambda node: run(node, *commands))
-    assert re.sub(r"ring 1\.\S+|Frames .*", "", corosyncd) == re.sub(r"ring 1\.\S+|Frames .*", "", upstream)
+    (theirs, masked), ours = (re.subn(r"ring 1\.\S+|Retransmits: .*", "", text) for text in (upstream, corosyncd))
+    assert ours == (theirs, masked)
+    assert masked == 2, "the ring id and the frame counts depend on timing"
     assert "3 of 3 nodes · quorate: 3 votes of 3, 2 needed" in upstream
 
 
