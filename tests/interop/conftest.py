@@ -16,6 +16,13 @@ from tests.interop.transcripts import compile_participant
 
 DAEMONS = ("upstream", "corosyncd")
 """Tests that use ``lab`` run against both."""
+SLOWEST = ("package", "votequorum", "mixed_rings", "pacemaker", "knet", "reconfiguration", "migration", "tools", "bench")
+
+
+def pytest_collection_modifyitems(items):
+    """Start the slowest files first, so that no worker is left with one of them while the others are idle."""
+    rank = {Path(__file__).with_name(f"test_{name}.py"): index for index, name in enumerate(SLOWEST)}
+    items.sort(key=lambda item: rank.get(item.path, len(rank)))
 
 
 @pytest.fixture(scope="session", autouse=True)
