@@ -106,6 +106,7 @@ class Executive:
         for engine in self.engines.values():
             engine.ring_id = change.ring_id
             engine.sync_data_sent = False
+        self._snapshots.forget()  # A client that is told of the new ring must not read counters from before it.
         self.keys.publish(self.members.joined(change.joined))
         self.round.start(change)
 

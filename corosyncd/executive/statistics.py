@@ -76,7 +76,7 @@ class Snapshots:
         return engine.name in self._missing
 
     def forget(self) -> None:
-        """Counters were reset: the next request is answered anew."""
+        """Answer the next request with a new snapshot."""
         self._taken_at = None
 
     def _finish_if_whole(self, now: float) -> None:

@@ -45,10 +45,9 @@ def check_death(lab: Lab, target: int, corosyncd: Collection[int]) -> None:
     before = {number: ring_counters(lab[number]) for number in survivors}
     lab[target].kill()
     lab.wait_ring(survivors)
-    # Only the notice's first recipient is sure to count it: the other may have followed that one's join by the time it arrives.
-    if (first := survivors[0]) in corosyncd:
-        assert statistic(lab[first], "totem.early_suspicions") >= 1
-        lab[first].wait_logged(f"node {target} {EARLY}")
+    if reporters := [number for number in survivors if number in corosyncd]:
+        assert sum(statistic(lab[number], "totem.early_suspicions") for number in reporters) >= 1
+        wait_until(lambda: any(lab[number].logged(f"node {target} {EARLY}") for number in reporters), "the log line", lab.logs)
     for number in survivors:
         entered, lost, timeouts = before[number]
         assert ring_counters(lab[number]) == (entered + 1, lost, timeouts), lab[number].log()

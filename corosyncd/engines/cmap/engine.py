@@ -87,7 +87,7 @@ class CmapEngine(Engine):
         self._asking: list[tuple[Connection, WithStatistics]] = []
         self._recent: Mapping[str, Value] = {}
         self._recent_until = 0.0
-        self._cleared_since_asked = False
+        self._outdated_since_asked = False
         self._requests: dict[int, tuple[type[Any], Callable[[Connection, Any], bytes | None]]] = {
             Request.SET: (messages.SetRequest, self._set),
             Request.DELETE: (messages.DeleteRequest, self._delete),
@@ -170,10 +170,13 @@ class CmapEngine(Engine):
         self._asking.append((connection, answer))
         self._request_statistics()
 
+    def _forget_statistics(self) -> None:
+        self._recent, self._outdated_since_asked = {}, True
+
     def _request_statistics(self) -> None:
         if self._asking and not self._asked:
             self._asked, self._asking = self._asking, []
-            self._cleared_since_asked = False
+            self._outdated_since_asked = False
             self.host.request_statistics(_ASK)
 
     # Keys.
@@ -183,7 +186,7 @@ class CmapEngine(Engine):
             status, what = rules.cleared_by_set(request.key)
             if status == Status.OK:
                 self.host.clear_statistics(what)
-                self._recent, self._cleared_since_asked = {}, True
+                self._forget_statistics()
                 connection.listed = None
             return status_response(Response.SET, status)
         return self._change(connection, Request.SET, KeyOperation("set", request.key, Value(request.kind, request.value)))
@@ -297,7 +300,7 @@ class CmapEngine(Engine):
             self._compare_statistics(values)
             return
         snapshot = Snapshot(values)
-        if not self._cleared_since_asked:
+        if not self._outdated_since_asked:
             self._recent, self._recent_until = values, self.host.now() + REUSE_SECONDS_PER_KEY * len(values)
         for connection, answer in self._asked:
             if not connection.gone:
@@ -333,6 +336,7 @@ class CmapEngine(Engine):
 
     def configuration_changed(self, transitional: tuple[int, ...], members: tuple[int, ...], ring_id: RingId) -> None:
         """The own version is the one that the peers' are compared with."""
+        self._forget_statistics()
         self._version_check.begin(_number(self.host.key(CONFIG_VERSION)), bool(transitional))
 
     def sync_process(self) -> bool:

@@ -22,6 +22,7 @@ from corosyncd.engines.cmap.tracking import TRACKERS_OF_ONE_CLIENT, TRACKERS_OF_
 from corosyncd.engines.engine import Client, KeyOperation
 from corosyncd.engines.testing import Node
 from corosyncd.icmap.values import Value, text, uint32, uint64
+from corosyncd.totem.events import RingId
 from libcmap.messages import (
     AdjustRequest,
     DeleteRequest,
@@ -612,6 +613,12 @@ def test_listing_statistics_takes_one_snapshot_however_long_it_lasts(node, reade
         assert decode(GetResponse, reader.ask(encode(GetRequest(key, 8)))).value == MANY_STATISTICS[key].data
     node.host.clock += 1.0
     assert needs_snapshot(reader, GetRequest(key, 8))
+
+
+def test_a_membership_change_ends_the_reuse_of_a_snapshot(node, reader):
+    assert [needs_snapshot(reader, GetRequest("stats.test.1", 8)) for _ in range(2)] == [True, False]
+    node.engine.configuration_changed((1,), (1,), RingId(1, 8))
+    assert needs_snapshot(reader, GetRequest("stats.test.1", 8))
 
 
 def test_reads_share_a_snapshot_until_it_expires_or_is_cleared(node, reader):

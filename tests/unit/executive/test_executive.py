@@ -502,6 +502,22 @@ def test_closed_connections_without_number_do_not_stop_the_statistics() -> None:
     assert [message[0] for message in node.engines["cmap"].received(Statistics)] == [7]
 
 
+def test_statistics_are_gathered_again_after_a_membership_change():
+    cluster, node = idle_node()
+
+    def snapshots_taken():
+        node.send(node.engines["cmap"], RequestStatistics(7))
+        cluster.settle()
+        return len(node.engines["cpg"].received(RequestStatistics))
+
+    assert snapshots_taken() == 1
+    for engine in node.engines.values():
+        node.send(engine, Statistics(1, {}))
+    assert snapshots_taken() == 1
+    cluster.configure((1,))
+    assert snapshots_taken() == 2
+
+
 def test_writing_force_gather_forms_the_ring_anew_and_resets_the_key() -> None:
     cluster, node = idle_node()
     node.send(node.engines["cmap"], ChangeKeys(1, [KeyOperation("set", "runtime.force_gather", text("yes"))]))
