@@ -83,7 +83,7 @@ man: $(STAMP)  ## regenerate the committed man pages
 check: lint types imports docs test extensive  ## everything that needs neither root nor packages
 
 interop: $(STAMP)  ## against the distribution's corosync: needs root, iproute2 and corosync (see tests/interop)
-	$(BIN)/python -m pytest -m 'not extensive' --numprocesses 3 --dist loadfile --no-loadscope-reorder tests/interop  # they wait for timers most of the time
+	$(BIN)/python -m pytest -m 'not extensive' --numprocesses 4 --dist loadfile --no-loadscope-reorder tests/interop  # they wait for timers most of the time
 
 packages: $(STAMP)  ## the compiled Debian package on booted Debian 12 and 13: two steps of release-check
 	$(BIN)/python -m tests.release debian12 debian13
