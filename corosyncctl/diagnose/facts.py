@@ -18,8 +18,10 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
+from corosyncctl.cluster import programs
 from corosyncctl.cluster.snapshot import Snapshot
 from corosyncctl.commands.dry_run import DryRun, predict
+from corosyncctl.diagnose import restart_policy
 from corosyncctl.diagnose.case import Case
 from corosyncctl.diagnose.faults import Fault, Network, Peer
 from corosyncctl.diagnose.gathering import observe_or_nothing
@@ -92,6 +94,10 @@ class Facts:
     """Free bytes and name of the fullest log directory."""
     fencing_watchdog: bool = False
     """Whether Proxmox resets this host when its HA services lose quorum."""
+    restart: restart_policy.RestartPolicy | None = None
+    """What makes the init system restart a failed daemon."""
+    relying_on_fencing: tuple[str, ...] = ()
+    """Installed software, such as Pacemaker."""
     real_time: bool | None = None
     """Whether the daemon runs in real time; None where its process is not known."""
     now: float = 0.0
@@ -144,6 +150,8 @@ def gather(path: str = "", case: Case | None = None) -> Facts:
         clock_kept=ctypes.CDLL(None).adjtimex(ctypes.create_string_buffer(512)) != _TIME_ERROR,
         shared_memory=_free("/dev/shm") or 0,
         fencing_watchdog=Path("/run/watchdog-mux.active").exists(),
+        restart=restart_policy.find(),
+        relying_on_fencing=programs.relying_on_fencing(),
         now=time.time(),
         faults=tuple(fault for _, fault in case.faults()),
         absences=tuple(absences(case)) if case.names else (),

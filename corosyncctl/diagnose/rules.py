@@ -134,6 +134,26 @@ def configuration(facts: Facts) -> Finding:
     return Finding(Severity.PASS, f"{facts.file} is valid" + (", and in effect" if facts.snapshot else ""))
 
 
+def restart(facts: Facts) -> Finding:
+    """Where nodes are fenced, a failed daemon must stay down.
+
+    systemd restarts sbd together with the daemon. That disarms the watchdog while the node's resources keep running, and the
+    other nodes start them a second time. A node that rejoins before it is powered off also stalls the ring when it is.
+    """
+    policy = facts.restart
+    if policy is None:
+        return Finding(Severity.PASS, "a failed daemon stays down")
+    text = printable(f"{policy.setting} in {policy.file or 'the unit that systemd has loaded'} restarts a failed daemon")
+    if not facts.relying_on_fencing:
+        return Finding(Severity.PASS, f"{text}; neither sbd nor Pacemaker is installed")
+    advice = "Run systemctl daemon-reload."
+    if policy.file.endswith("/corosync.service"):
+        advice = "Run corosyncctl install to replace the unit of 0.1.0, or remove the setting and run systemctl daemon-reload."
+    elif policy.file:
+        advice = "Remove the setting" + (", then run systemctl daemon-reload." if policy.file.endswith(".conf") else ".")
+    return Finding(Severity.FAIL, f"{text}, which defeats fencing for {listed(facts.relying_on_fencing)}", advice)
+
+
 def timeouts(facts: Facts) -> Finding:
     """A host that goes down is noticed after the token timeout, and left out after the consensus timeout behind it.
 
@@ -398,6 +418,7 @@ def encryption(facts: Facts) -> Finding:
 RULES: Final = {
     "cluster": Rule(cluster, "quorum; messages are delivered; every node and link is up", "votequorum(5)"),
     "configuration": Rule(configuration, "no error, no warning, and in effect", "corosync.conf(5)"),
+    "restart": Rule(restart, "no automatic restart where sbd, Pacemaker or DLM is installed", "corosyncd(8); sbd.service"),
     "timeouts": Rule(
         timeouts,
         f"warning from {TOKEN_AND_CONSENSUS:.0f} s, failure from {FENCING_SECONDS:.0f} s where Proxmox HA is active",

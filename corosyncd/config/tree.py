@@ -37,3 +37,16 @@ class Sequence:
 
 
 Node = Scalar | Mapping | Sequence
+
+
+def find(node: Node, *path: str) -> Node | None:
+    """The first node at a path of keys, also in sections that are given more than once."""
+    if not path:
+        return node
+    if isinstance(node, Sequence):
+        found = [find(item, *path) for item in node.items]
+    elif isinstance(node, Mapping):
+        found = [find(value, *path[1:]) for key, value in node.entries if key.text == path[0]]
+    else:
+        return None
+    return next(filter(None, found), None)

@@ -2,12 +2,26 @@
 
 from __future__ import annotations
 
+import os
 import sys
 from typing import Final
 
 from corosyncd.transport import exit_notice
 
 DEFAULT_PID_FILE: Final = "/var/run/corosync.pid"
+
+
+def configured_pid_file(config_file: str) -> str:
+    """The pid file that a configuration selects.
+
+    Nothing else is checked or resolved: the other nodes are waiting, and the file may have become invalid since the start.
+    """
+    from corosyncd.config import source
+    from corosyncd.config.problems import Problems
+    from corosyncd.config.tree import Scalar, find
+
+    run_dir = find(source.read(source.choose(config_file)[0], Problems()), "system", "run_dir")
+    return os.path.join(run_dir.text, "corosync.pid") if isinstance(run_dir, Scalar) else DEFAULT_PID_FILE
 
 
 def announce_exit(pid_file: str) -> int:

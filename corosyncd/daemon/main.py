@@ -20,11 +20,8 @@ def main(arguments: list[str] | None = None) -> int:
     if words == ["-v"]:  # pcs and crmsh ask often, and nothing has to be loaded for the answer.
         sys.stdout.write(version_text())
         return 0
-    if words == ["--announce-exit"]:
-        from corosyncd.daemon.announce_exit import DEFAULT_PID_FILE, announce_exit
-
-        if os.path.exists(DEFAULT_PID_FILE):  # Reading the configuration would delay the failover.
-            return announce_exit(DEFAULT_PID_FILE)
+    if "--announce-exit" in words:
+        return _announce_exit(words)
     from corosyncd.daemon.system import process
     from corosyncd.extras import needs
     from corosyncd.log.preload import preload_structlog
@@ -38,3 +35,15 @@ def main(arguments: list[str] | None = None) -> int:
         from corosyncd.daemon.startup import command
 
     return command.run(words)
+
+
+def _announce_exit(words: list[str]) -> int:
+    """Load as little as possible, because the failover waits for this."""
+    from corosyncd.daemon.announce_exit import DEFAULT_PID_FILE, announce_exit, configured_pid_file
+
+    if len(words) == 1 and os.path.exists(DEFAULT_PID_FILE):
+        return announce_exit(DEFAULT_PID_FILE)
+    from corosyncd.daemon.startup.options import parse
+
+    options = parse(words)
+    return announce_exit(str(options.lock_file or configured_pid_file(options.file)))

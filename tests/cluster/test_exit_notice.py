@@ -38,6 +38,7 @@ def test_command_announces_a_daemon_only_after_all_its_processes_are_gone(pair):
     os.kill(node.pid_of("fork server"), signal.SIGKILL)
     node.kill()
     assert list(pair[1].membership().members) == [1, 2]
+    node.file.write_text(node.file.read_text().replace("aes256", "broken since the start"))
     node.run(*node.command("--announce-exit"))
     pair[1].wait_members([1], quorate=False)
     pair[1].wait_logged(EXITED)

@@ -43,6 +43,13 @@ CONFIGURE = f"""
 corosyncctl config new {NAME}=127.0.0.1 --output /root/corosync.yaml
 corosyncctl config convert /root/corosync.yaml --output /etc/corosync/corosync.conf
 """
+OLD_UNIT = """
+unit=/etc/systemd/system/corosync.service
+sed '1i# Installed by corosyncctl.
+/^Type=/aRestart=on-failure' /lib/systemd/system/corosync.service >$unit
+systemctl reenable corosync
+"""
+"""A unit such as `corosyncctl install` of 0.1.0 left behind."""
 SERVICES = ("corosync.service", "pacemaker.service")
 
 
@@ -62,7 +69,10 @@ def migrate(machine: Machine, package: str) -> None:
     """Install our package while the distribution's corosync and Pacemaker run, configure it, and power off."""
     machine.boot()
     machine.run("systemctl", "enable", "--now", *SERVICES)
+    machine.run("sh", "-euc", OLD_UNIT)
     install(machine, package)
+    assert machine.run("systemctl", "show", "--property=Restart", "--value", "corosync").stdout == "no\n"
+    machine.run("rm", "/etc/systemd/system/corosync.service.dpkg-old")
     machine.run("sh", "-euc", CONFIGURE)
     machine.power_off()
 

@@ -1,18 +1,23 @@
-"""``corosyncctl install`` beside the distribution's packages: which units a boot would start. Nothing is started."""
+"""The installed unit under systemd: what a boot starts, and what happens when the daemon fails."""
 
 from __future__ import annotations
 
 import os
 import re
 import shutil
+import signal
 import subprocess
 import tempfile
+import time
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
 
 from corosyncctl.commands.install import items
+from corosynclab import Lab, wait_until
+from tests.interop.service_manager import service_manager
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(60)]
 
@@ -20,6 +25,9 @@ DISTRIBUTION = Path("/lib/systemd/system")
 SYSTEMD = Path("/lib/systemd/systemd")
 NOBODY = "65534"
 """systemd computes a boot for an ordinary user only."""
+SBD = {"sbd.service": "[Unit]\nPartOf=corosync.service\n[Service]\nExecStart=/bin/sleep infinity\n"}
+"""The real one disarms its watchdog when systemd stops or restarts it."""
+FAILOVER_SECONDS = 0.5
 
 
 @pytest.fixture
@@ -60,3 +68,53 @@ def test_pacemaker_starts_with_corosyncd_once_its_unit_is_installed(host: Path) 
     assert {job for job in jobs if job.startswith(("corosync", "pacemaker"))} == {"corosync.service", "pacemaker.service"}
     # The unit in /etc counts, not the one of the distribution's package.
     assert re.search(r"corosyncd -f", output)
+
+
+@pytest.fixture(scope="module")
+def managed():
+    """Two nodes, of which systemd runs the second. No timer expires during a test."""
+    pings = [{"linknumber": 0, "knet_ping_interval": 200, "knet_ping_timeout": 5000}]
+    totem = {"token": 120_000, "token_retransmit": 200, "interface": pings}
+    with Lab(2, namespaces=True, totem=totem) as lab, service_manager(lab[2], SBD) as manager:
+        lab[1].start()
+        yield lab, manager
+
+
+def start(lab, manager):
+    manager.systemctl("start", "corosync", "sbd")
+    lab[1].wait_members([1, 2])
+
+
+def wait_failed(lab, manager):
+    wait_until(lambda: manager.show("SubState") in ("failed", "auto-restart"), "the end of the unit", lab.logs)
+    assert manager.show("SubState") == "failed"
+
+
+@pytest.mark.parametrize("victim", ["executive", "fork server", "all"])
+def test_crash_fails_over_quickly_and_restarts_neither_the_daemon_nor_sbd(managed, victim):
+    lab, manager = managed
+    start(lab, manager)
+    sbd = manager.show("MainPID", "sbd")
+    processes = lab[2].processes()
+    pids = sorted(
+        (pid for pid in processes if victim in (processes[pid], "all")), key=lambda pid: processes[pid] != "fork server"
+    )
+    with lab[1].quorum() as quorum:
+        began = time.monotonic()
+        for pid in pids:
+            with suppress(ProcessLookupError):  # Engines die with the fork server.
+                os.kill(pid, signal.SIGKILL)
+        lab[1].next_membership(quorum, [1])
+        seconds = time.monotonic() - began
+    print(f"failover: {seconds:.3f} s")
+    wait_failed(lab, manager)
+    assert manager.show("MainPID", "sbd") == sbd
+    assert seconds < FAILOVER_SECONDS
+
+
+def test_stop_is_clean_although_every_process_gets_sigterm(managed):
+    lab, manager = managed
+    start(lab, manager)
+    manager.systemctl("stop", "corosync")
+    assert (manager.show("Result"), lab[2].processes()) == ("success", {})
+    lab[1].wait_members([1])

@@ -31,7 +31,7 @@ from corosyncd.daemon.runtime.reload import Reload
 from corosyncd.daemon.runtime.statistics_keys import Delays, link_keys, ring_keys, transport_keys
 from corosyncd.daemon.runtime.transports import NAMES, TransportControl, open_transport
 from corosyncd.daemon.startup import background, start_steps
-from corosyncd.daemon.system import process
+from corosyncd.daemon.system import outdated_unit, process
 from corosyncd.daemon.system.event_loop import new_event_loop
 from corosyncd.daemon.system.pid_lock import EXIT_NO_LOCK, PidLock
 from corosyncd.daemon.system.priority import Priority, lock_memory
@@ -115,6 +115,8 @@ class Boot:
         logger.info("config_loaded", path=settings["file"])
         for warning in self._outcome.warnings:
             logger.warning("config_warning", reason=str(warning))
+        if "INVOCATION_ID" in os.environ and (reason := outdated_unit.warning()):  # Set by systemd.
+            logger.warning("config_warning", reason=reason)
         WatchdogMarker(settings["run_dir"]).wait_for_reset(logger)
         ring_store = PersistentCounter(persistent_counter.ring_sequence(Path.cwd(), self._node_id), fork_server)
         self._stack.callback(ring_store.close)

@@ -6,11 +6,11 @@ import sys
 
 from corosyncd import version_text
 from corosyncd.config import helper
-from corosyncd.daemon.announce_exit import announce_exit
+from corosyncd.daemon.announce_exit import announce_exit, configured_pid_file
 from corosyncd.daemon.startup import options as command_line
 from corosyncd.daemon.startup.background import become_daemon
 from corosyncd.daemon.startup.boot import Boot
-from corosyncd.daemon.startup.start_steps import START_FAILURES, pid_file, start_failed
+from corosyncd.daemon.startup.start_steps import START_FAILURES, start_failed
 
 
 def run(arguments: list[str]) -> int:
@@ -19,9 +19,9 @@ def run(arguments: list[str]) -> int:
     if options.version:
         sys.stdout.write(version_text())
         return 0
+    if options.announce_exit:  # Abbreviated; ``main`` handles the full spelling.
+        return announce_exit(str(options.lock_file or configured_pid_file(options.file)))
     outcome = helper.run(options.file, options.strict)
-    if options.announce_exit and not outcome.errors:
-        return announce_exit(str(pid_file(outcome.settings, options.lock_file)))
     for warning in outcome.warnings:
         print(f"{warning} (warning)", file=sys.stderr)
     if outcome.errors:

@@ -15,6 +15,7 @@ from corosyncctl.diagnose import doctor, facts
 from corosyncctl.diagnose.causes import Cause
 from corosyncctl.diagnose.facts import Bond, Facts, Peer, closed_zone, read_bond
 from corosyncctl.diagnose.faults import Fault, Kind
+from corosyncctl.diagnose.restart_policy import RestartPolicy
 from corosyncctl.diagnose.rules import RULES, Severity
 from corosyncctl.diagnose.wording import Absence
 from corosyncd.config.problems import Outcome, RingNode
@@ -41,7 +42,9 @@ SOUND = Facts(
 )
 UDPU = replace(SOUND, transport="udpu", encrypted=False)
 SLOW = (Peer("node2", "192.0.2.2", 0.0002), Peer("node3", "192.0.2.3", 0.012))
+RESTARTS = replace(SOUND, restart=RestartPolicy("Restart=always", "/etc/a.conf"))
 SICK = [
+    ("restart", replace(RESTARTS, relying_on_fencing=("sbd",)), Severity.FAIL, "Restart=always in /etc/a.conf"),
     ("cluster", replace(SOUND, snapshot=None), Severity.FAIL, "no daemon is responding on this host"),
     ("cluster", replace(SOUND, snapshot=ALONE), Severity.FAIL, "NO QUORUM: 1 vote of 3, 2 needed"),
     ("cluster", replace(SOUND, snapshot=ALONE._replace(quorate=True)), Severity.WARN, "node2 is not a member"),
@@ -158,6 +161,11 @@ def test_without_a_daemon_the_host_is_examined_and_the_status_is_3(
     assert all(each["limit"] and each["source"] for each in findings.values())
 
 
+def test_a_restart_policy_or_fencing_alone_is_no_problem():
+    for host in (RESTARTS, replace(SOUND, relying_on_fencing=("Pacemaker",))):
+        assert RULES["restart"].check(host).severity is Severity.PASS
+
+
 def test_a_rule_gives_its_reasons(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["doctor", "timeouts"]) == 0
     text = capsys.readouterr().out
@@ -173,7 +181,7 @@ def test_quicker_timers_are_suggested_only_if_the_coefficient_is_not_set():
 def test_a_rule_that_could_not_look_is_shown_as_unknown():
     report = doctor.report(doctor.examine(replace(UDPU, peers=None)))
     assert "UNKNOWN  network " in report
-    assert report.endswith("\n1 warning, 14 passed, 2 unknown")
+    assert report.endswith("\n1 warning, 15 passed, 2 unknown")
 
 
 def test_a_bond_is_read_from_the_kernel() -> None:

@@ -1,0 +1,21 @@
+"""Which other cluster software is installed on this host."""
+
+from __future__ import annotations
+
+import os
+import shutil
+from typing import Final
+
+SYSTEM_DIRECTORIES: Final = ("/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin")
+"""Searched in addition to PATH, which lacks some of them under su, cron and ssh."""
+_FENCING: Final = {"sbd": "sbd", "pacemakerd": "Pacemaker", "dlm_controld": "DLM"}
+
+
+def relying_on_fencing() -> tuple[str, ...]:
+    """The installed software that expects a failed node to stay down until it has been fenced."""
+    return _installed(_FENCING)
+
+
+def _installed(names_by_command: dict[str, str]) -> tuple[str, ...]:
+    path = os.pathsep.join([*os.get_exec_path(), *SYSTEM_DIRECTORIES])
+    return tuple(name for command, name in names_by_command.items() if shutil.which(command, path=path))

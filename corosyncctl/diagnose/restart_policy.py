@@ -1,0 +1,83 @@
+"""Whether the init system restarts a failed daemon. Sources: systemd.unit(5), systemd.service(5), openrc-run(8)."""
+
+from __future__ import annotations
+
+import re
+import subprocess
+from pathlib import Path
+from typing import Final, NamedTuple
+
+UNIT: Final = "corosync.service"
+UNIT_DIRECTORIES: Final = tuple(f"{prefix}/systemd/system" for prefix in ("etc", "run", "usr/local/lib", "usr/lib", "lib"))
+"""In order of precedence."""
+_OPENRC_FILES: Final = ("etc/conf.d/corosync", "etc/init.d/corosync")
+_DISABLED: Final = {"Restart": "no", "RestartForceExitStatus": ""}
+"""The settings that can restart a service, with their defaults."""
+_SYSTEMCTL_SECONDS: Final = 5.0
+
+
+class RestartPolicy(NamedTuple):
+    """A setting that restarts the daemon."""
+
+    setting: str
+    file: str
+    """Empty if systemd has loaded the setting, but no file contains it any more."""
+
+
+def find(root: Path = Path("/")) -> RestartPolicy | None:
+    """The policy that is in effect, or that the next daemon-reload or boot puts into effect."""
+    loaded = _ask_systemd()
+    current = loaded.get("LoadState") == "loaded" and loaded.get("NeedDaemonReload") == "no"
+    files = [Path(name) for name in f"{loaded.get('FragmentPath', '')} {loaded.get('DropInPaths', '')}".split()]
+    written = _in_unit_files(files if current else _unit_files(root))
+    for name, disabled in _DISABLED.items():
+        if loaded.get(name, disabled) != disabled:
+            return written or RestartPolicy(f"{name}={loaded[name]}", "")
+    return written or _in_openrc_files(root)
+
+
+def _ask_systemd() -> dict[str, str]:
+    """The unit's properties; empty if systemd is not running."""
+    properties = ",".join([*_DISABLED, "LoadState", "NeedDaemonReload", "FragmentPath", "DropInPaths"])
+    command = ["systemctl", "show", f"--property={properties}", UNIT]
+    try:
+        output = subprocess.run(command, capture_output=True, text=True, timeout=_SYSTEMCTL_SECONDS, check=True).stdout
+    except (OSError, subprocess.SubprocessError):
+        return {}
+    return {name: value for name, _, value in (line.partition("=") for line in output.splitlines())}
+
+
+def _unit_files(root: Path) -> list[Path]:
+    """The unit and its drop-ins, in the order in which systemd applies them."""
+    directories = [root / name for name in UNIT_DIRECTORIES]
+    drop_ins: dict[str, Path] = {}
+    for folder in (f"{UNIT}.d", "service.d"):
+        for directory in directories:
+            for file in directory.glob(f"{folder}/*.conf"):
+                drop_ins.setdefault(file.name, file)
+    units = [directory / UNIT for directory in directories if (directory / UNIT).exists()]
+    return [*units[:1], *(drop_ins[name] for name in sorted(drop_ins))]
+
+
+def _in_unit_files(files: list[Path]) -> RestartPolicy | None:
+    policies: dict[str, RestartPolicy | None] = {}
+    for file in files:
+        for line in _read(file).splitlines():
+            name, _, value = (part.strip() for part in line.partition("="))
+            if name in _DISABLED:
+                policies[name] = None if value in ("", _DISABLED[name]) else RestartPolicy(f"{name}={value}", str(file))
+    return next(filter(None, policies.values()), None)
+
+
+def _in_openrc_files(root: Path) -> RestartPolicy | None:
+    for name in _OPENRC_FILES:
+        if found := re.search(r"""^\s*supervisor=["']?([\w-]+)""", _read(root / name), re.MULTILINE):
+            return RestartPolicy(f"supervisor={found[1]}", str(root / name))
+    return None
+
+
+def _read(file: Path) -> str:
+    try:
+        return file.read_text(errors="replace")
+    except OSError:
+        return ""
