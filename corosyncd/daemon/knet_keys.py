@@ -1,7 +1,7 @@
-"""``stats.knet.*`` for a daemon of commit 2941238 that is still running after its files were upgraded.
+"""``stats.knet.*`` for an early 0.1.0 daemon that is still running after its files were upgraded.
 
 That daemon imports this file when its statistics are first read, and exits if it cannot. So this must remain a real file that
-uses only names of that commit. The current daemon uses ``corosyncd.daemon.runtime.knet_keys``.
+uses only names of that build. The current daemon uses ``corosyncd.daemon.runtime.knet_keys``.
 """
 
 from __future__ import annotations

@@ -13,7 +13,7 @@ from corosynclab import LabError
 CHECKOUT = Path(__file__).resolve().parents[2]
 CACHE = Path(os.environ.get("RELEASE_CACHE") or "/var/cache/corosyncd-release-check")
 PREVIOUS = "2941238"
-"""The commit from which upgrades are tested."""
+"""The early build of 0.1.0 from which upgrades are tested."""
 TIME_LIMIT = 3600
 """Seconds for one download or build."""
 

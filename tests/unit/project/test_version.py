@@ -1,0 +1,23 @@
+"""The version has one source, and the documentation cites versions."""
+
+import re
+from pathlib import Path
+
+from corosyncd import VERSION
+
+ROOT = Path(__file__).parents[3]
+
+
+def test_the_changelog_starts_with_this_version_and_versions_only_rise():
+    headings = re.findall(r"^## (\d+)\.(\d+)\.(\d+)$", (ROOT / "CHANGELOG.md").read_text(), re.MULTILINE)
+    versions = [tuple(map(int, heading)) for heading in headings]
+    assert ".".join(headings[0]) == VERSION
+    assert versions == sorted(set(versions), reverse=True)
+
+
+def test_user_documentation_cites_no_commits():
+    pages = [
+        *ROOT.glob("*.md"),
+        *(page for part in ("start", "howto", "reference") for page in ROOT.glob(f"docs/{part}/**/*.md")),
+    ]
+    assert [page.name for page in pages if re.search(r"\bcommit `?[0-9a-f]{7}", page.read_text())] == []
