@@ -15,6 +15,7 @@ from typing import Any, Final, NamedTuple, NoReturn
 from coroipc.errors import CorosyncError, NotExist, TryAgain
 from corosyncctl.cluster.node_list import ConfiguredNode, node_list, setting
 from corosyncctl.tool import UNREACHABLE, Failed, printable
+from corosyncd.config.addresses import default_ip_version
 from libcfg import Cfg
 from libcmap import Cmap, Map
 from libquorum import Provider, Quorum, QuorumNotification, Track
@@ -98,6 +99,8 @@ class Snapshot(NamedTuple):
     """Whether ``totem.knet_mtu`` replaces path MTU discovery."""
     corosyncd: bool = True
     """False if the daemon is upstream Corosync."""
+    ip_version: str = "ipv6-4"
+    """How the daemon resolves the addresses that are names."""
 
     @property
     def missing(self) -> list[Node]:
@@ -261,7 +264,9 @@ class Reader:
             counts = self._quorum.provider != Provider.FREE and setting(self.cmap, "quorum.provider") == "corosync_votequorum"
             self._votequorum = stack.enter_context(Votequorum()) if counts else None
             self._local = self._cfg.local_nodeid()
-            self._knet = setting(self.cmap, "totem.transport") not in ("udp", "udpu")
+            transport = setting(self.cmap, "totem.transport")
+            self._knet = transport not in ("udp", "udpu")
+            self._ip_version = str(setting(self.cmap, "totem.ip_version") or default_ip_version(str(transport)))
             self.close = stack.pop_all().close
 
     def snapshot(self, nodelist: Iterable[ConfiguredNode] | None = None) -> Snapshot:
@@ -286,6 +291,7 @@ class Reader:
             disabled_engines=tuple(key.split(".")[2] for key in engines if key.endswith(".disabled")),
             fixed_mtu=bool(number(self.cmap, "runtime.config.totem.knet_mtu")),
             corosyncd=number(self.statistics, "stats.totem.pauses") is not None,
+            ip_version=self._ip_version,
         )
 
     def _info(self, node: int) -> Info | None:

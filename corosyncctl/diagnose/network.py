@@ -16,13 +16,13 @@ import time
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
 from ipaddress import ip_address
 from typing import Final
 
 from corosyncctl.cluster.snapshot import Snapshot, listen
 from corosyncctl.diagnose.faults import Network, Peer
 from corosyncd.config.addresses import interface_of
+from corosyncd.config.resolver import is_numeric, lookup
 
 PINGS: Final = 5
 """To each address, and as many again of full size."""
@@ -53,10 +53,10 @@ def survey(snapshot: Snapshot) -> Network:
     links = [(node, link) for node in snapshot.nodes for link in node.links if link.number in cards]
     targets = [(node.name, link.address, mtus[link.number]) for node, link in links if node.id != snapshot.node]
     with ThreadPoolExecutor(1 + len(cards)) as pool:
-        pinged = pool.submit(ping_all, targets)
+        pinged = pool.submit(ping_all, targets, PINGS_AT_ONCE, snapshot.ip_version)
         own = {link.address for node, link in links if node.id == snapshot.node}
         asked = [
-            pool.submit(duplicates, card, [link.address for _, link in links if link.number == number], own)
+            pool.submit(duplicates, card, [link.address for _, link in links if link.number == number], own, snapshot.ip_version)
             for number, card in cards.items()
         ]
     answers = [each.result() for each in asked]
@@ -67,16 +67,13 @@ def survey(snapshot: Snapshot) -> Network:
 def interfaces(snapshot: Snapshot) -> dict[int, str]:
     """Return this node's interface for each link number, except for loopback."""
     own = next(node for node in snapshot.nodes if node.id == snapshot.node)
-    found = {link.number: interface_of(_numeric(link.address)) for link in own.links}
+    found = {link.number: interface_of(_numeric(link.address, snapshot.ip_version)) for link in own.links}
     return {link: name for link, index in found.items() if index and (name := socket.if_indextoname(index)) != "lo"}
 
 
-def _numeric(address: str) -> str:
-    with suppress(ValueError):
-        return str(ip_address(address))
-    with suppress(OSError, UnicodeError):
-        return str(socket.getaddrinfo(address, 0, type=socket.SOCK_DGRAM)[0][4][0])
-    return ""
+def _numeric(address: str, ip_version: str) -> str:
+    """The address that the daemon would use; empty if the name does not resolve."""
+    return str(ip_address(address)) if is_numeric(address) else lookup(address, ip_version) or ""
 
 
 def interface_mtus(cards: Mapping[int, str]) -> dict[int, int]:
@@ -86,18 +83,22 @@ def interface_mtus(cards: Mapping[int, str]) -> dict[int, int]:
     return {link: struct.unpack_from("16xi", reply)[0] for link, reply in replies.items()}
 
 
-def ping_all(targets: Sequence[tuple[str, str, int]], at_once: int = PINGS_AT_ONCE) -> tuple[Peer, ...] | None:
+def ping_all(
+    targets: Sequence[tuple[str, str, int]], at_once: int = PINGS_AT_ONCE, ip_version: str = "ipv6-4"
+) -> tuple[Peer, ...] | None:
     """Ping each (name, address, MTU) with small packets and, unless the MTU is 0, with full-sized ones. None without ping."""
     program = shutil.which("ping")
     if program is None:
         return None
 
-    def full(address: str, mtu: int) -> tuple[str, ...]:
-        return "-M", "do", "-s", str(mtu - HEADERS[6 if ":" in _numeric(address) else 4])
+    def ping(address: str, mtu: int) -> float | None:
+        numeric = _numeric(address, ip_version)  # ping itself might choose the other address family.
+        options = ("-M", "do", "-s", str(mtu - HEADERS[6 if ":" in numeric else 4])) if mtu else ()
+        return _round_trip(program, numeric, options) if numeric else None
 
     with ThreadPoolExecutor(at_once) as pool:
-        small = [pool.submit(_round_trip, program, address, ()) for _, address, _ in targets]
-        large = [pool.submit(_round_trip, program, address, full(address, mtu)) if mtu else None for _, address, mtu in targets]
+        small = [pool.submit(ping, address, 0) for _, address, _ in targets]
+        large = [pool.submit(ping, address, mtu) if mtu else None for _, address, mtu in targets]
     return tuple(
         Peer(name, address, short.result(), None if long is None or short.result() is None else long.result() is not None)
         for (name, address, _), short, long in zip(targets, small, large, strict=True)
@@ -115,14 +116,16 @@ def _round_trip(program: str, address: str, options: Sequence[str]) -> float | N
     return float(match[1]) / 1000 if match else None
 
 
-def duplicates(interface: str, addresses: Sequence[str], own: set[str]) -> dict[str, tuple[str, ...]] | None:
+def duplicates(
+    interface: str, addresses: Sequence[str], own: set[str], ip_version: str = "ipv6-4"
+) -> dict[str, tuple[str, ...]] | None:
     """Return the MAC addresses of each address that several cards claim. None unless IPv4, Ethernet and CAP_NET_RAW.
 
     The probes have the sender address 0.0.0.0, so they change no host's ARP cache.
     """
     claims: dict[str, set[bytes]] = defaultdict(set)
     try:
-        wanted = {socket.inet_aton(_numeric(address)): address for address in addresses}
+        wanted = {socket.inet_aton(_numeric(address, ip_version)): address for address in addresses}
         with socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM, socket.htons(_ETH_P_ARP)) as sock:
             sock.bind((interface, _ETH_P_ARP))
             *_, hardware, mac = sock.getsockname()

@@ -11,6 +11,11 @@ BROADCAST = "255.255.255.255"
 INTERFACE_UP = 1
 
 
+def default_ip_version(transport: str) -> str:
+    """What applies without ``totem.ip_version``."""
+    return "ipv4" if transport == "udp" else "ipv6-4"
+
+
 def is_elsewhere(address: str) -> bool:
     """Whether a numeric address belongs to no interface of this host, so that nothing can be bound to it."""
     (family, kind, _, _, target), *_ = socket.getaddrinfo(address, 0, type=socket.SOCK_DGRAM, flags=socket.AI_NUMERICHOST)

@@ -69,11 +69,12 @@ def load(path: str = "", *, strict: bool = False, hint: str = "", host: HostFact
     rules.check_files(document, state_directory)
     resolver = host.resolver(ip_version(document))
     resolver.prepare(scalar.text for node in document.nodes for scalar in node.addresses.values())
-    nodes = ring_nodes(document, resolver.lookup)
+    nodes = ring_nodes(document, resolver.lookup, lambda name: host.resolver("ipv4").lookup(name))
+    groups = udp.groups(document, resolver.lookup)
     local = _find_local(document, nodes, hint, host, resolver)
     key = knet.read_key(document) if knet.used(document) else b""
     port = port_of_link(document, next(iter(local.links))) if local else 0
-    multicast = udp.settings(document, local.address, port) if udp.used(document) and local else None
+    multicast = udp.settings(document, local.address, port, groups.get(0, "")) if udp.used(document) and local else None
     settings = _settings(document, state_directory, nodes, port, multicast)
     if not problems.errors:
         ineffective.check(document, settings)

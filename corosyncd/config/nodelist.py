@@ -7,12 +7,15 @@ from __future__ import annotations
 
 import socket
 from collections.abc import Callable
+from contextlib import suppress
 from ipaddress import ip_address
 
 from corosyncd.config import knet, udp
+from corosyncd.config.addresses import default_ip_version
 from corosyncd.config.document import Document, NodeEntry
 from corosyncd.config.problems import RingNode
 from corosyncd.config.reader import quoted
+from corosyncd.config.resolver import is_numeric
 from corosyncd.config.schema import DEFAULT_PORT
 from corosyncd.config.typos import address_fault
 from corosyncd.icmap.values import uint32
@@ -25,7 +28,7 @@ Lookup = Callable[[str], str | None]
 
 def ip_version(document: Document) -> str:
     """The address families that names may resolve to."""
-    return document.text("totem.ip_version", "ipv4" if udp.used(document) else "ipv6-4")
+    return document.text("totem.ip_version", default_ip_version(document.text("totem.transport")))
 
 
 def port_of_link(document: Document, link: int) -> int:
@@ -39,8 +42,11 @@ def nodes_on_link_0(document: Document) -> int:
     return sum(1 for node in document.nodes if 0 in node.addresses)
 
 
-def ring_nodes(document: Document, lookup: Lookup) -> list[RingNode]:
-    """Check the nodelist whole; the nodes that have an address, as far as they are free of errors."""
+def ring_nodes(document: Document, lookup: Lookup, lookup_ipv4: Lookup) -> list[RingNode]:
+    """Check the nodelist whole; the nodes that have an address, as far as they are free of errors.
+
+    ``lookup_ipv4`` is for node ids, which are derived from IPv4 addresses whatever ``ip_version`` is.
+    """
     links = _check_links(document)
     if not links:
         return []
@@ -52,7 +58,7 @@ def ring_nodes(document: Document, lookup: Lookup) -> list[RingNode]:
             message = "this node has no ring0_addr, so nothing can be sent to it; add its address or remove the node"
             document.warning(f"nodelist.node.{entry.position}", message)
             continue
-        node = _ring_node(document, entry, links, lookup)
+        node = _ring_node(document, entry, links, lookup, lookup_ipv4)
         if node is not None and _is_new_id(document, node, ids, entry):
             found.append(node)
     _check_names(document)
@@ -98,13 +104,15 @@ def _check_every_link(document: Document, used: set[int]) -> None:
             document.error(f"{path}.name", message, "the host's name", found="nothing", place=node.fields.place)
 
 
-def _ring_node(document: Document, entry: NodeEntry, links: tuple[int, ...], lookup: Lookup) -> RingNode | None:
+def _ring_node(
+    document: Document, entry: NodeEntry, links: tuple[int, ...], lookup: Lookup, lookup_ipv4: Lookup
+) -> RingNode | None:
     """One node, with its addresses on all links and its id."""
     resolved = {link: _resolve(document, entry, link, lookup) for link in links if link in entry.addresses}
     addresses = {link: address for link, address in resolved.items() if address is not None}
     if len(addresses) < len(resolved):
         return None
-    node_id = _node_id(document, entry, links[0], addresses[links[0]])
+    node_id = _node_id(document, entry, links[0], addresses[links[0]], lookup_ipv4)
     return None if node_id is None else RingNode(entry.position, node_id, entry.name, addresses)
 
 
@@ -140,7 +148,7 @@ def _resolve(document: Document, entry: NodeEntry, link: int, lookup: Lookup) ->
     return resolved
 
 
-def _node_id(document: Document, entry: NodeEntry, link: int, address: str) -> int | None:
+def _node_id(document: Document, entry: NodeEntry, link: int, address: str, lookup_ipv4: Lookup) -> int | None:
     """The node's id; without one it is made from an IPv4 address, but for knet, whose packets have room for 16 bits."""
     key = f"nodelist.node.{entry.position}.nodeid"
     written = entry.addresses[link]
@@ -156,6 +164,9 @@ def _node_id(document: Document, entry: NodeEntry, link: int, address: str) -> i
             document.error(key, message, "a number from 1 to 4294967295", upstream_accepts=True)
         if document.problems.refused(key):
             return None
+        if ":" in address and not is_numeric(written.text):
+            with suppress(TimeoutError):
+                address = lookup_ipv4(written.text) or address
         if ":" in address:
             message = "a node with an IPv6 address needs a nodeid; give each node a unique number"
             document.error(key, message, "a number from 1 to 4294967295", place=written.place)

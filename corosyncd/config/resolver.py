@@ -1,10 +1,12 @@
 """The host's name resolution under the rules of ``ip_version``, which a name server that is down does not hold up for long.
 
-Source: getaddrinfo(3), resolv.conf(5); docs/protocol/configuration.md §5.
+Like upstream's totemip_parse, it makes one query per name. A separate IPv6 query would pass over an IPv4 entry in /etc/hosts
+and take the answer of the next source. Source: getaddrinfo(3), resolv.conf(5); docs/protocol/configuration.md §5.
 """
 
 from __future__ import annotations
 
+import os
 import socket
 import threading
 import time
@@ -14,20 +16,23 @@ from ipaddress import ip_address
 from queue import SimpleQueue
 from typing import Any, Final, Protocol
 
-PATIENCE_SECONDS: Final = 10.0
-"""Without any answer. resolv.conf(5) moves on to the second name server after 5 s, and gives up a name after 10 s for each."""
+PATIENCE_SECONDS: Final = 40.0
+"""Without any answer. Each of three silent name servers takes 10 s, after which /etc/hosts may still have the name."""
+SEARCH_PATIENCE_SECONDS: Final = 10.0
+"""The same for the queries that only help to find the local node."""
 LATER_PATIENCE_SECONDS: Final = 1.0
 """Once a question was given up: enough for the host's own files."""
 MAXIMUM_THREADS: Final = 32
 
+_FAMILIES: Final = {"ipv4": socket.AF_INET, "ipv6": socket.AF_INET6, "ipv4-6": socket.AF_UNSPEC, "ipv6-4": socket.AF_UNSPEC}
 
-# Families in order of preference; with more than one, the first that has an answer.
-_FAMILIES: Final = {
-    "ipv4": (socket.AF_INET,),
-    "ipv6": (socket.AF_INET6,),
-    "ipv4-6": (socket.AF_INET, socket.AF_INET6),
-    "ipv6-4": (socket.AF_INET6, socket.AF_INET),
-}
+
+def lookup(name: str, ip_version: str) -> str | None:
+    """As ``Resolver.lookup``, without threads or a time limit. None also where no name server answers."""
+    try:
+        return _preferred(_query(name, _FAMILIES[ip_version]), ip_version)
+    except TimeoutError:
+        return None
 
 
 class Resolver(Protocol):
@@ -43,7 +48,7 @@ class Resolver(Protocol):
         """
 
     def addresses(self, name: str) -> list[str]:
-        """Every address of a name, as far as a name server answers."""
+        """Every address of a name, whatever ``ip_version`` is, as far as a name server answers."""
 
     def reverse(self, address: str) -> str | None:
         """The name of an address; None where it has none, or no name server answers."""
@@ -54,7 +59,8 @@ class SystemResolver:
 
     def __init__(self, ip_version: str) -> None:
         """``ip_version`` is totem.ip_version: ipv4, ipv6, ipv4-6 or ipv6-4."""
-        self._families = _FAMILIES[ip_version]
+        self._ip_version = ip_version
+        self._family = _FAMILIES[ip_version]
         self._answers: dict[tuple[object, ...], Future[list[str]]] = {}
         self._questions: SimpleQueue[tuple[Future[list[str]], Callable[..., list[str]], tuple[Any, ...]]] = SimpleQueue()
         self._threads = 0
@@ -63,31 +69,28 @@ class SystemResolver:
 
     def prepare(self, names: Iterable[str]) -> None:
         for name in names:
-            for family in self._families:
-                self._ask(_query, name, family)
+            self._ask(_query, name, self._family)
 
     def lookup(self, name: str) -> str | None:
-        for family in self._families:
-            if found := self._answer(_query, name, family):
-                return found[0]
-        return None
+        return _preferred(self._answer(PATIENCE_SECONDS, _query, name, self._family), self._ip_version)
 
     def addresses(self, name: str) -> list[str]:
         try:
-            return [address for family in self._families for address in self._answer(_query, name, family)]
+            return self._answer(SEARCH_PATIENCE_SECONDS, _query, name, socket.AF_UNSPEC)
         except TimeoutError:
             return []
 
     def reverse(self, address: str) -> str | None:
         try:
-            return next(iter(self._answer(_reverse, address)), None)
+            return next(iter(self._answer(SEARCH_PATIENCE_SECONDS, _reverse, address)), None)
         except TimeoutError:
             return None
 
-    def _answer(self, question: Callable[..., list[str]], *arguments: Any) -> list[str]:
+    def _answer(self, patience: float, question: Callable[..., list[str]], *arguments: Any) -> list[str]:
         future = self._ask(question, *arguments)
+        patience = min(patience, self._patience)
         # Another answer prolongs the patience.
-        while not future.done() and (remaining := self._last_answer + self._patience - time.monotonic()) > 0:
+        while not future.done() and (remaining := self._last_answer + patience - time.monotonic()) > 0:
             wait([future], remaining)
         if not future.done():
             self._patience = LATER_PATIENCE_SECONDS
@@ -112,15 +115,27 @@ class SystemResolver:
         """A thread: it ends with the process, whatever it waits for."""
         while True:
             future, question, arguments = self._questions.get()
-            future.set_result(question(*arguments))
+            try:
+                future.set_result(question(*arguments))
+            except TimeoutError as error:
+                future.set_exception(error)
             self._last_answer = time.monotonic()
 
 
 def _query(name: str, family: socket.AddressFamily) -> list[str]:
+    """Raises TimeoutError where the C library has given up on the name servers."""
     try:
-        return [_numeric(*answer[4]) for answer in socket.getaddrinfo(name, None, family=family, type=socket.SOCK_DGRAM)]
-    except (OSError, UnicodeError):
+        host = name if name.isascii() else os.fsencode(name)  # Python would convert it to IDNA, which upstream does not.
+        return [_numeric(*answer[4]) for answer in socket.getaddrinfo(host, None, family=family, type=socket.SOCK_DGRAM)]
+    except (OSError, UnicodeError) as error:
+        if isinstance(error, socket.gaierror) and error.errno == socket.EAI_AGAIN:
+            raise TimeoutError from error
         return []
+
+
+def _preferred(addresses: list[str], ip_version: str) -> str | None:
+    """The first address of the preferred family, or else the first of the other."""
+    return min(addresses, key=lambda address: (":" in address) != ip_version.startswith("ipv6"), default=None)
 
 
 def _reverse(address: str) -> list[str]:

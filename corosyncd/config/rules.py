@@ -9,12 +9,12 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Mapping
-from ipaddress import ip_address
 
 from corosyncd.config import knet
 from corosyncd.config.document import Document
 from corosyncd.config.problems import STATUS_STATE_DIRECTORY
 from corosyncd.config.reader import quoted
+from corosyncd.config.resolver import is_numeric
 from corosyncd.totem import config
 
 SETTINGS = (*config.DEFAULTS, "token_retransmit", "hold", "consensus")
@@ -99,13 +99,8 @@ def _check_links(document: Document) -> None:
             document.error(prefix + "knet_link_priority", message, "1")
         if transport != "udp" and document.number(prefix + "ttl", 1) != 1:
             document.error(prefix + "ttl", "only the transport udp has a ttl; remove this key", "1")
-        address = document.text(prefix + "mcastaddr")
-        if address and _multicast(address) is not True:
-            message = f"{quoted(address)} is not a multicast address; remove this key: udp derives one from cluster_name"
-            accepted = _multicast(address) is False and transport != "udp"
-            document.error(prefix + "mcastaddr", message, "a numeric multicast address", upstream_accepts=accepted)
         address = document.text(prefix + "bindnetaddr")
-        if address and _multicast(address) is None and not document.is_corosync_conf:
+        if address and not is_numeric(address) and not document.is_corosync_conf:
             message = f"{quoted(address)} is not a numeric address; remove this key, the nodelist has the addresses"
             document.error(prefix + "bindnetaddr", message, "a numeric address")
 
@@ -128,14 +123,6 @@ def _check_quorum(document: Document) -> None:
     if expected and 2 * (expected // 2 + 1) <= votes:
         message = f"the nodes have {votes} votes, so two partitions can have quorum; remove expected_votes"
         document.warning("quorum.expected_votes", message, found=str(expected))
-
-
-def _multicast(address: str) -> bool | None:
-    """Whether an address is a multicast one; None where it is no address."""
-    try:
-        return ip_address(address).is_multicast
-    except ValueError:
-        return None
 
 
 def _warn(document: Document) -> None:

@@ -6,10 +6,13 @@ Source: corosync.conf(5); docs/protocol/totem.md §4, docs/protocol/configuratio
 from __future__ import annotations
 
 import os
+from collections.abc import Callable
 from ipaddress import ip_address
 
 from corosyncd.config.addresses import BROADCAST
 from corosyncd.config.document import Document
+from corosyncd.config.reader import quoted
+from corosyncd.config.resolver import is_numeric
 from corosyncd.config.settings import MulticastSettings
 from corosyncd.icmap.values import text, uint16
 from corosyncd.totem.config import DEFAULTS
@@ -34,11 +37,32 @@ def group_of_cluster(name: str, family: int) -> str:
     return f"ff15::{number:x}" if family == 6 else f"239.192.{number >> 8}.{number % 255}"
 
 
-def settings(document: Document, own_address: str, port: int) -> MulticastSettings:
-    """What the transport is made of, beside the nodes. As with upstream, the map shows the address and the port."""
+def groups(document: Document, lookup: Callable[[str], str | None]) -> dict[int, str]:
+    """The valid ``mcastaddr`` settings as numeric addresses, by link. Upstream resolves them with every transport."""
+    found = {}
+    for link in sorted(document.links):
+        key = f"totem.interface.{link}.mcastaddr"
+        if not (written := document.text(key)):
+            continue
+        try:
+            address = written if is_numeric(written) else lookup(written)
+        except TimeoutError:
+            address = None
+        if address and ip_address(address.partition("%")[0]).is_multicast:
+            found[link] = address
+        else:
+            message = f"{quoted(written)} is not a multicast address; remove this key: udp derives one from cluster_name"
+            document.error(key, message, "a multicast address", upstream_accepts=bool(address) and not used(document))
+    return found
+
+
+def settings(document: Document, own_address: str, port: int, address: str) -> MulticastSettings:
+    """What the transport is made of, beside the nodes. As with upstream, the map shows the address and the port.
+
+    ``address`` is the configured group, if any.
+    """
     prefix = "totem.interface.0."
     name, family = document.text("totem.cluster_name"), 6 if ":" in own_address else 4
-    address = document.text(prefix + "mcastaddr")
     if broadcasts(document):
         address = BROADCAST
         if family == 6:
@@ -47,7 +71,7 @@ def settings(document: Document, own_address: str, port: int) -> MulticastSettin
     elif address and (":" in address) != (family == 6):
         message = f"{address} is not in the nodes' address family; omit it to derive an address from cluster_name"
         document.error(prefix + "mcastaddr", message, f"a multicast address of IPv{family}")
-    elif not address and not name:
+    elif not name and not document.text(prefix + "mcastaddr"):
         message = "the multicast address is derived from cluster_name, which is not set; add it, the same on every node"
         document.error("totem.cluster_name", message, "a name", found="nothing")
     address = address or group_of_cluster(name, family)

@@ -82,18 +82,6 @@ def test_literals_resolve_by_the_allowed_families() -> None:
     assert SystemResolver("ipv6").lookup("fe80::1%lo") == "fe80::1%lo"
 
 
-def test_the_preferred_family_is_asked_first(monkeypatch: pytest.MonkeyPatch) -> None:
-    answers = {socket.AF_INET: "192.0.2.1", socket.AF_INET6: "2001:db8::1"}
-
-    def resolve(name: str, port: None, family: int, type: int) -> list[tuple[int, int, int, str, tuple[str, int]]]:
-        return [(family, type, 0, "", (answers[socket.AddressFamily(family)], 0))]
-
-    monkeypatch.setattr(socket, "getaddrinfo", resolve)
-    assert SystemResolver("ipv6-4").lookup("both") == "2001:db8::1"
-    assert SystemResolver("ipv4-6").lookup("both") == "192.0.2.1"
-    assert SystemResolver("ipv4-6").addresses("both") == ["192.0.2.1", "2001:db8::1"]
-
-
 def test_names_are_asked_for_side_by_side_and_a_dead_name_server_is_given_up(monkeypatch: pytest.MonkeyPatch) -> None:
     asked, gone_on = threading.Barrier(3), threading.Event()
 
