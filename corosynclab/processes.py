@@ -11,7 +11,8 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 SHARED_MEMORY: Final = Path("/dev/shm")
-_TITLE: Final = "corosyncd: "
+_TITLE: Final = re.compile(r"^corosyncd?: ")
+"""The executive has the shorter prefix, except in version 0.1.0."""
 _CONNECTION: Final = re.compile(r"qb-(\d+)-(\d+)-\d+-.{6}")
 _OWN: Final = re.compile(r"(?:(?:sem\.)?corosyncd|qb-corosync)-(\d+)-.*")
 
@@ -28,7 +29,7 @@ def working_in(folder: Path) -> dict[int, str]:
                 continue
             title = Path(f"/proc/{entry}/cmdline").read_bytes().replace(b"\0", b" ").decode(errors="replace").strip()
             if title:  # A zombie has none.
-                found[int(entry)] = title.removeprefix(_TITLE)
+                found[int(entry)] = _TITLE.sub("", title)
     return found
 
 

@@ -111,7 +111,7 @@ def enabled(machine: Machine) -> str:
 
 
 def test_pacemaker_comes_online_on_corosyncd_when_the_machine_boots(node: Machine) -> None:
-    assert "corosyncd: executive" in running(node)
+    assert "corosync: executive" in running(node)
     wait_online(node)
     client = "import libcfg, libcmap, libcpg, libquorum, libsam, libvotequorum; print(libcpg.Cpg().local_nodeid())"
     assert node.run("python3", "-c", client).stdout == "1\n"
@@ -153,7 +153,7 @@ def test_what_is_left_of_the_distribution_s_package_can_be_purged(node: Machine)
     assert node.run("dpkg", "--verify", "corosyncd").stdout == ""
     assert enabled(node) == "enabled"
     node.run("systemctl", "restart", "corosync")
-    assert "corosyncd: executive" in running(node)
+    assert "corosync: executive" in running(node)
 
 
 def test_the_distribution_s_package_comes_back(node: Machine) -> None:

@@ -43,10 +43,13 @@ def check(result: int) -> None:
 
 
 def set_title(role: str, name: str = "") -> None:
-    """Show the process as ``corosyncd: <role>``; killall(1) and pidof(8) find it by ``name``."""
+    """Show the process as ``corosyncd: <role>``, or as ``<name>: <role>``.
+
+    killall(1) and pidof(8) look for ``name`` in the thread's name, and crmsh in the first word of the command line.
+    """
     from setproctitle import setproctitle, setthreadtitle
 
-    setproctitle(f"corosyncd: {role}")
+    setproctitle(f"{name or 'corosyncd'}: {role}")
     if name:
         setthreadtitle(name)
 
