@@ -24,6 +24,7 @@ from corosyncctl.change import service
 from corosyncctl.change.editor import editor
 from corosyncctl.change.edits import TOTEM
 from corosyncctl.change.files import digest, locked, read_text, replace_file
+from corosyncctl.cluster import programs
 from corosyncctl.cluster.in_force import quorum_contradiction
 from corosyncctl.cluster.reload import reload_cluster
 from corosyncctl.cluster.snapshot import Hung, Snapshot, take, take_probed, time_limit
@@ -80,6 +81,14 @@ def _key_file(config: str) -> str:
     return KEY_FILE
 
 
+def _default_file(config: str) -> str:
+    """Where this host wants a configuration if it has none."""
+    path = source.choose(config)[0]
+    if config or (service.has_corosyncd() and not (path in source.DEFAULT_FILES and programs.needing_corosync_conf())):
+        return path
+    return source.DEFAULT_FILES[1]
+
+
 def _inspect(config: str, request: Json) -> Json:
     daemon, snapshot = _daemon(request.get("probe", False))
     paths = [path for path in source.choose(config) if path]
@@ -95,13 +104,14 @@ def _inspect(config: str, request: Json) -> Json:
         "snapshot": snapshot and snapshot.as_json(),
         "node": snapshot.node if snapshot else loaded.local and loaded.local.node_id,
         "files": {path: text for path in paths if (text := read_text(path)) is not None},
-        "default_file": paths[0] if config or service.has_corosyncd() else source.DEFAULT_FILES[1],
+        "default_file": _default_file(config),
         "errors": [str(each) for each in loaded.errors],
         "pending": [*pending.refused, *(each.name for each in pending.at_once)] if pending else [],
         "needs_restart": [each.name for each in pending.after_restart] if pending else [],
         "key_file": key_file,
         "key_digest": digest(key_file),
         "proxmox": os.path.exists(PROXMOX_FILE),
+        "needing_corosync_conf": programs.needing_corosync_conf(),
     }
 
 
@@ -142,7 +152,10 @@ def _check(config: str, request: Json) -> Json:
 
 
 def _write(_config: str, request: Json) -> Json:
-    """Install files in the given order. Each has ``data``, the digest of its ``previous`` content, and perhaps a ``mode``."""
+    """Install files in the given order. Each has ``data``, the digest of its ``previous`` content, and perhaps a ``mode``.
+
+    Then rename the ``superseded`` files to FILE.bak.
+    """
     files = {path: base64.b64decode(each["data"]) for path, each in request["files"].items()}
     with locked(os.path.dirname(os.path.abspath(list(files)[-1]))):
         todo = {path: data for path, data in files.items() if digest(path) != hashlib.sha256(data).hexdigest()}
@@ -151,6 +164,9 @@ def _write(_config: str, request: Json) -> Json:
                 raise Failed(f"{path} was changed by someone else in the meantime")
         for path, data in todo.items():
             replace_file(path, data, request["files"][path].get("mode"))
+        for path in request.get("superseded", ()):
+            with suppress(FileNotFoundError):
+                os.replace(path, f"{path}.bak")
     return {}
 
 

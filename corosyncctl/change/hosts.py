@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import shlex
 import sys
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
 
@@ -52,11 +52,13 @@ class State:
     key_file: str
     key_digest: str | None
     proxmox: bool
+    needing_corosync_conf: Sequence[str] = ()
+    """Installed programs, such as pcs. Version 0.1.0 does not report them."""
 
     @classmethod
     def from_json(cls, data: Json) -> State:
         """Parse a reply."""
-        fields = {name: data[name] for name in cls.__dataclass_fields__}
+        fields = {name: data[name] for name in cls.__dataclass_fields__ if name in data}
         fields["snapshot"] = data["snapshot"] and Snapshot.from_json(data["snapshot"])
         return cls(**fields)
 

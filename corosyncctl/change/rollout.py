@@ -41,6 +41,8 @@ class Rollout:
         """What each host is to have, by path."""
         self.keys: dict[Host, bytes] = {}
         """For the hosts that need the key."""
+        self.superseded: dict[Host, list[str]] = {}
+        """Files that are renamed when the host gets its configuration in the other format."""
         self.begun = False
 
     def step(self, title: str, operation: str, requests: Mapping[Host, Json], result: Callable[[Json], str]) -> dict[Host, Json]:
@@ -151,7 +153,7 @@ class Rollout:
                     if old is None and redacted(path, text) != text:
                         files[path]["mode"] = 0o600
             if files:
-                requests[host] = {"files": files}
+                requests[host] = {"files": files, "superseded": self.superseded.get(host, [])}
         self.begun |= bool(requests)
         order = sorted(requests, key=lambda host: host.id)
         for hosts in filter(None, (order[:1], order[1:])):

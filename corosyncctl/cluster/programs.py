@@ -9,11 +9,17 @@ from typing import Final
 SYSTEM_DIRECTORIES: Final = ("/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin")
 """Searched in addition to PATH, which lacks some of them under su, cron and ssh."""
 _FENCING: Final = {"sbd": "sbd", "pacemakerd": "Pacemaker", "dlm_controld": "DLM"}
+_COROSYNC_CONF: Final = {"pcs": "pcs", "crm": "crmsh", "pmxcfs": "pmxcfs"}
 
 
 def relying_on_fencing() -> tuple[str, ...]:
     """The installed software that expects a failed node to stay down until it has been fenced."""
     return _installed(_FENCING)
+
+
+def needing_corosync_conf() -> tuple[str, ...]:
+    """The installed software that reads corosync.conf, and cannot use YAML."""
+    return _installed(_COROSYNC_CONF)
 
 
 def _installed(names_by_command: dict[str, str]) -> tuple[str, ...]:

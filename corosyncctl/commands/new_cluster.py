@@ -7,10 +7,13 @@ import json
 import os
 import re
 import sys
+from collections.abc import Iterable
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from corosyncctl.cluster import programs
 from corosyncctl.commands.key import write_key
+from corosyncctl.tool import listed
 from corosyncd.config import conf_file, source, yaml_file
 from corosyncd.config.problems import Problems
 from corosyncd.config.resolver import is_numeric
@@ -41,9 +44,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "-o",
         "--output",
-        default=source.DEFAULT_FILES[0],
         metavar="FILE",
-        help="a name ending in .conf selects Corosync's format (default: %(default)s)",
+        help=f"a name ending in .conf selects Corosync's format (default: {source.DEFAULT_FILES[0]}, or corosync.conf where pcs, "
+        "crmsh or pmxcfs is installed)",
     )
     parser.add_argument("-k", "--key-file", default=KEY_FILE, metavar="FILE", help="default: %(default)s")
     parser.add_argument("--force", action="store_true", help="overwrite the configuration; an existing key is always kept")
@@ -59,30 +62,47 @@ def parse_node(text: str) -> NewNode:
 
 def new(options: argparse.Namespace) -> int:
     """Write both files; 1 where something is in the way."""
+    yaml_path, conf_path = source.DEFAULT_FILES
+    tools = programs.needing_corosync_conf()
+    output = options.output or (conf_path if tools else yaml_path)
+    superseded = [yaml_path] if tools and not options.output and os.path.lexists(yaml_path) else []
     fault = fault_of(options.node, options.name)
     text = configuration(options.node, options.name, os.path.abspath(options.key_file))
-    if not fault and source.is_corosync_conf(options.output):
+    if not fault and source.is_corosync_conf(output):
         problems = Problems()
-        text = _HEADER + conf_file.write(yaml_file.parse(options.output, os.fsencode(text), problems), problems)
+        text = _HEADER + conf_file.write(yaml_file.parse(output, os.fsencode(text), problems), problems)
         fault = "\n".join(f"{each.key}: {each.message}" for each in (*problems.errors, *problems.warnings))
-    if not fault and os.path.lexists(options.output) and not options.force:
-        fault = f"{options.output} exists; add --force to overwrite it, or specify another file with -o"
+    if not fault and not options.force and (existing := list(filter(os.path.lexists, [output, *superseded]))):
+        fault = f"{existing[0]} exists; add --force to overwrite it, or specify another file with -o"
     if fault:
         print(fault, file=sys.stderr)
         return 1
     try:
         key_made = write_key(Path(options.key_file))
-        _write(Path(options.output), text)
+        _write(Path(output), text)
+        for path in superseded:
+            os.replace(path, f"{path}.bak")
     except OSError as error:
         print(f"{error.filename} cannot be written: {error.strerror}", file=sys.stderr)
         return 1
-    print(f"{options.output}  written: {len(options.node)} node{'s' if len(options.node) > 1 else ''}, encrypted")
+    print(f"{output}  written: {len(options.node)} node{'s' if len(options.node) > 1 else ''}, encrypted")
     print(f"{options.key_file}  {'written: keep it secret' if key_made else 'kept: it existed already'}")
-    other = next((file for file in source.DEFAULT_FILES if file != options.output and os.path.exists(file)), "")
-    if other and options.output in source.DEFAULT_FILES:
+    for path in superseded:
+        print(f"{path}  renamed to {path}.bak")
+    if tools and (not options.output or output == yaml_path):
+        print(format_notice(tools, is_corosync_conf=output == conf_path))
+    other = next((file for file in source.DEFAULT_FILES if file != output and os.path.exists(file)), "")
+    if other and output in source.DEFAULT_FILES:
         print(f"Remove {other}: a node does not start with two configurations that differ.")
     print("Copy both files to every node, check them there with 'corosyncctl config check', and start the daemons.")
     return 0
+
+
+def format_notice(tools: Iterable[str], *, is_corosync_conf: bool) -> str:
+    """Explain the choice of format where these programs are installed, or warn about it."""
+    if is_corosync_conf:
+        return f"The configuration is in corosync.conf, because {listed(tools)} cannot read YAML."
+    return f"Warning: {listed(tools)} cannot read YAML; 'corosyncctl config convert' writes a corosync.conf."
 
 
 def fault_of(nodes: list[NewNode], name: str) -> str:

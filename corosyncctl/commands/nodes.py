@@ -18,7 +18,7 @@ from corosyncctl.commands.administration import cost
 from corosyncctl.commands.dry_run import KEY
 from corosyncctl.commands.key import KEY_BYTES
 from corosyncctl.commands.new_cluster import NewNode
-from corosyncctl.tool import LARGEST_U32, Failed, counted, listed
+from corosyncctl.tool import LARGEST_U32, Failed, counted, listed, printable
 from corosyncd.config import source
 from corosyncd.config.addresses import interface_addresses
 from corosyncd.knet.key import KEY_FILE
@@ -64,7 +64,7 @@ def _setup(options: argparse.Namespace) -> int:
         file = editor(source.DEFAULT_FILES[0], new_cluster.configuration(nodes, options.name))
         file.put(TOTEM, "config_version", "1")
         for host in hosts:
-            _provide(rollout, host, file.name, file.text, options.force)
+            _provide(rollout, host, file.name, file.text, options)
         # A key that exists already is kept: an interrupted run may have started nodes with it.
         holders = sorted(hosts, key=lambda host: (rollout.states[host].daemon != "running", not rollout.states[host].key_digest))
         key = rollout.fetch_key(holders[0]) if rollout.states[holders[0]].key_digest else os.urandom(KEY_BYTES)
@@ -74,11 +74,12 @@ def _setup(options: argparse.Namespace) -> int:
             rollout.write()
             rollout.start(hosts)
             rollout.wait_connected(hosts)
+    _mention_format(rollout, hosts)
     _mention_two_node(rollout)
     return conclude(options, f"The cluster '{options.name}' is running with {counted(len(hosts), 'node')}, encrypted.")
 
 
-def _provide(rollout: Rollout, host: Host, path: str, text: str, force: bool) -> None:
+def _provide(rollout: Rollout, host: Host, path: str, text: str, options: argparse.Namespace) -> None:
     """Plan the configuration of a joining host. One that it has already is kept if it is the same cluster's."""
     state = rollout.states[host]
     if state.files and all(shared_settings(*file) == shared_settings(path, text) for file in state.files.items()):
@@ -86,11 +87,28 @@ def _provide(rollout: Rollout, host: Host, path: str, text: str, force: bool) ->
         return
     if state.daemon != "stopped":
         raise Failed(f"{host.name} runs a daemon with a different configuration; stop it first: systemctl stop corosync")
-    if state.files and not force:
+    if state.files and not options.force:
         raise Failed(f"{host.name} already has a different {next(iter(state.files))}; add --force to replace it")
-    # A cluster with a corosync.conf may need it for pcs or crmsh.
-    default = path if source.is_corosync_conf(path) and state.default_file in source.DEFAULT_FILES else state.default_file
-    rollout.files[host] = {target: copy_for(host.name, path, text, target) for target in state.files or [default]}
+    yaml_path, conf_path = source.DEFAULT_FILES
+    targets = list(state.files or [state.default_file])
+    if not options.config and state.default_file in source.DEFAULT_FILES:
+        if _needing_corosync_conf(rollout):
+            targets = [conf_path]
+            rollout.superseded[host] = [yaml_path]
+        elif path == conf_path and not state.files:
+            targets = [conf_path]
+    rollout.files[host] = {target: copy_for(host.name, path, text, target) for target in targets}
+
+
+def _needing_corosync_conf(rollout: Rollout) -> list[str]:
+    """Such programs on one node manage the files of all."""
+    return [name for state in rollout.states.values() for name in state.needing_corosync_conf]
+
+
+def _mention_format(rollout: Rollout, hosts: Iterable[Host]) -> None:
+    if tools := _needing_corosync_conf(rollout):
+        paths = [path for host in hosts for path in rollout.files[host]]
+        print(printable(new_cluster.format_notice(tools, is_corosync_conf=all(map(source.is_corosync_conf, paths)))))
 
 
 def _provide_key(rollout: Rollout, hosts: Iterable[Host], key: bytes, force: bool) -> None:
@@ -119,7 +137,7 @@ def _add(options: argparse.Namespace) -> int:
         rollout.edit(hosts, lambda file: edits.add_node(file, new.name, joiner.id, addresses))
         rollout.inspect([joiner], key_file=local.key_file)
         path, text = next(iter(rollout.files[hosts[0]].items()))
-        _provide(rollout, joiner, path, text, options.force)
+        _provide(rollout, joiner, path, text, options)
         rollout.set_version(version := edits.version_of(path, text), bool(version))
         if local.key_digest:
             if KEY in rollout.states[hosts[0]].pending:
@@ -133,6 +151,7 @@ def _add(options: argparse.Namespace) -> int:
             if running:
                 rollout.start([joiner])
                 rollout.wait_connected([*running, joiner])
+    _mention_format(rollout, [joiner])
     _mention_two_node(rollout)
     if local.file().sections((*QUORUM, "device")):
         print(f"Set up corosync-qdevice and its certificate on {new.name}, and restart it on the other nodes.")

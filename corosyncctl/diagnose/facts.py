@@ -98,6 +98,8 @@ class Facts:
     """What makes the init system restart a failed daemon."""
     relying_on_fencing: tuple[str, ...] = ()
     """Installed software, such as Pacemaker."""
+    needing_corosync_conf: tuple[str, ...] = ()
+    """Installed software, such as pcs."""
     real_time: bool | None = None
     """Whether the daemon runs in real time; None where its process is not known."""
     now: float = 0.0
@@ -152,6 +154,7 @@ def gather(path: str = "", case: Case | None = None) -> Facts:
         fencing_watchdog=Path("/run/watchdog-mux.active").exists(),
         restart=restart_policy.find(),
         relying_on_fencing=programs.relying_on_fencing(),
+        needing_corosync_conf=programs.needing_corosync_conf(),
         now=time.time(),
         faults=tuple(fault for _, fault in case.faults()),
         absences=tuple(absences(case)) if case.names else (),

@@ -13,6 +13,7 @@ from corosyncctl.diagnose.causes import Cause
 from corosyncctl.diagnose.facts import Facts
 from corosyncctl.diagnose.faults import UNDISCOVERED_MTU, Kind
 from corosyncctl.tool import listed, printable
+from corosyncd.config import source
 from corosyncd.icmap.runtime_keys import RELOAD_REPORTS
 
 TOKEN_AND_CONSENSUS: Final = 20.0
@@ -132,6 +133,23 @@ def configuration(facts: Facts) -> Finding:
     if facts.warnings:
         return Finding(Severity.WARN, facts.warnings[0], "corosyncctl config check lists all problems.")
     return Finding(Severity.PASS, f"{facts.file} is valid" + (", and in effect" if facts.snapshot else ""))
+
+
+def file_format(facts: Facts) -> Finding:
+    """pcs, crmsh and pmxcfs read and write only corosync.conf.
+
+    Without it, pcs and crmsh can stop a node but not start it, and pmxcfs runs in local mode. If both files exist, these programs
+    change only one of them, and the daemon then refuses to start.
+    """
+    if not facts.needing_corosync_conf:
+        return Finding(Severity.PASS, "no installed program needs corosync.conf")
+    tools, conf = listed(facts.needing_corosync_conf), source.DEFAULT_FILES[1]
+    if not facts.written:
+        return Finding(Severity.SKIP, "the configuration cannot be read")
+    if not facts.file.endswith((".yaml", ".yml")):
+        return Finding(Severity.PASS, f"the configuration has the format of {tools}")
+    advice = f"On every node, run corosyncctl config convert {facts.file} -o {conf}, and remove the YAML file."
+    return Finding(Severity.WARN, f"{tools} cannot read {facts.file}", advice)
 
 
 def restart(facts: Facts) -> Finding:
@@ -418,6 +436,7 @@ def encryption(facts: Facts) -> Finding:
 RULES: Final = {
     "cluster": Rule(cluster, "quorum; messages are delivered; every node and link is up", "votequorum(5)"),
     "configuration": Rule(configuration, "no error, no warning, and in effect", "corosync.conf(5)"),
+    "format": Rule(file_format, "corosync.conf where pcs, crmsh or pmxcfs is installed", "pcs(8), crm(8), pmxcfs(8)"),
     "restart": Rule(restart, "no automatic restart where sbd, Pacemaker or DLM is installed", "corosyncd(8); sbd.service"),
     "timeouts": Rule(
         timeouts,

@@ -44,6 +44,7 @@ UDPU = replace(SOUND, transport="udpu", encrypted=False)
 SLOW = (Peer("node2", "192.0.2.2", 0.0002), Peer("node3", "192.0.2.3", 0.012))
 RESTARTS = replace(SOUND, restart=RestartPolicy("Restart=always", "/etc/a.conf"))
 SICK = [
+    ("format", replace(SOUND, needing_corosync_conf=("pcs",)), Severity.WARN, "pcs cannot read /etc/corosync/corosync.yaml"),
     ("restart", replace(RESTARTS, relying_on_fencing=("sbd",)), Severity.FAIL, "Restart=always in /etc/a.conf"),
     ("cluster", replace(SOUND, snapshot=None), Severity.FAIL, "no daemon is responding on this host"),
     ("cluster", replace(SOUND, snapshot=ALONE), Severity.FAIL, "NO QUORUM: 1 vote of 3, 2 needed"),
@@ -166,6 +167,11 @@ def test_a_restart_policy_or_fencing_alone_is_no_problem():
         assert RULES["restart"].check(host).severity is Severity.PASS
 
 
+def test_pcs_with_a_corosync_conf_is_no_problem():
+    host = replace(SOUND, needing_corosync_conf=("pcs",), file="/etc/corosync/corosync.conf")
+    assert RULES["format"].check(host).severity is Severity.PASS
+
+
 def test_a_rule_gives_its_reasons(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["doctor", "timeouts"]) == 0
     text = capsys.readouterr().out
@@ -181,7 +187,7 @@ def test_quicker_timers_are_suggested_only_if_the_coefficient_is_not_set():
 def test_a_rule_that_could_not_look_is_shown_as_unknown():
     report = doctor.report(doctor.examine(replace(UDPU, peers=None)))
     assert "UNKNOWN  network " in report
-    assert report.endswith("\n1 warning, 15 passed, 2 unknown")
+    assert report.endswith("\n1 warning, 16 passed, 2 unknown")
 
 
 def test_a_bond_is_read_from_the_kernel() -> None:

@@ -1,0 +1,101 @@
+"""New clusters get YAML, unless pcs, crmsh or pmxcfs is installed and the user has not chosen a file."""
+
+import os
+
+import pytest
+
+from corosyncctl.__main__ import main
+from corosyncctl.change import agent, hosts
+from corosyncctl.change.rollout import Rollout
+from corosyncctl.cluster import programs
+from corosyncd.config import source
+
+NODES = ["n1=192.0.2.1", "n2=192.0.2.2"]
+
+
+@pytest.fixture
+def etc(tmp_path, monkeypatch):
+    folder = tmp_path / "etc"
+    folder.mkdir()
+    monkeypatch.setattr(source, "DEFAULT_FILES", (f"{folder}/corosync.yaml", f"{folder}/corosync.conf"))
+    monkeypatch.setattr(programs, "SYSTEM_DIRECTORIES", (str(tmp_path),))
+    monkeypatch.setenv("PATH", str(folder))
+    return folder
+
+
+def install(etc, command):
+    (etc.parent / command).touch(0o755)
+
+
+def new(etc, *options):
+    return main(["config", "new", *NODES, "-k", f"{etc.parent}/key", *options])
+
+
+def test_yaml_is_the_default(etc):
+    assert new(etc) == 0
+    assert os.listdir(etc) == ["corosync.yaml"]
+
+
+@pytest.mark.parametrize(("command", "name"), [("pcs", "pcs"), ("crm", "crmsh"), ("pmxcfs", "pmxcfs")])
+def test_config_new_writes_corosync_conf_and_says_why(etc, capsys, command, name):
+    install(etc, command)
+    assert new(etc) == 0
+    assert os.listdir(etc) == ["corosync.conf"]
+    assert "\ntotem {\n" in (etc / "corosync.conf").read_text()
+    assert f"because {name} cannot read YAML" in capsys.readouterr().out
+
+
+def test_a_chosen_file_wins_and_is_not_replaced_unasked(etc, capsys):
+    install(etc, "pcs")
+    assert new(etc, "-o", f"{etc}/corosync.yaml") == 0
+    assert "Warning: pcs cannot read YAML" in capsys.readouterr().out
+    assert new(etc) == 1
+    assert os.listdir(etc) == ["corosync.yaml"]
+    assert new(etc, "--force") == 0
+    assert sorted(os.listdir(etc)) == ["corosync.conf", "corosync.yaml.bak"]
+
+
+def setup(monkeypatch, tools, *options, files=None):
+    """Run ``setup`` on two stopped hosts, of which the second has ``tools``. Return the write requests."""
+    written = {}
+
+    def ask(_self, operation, requests, done=None):
+        if operation == "write":
+            written.update({host.name: request for host, request in requests.items()})
+        state = {"version": "", "daemon": "stopped", "snapshot": None, "node": None, "files": files or {}, "proxmox": False}
+        state |= {"default_file": source.DEFAULT_FILES[0], "key_file": "key", "key_digest": None}
+        state |= {name: [] for name in ("errors", "pending", "needs_restart")}
+        return {host: state | ({"needing_corosync_conf": tools} if host.id == 2 else {}) for host in requests}
+
+    monkeypatch.setattr(hosts.Agents, "ask", ask)
+    monkeypatch.setattr(Rollout, "wait_connected", lambda *_: None)
+    assert main(["setup", *NODES, *options]) == 0
+    return written
+
+
+@pytest.mark.parametrize(
+    ("tools", "chosen", "name", "notice"),
+    [
+        ([], False, "corosync.yaml", ""),
+        (["pcs"], False, "corosync.conf", "because pcs cannot read YAML"),
+        (["pcs"], True, "corosync.yaml", "Warning: pcs cannot read YAML"),
+    ],
+)
+def test_setup_considers_every_node(etc, monkeypatch, capsys, tools, chosen, name, notice):
+    written = setup(monkeypatch, tools, *(["-c", f"{etc}/corosync.yaml"] if chosen else []))
+    assert [list(request["files"]) for request in written.values()] == [["key", f"{etc}/{name}"]] * 2
+    assert notice in capsys.readouterr().out
+
+
+def test_setup_with_force_moves_another_cluster_s_yaml_aside(etc, monkeypatch):
+    (etc / "corosync.yaml").write_text(old := "totem: {cluster_name: old}\n")
+    request = setup(monkeypatch, ["pcs"], "--force", files={f"{etc}/corosync.yaml": old})["n1"]
+    del request["files"]["key"]
+    agent._write("", request)
+    assert sorted(os.listdir(etc)) == ["corosync.conf", "corosync.yaml.bak"]
+
+
+def test_config_sync_gives_a_host_with_pcs_a_corosync_conf(etc):
+    assert agent._default_file("") == f"{etc}/corosync.yaml"
+    install(etc, "pcs")
+    assert (agent._default_file(""), agent._default_file("chosen.yaml")) == (f"{etc}/corosync.conf", "chosen.yaml")
