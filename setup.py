@@ -18,16 +18,15 @@ from setuptools.command.build_ext import build_ext
 HOT = {
     # Receive the token and frames, put messages in order, pack the next ones.
     "corosyncd": "wire_layout",
-    "corosyncd/totem": "assembly config contact delivery effects loss operational ordering pacing packing "
+    "corosyncd/totem": "assembly config delivery effects loss operational ordering pacing packing "
     "ring sequence state statistics timers wire",
     # Packets, encryption, sockets.
     "corosyncd/knet": "assembly compression crypto host keyring knet link packets quality survey",
     "corosyncd/transport": "datagrams knet udp udpu",
     # Between the executive and its engines.
-    "corosyncd/executive": "config_map_owner driver engine_state executive flow_control orders quorum_lease "
-    "router state supervision sync",
+    "corosyncd/executive": "config_map_owner driver engine_state executive flow_control orders router state supervision sync",
     "corosyncd/link": "codec frame_writer frames link loop",
-    "corosyncd/engines": "admission calls host timers wire",
+    "corosyncd/engines": "admission calls host liveness timers wire",
     # The engine that carries programs' messages, and the shared memory through which they come and go.
     "corosyncd/engines/cpg": "connection engine processes wire",
     # The map: reading it, changing it, telling who tracks it.

@@ -13,7 +13,6 @@ from corosyncd.totem.events import RingId
 from corosyncd.totem.ring import PAUSE_FRACTION, Ring
 from corosyncd.totem.state import State
 from corosyncsim.checkers.ring_rules import Progress
-from corosyncsim.checkers.stale_quorum import POLL_INTERVAL
 from corosyncsim.injection import ageing
 from corosyncsim.injection.defects import Mutated
 from corosyncsim.injection.faults import Plan
@@ -93,8 +92,6 @@ class Cluster:
         }
         self.odd_nodes = OddNodes(self, make)
         self._machines = self.nodes | self.odd_nodes.nodes
-        if not plan.mistakes:  # Node lists that differ allow two quorums.
-            self.kernel.after(POLL_INTERVAL, self._ask_excluded_nodes)
 
     # For scenarios: what a test does with a cluster, besides letting a plan's chance do it.
 
@@ -135,14 +132,6 @@ class Cluster:
             for network in self.networks:
                 network.mend(*pair)
         self._cuts.clear()
-
-    def _ask_excluded_nodes(self) -> None:
-        checker = self.recorder.stale_quorum
-        for node_id in checker.overdue(self.kernel.now):
-            node = self.nodes[node_id]
-            if node.upper is not None and node.upper.reports_quorum(node.now()):
-                checker.reported(node_id, self.kernel.now)
-        self.kernel.after(POLL_INTERVAL, self._ask_excluded_nodes)
 
     def _network(self, link: int) -> Network:
         plan, knet = self.plan, self.plan.knet

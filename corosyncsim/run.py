@@ -143,7 +143,6 @@ def violations_of(cluster: Cluster) -> tuple[Violation, ...]:
     return (
         *recorder.rules.violations,
         *recorder.suspicions.violations,
-        *recorder.stale_quorum.violations,
         *check_history(recorder.history),
     )
 

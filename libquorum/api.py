@@ -47,7 +47,7 @@ class Quorum(BlockingLibrary[Event]):
     def getquorate(self) -> bool:
         """Return whether the local partition is quorate; always True without a quorum provider.
 
-        Blocks while the node's quorum lease has expired.
+        Like every call, it blocks while the daemon is hung.
 
         C: quorum_getquorate. Raises LibraryError.
         """

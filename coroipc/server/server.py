@@ -9,6 +9,7 @@ import asyncio
 import errno
 import itertools
 import socket
+from collections.abc import Callable
 
 from coroipc.handshake import connection_response
 from coroipc.server.backlog import OVERFLOW_LIMIT, Backlog
@@ -39,13 +40,14 @@ class Server:
         handler: Handler,
         *,
         note: MemoryNote | None = None,
+        may_accept: Callable[[], bool] = lambda: True,
         directory: str = DEFAULT_DIRECTORY,
         overflow_limit: int = OVERFLOW_LIMIT,
         user_connection_limit: int = USER_CONNECTION_LIMIT,
     ) -> None:
         """``note`` names the client whose memory is in use; ``directory`` is where the rings are made.
 
-        Nothing is accepted before ``start``.
+        Nothing is accepted before ``start``. Once ``may_accept`` has said no, clients queue in the socket until ``resume``.
         """
         self.service = service
         self.handler = handler
@@ -55,6 +57,8 @@ class Server:
         self.closed_count = 0
         self._listening = listening_socket
         self._note = note or MemoryNote()
+        self._may_accept = may_accept
+        self._suspended = False
         self._directory = directory
         self._user_connection_limit = user_connection_limit
         self._identifiers = itertools.count(1)
@@ -67,6 +71,12 @@ class Server:
         """Accept clients from now on."""
         self._accept_pause = None
         self.loop.add_reader(self._listening.fileno(), self._accept)
+
+    def resume(self) -> None:
+        """Accept the clients that ``may_accept`` has held back."""
+        if self._suspended and not self._closed:
+            self._suspended = False
+            self.start()
 
     def close(self, reason: str = "the service is shutting down") -> None:
         """Close every connection, telling the handler, then the listening socket. Repeatable."""
@@ -98,6 +108,10 @@ class Server:
 
     def _accept(self) -> None:
         """Accept one client: before the next one's rings are made, the others have their turn."""
+        if not self._may_accept():
+            self._suspended = True
+            self.loop.remove_reader(self._listening.fileno())
+            return
         try:
             connection, _ = self._listening.accept()
         except (BlockingIOError, ConnectionAbortedError):

@@ -41,6 +41,9 @@ class Clients:
     def set_admission(self, flow: int) -> None:
         """Store the flow-control word of all present connections; 0: requests that waited are looked at again."""
 
+    def resume(self) -> None:
+        """Retry the requests and connections that waited for the executive."""
+
     def accept(self, accepting: bool) -> None:
         """Whether clients may connect (else they are told to try again)."""
 

@@ -257,7 +257,7 @@ class Engine:
         """
 
     def reports_quorum(self, request_id: int) -> bool:
-        """Whether the reply to this request would say "quorate". The built-in quorum engines need a lease for that."""
+        """Deprecated and never called: every reply waits while the executive is unresponsive."""
         return False
 
     def client_connected(self, client: Client) -> None:

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Callable
-from math import inf
 from typing import Final
 
 from coroipc.errors import MessageError, Status
@@ -18,6 +17,7 @@ from corosyncd.engines.calls import Calls
 from corosyncd.engines.clients import Clients
 from corosyncd.engines.decode_errors import DecodeErrors
 from corosyncd.engines.engine import Client, ConfigurationError, Engine, KeyChange
+from corosyncd.engines.liveness import ExecutiveLiveness
 from corosyncd.engines.loadable_host import host_for
 from corosyncd.engines.machine import Machine
 from corosyncd.icmap.values import Value, uint8, uint64
@@ -70,7 +70,7 @@ class EngineHost:
         self._clients = clients
         self._started = self._stopped = False
         self._flow = 0
-        self._quorum_lease = inf
+        self._liveness = ExecutiveLiveness(writer.send, clients.resume)
         self._transitional: tuple[int, ...] = (node_id,)
         self._unconfirmed = 0
         """Bytes of deliveries that are handled, and of which the executive has not heard that."""
@@ -133,15 +133,15 @@ class EngineHost:
         self._send(messages.ConnectionChanged(added, values))
 
     def serve(self, client: Client, message: bytes) -> bool:
-        """One request. False: it must wait, with all that follows from this client, until admission changes."""
+        """One request. False: it must wait, with all that follows from this client, until ``Clients`` is told to resume."""
         if len(message) < _REQUEST_SIZE:
             self._clients.disconnect(client, f"a request of {len(message)} bytes")
             return True
         request: int = _unpack_request(message)[0]
+        if request not in self.description.one_way and not self.may_answer():
+            return False
         verdict = self._admission.judge(request, len(message))
         if verdict is Admission.SERVE:
-            if self.withholds(request, self.calls.time):
-                return False
             try:
                 self._engine.request(client, request, message)
             except MessageError:
@@ -164,9 +164,9 @@ class EngineHost:
             self._clients.respond(client, status_response(0, status))
         return True
 
-    def withholds(self, request: int, now: float) -> bool:
-        """Whether a request must wait because its reply would report a quorum that may be stale."""
-        return now >= self._quorum_lease and self._engine.reports_quorum(request)
+    def may_answer(self) -> bool:
+        """Whether the executive is known to be running. If not, ``Clients.resume`` is called as soon as it is."""
+        return self._liveness.check(self.calls.time)
 
     def _apply_flow(self) -> None:
         if self._admission.flow != self._flow:
@@ -181,6 +181,7 @@ class EngineHost:
 
     def receive(self, frame: Frame) -> None:
         """Handle a frame's messages in order. Only the engine's own failure raises: the process must then end."""
+        self._liveness.heard(self.calls.time)
         for message in frame.messages:
             if type(message) is _DELIVER:  # Nearly all are, and a pattern costs more.
                 self._deliver(message[0])
@@ -230,10 +231,6 @@ class EngineHost:
                 engine.quorum_changed(quorate, members, ring_id)
                 if confirm:
                     self._send(messages.QuorumConfirmed(confirm))
-            case messages.QuorumLease(until):
-                expired, self._quorum_lease = calls.time >= self._quorum_lease, until
-                if expired:
-                    self._set_admission()
             case messages.QuorateConfirmed():
                 engine.quorate_confirmed()
             case messages.RequestStatistics(token):

@@ -13,11 +13,9 @@ from typing import TYPE_CHECKING, Final
 from corosyncd.executive.actions import Action
 from corosyncd.executive.driver_ports import DrivenRing, NodeIO, RingUser
 from corosyncd.executive.executive import Executive
-from corosyncd.executive.quorum_lease import QuorumLease
 from corosyncd.link.messages import ToEngine
 from corosyncd.totem.events import (
     Configuration,
-    ConfigurationKind,
     Deliver,
     Multicast,
     Output,
@@ -41,7 +39,6 @@ class Driver:
     def __init__(self, ring: DrivenRing, user: RingUser, io: NodeIO, key_change: KeyChange | None = None) -> None:
         """Datagrams stay in the sockets until ``start_ring``."""
         self.started = False
-        self.lease = QuorumLease(ring, user)
         self.tap: Callable[[Output], None] | None = None
         """Observes every output in the ring's order, before it takes effect."""
         self._ring = ring
@@ -60,7 +57,7 @@ class Driver:
         """Handle waiting datagrams. Engines are polled first, so that their messages leave with a token that has arrived."""
         polled = self._io.poll_engines(now)
         self._receive(now)
-        if self._drain_ring(now) or polled or self._user.watches_ring or self.lease.is_due(now):
+        if self._drain_ring(now) or polled or self._user.watches_ring:
             self._run_user(now)
         else:
             self._arm(now)  # Only the token has passed.
@@ -164,8 +161,6 @@ class Driver:
         self._io.ring_event(output, now)
         if isinstance(output, Configuration):
             self._user.configuration(output, now)
-            if output.kind is ConfigurationKind.REGULAR:
-                self.lease.ring_installed(output.members)
         elif isinstance(output, StoreRingSequence):
             self.prepare_exit_notice()
 
@@ -175,8 +170,6 @@ class Driver:
 
     def _run_user(self, now: float) -> None:
         self._user.ring_advanced(now)
-        if self.lease.is_due(now):
-            self.lease.review(now)
         self._io.run_actions(now)
         self._arm(now)
 

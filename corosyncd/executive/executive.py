@@ -19,7 +19,6 @@ from corosyncd.executive.engine_state import SYNC_TAG, EngineState, Phase
 from corosyncd.executive.flow_control import FlowControl
 from corosyncd.executive.orders import Orders
 from corosyncd.executive.quorum_handshake import QuorumHandshake
-from corosyncd.executive.quorum_lease import LEASE_HOLDERS, node_votes
 from corosyncd.executive.reload import Reloads
 from corosyncd.executive.router import Router
 from corosyncd.executive.state import ExecutiveState, RingPort
@@ -156,16 +155,6 @@ class Executive:
         """Whether a synchronization round is running, or none has completed yet."""
         return self.sync.in_process
 
-    def configured_votes(self) -> Mapping[int, int]:
-        """The votes of each node in the node list."""
-        return node_votes(self.keys.space)
-
-    def grant_quorum_lease(self, until: float) -> None:
-        """Let the engines report quorum until that time."""
-        for engine in self.state.running():
-            if engine.name in LEASE_HOLDERS:
-                engine.send(messages.QuorumLease(until))
-
     # The clock, the operator, and the driver.
 
     def start(self, now: float) -> None:
@@ -289,6 +278,8 @@ class Executive:
                 self._clear_statistics(what)
             case messages.Alive():
                 engine.ping_sent_at = None
+            case messages.Ping():
+                engine.send(messages.Pong())
             case messages.Hello():
                 self._greet(engine, message)
             case messages.Ready():

@@ -71,7 +71,6 @@ def _rows(values: dict[str, Value]) -> list[tuple[str, int, bytes]]:
 _text, _number, _list = _a(str), _a(int), _a(list)
 _READERS: Final[dict[Any, Reader]] = {
     int: _number,
-    float: _a(float),
     str: _text,
     bytes: _a(bytes),
     bool: bool,

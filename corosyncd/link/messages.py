@@ -170,10 +170,8 @@ class QuorumChanged(NamedTuple):
     confirm: int
 
 
-class QuorumLease(NamedTuple):
-    """Clients may be told "quorate" until this time on the monotonic clock; see ``corosyncd.executive.quorum_lease``."""
-
-    until: float
+class Pong(_Bare):
+    """Answer to ``Ping``."""
 
 
 class QuorateConfirmed(_Bare):
@@ -224,6 +222,10 @@ class Hello(NamedTuple):
 
 class Ready(_Bare):
     """The engine has started."""
+
+
+class Ping(_Bare):
+    """Asks for a sign of life; see ``corosyncd.engines.liveness``."""
 
 
 class Refused(NamedTuple):
@@ -341,7 +343,7 @@ ToEngine = (
     | Alive
     | ReloadRequested
     | Refuse
-    | QuorumLease
+    | Pong
     | TransitionalConfiguration
 )
 ToExecutive = (
@@ -369,5 +371,6 @@ ToExecutive = (
     | AdmissionOpened
     | ConnectionChanged
     | Alive
+    | Ping
 )
 """The place of a message, counted from 1, is its number in a frame."""

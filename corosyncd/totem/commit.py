@@ -30,7 +30,6 @@ def enter_commit(state: RingState, token: CommitToken, now: float) -> None:
     state.memb_state = State.COMMIT
     _send_commit_token(state, token)
     state.start_token_timers(now)
-    state.contact.commit_token_sent(now)
     state.ordering.commit()
     state.statistics.commit_entered += 1
 

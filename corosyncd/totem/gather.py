@@ -117,7 +117,6 @@ def _join(state: RingState, frame: bytes, swapped: bool, now: float) -> MembJoin
         return None
     told = wire.decode_memb_join(frame, swapped)
     state.statistics.memb_join_rx += 1
-    state.contact.join_received(told, state.queue.ring_id.sequence, now)
     if wire.is_exit_notice(told):
         return told if _accept_exit_notice(state, told) else None
     if state.drop_joins:

@@ -201,7 +201,6 @@ def token(state: RingState, frame: bytes, swapped: bool, now: float) -> None:
     state.timers.pace = STOPPED
     state.pacing.visited(now)
     state.rotation.returned(now)
-    state.contact.token_received(queue.members, now)
     representative = queue.ring_id[0] == state.node_id
     timers = state.timers
     if ordering.observe_seq(visitor.seq, representative):

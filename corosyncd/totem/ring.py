@@ -14,7 +14,6 @@ from corosyncd.log.api import Logger
 from corosyncd.totem import commit, gather, odd_node, operational
 from corosyncd.totem.config import TotemConfig
 from corosyncd.totem.connectivity import PairStatus
-from corosyncd.totem.contact import Contact
 from corosyncd.totem.events import Group, Output, Queue, RingId
 from corosyncd.totem.membership import GatherReason
 from corosyncd.totem.sequence import precedes
@@ -209,7 +208,6 @@ class Ring:
         timers.consensus = max(timers.consensus, grace)
         state.standstill_since = state.blocked_since = now
         state.drop_joins = True
-        state.contact.paused()
         state.statistics.pauses += 1
         state.effects.logger.throttled(now).warning(
             "process_paused", pause_ms=int(gap * 1000), token_ms=int(state.config.token * 1000)
@@ -356,11 +354,6 @@ class Ring:
     def statistics(self) -> Statistics:
         """The counters; the same object for the life of the ring."""
         return self._state.statistics
-
-    @property
-    def contact(self) -> Contact:
-        """Evidence that the other members still count this node; the same object for the life of the ring."""
-        return self._state.contact
 
     def broken_pairs(self, now: float) -> list[PairStatus]:
         """The broken pairs that this node knows, and the nodes excluded for them."""

@@ -11,7 +11,6 @@ from math import inf
 
 from corosyncd.totem.config import TotemConfig
 from corosyncd.totem.connectivity import BrokenPairs, Suspicions
-from corosyncd.totem.contact import Contact
 from corosyncd.totem.delivery import Delivery
 from corosyncd.totem.diagnostics import Diagnostics
 from corosyncd.totem.effects import EffectQueue
@@ -61,7 +60,6 @@ class RingState:
     rotation: RotationTimer = field(default_factory=RotationTimer)
     pacing: Pacing = field(default_factory=Pacing)
     frame_loss: FrameLoss = field(init=False)
-    contact: Contact = field(init=False)
     node_list: NodeList = field(init=False)
     queue: SortQueue = field(init=False)
     """The frames of the last installed ring. It does not change between the commit and the installation of the next, so what a
@@ -109,7 +107,6 @@ class RingState:
         self.broken_pairs = BrokenPairs(node_id)
         self.diagnostics = Diagnostics(node_id, self.effects)
         self.frame_loss = FrameLoss(config.net_mtu)
-        self.contact = Contact(node_id)
         self.node_list = NodeList(node_id)
         self.queue = SortQueue(self.ring_id, (node_id,), node_id, config.first_sequence)
 

@@ -30,7 +30,7 @@ from corosyncsim.checkers import (
     ring_rules,
     safe_delivery,
     self_delivery,
-    stale_quorum,
+    stale_replies,
     sync_barrier,
     total_order,
     transition,
@@ -75,6 +75,7 @@ HISTORY_CHECKERS: dict[int, Checker] = {
     21: engine_death.check,
     24: node_lists.check,
     25: link_loss.check,
+    26: stale_replies.check,
 }
 """Checkers by the number of their property."""
 
@@ -107,11 +108,11 @@ PROPERTIES: dict[int, str] = {
         early_suspicion.PROPERTY,
         node_lists.PROPERTY,
         link_loss.PROPERTY,
-        stale_quorum.PROPERTY,
+        stale_replies.PROPERTY,
     )
 }
 """The names of all properties that are watched, by their numbers."""
-ABOVE_THE_RING: Final = range(sync_barrier.PROPERTY.number, engine_death.PROPERTY.number + 1)
+ABOVE_THE_RING: Final = (*range(sync_barrier.PROPERTY.number, engine_death.PROPERTY.number + 1), stale_replies.PROPERTY.number)
 """Properties of whole nodes: judged from what programs are told."""
 ON_BARE_RINGS: Final = frozenset(PROPERTIES).difference(ABOVE_THE_RING)
 ON_WHOLE_NODES: Final = frozenset(PROPERTIES) - frozenset((1, 2, 7, 8, 9, 10, 11, 12))

@@ -13,9 +13,7 @@ from struct import pack_into
 from typing import Final
 
 from corosyncd.totem import gather
-from corosyncd.totem.config import TotemConfig
 from corosyncd.totem.connectivity import BrokenPairs
-from corosyncd.totem.contact import Contact
 from corosyncd.totem.events import (
     Configuration,
     ConfigurationKind,
@@ -33,7 +31,6 @@ from corosyncd.totem.recovery import FULL_ROTATIONS
 from corosyncd.totem.ring import Ring
 from corosyncd.totem.state import State
 from corosyncsim.model.node import MakeCore
-from corosyncsim.model.payload import NODES_LIMIT
 from corosyncsim.model.ring_user import RingCore
 from corosyncsim.network import FRAME_TYPE_OFFSET
 from corosyncsim.record import wiretap
@@ -72,10 +69,6 @@ class Mutation:
 
     def refused(self, core: RingCore, node_id: int, now: float) -> None:
         """What happens inside the core before it is told that a node's port is closed."""
-
-    def contact(self, core: RingCore) -> Contact:
-        """The evidence on which the driver bases the quorum lease."""
-        return core.contact
 
 
 class Mutated:
@@ -144,14 +137,6 @@ class Mutated:
 
     def leave(self, now: float) -> None:
         self.core.leave(now)
-
-    @property
-    def config(self) -> TotemConfig:
-        return self.core.config
-
-    @property
-    def contact(self) -> Contact:
-        return self._mutation.contact(self.core)
 
     def deliveries(self) -> list[Output]:
         return [distorted for output in self.core.deliveries() for distorted in self._mutation.output(output)]
@@ -388,17 +373,6 @@ class HastySafeDelivery(Mutation):
             core._state.delivery.contiguous(queue)
 
 
-class EndlessLease(Mutation):
-    """Reports its last quorum decision however old it is."""
-
-    def contact(self, core: RingCore) -> Contact:
-        """A token rotation in the far future."""
-        contact = Contact(0)
-        contact.commit_token_sent(1e9)
-        contact.token_received(frozenset(range(1, NODES_LIMIT)), 1e9)
-        return contact
-
-
 class TrustsIcmp(Mutation):
     """Evicts a node after so many "port unreachable" errors in one state: once, or ``repeatedly``."""
 
@@ -468,7 +442,6 @@ DEFECTS: Final[dict[str, Defect]] = {
         Defect("suspect again at once", 23, lambda _: TrustsIcmp(1, repeatedly=True)),
         Defect("suspect by refusals while gathering", 23, lambda _: TrustsIcmp(3, State.GATHER)),
         Defect("take no notice of a pause", 23, lambda _: IgnoresPauses()),
-        Defect("report quorum without a lease", 26, lambda _: EndlessLease()),
     )
 }
 """Every defect by its name."""

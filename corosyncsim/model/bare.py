@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from math import inf
 from struct import Struct
 
@@ -45,7 +45,6 @@ class Bare:
         self._barrier = barrier
         self._barriers: set[int] = set()
         self._numbers = 0
-        self._quorum_lease = -inf
         self._news: list[Message] = []
 
     @property
@@ -123,18 +122,6 @@ class Bare:
 
     def run_actions(self) -> None:
         """There are none."""
-
-    def configured_votes(self) -> Mapping[int, int]:
-        """One for each node."""
-        return dict.fromkeys(self._node.listing.hosts, 1)
-
-    def grant_quorum_lease(self, until: float) -> None:
-        self._quorum_lease = until
-
-    def reports_quorum(self, now: float) -> bool:
-        """A majority is a quorum, as long as the lease lasts."""
-        members = self._node.configuration.members if self._node.configuration else ()
-        return 2 * len(members) > len(self._node.listing.hosts) and now < self._quorum_lease
 
     def next_timer(self) -> float:
         """There is none."""

@@ -438,7 +438,7 @@ class SimulatedNode:
     def ring_event(self, output: Output, now: float) -> None:
         match output:
             case Configuration():
-                self._recorder.installed(self.process, output, len(self.listing.hosts))
+                self._recorder.installed(self.process, output)
                 if output.kind is ConfigurationKind.REGULAR:
                     self.configuration = output
             case PacketLoss(persistent=persistent) if self.links is not None:

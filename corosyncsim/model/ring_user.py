@@ -44,9 +44,6 @@ class RingUser(driver_ports.RingUser, Protocol):
     def run_actions(self) -> None:
         """Carry out what is pending."""
 
-    def reports_quorum(self, now: float) -> bool:
-        """Whether a client that asks now is told "quorate"."""
-
     def has_work(self) -> bool:
         """Whether something waits that comes behind datagrams and before timers."""
 

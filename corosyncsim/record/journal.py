@@ -332,6 +332,8 @@ class Journal:
     cut: set[tuple[Place, int, int]] = field(default_factory=set)
     """Messages (sender, size, checksum) of which a part left on one ring and the rest on another."""
     stale: list[Stale] = field(default_factory=list)
+    longest_silences: dict[tuple[int, str], tuple[float, float]] = field(default_factory=dict)
+    """By node and engine: the longest time from the executive's last frame to a reply, and when that reply was sent."""
     electorate: tuple[int, ...] = ()
     """Every node with a vote."""
     wait_for_all: bool = False

@@ -10,7 +10,6 @@ from corosyncd.totem.config import TotemConfig
 from corosyncd.totem.events import Configuration, ConfigurationKind, RingId
 from corosyncsim.checkers.early_suspicion import EarlySuspicions
 from corosyncsim.checkers.ring_rules import Progress, RingRules
-from corosyncsim.checkers.stale_quorum import StaleQuorum
 from corosyncsim.model import payload
 from corosyncsim.model.kernel import Kernel
 from corosyncsim.model.knet import KnetLinks
@@ -55,7 +54,6 @@ class Recorder:
         self.history = History()
         self.rules = RingRules(parameters.window_size)
         self.suspicions = EarlySuspicions(parameters)
-        self.stale_quorum = StaleQuorum()
         self._ahead: dict[int, float] = {}
         self.trace = trace
         self._kernel = kernel
@@ -160,13 +158,12 @@ class Recorder:
             self.trace.write(str(process), f"delivers {message} {len(body)} B")
         return message
 
-    def installed(self, process: Process, configuration: Configuration, nodes: int) -> None:
-        """A configuration came out, at a node whose node list has so many ``nodes``."""
+    def installed(self, process: Process, configuration: Configuration) -> None:
+        """A configuration came out."""
         ring = self.ring(process, configuration.ring_id)
         self._add(process, Installed(self._next(), self._kernel.now, configuration.kind, ring, configuration.members))
         if configuration.kind is ConfigurationKind.REGULAR:
             self.rules.installed(ring, configuration.members)
-            self.stale_quorum.installed(process, ring, configuration.members, nodes, self._kernel.now)
             self.suspicions.installed(process.node_id, configuration.members)
         if self.trace.wanted:
             joined, left = list(configuration.joined), list(configuration.left)
@@ -226,7 +223,6 @@ class Recorder:
                 self.rules.token_left(self._kernel.now, process.node_id, self.ring(process, token.ring_id), token, raw)
             elif kind == wiretap.COMMIT:
                 self.ring(process, wiretap.commit_ring_id(raw))
-                self.stale_quorum.committed(wiretap.committed_members(raw))
         except BadFrame as error:
             self.rules.unreadable(self._kernel.now, process.node_id, str(error))
 

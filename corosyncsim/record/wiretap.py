@@ -117,12 +117,6 @@ def commit_ring_id(frame: bytes) -> RingId:
     return RingId(rep, ring_seq)
 
 
-def committed_members(frame: bytes) -> tuple[int, ...]:
-    """The members of a commit token that all of them have filled in; empty during its first rotation."""
-    *_, index, entries = _COMMIT.unpack_from(frame, _HEADER.size)
-    return Struct(f"<{entries}I").unpack_from(frame, _HEADER.size + _COMMIT.size) if index == entries else ()
-
-
 class Join(NamedTuple):
     """The fields of a join that tell who suspects whom; ``leaves`` for a farewell."""
 

@@ -87,13 +87,22 @@ class Connection:
 class Connections(Clients):
     """The ``Clients`` of one engine's host; ``backlog`` outlives the engine, as the listening socket does."""
 
-    def __init__(self, backlog: deque[Peer], identifier_base: int, wake: Callable[[], None], *, serves_later: bool) -> None:
+    def __init__(
+        self,
+        backlog: deque[Peer],
+        identifier_base: int,
+        wake: Callable[[], None],
+        replied: Callable[[], None],
+        *,
+        serves_later: bool,
+    ) -> None:
         """``identifier_base`` is unique among all engine processes; ``serves_later``: see SpawnEngine."""
         self.open: dict[int, Connection] = {}
         self.host: EngineHost
         self._backlog = backlog
         self._identifier = identifier_base
         self._wake = wake
+        self._replied = replied
         self.accepting = False
         self._started = not serves_later
         self._with_events: list[Connection] = []
@@ -135,7 +144,7 @@ class Connections(Clients):
         self.open.clear()
 
     def _accept(self) -> None:
-        while self._started and self._closed_all is None and self._backlog:
+        while self._started and self._closed_all is None and self._backlog and self.host.may_answer():
             peer = self._backlog.popleft()
             if not self.accepting:
                 peer.refused()
@@ -172,6 +181,7 @@ class Connections(Clients):
         connection = self.open.get(client.identifier)
         if connection is not None and not connection.closed:
             self._write_events(connection)
+            self._replied()
             connection.peer.receive("response", response)
 
     def notify(self, client: Client, event: bytes) -> None:
@@ -197,16 +207,17 @@ class Connections(Clients):
         connection = self.open.get(client.identifier)
         if connection is not None:
             connection.engine_flow = value
-            self._resume()
+            self.resume()
 
     def set_admission(self, flow: int) -> None:
         """All connections alike; requests that waited are looked at again."""
         for connection in self.open.values():
             connection.admission_flow = flow
         if not flow:
-            self._resume()
+            self.resume()
 
-    def _resume(self) -> None:
+    def resume(self) -> None:
+        """Requests and connections that waited are looked at again."""
         self._resuming = True
         self._wake()
 

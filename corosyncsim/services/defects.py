@@ -16,6 +16,7 @@ from corosyncd.engines.cpg.wire import Function
 from corosyncd.engines.engine import Client, Engine, KeyChange
 from corosyncd.engines.quorum.engine import QuorumEngine
 from corosyncd.engines.votequorum.engine import VoteQuorumEngine
+from corosyncd.executive.actions import SpawnEngine
 from corosyncd.executive.router import Router
 from corosyncd.executive.supervision import Supervision
 from corosyncd.icmap.values import Value
@@ -178,6 +179,18 @@ def _shared_fate(stack: Stack) -> None:
     stack.executive.engine_died = engine_died  # type: ignore[method-assign]
 
 
+def _answer_alone(stack: Stack) -> None:
+    """The engines never wait for the executive."""
+    spawn = stack._spawn
+
+    def spawn_unguarded(action: SpawnEngine) -> None:
+        spawn(action)
+        if action.name in stack.links:
+            stack.links[action.name].process.host.may_answer = lambda: True  # type: ignore[method-assign]
+
+    stack._spawn = spawn_unguarded  # type: ignore[method-assign]
+
+
 class _IgnoresOwnPause(Supervision):
     __slots__ = ()
 
@@ -238,6 +251,7 @@ DEFECTS: Final[dict[str, Defect]] = {
         Defect("form no new ring for a restarted engine", 21, meddle=_port(_NeverForms)),
         Defect("time out engines after its own pause", 21, meddle=_ignore_own_pause),
         Defect("let the programs of another engine share its fate", 21, meddle=_shared_fate),
+        Defect("answer without the executive", 26, meddle=_answer_alone),
     )
 }
 """Every defect above the ring by its name."""

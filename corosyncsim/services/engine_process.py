@@ -33,6 +33,9 @@ class Executive(Protocol):
     def clock_ahead(self) -> float:
         """How far that is ahead of the kernel's."""
 
+    def replied(self, engine: str, silence: float) -> None:
+        """A client was answered so many seconds after the executive's last frame was read."""
+
     def note(self, who: str, what: str) -> None:
         """Something for the trace."""
 
@@ -66,13 +69,14 @@ class EngineProcess:
         self.dies_between = False
         """Whether it dies in its next turn, between telling its programs and telling the executive."""
         self.writer = FrameWriter(TO_EXECUTIVE)
-        self.connections = Connections(backlog, serial << 32, self.wake, serves_later=serves_later)
+        self.connections = Connections(backlog, serial << 32, self.wake, self._replied, serves_later=serves_later)
         self._kernel = kernel
         self._executive = executive
         self._delay = delay
         self._frames_at_once = frames_at_once
         self._on_death = on_death
         self._inbox: deque[bytes] = deque()
+        self._heard_at = kernel.now
         self._turn_due = False
         self._armed: float | None = None
         self.host = EngineHost(engine, node_id, saved_state, self.writer, self.connections, self._log)
@@ -110,10 +114,8 @@ class EngineProcess:
             self.connections.die(reason)
             self._on_death()
 
-    def reports_quorum(self, request: int, now: float) -> bool:
-        """Whether it would answer that request now, and with "quorate"."""
-        serving = self.alive and self.connections.accepting and self._kernel.now >= self.stalled_until
-        return serving and self.host._engine.reports_quorum(request) and not self.host.withholds(request, now)
+    def _replied(self) -> None:
+        self._executive.replied(self.name, self._kernel.now - self._heard_at)
 
     def _log(self, event: LogEvent) -> None:
         self._executive.note(self.name, f"{event.level}: {event.text}")
@@ -138,6 +140,7 @@ class EngineProcess:
 
     def _take(self, frame: Frame) -> bool:
         """False where the process died over the frame."""
+        self._heard_at = self._kernel.now
         if self.dies_after is None or self.dies_after >= len(frame.messages):
             if self.dies_after is not None:
                 self.dies_after -= len(frame.messages)

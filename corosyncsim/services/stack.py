@@ -54,8 +54,6 @@ from corosyncsim.services.connections import Peer
 from corosyncsim.services.engine_process import EngineProcess
 from corosyncsim.services.options import Options
 from corosyncsim.services.round_watch import RoundWatch
-from libquorum.messages import Request as QuorumRequest
-from libvotequorum.messages import Request as VotesRequest
 
 ENGINES: Final[tuple[type[Engine], ...]] = (CmapEngine, CfgEngine, CpgEngine, VoteQuorumEngine, QuorumEngine)
 """In the order of loading."""
@@ -204,17 +202,6 @@ class Stack:
     def watches_ring(self) -> bool:
         return self.executive.watches_ring
 
-    def configured_votes(self) -> Mapping[int, int]:
-        return self.executive.configured_votes()
-
-    def grant_quorum_lease(self, until: float) -> None:
-        self.executive.grant_quorum_lease(until)
-
-    def reports_quorum(self, now: float) -> bool:
-        """Whether either quorum engine would, if it is running."""
-        queries = {"quorum": QuorumRequest.GETQUORATE, "votequorum": VotesRequest.GETINFO}
-        return any(self.links[name].process.reports_quorum(query, now) for name, query in queries.items() if name in self.links)
-
     def deliver(self, messages: Sequence[tuple[int, Group, bytes]], now: float) -> None:
         """The executive itself says when the round is over."""
         executive = self.executive
@@ -296,6 +283,11 @@ class Stack:
     def clock_ahead(self) -> float:
         """The node's."""
         return self.node.clock_ahead
+
+    def replied(self, engine: str, silence: float) -> None:
+        """Record a reply to a client."""
+        longest, key = self.services.journal.longest_silences, (self.node.node_id, engine)
+        longest[key] = max(longest.get(key, (0.0, 0.0)), (silence, self.services.kernel.now))
 
     def note(self, who: str, what: str) -> None:
         """A line of the trace."""

@@ -95,7 +95,7 @@ def _show(outcome: Outcome) -> None:
     messages = f"messages sent {outcome.sent}, delivered {outcome.delivered}"
     print(f"programs: {outcome.programs}; {messages}; membership changes told {outcome.changes}")
     print(f"rings: {outcome.rings}; longest time in which two nodes believed in quorum apart: {outcome.overlap_seconds:.2f} s")
-    print(f"replies that reported quorum, each checked against the majority: {outcome.quorate_replies}")
+    print(f"quorum replies, each checked against the executive's pauses: {outcome.replies}")
     if outcome.cycles:
         print(f"knet sequence cycles by node: {', '.join(f'{cycles:.1f}' for cycles in outcome.cycles)}")
     if outcome.gave_up:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from corosyncd.totem.events import ConfigurationKind, RingId
+from corosyncd.totem.events import ConfigurationKind
 from corosyncsim.checkers import check_history, group_changes, identity, inclusion, quorum
 from corosyncsim.checkers.quorum import Belief
 from corosyncsim.checkers.violation import Violation
@@ -13,7 +13,7 @@ from corosyncsim.record import groups
 from corosyncsim.record.history import History, Installed, Message, Process, Quiet, Ring
 from tests.chaos.workload import Member
 
-STALE_QUORUM_SECONDS: Final = 1.0
+STALE_REPLY_SECONDS: Final = 1.0
 
 
 def of_programs(members: Sequence[Member], quiet: Quiet) -> Iterator[Violation]:
@@ -55,18 +55,11 @@ def of_nodes(beliefs: Sequence[Belief], votes: int) -> Iterator[Violation]:
     yield from inclusion.check(history)
 
 
-def stale_quorum(node: int, replies: Sequence[tuple[float, RingId]], beliefs: Sequence[Belief]) -> Iterator[str]:
-    """An excluded node must stop reporting quorum at most STALE_QUORUM_SECONDS after the majority continues without it.
+def stale_replies(node: int, replies: Sequence[tuple[float, float]], stopped: float, continued: float) -> Iterator[str]:
+    """A node whose executive is stopped must not answer for longer than STALE_REPLY_SECONDS.
 
-    ``replies`` are the node's "quorate" replies in order, each with the time of the request and the node's ring. A delayed
-    watcher can only shorten the measured overlap. This holds for plain majority quorum, not for ``two_node`` and the like.
+    ``replies`` has the times at which each request was sent and its reply was seen, so a delayed watcher raises no false alarm.
     """
-    last_asked = {ring: asked for asked, ring in replies}
-    majorities = [belief for belief in beliefs if belief.quorate and node not in belief.members]
-    for ring, asked in last_asked.items():
-        continued = min((belief.begins for belief in majorities if belief.ring_id.sequence > ring.sequence), default=asked)
-        if asked - continued > STALE_QUORUM_SECONDS:
-            yield (
-                f"node {node} still reported quorum on ring {ring} {asked - continued:.2f} s after the majority had continued "
-                f"without it ({continued:.1f} s into the trial)"
-            )
+    late = [asked - stopped for asked, answered in replies if asked > stopped + STALE_REPLY_SECONDS and answered < continued]
+    if late:
+        yield f"node {node} still answered {max(late):.2f} s after its executive was stopped ({stopped:.1f} s into the trial)"

@@ -38,7 +38,9 @@ class Injector:
         self._stopping: dict[int, float] = {}
         """Nodes on their way to an orderly end, and since when."""
         self._started: dict[int, float] = {}
-        self._paused: set[int] = set()
+        self._paused: dict[int, float] = {}
+        self.pauses: list[tuple[int, float, float]] = []
+        """Executives that were stopped and continued: the node, and both times."""
         self._rules: dict[int, dict[int, Callable[[], None]]] = {}
         self._parted = False
         self._unplugged: set[int] = set()
@@ -147,8 +149,9 @@ class Injector:
     def _resume(self, number: int) -> None:
         process = self._lab[number].process
         if number in self._paused and process is not None:
+            self.pauses.append((number, self._paused[number], self.now))
             process.send_signal(signal.SIGCONT)
-        self._paused.discard(number)
+        self._paused.pop(number, None)
 
     # Faults
 
@@ -165,7 +168,7 @@ class Injector:
         process = self._lab[number].process
         if process is None or process.poll() is not None or number in self._stopping:
             return False
-        self._paused.discard(number)
+        self._paused.pop(number, None)
         self.servers |= self._lab[number].processes().keys()
         self._lab[number].kill()
         self._down.add(number)
@@ -199,7 +202,7 @@ class Injector:
         if process is None or not self._runs(number):
             return False
         process.send_signal(signal.SIGSTOP)
-        self._paused.add(number)
+        self._paused[number] = self.now
         self._later(fault.seconds, lambda: self._resume(number))
         return True
 

@@ -92,7 +92,7 @@ FAULTS_LIMIT: Final = 1000
 """A round draws no more."""
 ISOLATIONS: Final = (Kind.REJECT_ALL, Kind.PAUSE_NODE, Kind.CUT_INBOUND, Kind.CUT_OUTBOUND)
 ISOLATION_SECONDS: Final = 4.5
-"""Long enough for the majority to continue and for a stale quorum to show."""
+"""Long enough for the majority to continue and for stale replies to show."""
 ISOLATION_PERIOD: Final = 7.0
 
 

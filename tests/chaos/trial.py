@@ -27,7 +27,7 @@ from tests.chaos.injector import Injector
 from tests.chaos.knet_cycles import CycleCounter
 from tests.chaos.leaks import Ledger, left_in_shared_memory
 from tests.chaos.plan import ISOLATION_PERIOD, Fault, Kind, draw, isolations
-from tests.chaos.transcripts import Transcript, around, beliefs, ring_id
+from tests.chaos.transcripts import Transcript, around, beliefs
 from tests.chaos.workload import KINDS, Member, Workload
 from tests.interop.transcripts import compile_participant
 
@@ -94,7 +94,7 @@ class Outcome:
     changes: int = 0
     rings: int = 0
     gave_up: int = 0
-    quorate_replies: int = 0
+    replies: int = 0
     cycles: list[float] = field(default_factory=list)
     overlap_seconds: float = 0.0
     excused: Counter[str] = field(default_factory=Counter)
@@ -112,8 +112,8 @@ class Watcher:
         self.node = node
         self._transcript = Transcript(path)
         self._lines: list[list[str]] = []
-        self.quorate_replies: list[tuple[float, RingId]] = []
-        """When it asked, and its ring after the reply. The trial removes those it has checked."""
+        self.replies: list[tuple[float, float]] = []
+        """When it asked, and when it saw the reply. The trial removes those it has checked."""
         with path.open("w") as output:
             command = (sys.executable, "-m", "tests.chaos.watcher")
             self.process = node.popen(*command, stdout=output, stderr=subprocess.STDOUT)
@@ -121,8 +121,8 @@ class Watcher:
     def beliefs(self, origin: float, now: float) -> list[Belief]:
         """Everything that it was told."""
         for words in self._transcript.more():
-            if words[1] == "quorate":
-                self.quorate_replies.append((float(words[0]), ring_id(words[2])))
+            if words[1] == "answered":
+                self.replies.append((float(words[2]), float(words[0])))
             else:
                 self._lines.append(words)
         return beliefs(self.node.number, self._lines, origin, now)
@@ -319,11 +319,14 @@ class Trial:
         self._struck |= injector.struck.keys()
         for watcher in watchers:
             node = watcher.node
-            replies = [(asked - self._origin, ring) for asked, ring in watcher.quorate_replies]
-            watcher.quorate_replies.clear()
+            replies = [(asked - self._origin, seen - self._origin) for asked, seen in watcher.replies]
+            watcher.replies.clear()
             if not node.upstream:
-                self.outcome.quorate_replies += len(replies)
-                found += checks.stale_quorum(node.number, replies, told)
+                self.outcome.replies += len(replies)
+                for number, stopped, continued in injector.pauses:
+                    # An engine that was stopped too reads the executive's last frames late.
+                    if number == node.number and number not in injector.struck:
+                        found += checks.stale_replies(number, replies, stopped, continued)
                 if "stats.ipcs.service" not in node.run("corosync-cmapctl", "-m", "stats", check=False).stdout:
                     found.append(f"the statistics of node {node.number} cannot be listed")
                 if node.number not in self._struck and node.logged("has died"):

@@ -1,8 +1,8 @@
 """Writes down what a node's quorum service tells its programs: ``python -m tests.chaos.watcher``, inside the node.
 
 A line a word: the seconds of the monotonic clock, then ``quorum yes|no NODE.SEQUENCE MEMBER ...``, or ``lost`` when there is no
-daemon to ask. It connects again as long as it lives. It also polls for quorum, and records each positive reply as
-``quorate NODE.SEQUENCE`` with the time of the request.
+daemon to ask. It connects again as long as it lives. It also polls for quorum, and records each reply as
+``answered SECONDS`` with the time of the request.
 """
 
 from __future__ import annotations
@@ -32,20 +32,16 @@ def watch() -> None:
     """One connection, until it fails."""
     with Quorum() as quorum:
         quorum.trackstart(Track.CURRENT | Track.CHANGES)
-        ring, quorate, asked = "", False, 0.0
         while True:
-            # Notifications first: the reply may already belong to a new ring.
             while (event := quorum.next_event(0.0)) is not None:
                 if isinstance(event, QuorumNotification):
                     ring = f"{event.ring_nodeid}.{event.ring_sequence}"
                     write(" ".join(("quorum", "yes" if event.quorate else "no", ring, *map(str, event.members))))
-            if quorate and ring:
-                print(f"{asked:.9f} quorate {ring}", flush=True)
-            quorate = False
             if not select.select([quorum.fileno()], [], [], POLL_SECONDS)[0]:
                 asked = time.monotonic()
                 with suppress(TryAgain):
-                    quorate = quorum.getquorate()
+                    quorum.getquorate()
+                    write(f"answered {asked:.9f}")
 
 
 def read_statistics() -> None:

@@ -114,6 +114,7 @@ class LoneEngine(Clients):
         if due is not None:
             self.now = max(self.now, due)
             self.host.at(self.now)
+            self.hear(messages.Pong())
             self.host.handle_timer()
             self.work()
 

@@ -28,6 +28,7 @@ SEEDS = {
     "form no new ring for a restarted engine": 2,
     "time out engines after its own pause": 1,
     "let the programs of another engine share its fate": 1,
+    "answer without the executive": 1,
 }
 """The first seed that shows each."""
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import faulthandler
 import os
 import select
+import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -16,6 +17,7 @@ from coroipc.server.listener import listen
 from corosyncd.daemon.children.fork_server import ForkServer, NewEngine, Report
 from corosyncd.daemon.system.engine_options import EngineOptions
 from corosyncd.engines.engine import Client, Description, Engine, MulticastClass
+from corosyncd.engines.liveness import VALIDITY
 from corosyncd.link.link import LinkEnd
 from corosyncd.link.messages import (
     AdmissionClosed,
@@ -26,6 +28,7 @@ from corosyncd.link.messages import (
     Hello,
     KeysChanged,
     Multicast,
+    Pong,
     Ready,
     SyncComplete,
     ToEngine,
@@ -135,12 +138,21 @@ class Executive:
         fork_server.spawn([NewEngine("toy", options, (doorbell, log, self.listener))], realtime)
         doorbell.close()
         log.close()
+        self._sending = threading.Lock()
+        self._closing = threading.Event()
+        self._heartbeat = threading.Thread(target=self._show_life, daemon=True)
+
+    def _show_life(self) -> None:
+        """The test's own thread cannot answer pings while it waits for a reply."""
+        while not self._closing.wait(VALIDITY / 4):
+            self.send(Pong())
 
     def send(self, *messages: ToEngine) -> None:
-        for message in messages:
-            self.end.writer.send(message)
-        while not self.end.flush():
-            os.sched_yield()
+        with self._sending:
+            for message in messages:
+                self.end.writer.send(message)
+            while not self.end.flush() and not self.end.peer_gone:
+                os.sched_yield()
 
     def deliver(self, *bodies: bytes) -> None:
         self.send(Deliver([(2, 1, bytes(16) + body) for body in bodies]))
@@ -181,6 +193,7 @@ class Executive:
         """Bring the engine to where programs may connect."""
         self.start()
         self.end.writer.ring_id = RING
+        self._heartbeat.start()
         self.send(Credit(credit), ConfigurationChanged((), (1, 2)))
         self.expect(AdmissionClosed)
         self.complete()
@@ -206,6 +219,9 @@ class Executive:
         return self.lines()
 
     def close(self) -> None:
+        self._closing.set()
+        if self._heartbeat.is_alive():
+            self._heartbeat.join()
         self.end.close()
         self.log.close()
         self.listener.close()

@@ -102,6 +102,7 @@ class IpcClients(Clients):
             loop,
             self,
             note=note,
+            may_accept=lambda: turns.begin_turn().may_answer(),
             overflow_limit=options.client_queue_limit or OVERFLOW_LIMIT,
             user_connection_limit=options.user_connection_limit or USER_CONNECTION_LIMIT,
         )
@@ -275,6 +276,10 @@ class IpcClients(Clients):
                 program.apply_flow()
         if not flow:
             self._schedule_resume()
+
+    def resume(self) -> None:
+        self._server.resume()
+        self._schedule_resume()
 
     def accept(self, accepting: bool) -> None:
         self._accepting = accepting

@@ -134,10 +134,6 @@ class QuorumEngine(Engine):
         kind, handle = self._calls[request_id]
         self.host.respond(client, handle(client, self._clients[client], decode(kind, body)))
 
-    def reports_quorum(self, request_id: int) -> bool:
-        """Without a provider a node is quorate whatever the others do."""
-        return self._has_provider and self._decision.quorate and request_id in (Request.GETQUORATE, Request.TRACKSTART)
-
     def _getquorate(self, _client: Client, _connection: _Connection, request: messages.GetquorateRequest) -> bytes:
         return encode(messages.GetquorateResponse(self._decision.quorate))
 

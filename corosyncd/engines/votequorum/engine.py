@@ -222,9 +222,6 @@ class VoteQuorumEngine(Engine):
         self._library.answer(client, request_id, body)
         self._settle()
 
-    def reports_quorum(self, request_id: int) -> bool:
-        return self._vote_count.votes.quorate and request_id in (Request.GETINFO, Request.TRACKSTART)
-
     def client_gone(self, client: Client) -> None:
         """Its tracking and a registration under way end."""
         self._notifier.contexts.pop(client, None)

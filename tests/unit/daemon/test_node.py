@@ -121,6 +121,6 @@ def test_own_programs_come_before_a_few_frames_but_never_during_a_synchronisatio
 
     io: Any = SimpleNamespace(run_actions=lambda now: None, send=lambda *_: seen.append("frames"))
     executive: Any = SimpleNamespace(synchronising=in_sync, deliver=lambda *_: seen.append("message"))
-    ring: Any = SimpleNamespace(outputs=outputs, deliveries=deliveries, contact=None)
+    ring: Any = SimpleNamespace(outputs=outputs, deliveries=deliveries)
     assert Driver(ring, executive, io)._drain_ring(0.0)
     assert seen == order

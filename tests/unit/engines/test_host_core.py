@@ -42,6 +42,8 @@ from corosyncd.link.messages import (
     KeysConfirmed,
     KeysResult,
     Multicast,
+    Ping,
+    Pong,
     QuorumChanged,
     QuorumConfirmed,
     Ready,
@@ -154,6 +156,7 @@ class FakeClients(Clients):
     """Stands where the IPC server does."""
 
     def __init__(self) -> None:
+        self.resumes = 0
         self.responses: list[bytes] = []
         self.events = 0
         self.refusals: list[int] = []
@@ -197,6 +200,9 @@ class FakeClients(Clients):
 
     def clear_statistics(self) -> None:
         self.accepting.clear()
+
+    def resume(self):
+        self.resumes += 1
 
 
 class Bench:
@@ -435,6 +441,39 @@ def test_a_request_out_of_range_is_answered_invalid_parameter_with_id_0() -> Non
         assert bench.host.serve(CLIENT, request(number))
     assert bench.programs.responses == [struct.pack("=i4xi4xi4x", 0, 24, Status.INVALID_PARAM)] * 3
     assert bench.programs.refusals == [Status.INVALID_PARAM] * 3
+
+
+@pytest.mark.parametrize("number", [0, 1, 99], ids=["local", "flow-controlled", "invalid"])
+def test_no_reply_is_given_until_a_silent_executive_has_answered_one_ping(number):
+    bench = Bench().run()
+    bench.host.at(0.25)
+    assert not bench.host.serve(CLIENT, request(number))
+    bench.host.at(60.0)
+    assert not bench.host.serve(CLIENT, request(number))
+    assert [message for frame in bench.said() for message in frame.messages] == [Ping()]
+    assert (bench.programs.responses, bench.programs.resumes) == ([], 0)
+    bench.send(Pong())
+    assert bench.programs.resumes == 1
+    assert bench.host.serve(CLIENT, request(number))
+
+
+def test_a_stream_of_requests_pings_ahead_and_never_waits():
+    bench = Bench().run()
+    pings = 0
+    for step in range(100):
+        bench.host.at(step * 0.05)
+        assert bench.host.serve(CLIENT, request(0))
+        if any(Ping() in frame.messages for frame in bench.said()):
+            pings += 1
+            bench.send(Pong())
+    assert pings == 33
+
+
+def test_a_multicast_has_no_reply_and_does_not_wait_for_a_ping():
+    bench = Bench().run()
+    bench.host.at(60.0)
+    assert bench.host.serve(CLIENT, request(2, b"m"))
+    assert not any(Ping() in frame.messages for frame in bench.said())
 
 
 def test_requests_that_need_the_ring_are_told_to_try_again_while_synchronising_and_others_are_served() -> None:

@@ -115,7 +115,7 @@ for _ in range(400):
         None,
         [],
         [0],
-        [25],
+        [99],
         ["Ready"],
         [[]],
         [2, "an argument too many"],

@@ -1,0 +1,46 @@
+"""An engine's evidence that the executive is running.
+
+A hung Corosync daemon stops answering, and its clients rely on that: sbd stops feeding the watchdog, and corosync-qdevice stops
+its heartbeat, so that the other side gets the vote. An engine therefore answers only if it has just heard from the executive.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from math import inf
+from typing import Final
+
+from corosyncd.link.messages import Ping
+
+VALIDITY: Final = 0.25
+"""Seconds for which any frame from the executive counts as a sign of life."""
+
+
+class ExecutiveLiveness:
+    """Pings the executive on demand, so an idle engine is never woken and a busy one never asks."""
+
+    def __init__(self, send: Callable[[Ping], None], resume: Callable[[], None]) -> None:
+        """``resume`` is called when clients that had to wait can be served."""
+        self._send = send
+        self._resume = resume
+        self._heard_at = -inf
+        self._pinged = False
+        self._clients_wait = False
+
+    def heard(self, now: float) -> None:
+        """Record a frame from the executive."""
+        self._heard_at = now
+        self._pinged = False
+        if self._clients_wait:
+            self._clients_wait = False
+            self._resume()
+
+    def check(self, now: float) -> bool:
+        """Whether a client may be answered now. Pings ahead of the expiry, so that a stream of requests does not pause."""
+        age = now - self._heard_at
+        if age >= VALIDITY / 2 and not self._pinged:
+            self._pinged = True
+            self._send(Ping())
+        if age >= VALIDITY:
+            self._clients_wait = True
+        return age < VALIDITY
