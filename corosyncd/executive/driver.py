@@ -16,6 +16,7 @@ from corosyncd.executive.executive import Executive
 from corosyncd.link.messages import ToEngine
 from corosyncd.totem.events import (
     Configuration,
+    ConfigurationKind,
     Deliver,
     Multicast,
     Output,
@@ -161,6 +162,8 @@ class Driver:
         self._io.ring_event(output, now)
         if isinstance(output, Configuration):
             self._user.configuration(output, now)
+            if output.kind is ConfigurationKind.REGULAR:
+                self.prepare_exit_notice()  # It depends on the members.
         elif isinstance(output, StoreRingSequence):
             self.prepare_exit_notice()
 

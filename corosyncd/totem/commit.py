@@ -6,6 +6,7 @@ Source: Amir et al. 1995, sections 5 and 6; docs/protocol/totem.md §3.5, §3.6,
 from __future__ import annotations
 
 from corosyncd.totem import wire
+from corosyncd.totem.early_gather import all_counted, count_member
 from corosyncd.totem.events import Configuration, ConfigurationKind
 from corosyncd.totem.membership import fill_entry
 from corosyncd.totem.recovery import Recovery
@@ -19,7 +20,7 @@ def enter_commit(state: RingState, token: CommitToken, now: float) -> None:
     queue, timers = state.queue, state.timers
     received = int(queue.aru == queue.high_seq)
     token = fill_entry(token, wire.CommitEntry(*queue.ring_id, queue.aru, queue.high_delivered, received))
-    token = token._replace(retrans_flg=(token.retrans_flg + 1) & MASK)
+    token = count_member(token)._replace(retrans_flg=(token.retrans_flg + 1) & MASK)
     state.new_members = token.addresses
     state.target = token.addresses[token.memb_index % len(token.addresses)]
     state.ring_id = wire.ring_id(token)
@@ -27,6 +28,7 @@ def enter_commit(state: RingState, token: CommitToken, now: float) -> None:
         state.membership.ring_sequence_max = max(state.membership.ring_sequence_max, token.ring_sequence)
         state.effects.store(token.ring_sequence)
     timers.stop_gather()
+    state.early_gather.accused = 0
     state.memb_state = State.COMMIT
     _send_commit_token(state, token)
     state.start_token_timers(now)
@@ -35,9 +37,7 @@ def enter_commit(state: RingState, token: CommitToken, now: float) -> None:
 
 
 def _send_commit_token(state: RingState, token: CommitToken) -> None:
-    token = token._replace(
-        encapsulated=0, nodeid=state.node_id, target_nodeid=state.target, token_seq=(token.token_seq + 1) & MASK
-    )
+    token = token._replace(nodeid=state.node_id, target_nodeid=state.target, token_seq=(token.token_seq + 1) & MASK)
     state.stored_token = wire.encode_commit_token(token)
     state.effects.unicast(state.target, state.stored_token)
     state.statistics.memb_commit_token_tx += 1
@@ -58,7 +58,8 @@ def commit_token_operational(state: RingState, frame: bytes, swapped: bool, now:
 def commit_token_gather(state: RingState, frame: bytes, swapped: bool, now: float) -> None:
     """The first rotation: add this node's entry, if it proposes the same ring."""
     token = _commit_token(state, frame, swapped)
-    if state.node_list.source in (0, token.nodeid) and state.membership.accepts(token, state.ring_id):
+    acceptable = state.node_list.source in (0, token.nodeid) and state.membership.accepts(token, state.ring_id)
+    if acceptable and not state.early_gather.delays_commit(now):
         enter_commit(state, token, now)
     else:
         state.statistics.drop(Reason.COMMIT_TOKEN)
@@ -98,6 +99,7 @@ def _enter_recovery(state: RingState, token: CommitToken, now: float) -> None:
     """§3.6: send the commit token on first, since others wait for it; then start to recover the old ring's frames."""
     _send_commit_token(state, token)
     state.recovery = Recovery(state.node_id, token, state.queue, state.membership.members, state.config.first_sequence)
+    state.new_members_wait = all_counted(token)
     state.ordering.recover()
     state.start_token_timers(now)
     state.memb_state = State.RECOVERY
@@ -128,6 +130,7 @@ def install(state: RingState, recovery: Recovery, now: float) -> None:
     state.recovery = None
     state.ordering.operational()
     membership.install(members)
+    state.early_gather.all_wait = state.new_members_wait
     state.suspicions.forget()
     state.broken_pairs.installed(members, now)
     state.diagnostics.installed(members, now)

@@ -25,6 +25,8 @@ REPEATED_JOINS: Final = 50
 """Beyond these, one that repeats the last is not read: a node that gathers sends two, and one more when its sets change."""
 JOINS_AT_MOST: Final = 400
 """Beyond these no join is read: as many as the largest ring could need when all its nodes start at once."""
+PARTING_JOINS: Final = 10
+"""Join periods after which a node that fails to receive forms its own ring: the others continue on its first join."""
 GOLDEN_RATIO: Final = 0x9E3779B1
 """Of 2**32: its multiples, modulo 2**32, are spread evenly."""
 
@@ -43,9 +45,14 @@ def enter_gather(state: RingState, reason: GatherReason, now: float) -> None:
     state.membership.restart()
     exclusion.fail_unreachable(state, now)
     state.diagnostics.lacking.clear()
-    timers = state.timers
+    timers, config = state.timers, state.config
+    token_due = min(timers.token, timers.heartbeat)
+    if state.memb_state is not State.GATHER and token_due != STOPPED:
+        state.early_gather.deadline = token_due + config.consensus
+    state.early_gather.visits_left = 0
     timers.stop_ring()
-    timers.consensus = now + state.config.consensus
+    parting = state.membership.failed_to_receive
+    timers.consensus = now + (min(config.consensus, PARTING_JOINS * config.join) if parting else config.consensus)
     state.memb_state = State.GATHER
     schedule_join(state, now)
     state.statistics.gather_entered += 1
@@ -130,6 +137,7 @@ def _join(state: RingState, frame: bytes, swapped: bool, now: float) -> MembJoin
     if not membership.observe_ring_seq(join.system_from, join.ring_seq, patience, now):
         state.diagnostics.doubted_sequence(join.system_from, join.ring_seq, membership.ring_sequence_max, now)
     state.diagnostics.joined(join.system_from, now)
+    state.early_gather.join_received(join, state.node_id)
     if join.nodeid and join.system_from in join.failed and join.system_from != state.node_id:
         state.diagnostics.failed_to_receive(join.system_from, now)
     return join if exclusion.observe(state, join, now) else None
@@ -192,7 +200,7 @@ def _gather_with(state: RingState, join: MembJoin, reason: GatherReason, now: fl
 
 def follow(state: RingState, verdict: Verdict, now: float) -> None:
     """Create the commit token if the join completed the agreement."""
-    if verdict is Verdict.CREATE_RING:
+    if verdict is Verdict.CREATE_RING and not state.early_gather.delays_commit(now):
         if state.membership.failed_to_receive:
             state.membership.reset_to_self()
         enter_commit(state, state.membership.create_commit_token(), now)
@@ -227,9 +235,12 @@ def join_forming(state: RingState, frame: bytes, swapped: bool, now: float) -> N
 
 def expire_consensus(state: RingState, reason: GatherReason, now: float) -> None:
     """The consensus timer, and the token timer in GATHER."""
-    state.statistics.consensus_timeouts += 1
     membership = state.membership
     silent = membership.silent()
+    if not membership.failed_to_receive and state.early_gather.delays_consensus(silent, membership.members, now):
+        state.timers.consensus = state.early_gather.deadline
+        return
+    state.statistics.consensus_timeouts += 1
     agreed = membership.expire_consensus()
     if agreed and reason is GatherReason.CONSENSUS_TIMEOUT:
         # Only the commit token is still to come.

@@ -9,6 +9,7 @@ from collections.abc import Callable
 from typing import Final
 
 from corosyncd.totem.commit import install
+from corosyncd.totem.early_gather import PROVING_VISITS
 from corosyncd.totem.events import RingId
 from corosyncd.totem.gather import enter_gather, foreign
 from corosyncd.totem.membership import GatherReason
@@ -229,6 +230,19 @@ def token(state: RingState, frame: bytes, swapped: bool, now: float) -> None:
     statistics.token_received(ordering.backlog_reported, now)
     if recovery is not None and recovery.complete:
         install(state, recovery, now)
+    elif state.early_gather.visits_left:
+        state.early_gather.visits_left -= 1
+        if not state.early_gather.visits_left:
+            enter_gather(state, GatherReason.INTERFACE_CHANGE, now)
+
+
+def request_gather(state: RingState, now: float) -> None:
+    """Re-form the ring. Corosync members would exclude a silent node early, so a rotation must first show that there is none."""
+    if state.early_gather.all_wait:
+        enter_gather(state, GatherReason.INTERFACE_CHANGE, now)
+    elif not state.early_gather.visits_left:
+        state.early_gather.visits_left = PROVING_VISITS
+        cancel_hold(state)
 
 
 def _can_wait(state: RingState, token: OrfToken, frame: bytes) -> bool:
@@ -359,6 +373,7 @@ def _stands_still(state: RingState, token: OrfToken, queue: SortQueue, now: floa
         holder = token.aru_addr if token.aru != token.seq and token.aru_addr in queue.members else 0
         if holder not in (0, state.node_id):
             state.membership.failed[holder] = None
+            state.early_gather.accused = holder
         state.diagnostics.blocked(holder, state.standstill_from, seconds, now)
     enter_gather(state, GatherReason.STANDSTILL, now)
     return True

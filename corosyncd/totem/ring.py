@@ -256,7 +256,7 @@ class Ring:
     def exit_notice(self) -> bytes:
         """The frame to send on this node's behalf if its daemon dies now; empty if there is nothing to announce."""
         state = self._state
-        if self._silent or state.effects.muted or not state.config.fast_failover:
+        if self._silent or state.effects.muted or not (state.config.fast_failover and state.early_gather.all_wait):
             return b""
         return encode_memb_join(exit_notice(sender=state.node_id, ring_seq=state.ring_id.sequence))
 
@@ -264,13 +264,17 @@ class Ring:
         """Form the ring anew with the same members. While one is being formed already, nothing is to do."""
         self._now = now
         if self._state.memb_state is State.OPERATIONAL and not self._silent:
-            gather.enter_gather(self._state, GatherReason.INTERFACE_CHANGE, now)
+            operational.request_gather(self._state, now)
 
     def set_nodes(self, addresses: Mapping[int, str], now: float) -> None:
         """The node list, this node in it: node id to address. Before the first call everybody may join."""
         self._now = now
-        if odd_node.replace_list(self._state, addresses, now):
-            self.force_gather(now)
+        if (
+            odd_node.replace_list(self._state, addresses, now)
+            and self._state.memb_state is State.OPERATIONAL
+            and not self._silent
+        ):
+            gather.enter_gather(self._state, GatherReason.INTERFACE_CHANGE, now)
 
     def set_parameters(self, config: TotemConfig) -> None:
         """Use other parameters from now on, but for the net MTU, which is that of the start.

@@ -13,6 +13,7 @@ from corosyncd.totem.config import TotemConfig
 from corosyncd.totem.connectivity import BrokenPairs, Suspicions
 from corosyncd.totem.delivery import Delivery
 from corosyncd.totem.diagnostics import Diagnostics
+from corosyncd.totem.early_gather import EarlyGather
 from corosyncd.totem.effects import EffectQueue
 from corosyncd.totem.events import RingId
 from corosyncd.totem.loss import FrameLoss, RotationTimer
@@ -55,6 +56,7 @@ class RingState:
     suspicions: Suspicions = field(init=False)
     broken_pairs: BrokenPairs = field(init=False)
     diagnostics: Diagnostics = field(init=False)
+    early_gather: EarlyGather = field(default_factory=EarlyGather)
     no_join_before: float = -inf
     """No join is sent before this time: the join of a reporter must be heard first."""
     rotation: RotationTimer = field(default_factory=RotationTimer)
@@ -68,6 +70,8 @@ class RingState:
     """Present in RECOVERY only."""
     new_members: tuple[int, ...] = ()
     """Of the ring that is being formed."""
+    new_members_wait: bool = False
+    """``EarlyGather.all_wait`` of that ring."""
     target: int = 0
     """The node to which this one passes the token, as long as the ring exists."""
     stored_token: bytes = b""

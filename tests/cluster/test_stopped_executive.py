@@ -1,10 +1,12 @@
-"""A node whose executive is stopped gives no sign of life, like a hung Corosync daemon."""
+"""Like a Corosync daemon, a node answers clients exactly while its executive runs."""
 
 import signal
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 
-from corosynclab import Lab
+from corosynclab import Lab, wait_until
+from libcmap import Cmap, Map
+from libvotequorum import InfoFlag, Votequorum
 from tests.support.engine_calls import LIBRARIES, answered
 
 
@@ -25,3 +27,23 @@ def test_requests_and_connections_wait_until_the_executive_continues():
             lab[3].signal(signal.SIGCONT)
         for future in (*calls, *connects):
             future.result(60)
+
+
+def test_the_half_that_wins_a_tie_answers_throughout():
+    """sbd polls like this, and treats a blocked call as a hang."""
+    with Lab(4, totem={"token": 1000, "token_coefficient": 0, "consensus": 3000}, quorum={"auto_tie_breaker": 1}) as lab:
+        lab.start()
+        with lab[1].connect(Votequorum) as votes, lab[1].connect(Cmap, Map.STATS) as statistics:
+            gathers = statistics.get("stats.srp.gather_entered")
+            for number in (3, 4):
+                lab[number].signal(signal.SIGSTOP)
+            try:
+                wait_until(lambda: statistics.get("stats.srp.gather_entered") > gathers, "the gather")
+                during = votes.getinfo()
+                lab.wait_ring((1, 2))
+                after = votes.getinfo()
+            finally:
+                for number in (3, 4):
+                    lab[number].signal(signal.SIGCONT)
+    assert (during.total_votes, after.total_votes) == (4, 2)
+    assert InfoFlag.QUORATE in InfoFlag(during.flags & after.flags)

@@ -1,4 +1,4 @@
-"""Deaths found through exit notices, beside upstream nodes too; a firewall that rejects; daemons that are not scheduled."""
+"""Deaths found through exit notices or, beside upstream, timeouts; a firewall that rejects; daemons that are not scheduled."""
 
 from __future__ import annotations
 
@@ -39,44 +39,51 @@ def ring(corosyncd: Collection[int], totem: Mapping[str, object] = MappingProxyT
         yield lab
 
 
-def check_death(lab: Lab, target: int, corosyncd: Collection[int]) -> None:
+def check_death(lab: Lab, target: int) -> None:
     """Kill a node's daemon: the survivors have one more configuration, and no timer of theirs has expired for it."""
     survivors = [number for number in ALL if number != target]
     before = {number: ring_counters(lab[number]) for number in survivors}
     lab[target].kill()
     lab.wait_ring(survivors)
-    if reporters := [number for number in survivors if number in corosyncd]:
-        assert sum(statistic(lab[number], "totem.early_suspicions") for number in reporters) >= 1
-        wait_until(lambda: any(lab[number].logged(f"node {target} {EARLY}") for number in reporters), "the log line", lab.logs)
+    assert sum(statistic(lab[number], "totem.early_suspicions") for number in survivors) >= 1
+    wait_until(lambda: any(lab[number].logged(f"node {target} {EARLY}") for number in survivors), "the log line", lab.logs)
     for number in survivors:
         entered, lost, timeouts = before[number]
         assert ring_counters(lab[number]) == (entered + 1, lost, timeouts), lab[number].log()
 
 
-@pytest.mark.parametrize(
-    ("corosyncd", "targets"),
-    [
-        pytest.param((1, 2, 3), (3, 1), id="corosyncd"),
-        pytest.param((1, 3), (3, 1), id="two-of-corosyncd-and-one-upstream"),
-        pytest.param((1,), (1, 1), id="one-of-corosyncd-and-two-upstream"),
-    ],
-)
-def test_killed_daemons_are_found_through_their_exit_notices(corosyncd: tuple[int, ...], targets: tuple[int, int]) -> None:
-    """First one in the middle or at the end, then the representative."""
-    other, representative = targets
-    with ring(corosyncd, {"transport": "udpu"}) as lab:
-        check_death(lab, other, corosyncd)
-        lab[other].start()
+def test_killed_daemons_are_found_through_their_exit_notices() -> None:
+    """First the last node, then the representative."""
+    with ring(ALL, {"transport": "udpu"}) as lab:
+        check_death(lab, 3)
+        lab[3].start()
         lab.wait_ring(ALL)
-        check_death(lab, representative, corosyncd)
+        check_death(lab, 1)
 
 
 def test_on_knet_a_killed_daemon_is_found_through_its_sealed_exit_notice() -> None:
-    """The third node is upstream's, and told by the others."""
-    with ring((1, 2), KNET, links=2) as lab:
-        for number in (1, 2):
+    with ring(ALL, KNET, links=2) as lab:
+        for number in ALL:
             lab[number].poll(("corosync-cfgtool", "-s"), lambda text: text.count("\tconnected") == 4, "both links are up")
-        check_death(lab, 2, (1, 2))
+        check_death(lab, 2)
+
+
+@pytest.mark.parametrize("upstream", [1, 2], ids=["upstream-represents", "upstream-in-the-middle"])
+def test_no_exit_notice_is_sent_while_an_upstream_node_is_a_member(upstream: int) -> None:
+    """Upstream would exclude another, silent member a token timeout before that member gives up."""
+    other = 3 - upstream
+    with ring((other, 3), KNET | SHORT) as lab:
+        lab[3].kill()
+        lab.wait_ring((1, 2))
+        assert statistic(lab[other], "totem.early_suspicions") == 0
+        assert statistic(lab[other], "srp.consensus_timeouts") + statistic(lab[upstream], "srp.consensus_timeouts") >= 1
+        lab[3].start()
+        lab.wait_ring(ALL)
+        lab[upstream].stop()
+        lab.wait_ring((other, 3))
+        lab[3].kill()
+        lab.wait_ring((other,))
+        assert statistic(lab[other], "totem.early_suspicions") == 1
 
 
 def pause(node: Node, seconds: float) -> None:

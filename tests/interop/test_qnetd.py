@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import shutil
+import signal
 import subprocess
 from collections.abc import Iterator
 
@@ -91,6 +92,21 @@ def test_of_two_halves_the_device_gives_its_vote_to_one(lab: Lab) -> None:
     wait_votes(lab[2], 1)
     for number in CLUSTER:
         lab[number].faults.clear()
+    for number in CLUSTER:
+        lab[number].wait_members(CLUSTER, quorate=True)
+        wait_votes(lab[number], 3)
+
+
+def test_the_device_gives_its_vote_to_the_partner_of_a_hung_node(lab: Lab) -> None:
+    """ffsplit would prefer node 1, unless its corosync-qdevice blocks in a poll and stops sending heartbeats."""
+    for number in CLUSTER:
+        wait_votes(lab[number], 3)
+    with lab[2].quorum() as survivor:
+        lab[1].signal(signal.SIGSTOP)
+        try:
+            lab[2].next_membership(survivor, {2}, quorate=True)
+        finally:
+            lab[1].signal(signal.SIGCONT)
     for number in CLUSTER:
         lab[number].wait_members(CLUSTER, quorate=True)
         wait_votes(lab[number], 3)

@@ -158,8 +158,7 @@ def retransmit_interval(cluster):
 def consensus_time(cluster):
     cluster.kill(3)
     cluster.kill(2)
-    cluster[1].ring.force_gather(cluster.now)
-    cluster[1].act()
+    cluster.run_until(lambda: cluster[1].ring.state is State.GATHER)
     return duration(cluster, lambda: cluster.formed((1,)))
 
 

@@ -100,6 +100,9 @@ def test_a_member_that_keeps_all_others_from_sending_is_left_out() -> None:
     cluster[2].send(*[bytes(1380)] * 9000)
     cluster.run_until(lambda: bool(told(cluster, "stalled with messages pending")), 3 * TOKEN)
     assert "node 3 does not receive" in told(cluster, "stalled with messages pending")[0]
+    # Node 3 ignores the joins that exclude it, so the others wait until its timers would have expired.
+    cluster.run(TOKEN + cluster.parameters.consensus - 0.1)
+    assert not told(cluster, "Members left")
     cluster.run_until(lambda: len(cluster[1].messages) == 9001, TOKEN)
     assert told(cluster, "Members left: 3")
 

@@ -1,0 +1,58 @@
+"""A gather that begins before the token is lost must not exclude a member that still has quorum.
+
+A node that is cut off gives up its ring after the token timeout plus the consensus timeout. Nodes that gather early, for example
+after an exit notice, would exclude it after the consensus timeout alone, so both sides would be quorate for a token timeout.
+
+Waiting helps only if every member waits. In a ring with other members, corosyncd keeps Corosync's timing and avoids the early
+gathers that Corosync would not have. See docs/internals/membership.md.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from math import inf
+from typing import Final
+
+from corosyncd.totem.wire import CommitToken, MembJoin
+
+PROVING_VISITS: Final = 2
+"""Token visits that enclose one whole rotation."""
+
+
+def count_member(token: CommitToken) -> CommitToken:
+    """Count this node in the header's ``encapsulated`` byte, which Corosync forwards unchanged and corosyncd 0.1.0 resets."""
+    return token._replace(encapsulated=token.encapsulated % 255 + 1)
+
+
+def all_counted(token: CommitToken) -> bool:
+    """Whether every member has called ``count_member`` during the commit token's first rotation."""
+    return token.encapsulated == (len(token.addresses) - 1) % 255 + 1
+
+
+class EarlyGather:
+    """What a gather must wait for before it excludes a member of the installed ring."""
+
+    __slots__ = ("accused", "all_wait", "deadline", "visits_left")
+
+    def __init__(self) -> None:
+        self.all_wait = False
+        """Whether every member of the installed ring follows this module's rules."""
+        self.deadline = -inf
+        """When a member that has lost the token gives up the ring."""
+        self.accused = 0
+        """A member that this node has failed for stalling the ring, and that may not know it."""
+        self.visits_left = 0
+        """Token visits until a requested gather begins; 0 if none is requested."""
+
+    def join_received(self, join: MembJoin, node_id: int) -> None:
+        """Stop waiting for the accused member once it has separated from this node."""
+        if join.system_from == self.accused and (node_id in join.failed or self.accused in join.failed):
+            self.accused = 0
+
+    def delays_commit(self, now: float) -> bool:
+        """Whether the next ring must wait for the accused member to give up."""
+        return self.accused != 0 and now < self.deadline
+
+    def delays_consensus(self, silent: Iterable[int], members: tuple[int, ...], now: float) -> bool:
+        """Whether the consensus timer must run on until ``deadline``."""
+        return self.delays_commit(now) or (self.all_wait and now < self.deadline and any(node in members for node in silent))

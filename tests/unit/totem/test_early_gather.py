@@ -1,0 +1,166 @@
+"""A gather that begins before the token is lost never lets the majority continue while a silent member keeps the old ring."""
+
+from dataclasses import replace
+
+import pytest
+
+from corosyncd.totem import wire
+from corosyncd.totem.early_gather import all_counted, count_member
+from corosyncd.totem.ring import State
+from corosyncd.totem.wire import CommitToken, FrameType
+from tests.support.totem_cluster import Cluster, formed
+from tests.support.totem_frames import classify
+
+SETTINGS = {"token": 1000, "token_coefficient": 0}
+TOKEN, CONSENSUS = 1.0, 1.2
+TOLERANCE = 0.25
+"""A token hold, by which the timers of an idle ring differ, and a round of joins."""
+
+
+class MixedCluster(Cluster):
+    """Node 2 does not count itself in the commit token, like Corosync."""
+
+    def transmit(self, sender, receiver, frame):
+        if sender == 2 and classify(frame)[0] is FrameType.COMMIT_TOKEN:
+            token = wire.decode_commit_token(frame)
+            frame = wire.encode_commit_token(token._replace(encapsulated=min(token.encapsulated, 1)))
+        super().transmit(sender, receiver, frame)
+
+
+def idle(kind=Cluster, count=5):
+    cluster = kind(count, SETTINGS)
+    cluster.form()
+    cluster.run(0.5)
+    return cluster
+
+
+def isolate(cluster, node):
+    cluster.passes = lambda sender, receiver, frame: node not in (sender, receiver)
+
+
+def overlap(cluster, node):
+    """Seconds from node 1's first ring without ``node`` until ``node`` has given up too."""
+    cluster.run_until(lambda: node not in cluster[1].ring.members, 10 * TOKEN)
+    continued = cluster.now
+    cluster.run_until(lambda: any(1 not in change.members for change in cluster[node].configurations[-2:]), 10 * TOKEN)
+    return cluster.now - continued
+
+
+def crash(cluster):
+    notice = cluster[4].ring.exit_notice()
+    cluster.kill(4)
+    cluster.multicast(4, [notice] if notice else [])
+
+
+def leave(cluster):
+    cluster[4].ring.leave(cluster.now)
+    cluster[4].act()
+    cluster.kill(4)
+
+
+def restart_engine(cluster):
+    cluster[3].ring.force_gather(cluster.now)
+    cluster[3].act()
+
+
+def restart_daemon(cluster):
+    cluster.restart(4)
+
+
+@pytest.mark.parametrize("delay", [0.0, 0.2, 0.7])
+@pytest.mark.parametrize("cause", [crash, leave, restart_engine, restart_daemon])
+def test_both_sides_decide_together_and_no_later_than_after_a_cut_alone(cause, delay):
+    cluster = idle()
+    cut = cluster.now
+    isolate(cluster, 5)
+    cluster.run(delay)
+    cause(cluster)
+    assert overlap(cluster, 5) < TOLERANCE
+    assert cluster.now - cut < TOKEN + CONSENSUS + TOLERANCE
+
+
+@pytest.mark.parametrize("cause", [crash, restart_engine])
+def test_a_mixed_ring_does_not_gather_early_while_a_member_is_silent(cause):
+    cluster = idle(MixedCluster)
+    isolate(cluster, 5)
+    cause(cluster)
+    cluster.run(TOKEN - TOLERANCE)
+    assert cluster[1].ring.state is State.OPERATIONAL
+    assert overlap(cluster, 5) < TOLERANCE
+
+
+def test_a_crash_while_a_ring_is_being_formed_waits_too():
+    cluster = idle()
+    restart_engine(cluster)
+    cluster.run_until(lambda: all(node.ring.state is State.RECOVERY for node in cluster.nodes.values()))
+    isolate(cluster, 5)
+    crash(cluster)
+    assert overlap(cluster, 5) < TOLERANCE
+
+
+@pytest.mark.parametrize("kind", [Cluster, MixedCluster])
+def test_a_crash_does_not_shorten_the_outage_that_another_member_survives(kind):
+    cluster = idle(kind)
+    isolate(cluster, 5)
+    crash(cluster)
+    cluster.run(TOKEN + CONSENSUS - 2 * TOLERANCE)
+    cluster.passes = lambda sender, receiver, frame: True
+    cluster.run_until(lambda: cluster.formed((1, 2, 3, 5)), 2 * CONSENSUS)
+    assert not any(5 in change.left for change in cluster[1].configurations)
+
+
+@pytest.mark.parametrize("kind", [Cluster, MixedCluster])
+def test_an_engine_restart_re_forms_a_healthy_ring_immediately(kind):
+    cluster = idle(kind)
+    before = cluster[1].ring.ring_id
+    restart_engine(cluster)
+    cluster.run_until(lambda: cluster[1].ring.ring_id != before and cluster.formed((1, 2, 3, 4, 5)), 0.1)
+
+
+def test_a_mixed_ring_keeps_the_timing_of_corosync_after_a_leave():
+    """Its Corosync members would not wait, and a node that waited alone would keep quorum after them."""
+    cluster = idle(MixedCluster)
+    isolate(cluster, 5)
+    leave(cluster)
+    cluster.run_until(lambda: cluster.formed((1, 2, 3)), CONSENSUS + TOLERANCE)
+
+
+def test_exit_notices_return_when_the_last_corosync_member_has_left():
+    cluster = idle(MixedCluster, 3)
+    assert [node.ring.exit_notice() for node in cluster.nodes.values()] == [b""] * 3
+    cluster.kill(2)
+    cluster.run_until(lambda: cluster.formed((1, 3)))
+    assert all(cluster[node].ring.exit_notice() for node in (1, 3))
+
+
+@pytest.mark.parametrize("members", [1, 2, 255, 256, 384])
+def test_one_uncounted_member_is_noticed_in_a_ring_of_any_size(members):
+    token = CommitToken(0, 1, 0, 0, 1, 4, 0, 0, tuple(range(1, members + 1)), ())
+    for _ in range(members - 1):
+        token = count_member(token)
+    assert not all_counted(token)
+    assert all_counted(count_member(token))
+
+
+def deafen(cluster, node, sender):
+    """The node receives only tokens, and a sender runs out of window."""
+    cluster.passes = lambda _, receiver, frame: receiver != node or classify(frame)[0] is FrameType.ORF_TOKEN
+    cluster[sender].send(*[bytes(1380)] * 9000)
+
+
+@pytest.mark.extensive
+def test_a_deaf_member_that_leaves_a_stalled_ring_gives_up_with_the_others():
+    cluster = formed(3, {"token": 500, "token_coefficient": 0, "consensus": 3000, "fail_recv_const": 1_000_000})
+    deafen(cluster, 3, 2)
+    assert overlap(cluster, 3) < 0.6
+
+
+@pytest.mark.extensive
+@pytest.mark.parametrize("accuser", [1, 2])
+def test_a_deaf_member_that_is_blamed_for_a_stall_gives_up_before_the_others_continue(accuser):
+    cluster = formed(3, {"token": 500, "token_coefficient": 0, "fail_recv_const": 1_000_000})
+    # It never leaves by itself, like Corosync.
+    cluster[3].ring.set_parameters(replace(cluster.parameters, miss_count_const=1_000_000))
+    deafen(cluster, 3, accuser)
+    assert overlap(cluster, 3) < 0.2
+    assert cluster[1].ring.members == (1, 2)
