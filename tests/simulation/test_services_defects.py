@@ -16,10 +16,10 @@ from corosyncsim.services.service_faults import MACHINE_PAUSE, NAMES, STALL, wit
 from tests.support.series import series
 
 SEEDS = {
-    "hand messages over before the round is complete": 1,
-    "keep the sync data of an aborted round": 17,
+    "hand messages over before the round is complete": 6,
+    "keep the sync data of an aborted round": 4,
     "forget a leave": 2,
-    "swap two messages of a group": 1,
+    "swap two messages of a group": 2,
     "claim quorum always": 1,
     "answer a request twice": 2,
     "never answer": 1,
@@ -28,7 +28,7 @@ SEEDS = {
     "form no new ring for a restarted engine": 2,
     "time out engines after its own pause": 1,
     "let the programs of another engine share its fate": 1,
-    "answer without the executive": 1,
+    "answer without the executive": 2,
 }
 """The first seed that shows each."""
 
