@@ -10,6 +10,7 @@ import errno
 import itertools
 import socket
 from collections.abc import Callable
+from contextlib import suppress
 
 from coroipc.handshake import connection_response
 from coroipc.server.backlog import OVERFLOW_LIMIT, Backlog
@@ -41,6 +42,7 @@ class Server:
         *,
         note: MemoryNote | None = None,
         may_accept: Callable[[], bool] = lambda: True,
+        on_accept: Callable[[socket.socket], None] = lambda _client: None,
         directory: str = DEFAULT_DIRECTORY,
         overflow_limit: int = OVERFLOW_LIMIT,
         user_connection_limit: int = USER_CONNECTION_LIMIT,
@@ -48,6 +50,7 @@ class Server:
         """``note`` names the client whose memory is in use; ``directory`` is where the rings are made.
 
         Nothing is accepted before ``start``. Once ``may_accept`` has said no, clients queue in the socket until ``resume``.
+        ``on_accept`` sees each accepted socket before the client is answered.
         """
         self.service = service
         self.handler = handler
@@ -58,6 +61,7 @@ class Server:
         self._listening = listening_socket
         self._note = note or MemoryNote()
         self._may_accept = may_accept
+        self._on_accept = on_accept
         self._suspended = False
         self._directory = directory
         self._user_connection_limit = user_connection_limit
@@ -141,8 +145,11 @@ class Server:
             return
         identifier = next(self._identifiers)
         accepted = Connection(self, connection, files, identifier, client, max_message_size)
+        self._on_accept(connection)
         if not _answer(connection, connection_response(0, max_message_size, identifier, files.prefixes)):
             files.remove()
+            with suppress(OSError):
+                connection.shutdown(socket.SHUT_RDWR)  # ``on_accept`` may have kept a copy.
             connection.close()
             return
         self.connections[identifier] = accepted

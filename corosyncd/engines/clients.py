@@ -57,9 +57,6 @@ class Clients:
         """Close every connection and the listening socket, at once; the clients that were connected."""
         return []
 
-    def abandon(self) -> None:
-        """The engine has failed: close the connections without telling it, and leave the socket to the restarted engine."""
-
     def statistics(self) -> dict[str, Value]:
         """Counters by their keys in the stats map."""
         return {}

@@ -1,4 +1,4 @@
-"""An engine dies: its own programs get an error, everybody else sees one membership event, and a restarted engine serves."""
+"""An engine dies: its clients lose all their connections, others see one membership event, and it is restarted."""
 
 from __future__ import annotations
 
@@ -18,7 +18,8 @@ from corosynclab import DEADLINE, Lab, Node, wait_until
 from libcfg import Cfg
 from libcpg import ConfigurationChange, Cpg, Deliver
 from libquorum import NodeListNotification, QuorumNotification
-from tests.support.engine_calls import LIBRARIES, answered
+from tests.support.bystander import bystander
+from tests.support.engine_calls import LIBRARIES, answered, wait_closed
 
 ALL = {1, 2, 3}
 LOAD = 15_000
@@ -102,9 +103,10 @@ def test_the_death_of_a_synchronised_engine_costs_its_own_programs_and_shows_as_
 ) -> None:
     struck = cluster[2]
     with ExitStack() as stack:
-        trackers = {node: stack.enter_context(node.quorum()) for node in cluster if not (engine == "quorum" and node is struck)}
+        trackers = {node: stack.enter_context(node.quorum()) for node in cluster if node is not struck}
         before = {node: node.next_membership(tracker, ALL).ring_sequence for node, tracker in trackers.items()}
         connections = {name: stack.enter_context(struck.connect(library)) for name, (library, _) in LIBRARIES.items()}
+        others_still_answer = stack.enter_context(bystander(struck, set(LIBRARIES) - {engine}))
         for node in cluster:
             node.forget_readiness()
         os.kill(struck.pid_of(engine), signal.SIGKILL)
@@ -112,11 +114,10 @@ def test_the_death_of_a_synchronised_engine_costs_its_own_programs_and_shows_as_
         for node in cluster:
             node.wait_ready()
         for name, (_, call) in LIBRARIES.items():
-            if name == engine:
-                with pytest.raises(LibraryError):
-                    call(connections[name])
-            else:
-                call_through(struck, connections[name], call)
+            wait_closed(connections[name])
+            with pytest.raises(LibraryError):
+                call(connections[name])
+        others_still_answer()
         for node, tracker in trackers.items():
             lists = [event for event in tracker.events(0.0) if isinstance(event, NodeListNotification)]
             assert [(set(event.members), event.joined, event.left) for event in lists] == [(ALL, (), ())]
@@ -131,7 +132,7 @@ def test_the_death_of_a_synchronised_engine_costs_its_own_programs_and_shows_as_
 def test_an_engine_that_takes_no_part_in_synchronisation_comes_back_without_a_membership_event(cluster: Lab) -> None:
     struck = cluster[2]
     with ExitStack() as stack:
-        trackers = {node: stack.enter_context(node.quorum()) for node in cluster}
+        trackers = {node: stack.enter_context(node.quorum()) for node in cluster if node is not struck}
         for node, tracker in trackers.items():
             node.next_membership(tracker, ALL)
         cfg = stack.enter_context(struck.connect(Cfg))
@@ -233,9 +234,9 @@ def test_an_engine_that_stands_still_is_killed_by_the_progress_rule_and_replaced
 
 
 def test_a_ring_is_formed_although_an_engine_dies_in_the_middle_of_its_synchronisation(cluster: Lab) -> None:
-    struck, lost, bystander = cluster[2], cluster[3], cluster[1]
+    struck, lost, witness = cluster[2], cluster[3], cluster[1]
     with ExitStack() as stack:
-        tracker = stack.enter_context(bystander.quorum())
+        tracker = stack.enter_context(witness.quorum())
         members = {number: joined_cpg(stack, cluster[number], b"sync") for number in (1, 2, 3)}
         for cpg in members.values():
             wait_group(cpg, ALL)
@@ -254,7 +255,7 @@ def test_a_ring_is_formed_although_an_engine_dies_in_the_middle_of_its_synchroni
         assert before.rfind("A new membership") > before.rfind("Completed service synchronization")
         with pytest.raises(LibraryError):
             list(members[2].events(DEADLINE))
-        bystander.next_membership(tracker, ALL, quorate=True)
+        witness.next_membership(tracker, ALL, quorate=True)
         wait_group(members[1], {1})
         lost.wait_ready()
         served(struck, "cpg")

@@ -22,7 +22,8 @@ from corosynclab import DEADLINE, Lab, LabError, Node, wait_until
 from libquorum import NodeListNotification, Quorum, QuorumNotification, Track
 from tests.interop.clients import Clients
 from tests.interop.transcripts import MEMBERS, Member, left_of
-from tests.support.engine_calls import LIBRARIES, RETURN_SECONDS, answered
+from tests.support.bystander import bystander
+from tests.support.engine_calls import LIBRARIES, RETURN_SECONDS, answered, wait_closed
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(300)]
 
@@ -171,17 +172,17 @@ def wait_last(receivers: list[Member], senders: list[Member], last: int) -> None
 def test_a_death_costs_the_engines_own_programs_and_shows_as_one_membership_event(
     corosyncd: Node, clients: Clients, members: list[Member], name: str
 ) -> None:
-    observers = Observers(clients, ALL)
+    observers = Observers(clients, UPSTREAM)
     connections = {each: clients.open(library, node=COROSYNCD) for each, (library, _) in LIBRARIES.items()}
-    os.kill(corosyncd.pid_of(name), signal.SIGKILL)
-    seconds = wait_served(corosyncd, name)
-    observers.expect_one_change()
+    with bystander(corosyncd, set(LIBRARIES) - {name}) as others_still_answer:
+        os.kill(corosyncd.pid_of(name), signal.SIGKILL)
+        seconds = wait_served(corosyncd, name)
+        observers.expect_one_change()
+        others_still_answer()
     for each, (_, call) in LIBRARIES.items():
-        if each == name:
-            with pytest.raises(LibraryError):
-                call(connections[each])
-        else:
-            call_through(connections[each], call)
+        wait_closed(connections[each])
+        with pytest.raises(LibraryError):
+            call(connections[each])
     lost = [member for member in members if name == "cpg" and member.node is corosyncd]
     kept = [member for member in members if member not in lost]
     for member in lost:
@@ -246,7 +247,7 @@ def behind(member: Member, members: list[Member]) -> list[str]:
 def test_a_ring_with_upstream_nodes_is_formed_although_an_engine_dies_while_it_synchronises(
     corosyncd: Node, clients: Clients, members: list[Member], name: str
 ) -> None:
-    peer, bystander = corosyncd.lab[1], corosyncd.lab[2]
+    peer, witness = corosyncd.lab[1], corosyncd.lab[2]
     quorum = Observers(clients, (2,))
     stopped = corosyncd.pid_of(name)
     # A stopped engine keeps the synchronisation open, on the upstream nodes as well, until it is killed.
@@ -256,7 +257,7 @@ def test_a_ring_with_upstream_nodes_is_formed_although_an_engine_dies_while_it_s
     os.kill(stopped, signal.SIGKILL)
     quorum.next_ring(2, (2, COROSYNCD))
     wait_served(corosyncd, name)
-    rest = [member for member in members if member.node is bystander or (member.node is corosyncd and name != "cpg")]
+    rest = [member for member in members if member.node is witness or (member.node is corosyncd and name != "cpg")]
     for member in rest:
         member.wait_group(each.address for each in rest)
     # The second death comes as soon as the returning peer has formed a ring with us: in its round, or next to it.

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import select
 from collections.abc import Callable
 from typing import Any
 
 from coroipc.errors import TryAgain
+from corosynclab import DEADLINE
 from libcfg import Cfg
 from libcmap import Cmap
 from libcpg import Cpg
@@ -31,3 +33,10 @@ def answered(connection: object, call: Callable[[Any], object]) -> bool:
     except TryAgain:
         return False
     return True
+
+
+def wait_closed(connection: Any) -> None:
+    """Until the daemon has closed the connection."""
+    poller = select.poll()
+    poller.register(connection.fileno(), select.POLLRDHUP)
+    assert poller.poll(DEADLINE * 1000), "the connection is still open"

@@ -16,6 +16,7 @@ from typing import Final
 
 from coroipc.server.listener import close_listener
 from corosyncd.config.settings import EngineProcessSettings
+from corosyncd.daemon.children.client_sockets import ClientSockets
 from corosyncd.daemon.children.engine_specs import EngineSpec
 from corosyncd.daemon.children.fork_server import Exited, ForkServer, NewEngine, PriorityRefused, Spawned, SpawnFailed
 from corosyncd.daemon.system import process
@@ -76,6 +77,7 @@ class EngineLinks:
         self._node_id = node_id
         self._settings = settings
         self._log = log
+        self._client_sockets: ClientSockets | None = None
         self._children: dict[str, _Child] = {}
         self._touched: list[_Child] = []
         self._polled: dict[str, LinkLoop] = {}
@@ -89,6 +91,7 @@ class EngineLinks:
         self._frames = frames
         self._death = death
         self._loss = loss
+        self._client_sockets = ClientSockets(self._loop, self._log)
         self._loop.add_reader(self._fork_server.fileno(), self._on_reports)
 
     def spawn(self, name: str, saved_state: bytes | None, serves_later: bool) -> None:
@@ -115,8 +118,10 @@ class EngineLinks:
             user_connection_limit=self._settings["user_connection_limit"],
             run_dir=self._settings["run_dir"],
         )
+        assert self._client_sockets is not None
         listener = self._listeners.get(name)
-        engine = NewEngine(name, options, (doorbell, writer) if listener is None else (doorbell, writer, listener))
+        for_clients = () if listener is None else (listener, self._client_sockets.channel)
+        engine = NewEngine(name, options, (doorbell, writer, *for_clients))
         if spec.shares_process:
             if not self._sharing:
                 self._loop.call_soon(self._fork_shared)
@@ -147,7 +152,7 @@ class EngineLinks:
                 child.exit_reason = f"the fork server cannot be reached: {error.strerror}"
                 self._loop.call_soon(self._settle, engine.name, child)
         for engine in engines:
-            doorbell, log, *_listener = engine.sockets
+            doorbell, log, *_for_clients = engine.sockets
             doorbell.close()
             log.close()
 
@@ -213,6 +218,8 @@ class EngineLinks:
     def close(self) -> None:
         """Let go of every link; the processes end when their doorbells close."""
         self._loop.remove_reader(self._fork_server.fileno())
+        if self._client_sockets is not None:
+            self._client_sockets.close()
         for name in list(self._children):
             self._drop(name)
 
@@ -285,6 +292,8 @@ class EngineLinks:
 
     def _settle(self, name: str, child: _Child) -> None:
         if child.link_gone and child.exit_reason and self._children.get(name) is child:
+            assert self._client_sockets is not None
+            self._client_sockets.engine_died(name)
             self._drop(name)
             self._death(name, child.exit_reason, child.by_client)
 

@@ -58,6 +58,7 @@ class EngineDriver:
         doorbell: socket.socket,
         log: socket.socket,
         listener: socket.socket | None = None,
+        socket_channel: socket.socket | None = None,
     ) -> None:
         """Attach to the link and create the engine. Raises OSError, and what the engine's constructor raises."""
         self.status = 0
@@ -70,7 +71,7 @@ class EngineDriver:
         end = LinkEnd.attach(options.link, doorbell)
         self._clients = Clients()
         if listener is not None and engine.description.requests:
-            self._clients = IpcClients(loop, listener, engine.description, options, end.memory_note, self)
+            self._clients = IpcClients(loop, listener, engine.description, options, end.memory_note, self, socket_channel)
         writer, write = end.writer, self._log.write
         self.host = EngineHost(
             engine, options.node_id, options.saved_state, writer, self._clients, write, LocalMachine(options.run_dir)
@@ -113,10 +114,11 @@ class EngineDriver:
         self._link.flush()
 
     def close(self) -> None:
-        """Let go of everything: this process's names of sockets and shared memory go too."""
-        if self.status:
-            self._clients.abandon()
-        else:
+        """Let go of everything: this process's names of sockets and shared memory go too.
+
+        After a failure, the executive ends the connections, together with the clients' others.
+        """
+        if not self.status:
             self._clients.close_all()
         self._link.close()
         self._end.close()
@@ -156,9 +158,9 @@ def run_engines(engines: Sequence[tuple[EngineOptions, Sequence[socket.socket]]]
     loop = new_event_loop()
     drivers = []
     try:
-        for options, (doorbell, log, *listener) in engines:
+        for options, (doorbell, log, *for_clients) in engines:
             try:
-                drivers.append(EngineDriver(loop, options, doorbell, log, *listener))
+                drivers.append(EngineDriver(loop, options, doorbell, log, *for_clients))
             except NoEngine as error:
                 make_logger(LogWriter(log).write).crit("engine_not_found", engine=options.engine, reason=str(error))
                 return EXIT_ENGINE_FAILED

@@ -20,6 +20,7 @@ from coroipc.server.client_ring import MemoryNote
 from coroipc.server.connection import Connection
 from coroipc.server.server import USER_CONNECTION_LIMIT, Server
 from coroipc.server.shared_file import SharedFile
+from corosyncd.daemon.children import client_sockets
 from corosyncd.daemon.system.engine_options import EngineOptions
 from corosyncd.engines.clients import Clients
 from corosyncd.engines.engine import Buffer, Client, Description
@@ -77,10 +78,11 @@ class IpcClients(Clients):
         options: EngineOptions,
         note: MemoryNote,
         turns: Turns,
+        socket_channel: socket.socket | None = None,
     ) -> None:
         """Programs are told to try again until ``accept``; those of a restarted engine wait unanswered in the socket's queue.
 
-        ``note`` names the client whose memory is in use.
+        ``note`` names the client whose memory is in use. ``socket_channel`` is ``ClientSockets.channel``.
         """
         self._loop = loop
         self._description = description
@@ -88,6 +90,7 @@ class IpcClients(Clients):
         self._refused_users = frozenset(options.refused_users)
         self._refused_groups = frozenset(options.refused_groups)
         self._turns = turns
+        self._socket_channel = socket_channel
         self._accepting = False
         self._closed: list[Client] | None = None
         self._connected: dict[int, _ConnectedClient] = {}
@@ -103,6 +106,7 @@ class IpcClients(Clients):
             self,
             note=note,
             may_accept=lambda: turns.begin_turn().may_answer(),
+            on_accept=self._register,
             overflow_limit=options.client_queue_limit or OVERFLOW_LIMIT,
             user_connection_limit=options.user_connection_limit or USER_CONNECTION_LIMIT,
         )
@@ -128,6 +132,13 @@ class IpcClients(Clients):
             return False
         group = None if gid in self._refused_groups else gid
         return group == 0 or self._turns.begin_turn().allowed(uid, group)
+
+    def _register(self, client: socket.socket) -> None:
+        if self._socket_channel is not None:
+            try:
+                client_sockets.register(self._socket_channel, self._description.name, client)
+            except OSError as error:
+                self._throttled_log(error.errno).warning("client_not_tracked", reason=error.strerror)
 
     def connected(self, connection: Connection) -> None:
         identifier = self._identifier_base + connection.identifier
@@ -306,12 +317,6 @@ class IpcClients(Clients):
             if program.events:
                 self._write_events(program)
         self._with_events.clear()
-
-    def abandon(self) -> None:
-        """The engine has failed: close the connections without telling it. The door is left to the restarted engine."""
-        self._closed = []
-        for program in list(self._connected.values()):
-            program.connection.close("the engine has failed")
 
     def statistics(self) -> dict[str, Value]:
         """Closed connections are counted under the service's own name, since only the executive can add them up."""

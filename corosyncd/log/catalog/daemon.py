@@ -42,6 +42,7 @@ SERV: Final[Templates] = {
     "engine_restarted": "Engine {engine} is back (restart {restarts} since this node started)",
     "engine_protocol_error": "Engine {engine} violated the link protocol: {reason}",
     "engine_send_failed": "Cannot send to engine {engine}: {reason}",
+    "clients_disconnected": "Closed the other connections of {count} process(es) that used engine {engine}: {pids}",
     "sync_interrupted": "An engine died during synchronisation: re-forming the ring",
     "orders_dropped": (
         "Administrative requests from {nodes:nodes} were dropped: the ring changed before it could confirm them. "

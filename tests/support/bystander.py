@@ -1,0 +1,36 @@
+"""A client process of its own, for connections that must survive what happens to the test's process."""
+
+import sys
+from contextlib import ExitStack, contextmanager
+
+from corosynclab import wait_until
+from tests.support.engine_calls import LIBRARIES, answered
+
+
+@contextmanager
+def bystander(node, names):
+    """Connect to these engines. Yields a function that fails unless each connection still answers."""
+    process = node.popen(sys.executable, "-m", __name__, *names)
+
+    def check():
+        print(file=process.stdin, flush=True)
+        assert process.stdout.readline() == "answered\n"
+
+    try:
+        check()
+        yield check
+    finally:
+        process.kill()
+        process.communicate()
+
+
+def main():
+    with ExitStack() as stack:
+        calls = [(stack.enter_context(LIBRARIES[name][0]()), LIBRARIES[name][1]) for name in sys.argv[1:]]
+        for _ in sys.stdin:
+            wait_until(lambda: all(answered(connection, call) for connection, call in calls), "an answer on each connection")
+            print("answered", flush=True)
+
+
+if __name__ == "__main__":
+    main()
