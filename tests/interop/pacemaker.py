@@ -57,6 +57,17 @@ def missing_packages() -> list[str]:
     return [f"{', '.join(missing)} (packages pacemaker, pacemaker-cli-utils, resource-agents)"] if missing else []
 
 
+def seed_state(state: Path) -> None:
+    """Create a node's /var/lib/pacemaker at ``state``, with SEED as its configuration."""
+    for folder in (state, *(state / name for name in ("cib", "pengine", "cores", "blackbox"))):
+        folder.mkdir(mode=0o750)
+        shutil.chown(folder, "hacluster", "haclient")
+    seed = state / "cib" / "cib.xml"
+    seed.write_text(SEED)
+    seed.chmod(0o600)
+    shutil.chown(seed, "hacluster", "haclient")
+
+
 class Pacemaker:
     """Pacemaker on one node."""
 
@@ -66,13 +77,7 @@ class Pacemaker:
         self.name = f"node{node.number}"
         self._master: subprocess.Popen[str] | None = None
         self._state = node.folder / "pacemaker"
-        for folder in (self._state, *(self._state / name for name in ("cib", "pengine", "cores", "blackbox"))):
-            folder.mkdir(mode=0o750)
-            shutil.chown(folder, "hacluster", "haclient")
-        seed = self._state / "cib" / "cib.xml"
-        seed.write_text(SEED)
-        seed.chmod(0o600)
-        shutil.chown(seed, "hacluster", "haclient")
+        seed_state(self._state)
 
     def start(self) -> None:
         """Start pacemakerd, which starts the rest; the node's daemon must let programs in by now."""

@@ -19,6 +19,7 @@ LAB = ("corosync", "iproute2", "nftables")
 MACHINES = ("mmdebstrap", "systemd-container")
 EMULATOR = ("mmdebstrap", "cpio", "kmod", "python3-pip")
 COMPILER = ("gcc", "libc6-dev", "make")
+CLUSTER_STACK = ("systemd", "pacemaker", "pacemaker-cli-utils", "resource-agents", "corosync-qdevice", "corosync-qnetd")
 NOT_IN_DEBIAN = {
     "herd7": "install herdtools7, for example with `opam install herdtools7`",
     "micromamba": "install it from conda-forge",
@@ -46,6 +47,7 @@ STEPS = {
     ),
     "aarch64": Step(f"{PYTEST}test_emulated.py -k aarch64", (*EMULATOR, "qemu-system-arm")),
     "watchdog": Step(f"{PYTEST}test_emulated.py -k watchdog", (*EMULATOR, "qemu-system-x86")),
+    "fencing": Step(f"{PYTEST}test_fencing.py", (*LAB, *CLUSTER_STACK)),
     "reload": Step("tests.reconfigure.differential --steps 20 --seed 1", LAB),
     "soak": Step("tests.chaos.soak --minutes 1 --seed 1", (*LAB, *COMPILER, "libcpg-dev")),
 }

@@ -1,0 +1,151 @@
+"""Lab nodes as hosts: each has its own systemd, which runs the real units in a cgroup, and a power switch."""
+
+import contextlib
+import os
+import shutil
+import subprocess
+import time
+from pathlib import Path
+from typing import NamedTuple
+
+from corosyncctl.commands.install import items
+from corosynclab import DEADLINE, wait_until
+from corosynclab.waiting import execute
+from tests.interop.pacemaker import seed_state
+
+AGENTS = Path(__file__).with_name("agents")
+PACKAGED_UNITS = Path("/lib/systemd/system")
+DROP_IN = """
+[Service]
+# The lab's files are in /tmp, and there is no journal.
+PrivateTmp=no
+StandardOutput=append:/var/log/corosync/output
+StandardError=inherit
+"""
+BOOT = """
+hostname {name}
+mount -t tmpfs tmpfs /dev/shm
+mount -t cgroup2 cgroup2 /sys/fs/cgroup
+mount --bind {folder}/pacemaker /var/lib/pacemaker
+mount -t overlay overlay -o lowerdir={folder}/sbin:/usr/sbin /usr/sbin
+mount --bind {agents} /usr/lib/ocf/resource.d/heartbeat
+mkdir -p /run/systemd/system
+export HOME=/run XDG_RUNTIME_DIR=/run SYSTEMD_UNIT_PATH={folder}/units LAB_FOLDER={folder}/..
+export PCMK_logfile=/var/log/corosync/pacemaker.log
+# Pacemaker reboots the machine when it panics, by either of these means.
+[ ! -e /proc/sysrq-trigger ] || mount --bind /dev/null /proc/sysrq-trigger
+exec setpriv --bounding-set -sys_boot /lib/systemd/systemd --user --unit=basic.target --log-target=console
+"""
+POWER_OFF = """#!/usr/bin/env -S nsenter --target={outside} --mount --cgroup sh -e
+# The link goes first, because a host that loses power sends nothing more.
+ip -n {switch} link set {cable} down
+echo 1 >{cgroup}/cgroup.kill
+timeout {deadline} sh -c 'until grep -q "populated 0" {cgroup}/cgroup.events; do sleep 0.01; done'
+read -r now _ </proc/uptime
+echo "$now {name} off" >>{folder}/../history
+"""
+
+
+class Event(NamedTuple):
+    """A line of the history that the resource agent and the power switches write."""
+
+    time: float
+    host: str
+    kind: str
+    """``start``, ``stop`` or ``off``."""
+
+
+def now():
+    """Seconds on the clock of the history."""
+    return time.clock_gettime(time.CLOCK_BOOTTIME)
+
+
+def history(lab):
+    path = lab.folder / "history"
+    lines = path.read_text().splitlines() if path.exists() else []
+    return [Event(float(seconds), host, kind) for seconds, host, kind in map(str.split, lines)]
+
+
+class Host:
+    """A node that is booted for the duration of a ``with`` statement."""
+
+    def __init__(self, node):
+        self.node = node
+        self.name = f"node{node.number}"
+        hierarchy = execute("findmnt", "--types=cgroup2", "--first-only", "--noheadings", "--output=TARGET").stdout.strip()
+        self._cgroup = Path(hierarchy, f"{node.lab.name}-{self.name}")
+
+    def __enter__(self):
+        node, network = self.node, self.node.lab.network
+        self._install()
+        values = {"name": self.name, "folder": node.folder, "cgroup": self._cgroup, "agents": AGENTS, "deadline": DEADLINE}
+        switch = node.folder / "power-off"
+        switch.write_text(
+            POWER_OFF.format(outside=os.getpid(), switch=network.switch, cable=network.cable(node.number), **values)
+        )
+        switch.chmod(0o700)
+        self._cgroup.mkdir()
+        join = ("sh", "-ec", 'echo $$ >"$0"; exec "$@"', self._cgroup / "cgroup.procs")
+        boot = network.enter(node.number, ("unshare", "--cgroup", "--uts", "sh", "-ec", BOOT.format(**values)), Path("/"))
+        with node.output.open("a") as log:
+            self._systemd = subprocess.Popen([*join, *boot], stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+        return self
+
+    def __exit__(self, *_):
+        execute(self.node.folder / "power-off")
+        self._systemd.wait(DEADLINE)
+        execute("find", self._cgroup, "-depth", "-type", "d", "-delete")
+
+    def _install(self):
+        folder = self.node.folder
+        seed_state(folder / "pacemaker")
+        (folder / "sbin").mkdir()
+        shutil.copy(AGENTS / "fence_lab", folder / "sbin")
+        units = folder / "units"
+        (units / "service.d").mkdir(parents=True)
+        (units / "service.d/lab.conf").write_text(DROP_IN)
+        for name in ("basic.target", "network-online.target"):
+            (units / name).write_text("[Unit]\n")
+        for name in ("corosync.service", "corosync-qdevice.service", "pacemaker.service"):
+            shutil.copy(PACKAGED_UNITS / name, units)
+        if not self.node.upstream:
+            unit = next(item for item in items(folder, openrc=False) if item.path.name == "corosync.service")
+            (units / "corosync.service").write_text(unit.content)
+
+    def output(self, command):
+        """What a command prints on this host, even if it fails."""
+        return self.node.run(*command.split(), check=False).stdout
+
+    def systemctl(self, *arguments, check=True):
+        return self.node.run("env", "XDG_RUNTIME_DIR=/run", "systemctl", "--user", *arguments, check=check).stdout.strip()
+
+    def start(self, unit):
+        """Queue the start of a unit."""
+        wait_until(lambda: self.systemctl("is-active", "basic.target", check=False) == "active", "systemd", self.node.log)
+        self.systemctl("start", "--no-block", unit)
+
+    def main_pid(self):
+        pid = int(self.systemctl("show", "--property=MainPID", "--value", "corosync"))
+        assert pid, f"{self.name}: the daemon is not running"
+        return pid
+
+    def processes(self):
+        """The command line of each process, by pid."""
+        found = {}
+        for members in self._cgroup.rglob("cgroup.procs"):
+            for pid in members.read_text().split():
+                with contextlib.suppress(OSError):
+                    found[int(pid)] = Path(f"/proc/{pid}/cmdline").read_text().replace("\0", " ").strip()
+        return found
+
+    def runnable_seconds(self):
+        """How long each process has run or waited for a CPU, by pid and command line."""
+        found = {}
+        for pid, title in self.processes().items():
+            with contextlib.suppress(OSError):
+                running_ns, waiting_ns, _ = Path(f"/proc/{pid}/schedstat").read_text().split()
+                found[pid, title] = (int(running_ns) + int(waiting_ns)) / 1e9
+        return found
+
+    def is_fenced(self):
+        return any(event.host == self.name and event.kind == "off" for event in history(self.node.lab))
