@@ -18,6 +18,8 @@ RELOAD_SUMMARY = RELOAD_REPORTS + "summary"
 """What this node's last successful reload changed."""
 FILE_RESOURCES = "runtime.config.resources"
 """The ``resources.`` keys that came from the file. A reload may delete only these; the others belong to clients and engines."""
+MANAGED_CPG_DEATH = "runtime.engines.cpg.managed_death"
+"""The number of the cpg engine's latest death at which a cluster manager was running."""
 RESOLVED = "runtime.config.nodelist."
 """Prefix of ``<nodeid>.ring<link>_addr``: the address in force, if the nodelist gives a host name."""
 

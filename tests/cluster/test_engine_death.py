@@ -147,6 +147,24 @@ def test_an_engine_that_takes_no_part_in_synchronisation_comes_back_without_a_me
             assert list(tracker.events(0.0)) == []
 
 
+def test_under_a_cluster_manager_other_nodes_see_a_client_of_a_dead_cpg_engine_leave_only_when_it_rejoins() -> None:
+    with Lab(2, totem={"token": 10_000}) as lab, ExitStack() as stack:
+        lab.start()
+        peer = joined_cpg(stack, lab[1], b"managed")
+        wait_group(joined_cpg(stack, lab[2], b"managed"), {1, 2})
+        wait_group(peer, {1, 2})
+        with bystander(lab[2], ["manager"]):
+            os.kill(lab[2].pid_of("cpg"), signal.SIGKILL)
+            served(lab[2], "cpg")
+        mcast(peer, b"after the restart")
+        assert isinstance(
+            next(event for event in peer.events(DEADLINE) if isinstance(event, Deliver | ConfigurationChange)), Deliver
+        )
+        joined_cpg(stack, lab[2], b"managed")
+        wait_group(peer, {1})
+        wait_group(peer, {1, 2})
+
+
 def test_engines_that_share_a_process_die_and_come_back_together(cluster: Lab) -> None:
     struck = cluster[1]
     os.kill(struck.pid_of("pload, mon, wd"), signal.SIGKILL)

@@ -4,12 +4,16 @@ import sys
 from contextlib import ExitStack, contextmanager
 
 from corosynclab import wait_until
+from libcfg import Cfg
 from tests.support.engine_calls import LIBRARIES, answered
 
 
 @contextmanager
 def bystander(node, names):
-    """Connect to these engines. Yields a function that fails unless each connection still answers."""
+    """Connect to these engines; "manager" is a cfg connection that tracks shutdown.
+
+    Yields a function that fails unless each connection still answers.
+    """
     process = node.popen(sys.executable, "-m", __name__, *names)
 
     def check():
@@ -24,9 +28,16 @@ def bystander(node, names):
         process.communicate()
 
 
+def manager():
+    cfg = Cfg()
+    cfg.trackstart()
+    return cfg
+
+
 def main():
+    libraries = LIBRARIES | {"manager": (manager, LIBRARIES["cfg"][1])}
     with ExitStack() as stack:
-        calls = [(stack.enter_context(LIBRARIES[name][0]()), LIBRARIES[name][1]) for name in sys.argv[1:]]
+        calls = [(stack.enter_context(libraries[name][0]()), libraries[name][1]) for name in sys.argv[1:]]
         for _ in sys.stdin:
             wait_until(lambda: all(answered(connection, call) for connection, call in calls), "an answer on each connection")
             print("answered", flush=True)

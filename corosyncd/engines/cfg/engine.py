@@ -16,8 +16,8 @@ from corosyncd.engines.cfg import nodes
 from corosyncd.engines.cfg.reload_reports import ReloadReports
 from corosyncd.engines.cfg.shutdown import DEFAULT_TIMEOUT_MS, Vote
 from corosyncd.engines.cfg.wire import SERVICE_ID, CryptoPhase, Function, KillNode, Reload, ReloadReport
-from corosyncd.engines.engine import Client, Description, Engine, Host, KeyChange, Unconfirmed
-from corosyncd.icmap.runtime_keys import RELOAD_ERROR, RELOAD_REPORTS, RESOLVED, engine_deaths
+from corosyncd.engines.engine import Client, Description, Engine, Host, KeyChange, KeyOperation, Unconfirmed
+from corosyncd.icmap.runtime_keys import MANAGED_CPG_DEATH, RELOAD_ERROR, RELOAD_REPORTS, RESOLVED, engine_deaths
 from corosyncd.icmap.values import Value, integer_of
 from libcfg import messages
 from libcfg.messages import NODE_STATUS_VERSION, Interface, Request, Response, ShutdownFlag
@@ -98,15 +98,15 @@ class CfgEngine(Engine):
         self._stop_tracking(client.state)
 
     def keys_changed(self, changes: list[KeyChange]) -> None:
-        """The death of the cpg engine ends the connections that track shutdown.
+        """If the cpg engine has died, help the cluster manager to recover. A client that tracks shutdown is taken to be one.
 
-        Pacemaker's master has no other sign that its daemons, which end for want of cpg, can be started again: where a signal
-        interrupts its one attempt to connect to cpg, it waits for this connection to end and come back, as with upstream daemons.
+        Its connection is closed, because pacemakerd may wait for that before it restarts the daemons that have lost cpg.
         """
         self._reports.keys_changed(changes)
-        if any(change.name == CPG_DEATHS for change in changes):
-            for connection in list(self._connections.values()):
-                if connection.tracks:
+        for change in changes:
+            if change.name == CPG_DEATHS and (managers := [each for each in self._connections.values() if each.tracks]):
+                self.host.change_keys([KeyOperation("set", MANAGED_CPG_DEATH, change.new, permission=False)])
+                for connection in managers:
                     self.host.disconnect(connection.client, "the cpg engine has died")
 
     def request(self, client: Client, request_id: int, body: bytes) -> None:

@@ -5,12 +5,12 @@ Sources: cpg_overview(8); docs/protocol/services.md §3, docs/protocol/client-ap
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Hashable
 from typing import ClassVar, Final
 
 from coroipc.errors import CorosyncError, NameTooLong, Status
 from coroipc.layouts import decode, encode, layout, status_response
-from corosyncd.engines.cpg import wire
+from corosyncd.engines.cpg import rejoin, wire
 from corosyncd.engines.cpg.connection import Connection
 from corosyncd.engines.cpg.iteration import ITERATIONS_OF_ONE_CLIENT, ITERATIONS_OF_ONE_USER, listing
 from corosyncd.engines.cpg.membership import Membership
@@ -76,13 +76,14 @@ class CpgEngine(Engine):
         ),
         one_way=frozenset({Request.MCAST}),
         synchronised=True,
+        tracked=rejoin.TRACKED,
         confirms_lazily=True,  # After a restart it ignores all messages until its first synchronisation.
     )
 
     def __init__(self, host: Host, saved_state: bytes | None = None) -> None:
-        """A restarted engine begins empty, and ignores ring messages until its first synchronisation."""
+        """A restarted engine ignores ring messages until its first synchronisation."""
         super().__init__(host, saved_state)
-        self._membership = Membership(host)
+        self._membership = Membership(host, saved_state)
         self._groups = self._membership.processes.groups
         self._hears_ring = False
         self._iterations = Quota(ITERATIONS_OF_ONE_USER)
@@ -269,6 +270,10 @@ class CpgEngine(Engine):
         if known:
             self._iterations.give_back(connection.client.uid)
         return status_response(Response.ITERATION_FINALIZE, Status.OK if known else Status.LIBRARY)
+
+    def timer(self, token: Hashable) -> None:
+        """The former members have had their time to rejoin."""
+        self._membership.drop_former()
 
     # The ring.
 

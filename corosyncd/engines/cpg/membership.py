@@ -14,6 +14,7 @@ from corosyncd.engines.cpg import wire
 from corosyncd.engines.cpg.confchg import configuration_changes
 from corosyncd.engines.cpg.connection import JOIN, LEAVE, Connection, State
 from corosyncd.engines.cpg.processes import Place, ProcessList
+from corosyncd.engines.cpg.rejoin import Rejoin
 from corosyncd.engines.cpg.wire import Function
 from corosyncd.engines.engine import Client, Host, MulticastClass
 from corosyncd.totem.events import NO_RING, RingId
@@ -69,9 +70,10 @@ class Round:
 class Membership:
     """The groups of the whole ring, as this node's clients see them."""
 
-    def __init__(self, host: Host) -> None:
+    def __init__(self, host: Host, saved_state: bytes | None = None) -> None:
         """Nobody is known, and nobody listens."""
         self._host = host
+        self._rejoin = Rejoin(host, saved_state)
         self.processes = ProcessList()
         # Connections that get events, in order of arrival.
         self._connections: dict[int, Connection] = {}
@@ -101,7 +103,8 @@ class Membership:
         if claim is not None and claim is not connection:
             # A claim without a listener is a leave on its way.
             return Status.EXIST if claim.listening else Status.TRY_AGAIN
-        if claim is None and (self._host.node_id, request.pid, request.group) in self.processes:
+        replaces_itself = request.pid in self.drop_former(request.group)
+        if claim is None and not replaces_itself and (self._host.node_id, request.pid, request.group) in self.processes:
             return Status.TRY_AGAIN
         status = JOIN[connection.state]
         if status != Status.OK:
@@ -136,8 +139,16 @@ class Membership:
             self._send_leave(connection.group, connection.pid, Reason.PROCESS_DOWN)
             connection.enter(State.LEAVE_STARTED)
 
+    def drop_former(self, group: bytes | None = None) -> list[int]:
+        """Send the leaves of the members that ``Rejoin`` has kept in one group, or in all; returns their process ids."""
+        former = self._rejoin.release(group)
+        for pid, name in former:
+            self._send_leave(name, pid, Reason.PROCESS_DOWN)
+        return [pid for pid, _ in former]
+
     def _send_leave(self, name: bytes, pid: int, reason: int) -> None:
         """Always NORMAL: a leave that overtook the round would leave the process in the join list just sent."""
+        self._rejoin.leaving((pid, name))
         self._host.multicast(Function.PROCESS_LEAVE, (wire.encode_process(name, pid, reason),), MulticastClass.NORMAL)
 
     # What the ring says.
@@ -175,6 +186,7 @@ class Membership:
             return
         if connection.state is State.JOIN_STARTED:  # Else the program has left meanwhile: the leave ends what this begins.
             connection.enter(State.JOINED)
+            self._rejoin.joined((pid, name))
         receivers = self.processes.groups[name].receivers
         if connection.listening and connection.client not in receivers:
             receivers.insert(0, connection.client)
@@ -255,6 +267,8 @@ class Membership:
             return
         down_list = wire.encode_down_list(len(self._members), self._round.left)
         self._host.multicast(Function.DOWN_LIST, (down_list,), MulticastClass.SYNC)
+        for pid, name in self._rejoin.restore():
+            self.processes.add(self._host.node_id, pid, name)
         own = self.processes.of_node(self._host.node_id)
         if own:
             self._host.multicast_raw(wire.encode_join_list(own), MulticastClass.SYNC)

@@ -547,4 +547,6 @@ def test_the_death_of_cpg_ends_the_connections_that_track_shutdown_and_no_others
         assert change is not None
         node.engine.keys_changed([KeyChange(*change)])
         assert [client for client, _ in node.host.disconnected] == ended
+    node.host.apply_key_requests(node.engine)
+    assert node.host.key("runtime.engines.cpg.managed_death") == uint32(1)
     assert other.status(encode(LocalGetRequest())) == Status.OK
