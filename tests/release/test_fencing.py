@@ -83,6 +83,9 @@ class Cluster:
         for option in ("dc-deadtime", "stonith-enabled"):  # The seed's values only speed up the start.
             run("crm_attribute", f"--name={option}", "--delete")
         self.wait(lambda: self.running() == {self.victim.name} and not self.problem(), "the resource")
+        if self.has_device:  # qnetd's timeout runs from the last heartbeat, so every fault must come at the same phase.
+            self.victim.systemctl("restart", "corosync-qdevice")
+            self.wait(lambda: not self.problem(), "the quorum device")
         assert f"Current DC: {self.controller.name} " in self.controller.output("crm_mon -1")
 
     def _start_qnetd(self):
