@@ -11,6 +11,7 @@ from typing import Final
 
 from corosyncctl.change.editor import Editor, editor
 from corosyncctl.commands.convert import convert
+from corosyncctl.commands.new_cluster import LINK_TIMERS
 from corosyncctl.tool import Failed
 from corosyncd.config import conf_file, source, yaml_file
 from corosyncd.config.differences import comparable
@@ -72,7 +73,11 @@ def _adjust_quorum(file: Editor, votes: int) -> None:
 
 
 def add_link(file: Editor, link: int, addresses: Mapping[str, str]) -> None:
-    """Give every node, by name, its address on a new link."""
+    """Give every node, by name, its address on a new link. It gets the timers of ``config new`` if another link has them."""
+    timers = {key: str(value) for key, value in LINK_TIMERS.items()}
+    sections = file.sections(INTERFACES)
+    if any(timers.items() <= each.items() for each in sections) and str(link) not in map(_link_number, sections):
+        file.append(INTERFACES, {"linknumber": str(link)} | timers)
     for index, node in enumerate(file.sections(NODES)):
         if f"ring{link}_addr" not in node and name_of(node) in addresses:
             file.set(NODES, index, f"ring{link}_addr", addresses[name_of(node)])
@@ -84,8 +89,12 @@ def remove_link(file: Editor, link: int) -> None:
         if f"ring{link}_addr" in node:
             file.delete(NODES, index, f"ring{link}_addr")
     for index, section in reversed(list(enumerate(file.sections(INTERFACES)))):
-        if section.get("linknumber", section.get("ringnumber", "0")) == str(link):
+        if _link_number(section) == str(link):
             file.remove(INTERFACES, index)
+
+
+def _link_number(section: Mapping[str, str]) -> str:
+    return section.get("linknumber", section.get("ringnumber", "0"))
 
 
 def version_of(name: str, text: str) -> int:

@@ -21,8 +21,13 @@ from corosyncd.config.typos import address_fault
 from corosyncd.knet.key import KEY_FILE
 
 DEFAULT_NAME: Final = "cluster"
-FAILURE_TIMERS: Final = {"token": 1700, "token_coefficient": 0}
-"""A lost host costs the token timeout plus the consensus timeout, which is 1.2 times as long: 3.7 s with any number of nodes."""
+FAILURE_TIMERS: Final = {"token": 1800, "token_coefficient": 0, "token_retransmits_before_loss_const": 10}
+"""A lost host costs the token timeout plus the consensus timeout, which is 1.2 times as long: 4 s with any number of nodes.
+
+More retransmits shorten the token hold, by which an idle ring's timers may start before an outage does.
+"""
+LINK_TIMERS: Final = {"knet_ping_interval": 200, "knet_ping_timeout": 900, "knet_pong_count": 1}
+"""With these, Corosync uses a link again 0.4 s after an outage at the latest. By default it takes 1.8 s."""
 _HEADER: Final = (
     "# The same file on every node. Written by 'corosyncctl config new'; check changes with 'corosyncctl config check'.\n"
 )
@@ -133,12 +138,15 @@ def configuration(nodes: list[NewNode], name: str, key_file: str = KEY_FILE) -> 
         + "".join(f"      ring{link}_addr: {_quoted(address)}\n" for link, address in enumerate(node.addresses))
         for number, node in enumerate(nodes, 1)
     )
+    timers = "".join(f"      {key}: {value}\n" for key, value in LINK_TIMERS.items())
+    links = "".join(f"    - linknumber: {link}\n{timers}" for link in range(len(nodes[0].addresses)))
     return (
         f"{_HEADER}totem:\n  version: 2\n  cluster_name: {name}\n  transport: knet\n"
         "  crypto_cipher: aes256\n  crypto_hash: sha256\n"
         + (f"  keyfile: {_quoted(key_file)}\n" if key_file != KEY_FILE else "")
-        + "  # A node that is silent for 3.7 s is removed. Raise the token timeout (ms) if hosts can pause for over 2.5 s.\n"
+        + "  # A node that is silent for 4 s is removed. Raise the token timeout (ms) if pauses or outages can exceed 2.5 s.\n"
         + "".join(f"  {key}: {value}\n" for key, value in FAILURE_TIMERS.items())
+        + f"  interface:\n{links}"
         + f"\nnodelist:\n  node:\n{entries}"
         "\nquorum:\n  provider: corosync_votequorum\n"
         + ("  # One of two nodes may continue alone: use it with fencing.\n  two_node: 1\n" if len(nodes) == 2 else "")

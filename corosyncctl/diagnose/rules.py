@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 from corosyncctl.cluster.snapshot import Link, Node
 from corosyncctl.cluster.verdict import verdict
 from corosyncctl.commands.dry_run import KEY
+from corosyncctl.commands.new_cluster import FAILURE_TIMERS
 from corosyncctl.diagnose.causes import Cause
 from corosyncctl.diagnose.facts import Facts
 from corosyncctl.diagnose.faults import UNDISCOVERED_MTU, Kind
@@ -30,10 +31,13 @@ PAUSES_SECONDS: Final = 86400.0
 LOST_SHARE: Final = 0.01
 FEW_RETRANSMITS: Final = 10
 """So many occur on a healthy network, for example while nodes join."""
+_NEW_TIMERS: Final = listed(f"totem.{key}: {value}" for key, value in FAILURE_TIMERS.items())
 _QUICK_TIMERS: Final = (
-    "For 3.7 s at any cluster size, set totem.token: 1700 and totem.token_coefficient: 0 on every node, then reload. "
-    "Pauses for VM migration and the sbd or watchdog timeouts must fit."
+    f"For 4 s at any cluster size, set {_NEW_TIMERS} on every node, then reload. "
+    "Network outages, pauses for VM migration and the sbd or watchdog timeouts must fit."
 )
+_FORMER_TIMERS: Final = {"totem.token": 1700, "totem.token_coefficient": 0}
+"""What ``config new`` of 0.1.0 wrote."""
 
 
 class Severity(IntEnum):
@@ -188,6 +192,8 @@ def timeouts(facts: Facts) -> Finding:
         return Finding(Severity.FAIL, f"{text}; the HA watchdog resets hosts after 60 s", advice)
     if seconds >= TOKEN_AND_CONSENSUS:
         return Finding(Severity.WARN, text, advice)
+    if _FORMER_TIMERS.items() <= facts.written.items():
+        return Finding(Severity.PASS, text, suggestion=f"To survive a cable that is pulled for 2.5 s, set {_NEW_TIMERS}.")
     return Finding(Severity.PASS, text, suggestion="" if tuned or seconds <= QUICK_FAILOVER else advice)
 
 

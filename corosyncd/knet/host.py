@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from corosyncd.knet.assembly import Assembly
 from corosyncd.knet.config import LinkMode
-from corosyncd.knet.link import Link
+from corosyncd.knet.link import RECONNECT, Link
 
 
 class Host:
@@ -23,6 +23,14 @@ class Host:
         """Another set of links; those that stay are the same objects."""
         self.links = links
         self.by_address = {link.address: link for _number, link in sorted(links.items(), reverse=True)}
+
+    def reconnects(self, link: Link, now: float) -> bool:
+        """Whether to ping the link on every tick, and to use it from the first pong on.
+
+        The ping interval and the pong count keep a flapping link from displacing a good one. If the host has just lost its last
+        link, they would only use up the time that remains until it is evicted.
+        """
+        return not self.carriers and now - link.down_at < RECONNECT
 
     def choose_carriers(self, mode: LinkMode) -> None:
         """A link has changed its state: choose anew. What is known of the host's messages ends with its last link."""

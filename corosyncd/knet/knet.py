@@ -360,7 +360,7 @@ class Knet:
             link.count("rx_pong", [packet])
             if seconds < 0:
                 link.quality.unanswered -= int(seconds == self._survey.stamp and link.quality.unanswered > 0)
-            elif link.pong(seconds + nanoseconds / 1e9, now):
+            elif link.pong(seconds + nanoseconds / 1e9, now) or (host.reconnects(link, now) and link.fast_up()):
                 self._up(host, link, now)
         elif kind == PacketType.PMTUD and len(packet) >= PMTUD.size:
             link.count("rx_pmtu", [packet])
@@ -404,7 +404,7 @@ class Knet:
                         link.seen_at = min(now, link.seen_at + late)
                     if link.silent(now):
                         self._down(host, link, now)
-                    if now >= link.ping_at or link.in_doubt:
+                    if now >= link.ping_at or link.in_doubt or host.reconnects(link, now):
                         link.ping_at = now + link.config.ping_interval
                         link.pinged_at = now
                         self._ping(link, now, timed=True)

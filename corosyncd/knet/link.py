@@ -16,6 +16,8 @@ TOLERANCE: Final = 10
 """How many times the configured timeout a new link may stay silent; it falls by 1 a second."""
 REFUSED: Final = 0.5
 """Seconds after an ICMP error in which an answered ping keeps the link up: a firewall may reject briefly while it reloads."""
+RECONNECT: Final = 10.0
+"""Seconds after a link went down for which ``Host.reconnects`` may hold."""
 NO_LATENCY: Final = 0xFFFFFFFF
 
 KINDS: Final = ("data", "ping", "pong", "pmtu")
@@ -43,6 +45,7 @@ class Link:
         self.refused_at = inf
         """When the first ICMP error arrived; infinite if anything has come since."""
         self.ping_at = now
+        self.down_at = -inf
         self.port_closed = False
         """Whether the last ICMP error was "port unreachable" from the host itself."""
         self.pongs = 0
@@ -104,7 +107,7 @@ class Link:
         return not self.connected and self.pongs > self.config.pong_count and self._up()
 
     def fast_up(self) -> bool:
-        """A message has come: one answered ping is then enough to bring the link up (libknet 1.27). Returns whether it did."""
+        """Bring the link up on one answered ping, as libknet 1.27 does when a message arrives. Returns whether it did."""
         return not self.connected and self.pongs > 0 and self._up()
 
     def silent(self, now: float) -> bool:
@@ -117,6 +120,7 @@ class Link:
     def down(self, now: float) -> None:
         """The link carries nothing until pings are answered again."""
         self.connected = False
+        self.down_at = now
         self.pongs = 0
         self.down_count += 1
         self._tolerance = TOLERANCE

@@ -184,6 +184,11 @@ def test_quicker_timers_are_suggested_only_if_the_coefficient_is_not_set():
     assert not RULES["timeouts"].check(replace(SOUND, written={"totem.token_coefficient": 650})).suggestion
 
 
+def test_the_timers_of_0_1_0_get_a_suggestion():
+    former = replace(SOUND, written={"totem.token": 1700, "totem.token_coefficient": 0}, token=1.7, consensus=2.04)
+    assert "totem.token: 1800" in RULES["timeouts"].check(former).suggestion
+
+
 def test_a_rule_that_could_not_look_is_shown_as_unknown():
     report = doctor.report(doctor.examine(replace(UDPU, peers=None)))
     assert "UNKNOWN  network " in report

@@ -4,6 +4,7 @@ import pytest
 
 from corosyncctl.change import edits
 from corosyncctl.change.editor import editor
+from corosyncctl.commands.new_cluster import NewNode, configuration
 from corosyncctl.tool import Failed
 
 CONF = """\
@@ -105,6 +106,16 @@ def test_a_link_is_added_and_removed_with_its_settings(name):
     edits.remove_link(file, 1)
     assert ("interface" in file.text, "ring1" in file.text, "# Rack 1." in file.text) == (False, False, True)
     assert file.get(edits.TOTEM, "version") == "2"
+
+
+@pytest.mark.parametrize("name", ["a.yaml", "a.conf"])
+def test_a_link_added_to_a_generated_file_gets_the_generated_timers(name):
+    one, two = (configuration([NewNode("a", addresses)], "c") for addresses in (("10.0.0.1",), ("10.0.0.1", "10.1.0.1")))
+    file = editor(name, edits.copy_for("a", "a.yaml", one, name))
+    for _ in range(2):
+        edits.add_link(file, 1, {"a": "10.1.0.1"})
+    assert edits.settings_of(name, file.text) == edits.settings_of("a.yaml", two)
+    assert [section["knet_ping_interval"] for section in file.sections(edits.INTERFACES)] == ["200", "200"]
 
 
 def test_a_new_node_is_written_like_the_last():

@@ -43,6 +43,21 @@ def test_a_link_carries_messages_after_its_third_answered_ping() -> None:
     assert network.frames == {1: [], 2: [frame(b"one"), frame(b"two")], 3: [frame(b"one"), frame(b"two")]}
 
 
+@pytest.mark.parametrize(
+    ("links", "outage", "quick"), [(1, 2.0, True), (2, 2.0, False), (1, 12.0, False)], ids=["last link", "redundant", "long ago"]
+)
+def test_only_a_host_that_has_just_lost_its_last_link_is_back_after_one_tick(links, outage, quick):
+    network = Network(links=links)
+    network.run(15.0)
+    network.lose = lambda link, sender, receiver, packet: link == 0
+    network.run(outage)
+    link = network.nodes[1].hosts[2].links[0]
+    assert not link.connected
+    network.lose = lambda link, sender, receiver, packet: False
+    network.run(0.21)
+    assert link.connected is quick
+
+
 def test_a_token_goes_to_its_target_alone_and_behind_the_frames() -> None:
     network = Network(nodes=3)
     network.run(1.0)
@@ -301,7 +316,7 @@ def test_heartbeats_that_arrived_before_their_key_are_handled_once_it_is_loaded(
 def test_heartbeats_older_than_the_ping_timeout_are_not_answered():
     early, _ = switched_early("old", "new", 5.0)
     assert early["tx_ping_packets"] > 10
-    assert 1 <= early["rx_pong_packets"] <= 2
+    assert early["rx_pong_packets"] == 3  # One per tick of the last 0.5 s.
 
 
 def test_early_heartbeats_do_not_make_a_node_switch_keys():

@@ -1,0 +1,60 @@
+"""The timers of ``corosyncctl config new`` survive a 2.5 s network outage, whenever it begins."""
+
+from dataclasses import replace
+
+import pytest
+
+from corosyncctl.commands.new_cluster import FAILURE_TIMERS, LINK_TIMERS
+from corosyncd.knet.config import LinkConfig
+from corosyncsim.model.knet import KnetOptions
+from corosyncsim.network import Conditions
+from tests.simulation.failover_scenarios import BUSY, IDLE, configurations, formed, plan
+from tests.support.series import series
+
+OUTAGE = 2.5
+MARGIN = 0.9
+"""After a loss of carrier, ARP may keep the path closed for up to a second longer."""
+FORMER_TIMERS = {"token": 1700, "token_coefficient": 0}
+"""Written by version 0.1.0, without link timers."""
+GENERATED = LinkConfig(
+    LINK_TIMERS["knet_ping_interval"] / 1000, LINK_TIMERS["knet_ping_timeout"] / 1000, LINK_TIMERS["knet_pong_count"]
+)
+CLUSTERS = {
+    "generated": {"outage": OUTAGE + MARGIN},
+    "two links": {"outage": OUTAGE + MARGIN, "links": 2},
+    "no link timers": {"outage": OUTAGE + MARGIN, "link": None},
+    "0.1.0": {"outage": OUTAGE + 0.5, "timers": FORMER_TIMERS, "link": None},
+    "200 ms round trip": {"outage": OUTAGE + 0.3, "delay": 0.1},
+    "0.1.0 with a 200 ms round trip": {"outage": OUTAGE, "timers": FORMER_TIMERS, "link": None, "delay": 0.1},
+}
+
+
+def evictions(seed, outage, *, phases, timers=FAILURE_TIMERS, link=GENERATED, links=1, size=3, delay=0.0002, load=IDLE):
+    """Cut one node off once per phase of a second. Return the memberships that lacked a node."""
+    nodes = tuple(range(1, size + 1))
+    scenario = plan(nodes=nodes, seed=seed, load=load, conditions=Conditions(delay=delay), **timers)
+    cluster = formed(replace(scenario, knet=KnetOptions(links=links)))
+    for node in cluster.nodes.values() if link else ():
+        knet = node.links.knet
+        knet.configure(replace(knet.config, links=dict.fromkeys(range(links), link)), node.now())
+    before = {node: len(configurations(cluster, node)) for node in nodes}
+    for phase in range(phases):
+        cluster.run(12.0 + phase / phases)  # A link that was down tolerates longer silences for 10 s.
+        cluster.partition([nodes[(seed + phase) % size]])
+        cluster.run(outage)
+        cluster.heal()
+    cluster.run(4.0)
+    assert not cluster.still_apart()
+    return [members for node in nodes for members in configurations(cluster, node)[before[node] :] if members != nodes]
+
+
+@pytest.mark.parametrize("seed", series(range(1, 4)))
+@pytest.mark.parametrize("name", CLUSTERS)
+def test_an_outage_evicts_nobody(name, seed):
+    assert evictions(seed, phases=10, **CLUSTERS[name]) == []
+
+
+@pytest.mark.extensive
+@pytest.mark.parametrize("cluster", [{"load": BUSY}, {"size": 16}], ids=["busy", "16 nodes"])
+def test_an_outage_evicts_nobody_from_a_busy_or_large_ring(cluster):
+    assert evictions(1, OUTAGE + MARGIN, phases=1, **cluster) == []
