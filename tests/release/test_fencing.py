@@ -146,13 +146,13 @@ class Cluster:
         return pid
 
     def is_stable(self):
-        """Whether the cluster keeps its processes for STABLE_SECONDS and is then healthy. Fails if a process spins."""
+        """Whether the cluster keeps its processes for STABLE_SECONDS and is then healthy. Fails if one of them spins."""
         before = self._runnable_seconds()
         time.sleep(STABLE_SECONDS)
         after = self._runnable_seconds()
         spinning = [process for process in before if after.get(process, 0) - before[process] > 0.9 * STABLE_SECONDS]
         assert not spinning
-        return after.keys() == before.keys() and not self.problem()
+        return self.running() and after.keys() == before.keys() and not self.problem()
 
     def _runnable_seconds(self):
         return {process: seconds for host in self.hosts for process, seconds in host.runnable_seconds().items()}
@@ -187,7 +187,7 @@ def measure(tmp_path_factory):
             if fault in ("hang", "partition"):
                 cluster.wait(lambda: cluster.running() - {victim.name}, "the resource on another node")
             else:  # A crashed node may recover before it is fenced.
-                cluster.wait(lambda: cluster.is_stable() and cluster.running(), "a healthy cluster")
+                cluster.wait(cluster.is_stable, "a healthy cluster")
             assert {host.name for host in cluster.hosts if host.is_fenced()} <= {victim.name}
             last_start = max(event.time for event in history(cluster.lab) if event.kind == "start")
             outcome = Outcome(max(0.0, last_start - struck), victim.is_fenced())
