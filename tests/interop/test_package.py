@@ -5,6 +5,7 @@ This builds the pure package for Debian 13. `make release-check` repeats the tes
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Iterator
 from pathlib import Path
@@ -112,9 +113,24 @@ def enabled(machine: Machine) -> str:
 
 def test_pacemaker_comes_online_on_corosyncd_when_the_machine_boots(node: Machine) -> None:
     assert "corosync: executive" in running(node)
+    assert node.run("pidof", "corosync").stdout.split() == running(node).split()[:1]
     wait_online(node)
     client = "import libcfg, libcmap, libcpg, libquorum, libsam, libvotequorum; print(libcpg.Cpg().local_nodeid())"
     assert node.run("python3", "-c", client).stdout == "1\n"
+
+
+def test_doctor_fails_while_systemd_would_restart_the_daemon_under_pacemaker(node):
+    def severity():
+        findings = json.loads(node.run("corosyncctl", "doctor", "--json", check=False).stdout)["findings"]
+        return next(each["severity"] for each in findings if each["rule"] == "restart")
+
+    folder = "/etc/systemd/system/corosync.service.d"
+    node.run("sh", "-ec", f"mkdir {folder}; printf '[Service]\\nRestart=always\\n' >{folder}/a.conf; systemctl daemon-reload")
+    assert severity() == "fail"
+    node.run("rm", "-r", folder)
+    assert severity() == "fail"
+    node.run("systemctl", "daemon-reload")
+    assert severity() == "pass"
 
 
 def test_systemctl_status_shows_why_a_start_failed(node):
