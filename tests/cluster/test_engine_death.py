@@ -16,6 +16,7 @@ import pytest
 from coroipc.errors import LibraryError, TryAgain
 from corosynclab import DEADLINE, Lab, Node, wait_until
 from libcfg import Cfg
+from libcmap import Cmap
 from libcpg import ConfigurationChange, Cpg, Deliver
 from libquorum import NodeListNotification, QuorumNotification
 from tests.support.bystander import bystander
@@ -147,15 +148,19 @@ def test_an_engine_that_takes_no_part_in_synchronisation_comes_back_without_a_me
             assert list(tracker.events(0.0)) == []
 
 
-def test_under_a_cluster_manager_other_nodes_see_a_client_of_a_dead_cpg_engine_leave_only_when_it_rejoins() -> None:
+@pytest.mark.parametrize("engine", ["cpg", "quorum"])
+def test_under_a_cluster_manager_other_nodes_see_a_disconnected_client_leave_only_when_it_rejoins(engine: str) -> None:
     with Lab(2, totem={"token": 10_000}) as lab, ExitStack() as stack:
         lab.start()
         peer = joined_cpg(stack, lab[1], b"managed")
         wait_group(joined_cpg(stack, lab[2], b"managed"), {1, 2})
         wait_group(peer, {1, 2})
         with bystander(lab[2], ["manager"]):
-            os.kill(lab[2].pid_of("cpg"), signal.SIGKILL)
-            served(lab[2], "cpg")
+            with lab[2].connect(Cmap) as cmap:
+                wait_until(lambda: "runtime.engines.cfg.cluster_manager" in dict(cmap.items("runtime.engines.")), "the manager")
+            stack.enter_context(lab[2].connect(LIBRARIES[engine][0]))
+            os.kill(lab[2].pid_of(engine), signal.SIGKILL)
+            served(lab[2], engine)
         mcast(peer, b"after the restart")
         assert isinstance(
             next(event for event in peer.events(DEADLINE) if isinstance(event, Deliver | ConfigurationChange)), Deliver

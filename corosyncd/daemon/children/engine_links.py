@@ -170,6 +170,10 @@ class EngineLinks:
         if name in self._listeners:
             close_listener(self._listeners[name])
 
+    def pids(self, names: Iterable[str]) -> list[int]:
+        """The process ids of those of these engines that are running."""
+        return [child.pid for name in names if (child := self._children.get(name)) and child.pid and not child.exit_reason]
+
     def cpu_time(self, name: str) -> float | None:
         """CPU seconds that an engine's process has had, if it is ready to run.
 
@@ -293,9 +297,9 @@ class EngineLinks:
     def _settle(self, name: str, child: _Child) -> None:
         if child.link_gone and child.exit_reason and self._children.get(name) is child:
             assert self._client_sockets is not None
-            self._client_sockets.engine_died(name)
             self._drop(name)
             self._death(name, child.exit_reason, child.by_client)
+            self._client_sockets.engine_died(name)  # Last, so that cpg knows why these clients go.
 
     def _drop(self, name: str) -> None:
         child = self._children.pop(name)

@@ -17,8 +17,8 @@ from corosyncd.engines.cfg.reload_reports import ReloadReports
 from corosyncd.engines.cfg.shutdown import DEFAULT_TIMEOUT_MS, Vote
 from corosyncd.engines.cfg.wire import SERVICE_ID, CryptoPhase, Function, KillNode, Reload, ReloadReport
 from corosyncd.engines.engine import Client, Description, Engine, Host, KeyChange, KeyOperation, Unconfirmed
-from corosyncd.icmap.runtime_keys import MANAGED_CPG_DEATH, RELOAD_ERROR, RELOAD_REPORTS, RESOLVED, engine_deaths
-from corosyncd.icmap.values import Value, integer_of
+from corosyncd.icmap.runtime_keys import CLUSTER_MANAGER, RELOAD_ERROR, RELOAD_REPORTS, RESOLVED, engine_deaths
+from corosyncd.icmap.values import Value, integer_of, uint8
 from libcfg import messages
 from libcfg.messages import NODE_STATUS_VERSION, Interface, Request, Response, ShutdownFlag
 
@@ -98,15 +98,15 @@ class CfgEngine(Engine):
         self._stop_tracking(client.state)
 
     def keys_changed(self, changes: list[KeyChange]) -> None:
-        """If the cpg engine has died, help the cluster manager to recover. A client that tracks shutdown is taken to be one.
+        """Close the connections that track shutdown if the cpg engine has died.
 
-        Its connection is closed, because pacemakerd may wait for that before it restarts the daemons that have lost cpg.
+        pacemakerd may wait for that before it restarts the daemons that have lost cpg.
         """
         self._reports.keys_changed(changes)
-        for change in changes:
-            if change.name == CPG_DEATHS and (managers := [each for each in self._connections.values() if each.tracks]):
-                self.host.change_keys([KeyOperation("set", MANAGED_CPG_DEATH, change.new, permission=False)])
-                for connection in managers:
+        if any(change.name == CPG_DEATHS for change in changes):
+            for connection in list(self._connections.values()):
+                if connection.tracks:
+                    connection.tracks = False  # It has not stopped by choice, so CLUSTER_MANAGER stays set.
                     self.host.disconnect(connection.client, "the cpg engine has died")
 
     def request(self, client: Client, request_id: int, body: bytes) -> None:
@@ -255,6 +255,7 @@ class CfgEngine(Engine):
         """A program that begins to track during a vote is asked too."""
         if not connection.tracks:
             connection.tracks = True
+            self._publish_cluster_manager()
             if self._vote is not None and self._vote.requester is not connection.client:
                 self._ask(self._vote, connection.client)
         return status_response(Response.TRACKSTART)
@@ -265,10 +266,16 @@ class CfgEngine(Engine):
 
     def _stop_tracking(self, connection: Connection) -> None:
         """A program that stops tracking, or disconnects, counts as agreeing."""
-        connection.tracks = False
+        if connection.tracks:
+            connection.tracks = False
+            self._publish_cluster_manager()
         if self._vote is not None:
             self._vote.answer(connection.client, True)
             self._count_votes()
+
+    def _publish_cluster_manager(self) -> None:
+        present = any(connection.tracks for connection in self._connections.values())
+        self.host.change_keys([KeyOperation("set", CLUSTER_MANAGER, uint8(present), permission=False)])
 
     def timer(self, token: Hashable) -> None:
         """Programs that have not answered the vote by now count as refusing.

@@ -1,32 +1,34 @@
-"""Time for a cluster manager's daemons to rejoin their groups after the cpg engine has died.
+"""Time for a cluster manager's daemons to rejoin their groups after an engine has died.
 
 Pacemaker restarts its daemons within a few seconds, but fences a node as soon as they leave their groups. After a crash of
-Corosync, the other nodes would not notice before the token and consensus timeouts. So the restarted engine keeps the former
-members in their groups for that long, or until a local process takes their place. See docs/reference/failover.md.
+Corosync, the other nodes would not notice before the token and consensus timeouts. So members that lose their connections to an
+engine's death stay in their groups for that long, or until a local process takes their place. See docs/reference/failover.md.
 """
 
 from __future__ import annotations
 
+from math import inf
 from typing import Final
 
 from msgpack import packb, unpackb
 
-from corosyncd.engines.engine import Host
-from corosyncd.icmap.runtime_keys import MANAGED_CPG_DEATH, engine_deaths
+from corosyncd.engines.engine import Host, KeyChange
+from corosyncd.icmap.runtime_keys import CLUSTER_MANAGER
 from corosyncd.icmap.values import integer_of
 
 Member = tuple[int, bytes]
 """Process id and group."""
 
 MEMBERS_LIMIT: Final = 128
-"""With more local members, none is kept: the whole list is saved at each change."""
-_DEATHS: Final = engine_deaths("cpg")
+"""With more local members, none survives cpg's own death: the whole list is saved at each change."""
+DISCONNECT_SECONDS: Final = 1.0
+"""A connection that ends so soon after another engine's death is taken to have ended because of it."""
 _TIMEOUTS: Final = ("runtime.config.totem.token", "runtime.config.totem.consensus")
-TRACKED: Final = (_DEATHS, MANAGED_CPG_DEATH, *_TIMEOUTS)
+TRACKED: Final = ("runtime.engines.", *_TIMEOUTS)
 
 
 class Rejoin:
-    """Saves the local members, and after a restart holds the former ones."""
+    """Holds the former members, and saves the current ones for this engine's successor."""
 
     def __init__(self, host: Host, saved_state: bytes | None) -> None:
         self._host = host
@@ -34,6 +36,7 @@ class Rejoin:
         self._saved: list[Member] = list(unpackb(saved_state, use_list=False)) if saved_state else []
         self._restored = False
         self._held: list[Member] = []
+        self._death_at = -inf
 
     def joined(self, member: Member) -> None:
         """Record a join once it is delivered, so that a restart never adds a member that the other nodes do not know."""
@@ -45,25 +48,41 @@ class Rejoin:
         self._current.pop(member, None)
         self._save()
 
+    def keys_changed(self, changes: list[KeyChange]) -> None:
+        """Notice the death of another engine. The executive reports it before it disconnects that engine's clients."""
+        if any(change.name.endswith(".deaths") for change in changes):
+            self._death_at = self._host.now()
+
+    def keeps(self, member: Member) -> bool:
+        """Hold a member whose connection has ended, if another engine's death is the cause; returns whether it is held."""
+        if self._host.now() - self._death_at > DISCONNECT_SECONDS or not self._hold([member]):
+            return False
+        self.leaving(member)
+        return True
+
     def restore(self) -> list[Member]:
-        """The former members to keep, if a cluster manager was running; only the first call returns any. Arms the timer."""
-        if self._restored:
-            return []
+        """Hold and return the members from before this engine's own death. Only the first call returns any."""
+        former = [] if self._restored else self._saved
         self._restored = True
-        host = self._host
-        if self._saved and integer_of(host.key(MANAGED_CPG_DEATH), -1) == integer_of(host.key(_DEATHS), 0):
-            self._held = self._saved
-            seconds = sum(integer_of(host.key(name), 0) for name in _TIMEOUTS) / 1000
-            host.logger.notice("cpg_members_kept", count=len(self._held), seconds=seconds)
-            host.after(seconds, "rejoin")
         self._save()
-        return self._held
+        return former if former and self._hold(former) else []
 
     def release(self, group: bytes | None = None) -> list[Member]:
-        """Give up the former members of one group, or of all."""
+        """Give up the held members of one group, or of all."""
         released = [member for member in self._held if group in (None, member[1])]
-        self._held = [member for member in self._held if member not in released]
+        self._held = [member for member in self._held if group not in (None, member[1])]
         return released
+
+    def _hold(self, members: list[Member]) -> bool:
+        host = self._host
+        if not integer_of(host.key(CLUSTER_MANAGER), 0):
+            return False
+        if not self._held:
+            seconds = sum(integer_of(host.key(name), 0) for name in _TIMEOUTS) / 1000
+            host.logger.notice("cpg_members_kept", seconds=seconds)
+            host.after(seconds, "rejoin")
+        self._held += members
+        return True
 
     def _save(self) -> None:
         members = list(self._current) if len(self._current) <= MEMBERS_LIMIT else []

@@ -34,7 +34,7 @@ ENGINES: Final[Templates] = {
     "client_dropped": "the connection of process {client_pid} ({command}) of user {uid} was closed: {reason}",
     # cfg, cpg and votequorum.
     "kill_requested": "Node {by} is killing the daemon of node {node}: {reason}",
-    "cpg_members_kept": "Keeping {count} former member(s) in their groups for up to {seconds:.1f} s, so that they can rejoin",
+    "cpg_members_kept": "Disconnected clients stay in their groups for up to {seconds:.1f} s, so that they can rejoin",
     "cpg_message_dropped": "cpg message of client {client_pid} dropped: {reason}",
     "zero_copy_refused": "zero-copy buffer of process {client_pid} refused: {reason}",
     "votes_refused": "{votes} votes were refused: {reason}",

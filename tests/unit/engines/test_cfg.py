@@ -547,6 +547,16 @@ def test_the_death_of_cpg_ends_the_connections_that_track_shutdown_and_no_others
         assert change is not None
         node.engine.keys_changed([KeyChange(*change)])
         assert [client for client, _ in node.host.disconnected] == ended
+    node.disconnect(tracker.client)
     node.host.apply_key_requests(node.engine)
-    assert node.host.key("runtime.engines.cpg.managed_death") == uint32(1)
+    assert node.host.key("runtime.engines.cfg.cluster_manager") == uint8(1), "it is expected back"
     assert other.status(encode(LocalGetRequest())) == Status.OK
+
+
+def test_a_cluster_manager_is_present_while_any_client_tracks_shutdown(node: Node) -> None:
+    present = []
+    for tracker in [Program(node).track(), Program(node).track()]:
+        node.disconnect(tracker.client)
+        node.host.apply_key_requests(node.engine)
+        present.append(node.host.key("runtime.engines.cfg.cluster_manager"))
+    assert present == [uint8(1), uint8(0)]

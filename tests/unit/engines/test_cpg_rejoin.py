@@ -1,4 +1,4 @@
-"""After the cpg engine dies under a cluster manager, other nodes see its clients leave only when they rejoin, or time is up."""
+"""After an engine dies under a cluster manager, other nodes see its clients leave only when they rejoin, or time is up."""
 
 import pytest
 
@@ -6,36 +6,44 @@ from coroipc.layouts import encode
 from corosyncd.engines.cpg.engine import CpgEngine
 from corosyncd.engines.cpg.rejoin import MEMBERS_LIMIT
 from corosyncd.engines.testing import Cluster
-from corosyncd.icmap.values import uint32
+from corosyncd.icmap.changes import KeyChange, Track
+from corosyncd.icmap.values import NO_VALUE, uint32
 from libcpg.messages import LeaveRequest, Reason
 from tests.unit.engines.test_cpg_sync import change, changes, join, members
 
 PEER, OLD, NEW = 10, 20, 21
 
 
-def running():
-    cluster = Cluster(CpgEngine, (1, 2))
+def running(manager=1):
+    keys = {"engines.cfg.cluster_manager": manager, "config.totem.token": 3000, "config.totem.consensus": 3600}
+    cluster = Cluster(CpgEngine, (1, 2), {2: {f"runtime.{name}": uint32(value) for name, value in keys.items()}})
     peer, client = join(cluster[1], PEER), join(cluster[2], OLD)
     cluster.run()
     changes(cluster[1], peer)
     return cluster, peer, client
 
 
-def crash(cluster, deaths=1, managed_death=1):
-    keys = {"engines.cpg.deaths": deaths, "engines.cpg.managed_death": managed_death}
-    keys |= {"config.totem.token": 3000, "config.totem.consensus": 3600}
-    cluster.keys[2] = {f"runtime.{name}": uint32(value) for name, value in keys.items() if value}
+def crash(cluster, client=None):
     cluster.replace_engine(2)
     cluster.form((1, 2))
 
 
+def crash_another(cluster, client, delay=0.0):
+    cluster[2].engine.keys_changed([KeyChange(Track.ADD, "runtime.engines.quorum.deaths", uint32(1), NO_VALUE)])
+    cluster[2].host.clock += delay
+    cluster[2].disconnect(client)
+    cluster.form((1, 2))
+
+
+any_death = pytest.mark.parametrize("death", [crash, crash_another])
 LEFT = change(b"g", [(1, PEER)], left=[(2, OLD)], reason=Reason.PROCESS_DOWN)
 
 
 @pytest.mark.parametrize("pid", [NEW, OLD], ids=["restarted", "reconnected"])
-def test_the_leave_comes_immediately_before_the_join_that_replaces_it(pid):
-    cluster, peer, _ = running()
-    crash(cluster)
+@any_death
+def test_the_leave_comes_immediately_before_the_join_that_replaces_it(pid, death):
+    cluster, peer, client = running()
+    death(cluster, client)
     cluster.form((1, 2))
     assert changes(cluster[1], peer) == []
     client = join(cluster[2], pid)
@@ -48,9 +56,10 @@ def test_the_leave_comes_immediately_before_the_join_that_replaces_it(pid):
     assert members(cluster[1]) == members(cluster[2]) == [(1, PEER), (2, pid)]
 
 
-def test_a_member_that_does_not_return_leaves_after_the_token_and_consensus_timeouts():
-    cluster, peer, _ = running()
-    crash(cluster)
+@any_death
+def test_a_member_that_does_not_return_leaves_after_the_token_and_consensus_timeouts(death):
+    cluster, peer, client = running()
+    death(cluster, client)
     join(cluster[2], NEW, b"another group")
     cluster.run()
     assert changes(cluster[1], peer) == []
@@ -61,17 +70,24 @@ def test_a_member_that_does_not_return_leaves_after_the_token_and_consensus_time
     assert members(cluster[2]) == [(1, PEER)]
 
 
-@pytest.mark.parametrize("managed_death", [0, 1], ids=["never", "at an earlier death"])
-def test_without_a_cluster_manager_members_leave_immediately(managed_death):
-    cluster, peer, _ = running()
-    crash(cluster, deaths=2, managed_death=managed_death)
+@any_death
+def test_without_a_cluster_manager_members_leave_immediately(death):
+    cluster, peer, client = running(manager=0)
+    death(cluster, client)
     assert changes(cluster[1], peer) == [LEFT]
 
 
-def test_a_second_death_does_not_extend_the_time():
-    cluster, peer, _ = running()
+def test_a_client_that_exits_well_after_a_death_leaves_immediately():
+    cluster, peer, client = running()
+    crash_another(cluster, client, delay=1.1)
+    assert changes(cluster[1], peer) == [LEFT]
+
+
+@any_death
+def test_a_later_death_of_cpg_does_not_extend_the_time(death):
+    cluster, peer, client = running()
+    death(cluster, client)
     crash(cluster)
-    crash(cluster, deaths=2, managed_death=2)
     assert changes(cluster[1], peer) == [LEFT]
 
 
