@@ -39,6 +39,7 @@ from corosyncd.daemon.system.start_error import StartError
 from corosyncd.daemon.system.watchdog_marker import WatchdogMarker
 from corosyncd.executive.engine_state import EngineState
 from corosyncd.executive.executive import Executive
+from corosyncd.executive.supervision import ESSENTIAL_ENGINES
 from corosyncd.icmap import runtime_keys
 from corosyncd.icmap.config_map import ConfigMap
 from corosyncd.icmap.rules import EXPECTED_VOTES_BARRIER, VOTEQUORUM_READ_ONLY_KEYS
@@ -146,6 +147,7 @@ class Boot:
         log_process.watch(loop, logger, lambda: log.reconnect(log_process.socket), lambda _reason: None)
         links = EngineLinks(loop, fork_server, specs, listeners, self._node_id, settings, logger)
         self._stack.callback(links.close)
+        priority.engine_pids = lambda: links.pids(ESSENTIAL_ENGINES)
         ring = Ring(self._node_id, parameters, ring_store.number, loop.time(), fragmenting=settings["transport"] == "knet")
         ring.set_nodes(addresses, loop.time())
         delays = Delays(parameters.token, time.time)

@@ -5,12 +5,16 @@ ring rotates without a pause: in real time it would take the programs' share on 
 default, ``auto``, is ordinary priority until the kernel keeps the executive waiting, and real time for a while after that. The
 first of these delays can last seconds. Hosts are busiest when they start, so the executive also starts in real time, and keeps it
 for a while after the node is ready.
+
+When a member leaves, the engines join the executive in real time. Pacemaker sleeps for a second, twice, before it decides to
+fence, unless its updates come round the ring faster than an ordinary process can be scheduled.
 """
 
 from __future__ import annotations
 
 import contextlib
 import os
+from collections.abc import Callable, Sequence
 
 from corosyncd.daemon.system import process
 from corosyncd.log.api import Logger
@@ -19,6 +23,8 @@ URGENT_SECONDS = 60.0
 """Real time lasts so long behind the last delay."""
 START_SECONDS = 15.0
 """Real time lasts at least so long after the node is ready."""
+FAILOVER_SECONDS = 45.0
+"""Real time lasts so long after a member has left: a quorum device may take 30 s to vote, and fencing follows."""
 LATE_FRACTION = 0.05
 """Fraction of the token timeout: a timer that fires so late shows that the host is overloaded."""
 
@@ -37,6 +43,9 @@ class Priority:
         self._log = log
         self._until = 0.0
         self._starting = False
+        self._engines_raised = False
+        self.engine_pids: Callable[[], Sequence[int]] = tuple
+        """The processes that take part in a failover; set by the node."""
         if move_to_root_cgroup == "yes":
             try:
                 process.move_to_root_cgroup()
@@ -61,6 +70,17 @@ class Priority:
             self._starting = False
             self._until = max(self._until, now + START_SECONDS)
 
+    def member_left(self, now: float) -> None:
+        """Run the failover in real time, where that is permitted."""
+        if self._mode != "auto":
+            return
+        with contextlib.suppress(OSError):
+            self._set_realtime()
+            self._until = max(self._until, now + FAILOVER_SECONDS)
+            self._engines_raised = True
+            for pid in self.engine_pids():
+                process.set_realtime(pid, below_maximum=1)
+
     def timer_came(self, late: float, now: float) -> None:
         """A timer that should have fired ``late`` seconds ago."""
         if self._mode != "auto":
@@ -71,7 +91,10 @@ class Priority:
             self._until = now + URGENT_SECONDS
         elif self._until and not self._starting and now >= self._until:
             self._until = 0.0
-            os.sched_setscheduler(0, os.SCHED_OTHER, os.sched_param(0))
+            pids, self._engines_raised = self.engine_pids() if self._engines_raised else (), False
+            for pid in (*pids, 0):
+                with contextlib.suppress(OSError):  # An engine may just have died.
+                    os.sched_setscheduler(pid, os.SCHED_OTHER, os.sched_param(0))
 
     def _set_realtime(self) -> None:
         try:

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from corosyncd.daemon.system import process
-from corosyncd.daemon.system.priority import START_SECONDS, URGENT_SECONDS, Priority
+from corosyncd.daemon.system.priority import FAILOVER_SECONDS, START_SECONDS, URGENT_SECONDS, Priority
 from corosyncd.log.api import make_logger
 
 
@@ -17,6 +17,7 @@ class Scheduler:
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch, *, permitted: bool = True) -> None:
         self.real_time = False
+        self.engines = set()
         self.log: list[str] = []
         self.permitted = permitted
         monkeypatch.setattr(process, "set_realtime", self._raise)
@@ -25,10 +26,15 @@ class Scheduler:
     def _raise(self, pid: int, below_maximum: int) -> None:
         if not self.permitted:
             raise PermissionError(1, "Operation not permitted")
-        self.real_time = True
+        if pid:
+            self.engines.add(pid)
+        else:
+            self.real_time = True
 
     def _lower(self, pid: int, policy: int, parameters: os.sched_param) -> None:
-        self.real_time = policy != os.SCHED_OTHER
+        assert policy == os.SCHED_OTHER
+        self.engines.discard(pid)
+        self.real_time = self.real_time and pid != 0
 
     def priority(self, move_to_root_cgroup: str = "no") -> Priority:
         return Priority("auto", None, move_to_root_cgroup, 1.0, make_logger(lambda event: self.log.append(event.text)))
@@ -49,6 +55,27 @@ def test_the_executive_runs_in_real_time_until_some_seconds_after_the_node_is_re
     priority.node_ready(300.0)
     assert not scheduler.real_time
     assert scheduler.log == []
+
+
+def test_the_executive_and_the_engines_run_in_real_time_for_a_while_after_a_member_has_left(monkeypatch):
+    scheduler = Scheduler(monkeypatch)
+    priority = scheduler.priority()
+    priority.engine_pids = lambda: [41, 42]
+    priority.node_ready(0.0)
+    priority.timer_came(0.0, 100.0)
+    priority.member_left(100.0)
+    priority.timer_came(0.0, 99.0 + FAILOVER_SECONDS)
+    assert (scheduler.real_time, scheduler.engines) == (True, {41, 42})
+    priority.timer_came(0.0, 100.0 + FAILOVER_SECONDS)
+    assert (scheduler.real_time, scheduler.engines, scheduler.log) == (False, set(), [])
+
+
+def test_a_departure_changes_nothing_if_real_time_is_turned_off(monkeypatch):
+    scheduler = Scheduler(monkeypatch)
+    priority = Priority("no", None, "no", 1.0, make_logger(scheduler.log.append))
+    priority.engine_pids = lambda: [41]
+    priority.member_left(100.0)
+    assert (scheduler.real_time, scheduler.engines) == (False, set())
 
 
 def test_a_delay_during_the_start_counts_as_any_other(monkeypatch: pytest.MonkeyPatch) -> None:
