@@ -68,7 +68,7 @@ class SettingsChanged(NamedTuple):
     """A configuration was taken over, or a program has changed a key: log and run the ring by these settings from now on."""
 
     keys: tuple[tuple[str, Value], ...]
-    """All keys below ``totem.`` and ``logging.``."""
+    """All keys below ``totem.`` and ``logging.``, and the quorum device's model."""
 
 
 class StoreExpectedVotes(NamedTuple):

@@ -31,10 +31,11 @@ from corosyncd.icmap.values import Value, text
 from corosyncd.link import messages
 from corosyncd.link.frames import Frame
 from corosyncd.link.messages import MulticastClass
+from corosyncd.totem.config import DEVICE_KEY
 from corosyncd.totem.events import Configuration, ConfigurationKind, Group, Queue, RingId
 
 EXIT_SERVICE_REFUSED: Final = 20
-SETTINGS: Final = ("totem.", "logging.")
+SETTINGS: Final = ("totem.", "logging.", DEVICE_KEY)
 """Keys that this process goes by from the moment that a program changes them."""
 _MULTICAST: Final = messages.Multicast
 

@@ -49,6 +49,9 @@ DEFAULTS: Final[Mapping[str, int]] = MappingProxyType(
     }
 )
 """Values in milliseconds, counts, or per cent, by their names in the totem section."""
+DEVICE_KEY: Final = "quorum.device.model"
+"""If set, ``fast_failover`` is off by default. corosync-qdevice.service restarts a crashed daemon, which then rejoins before the
+timeouts expire; an exit notice would have the node fenced instead."""
 ZERO_IS_A_VALUE: Final = ("token_warning", "token_coefficient", "fast_failover")
 """For all other keys 0 asks for the default, which may be 0 itself."""
 

@@ -321,9 +321,7 @@ class Node:
         self._loop.call_soon(self._finish)
 
     def _failed(self, loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
-        """An internal error interrupted a step, so this node's state may differ from the others'. Stop at once: the others go on,
-        and the init system starts the daemon again.
-        """
+        """An internal error interrupted a step, so this node's state may differ from the others'. Stop immediately."""
         error = context.get("exception")
         if error is None:
             self._parts.log.error("event_loop_error", reason=str(context.get("message")))  # No step was lost.

@@ -18,7 +18,7 @@ from corosyncd.icmap import runtime_keys
 from corosyncd.icmap.values import Value, text, text_of
 from corosyncd.log.producer import Channel
 from corosyncd.log.settings import from_keys
-from corosyncd.totem.config import DEFAULTS, derive
+from corosyncd.totem.config import DEFAULTS, DEVICE_KEY, derive
 from corosyncd.totem.ring import Ring
 from corosyncd.transport.datagrams import BindError
 
@@ -45,8 +45,10 @@ def file_keys(outcome: Outcome) -> dict[str, Value]:
 
 def totem_settings(keys: Iterable[tuple[str, Value]]) -> dict[str, int]:
     """The arguments of ``totem.config.derive``, from the map. Raises ValueError for a value that is no number, yes or no."""
-    settings = {}
+    settings: dict[str, int] = {}
     for key, value in keys:
+        if key == DEVICE_KEY and value.python():
+            settings.setdefault("fast_failover", 0)
         section, _, name = key.partition(".")
         if section != "totem" or name not in _TOTEM_SETTINGS:
             continue

@@ -360,6 +360,13 @@ def test_settings_hold_the_defaults(tmp_path: Path) -> None:
     }
 
 
+@pytest.mark.parametrize(("line", "in_force"), [("token: 3000", 0), ("fast_failover: yes", 1)])
+def test_a_quorum_device_turns_fast_failover_off_unless_it_is_set(line, in_force, tmp_path):
+    device = "quorum: {provider: corosync_votequorum, device: {model: net, votes: 1}}\n"
+    settings = load_text(tmp_path, with_totem(line).replace(QUORUM, "") + device).settings
+    assert settings["totem"]["fast_failover"] == in_force
+
+
 def test_settings_hold_what_the_file_says(tmp_path: Path) -> None:
     section = (
         "system: {instance: x, run_dir: /r, log_dir: /l, link_semaphores: sysv, sched_rr: no, priority: min, socket_dir: /s,\n"

@@ -26,3 +26,10 @@ def test_numbers_and_flags_of_the_ring_are_taken_and_nothing_else() -> None:
 def test_what_is_no_setting_is_named(value: Value) -> None:
     with pytest.raises(ValueError, match=r"^totem\.token is .* neither a number nor yes or no\.$"):
         totem_settings([("totem.token", value)])
+
+
+@pytest.mark.parametrize("order", [list, reversed])
+@pytest.mark.parametrize(("written", "in_force"), [([], 0), ([("totem.fast_failover", text("yes"))], 1)])
+def test_a_quorum_device_turns_fast_failover_off_unless_it_is_set(order, written, in_force):
+    keys = [("quorum.device.model", text("net")), *written]
+    assert totem_settings(order(keys)) == {"fast_failover": in_force}
