@@ -208,4 +208,5 @@ def test_resource_recovers_once_and_no_later_than_on_corosync(cluster, fault, me
     ours = measure(cluster, fault, upstream=False)
     record_property("corosyncd", f"{ours.seconds:.1f}")
     record_property("fenced", "yes" if ours.fenced else "no")
+    assert not (fault in ENGINES and ours.fenced)
     assert ours.seconds <= upstream.seconds + TOLERANCE.get(fault, 0.0)

@@ -94,7 +94,12 @@ def test_a_defect_above_the_ring_shrinks_too() -> None:
         PLAN,
         seed=1,
         services=Options(members=1),
-        faults=(*PLAN.faults, Fault(0.9, service_faults.KILL, 0.0, (STRUCK,), number=3)),
+        faults=(
+            *PLAN.faults,
+            Fault(0.9, service_faults.KILL, 0.0, (STRUCK,), number=3),
+            Fault(2.5, faults.ISOLATE, 1.0, (STRUCK,)),
+        ),
+        duration=4.0,
     )
     name = "claim quorum always"
     text = shrink(plan, 18, (name, STRUCK), runs_limit=40)
