@@ -4,7 +4,8 @@ Every ordered pair of nodes is a way of its own with its own base delay. A way i
 datagrams that chance sends by a detour. Consecutive frames of one multicast that fare alike travel as one train of equal
 segments, cut by the transport's own rule, as generic receive offload hands them to a daemon.
 
-There is one network below the rings of a run, or one for each link of knet.
+There is one network below the rings of a run, or one for each link of knet. Its bandwidth is unlimited, unless a host's
+interface is given a ``Bottleneck``.
 
 Damage goes no deeper than a datagram checksum would let through: a damaged datagram either vanishes, or arrives so that its
 first bytes or its length give it away. A flipped bit inside an otherwise valid frame cannot be told from a valid frame by any
@@ -13,6 +14,7 @@ member of the protocol, so it proves nothing about it.
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, field, replace
 from random import Random
@@ -24,6 +26,8 @@ from corosyncsim.model.kernel import Kernel
 WAY_DATAGRAMS_LIMIT: Final = 4096
 """Datagrams that one way holds at a time; more are dropped, as by a router's full queue."""
 
+PACKET_OVERHEAD: Final = 42
+"""Bytes of Ethernet, IPv4 and UDP headers."""
 NOISE_LIMIT: Final = 65_535
 """Bytes of a datagram that is nothing but foreign bytes."""
 SELF_DELAY: Final = 20e-6
@@ -81,6 +85,25 @@ class Counters:
     refused: int = 0
 
 
+class Bottleneck:
+    """A tail-drop queue of ``packets`` datagrams in front of a link that carries ``rate`` bits per second."""
+
+    def __init__(self, rate: float, packets: int) -> None:
+        self._rate = rate
+        self._packets = packets
+        self._departures: deque[float] = deque()
+
+    def enqueue(self, size: int, now: float) -> float | None:
+        """When a datagram of ``size`` bytes will have been transmitted; None if the queue is full."""
+        departures = self._departures
+        while departures and departures[0] <= now:
+            departures.popleft()
+        if len(departures) >= self._packets:
+            return None
+        departures.append((departures[-1] if departures else now) + 8 * (size + PACKET_OVERHEAD) / self._rate)
+        return departures[-1]
+
+
 @dataclass(slots=True)
 class _Way:
     """One direction between two nodes."""
@@ -119,6 +142,10 @@ class Network:
         """``damaged`` damages a packet of knet; without it the network carries the frames themselves."""
         self.conditions = conditions
         self.counters = Counters()
+        self.egress: dict[int, Bottleneck] = {}
+        """By host: what all its outgoing datagrams pass through."""
+        self.ingress: dict[int, Bottleneck] = {}
+        """By host: the same for incoming datagrams."""
         self._damaged = damaged or _damaged
         self._carries_frames = damaged is None
         self._kernel = kernel
@@ -241,7 +268,7 @@ class Network:
             straight.append(frame)
         if not straight:
             return
-        if len(straight) == 1 or not conditions.trains:
+        if len(straight) == 1 or not conditions.trains or source in self.egress or destination in self.ingress:
             for frame in straight:
                 self._send(way, destination, frame, len(frame), detour=False)
         else:
@@ -249,7 +276,10 @@ class Network:
                 self._send(way, destination, b"".join(train), segment_size, detour=False)
 
     def _send(self, way: _Way, destination: int, buffer: bytes, segment_size: int, *, detour: bool) -> None:
-        if way.in_flight >= WAY_DATAGRAMS_LIMIT:
+        departure: float | None = self._kernel.now
+        if way.source in self.egress:
+            departure = self.egress[way.source].enqueue(len(buffer), self._kernel.now)
+        if departure is None or way.in_flight >= WAY_DATAGRAMS_LIMIT:
             self.counters.overflowed += 1
             return
         conditions = self.conditions
@@ -257,14 +287,24 @@ class Network:
         delay = conditions.delay * way.factor * (1.0 + conditions.jitter * random.random())
         if conditions.tail_probability and random.random() < conditions.tail_probability:
             delay *= 1.0 + conditions.tail_factor * random.expovariate(1.0)
-        arrival = self._kernel.now + delay
+        arrival = departure + delay
         if detour:
             arrival += conditions.delay * 3.0 * random.expovariate(1.0)
         else:
             arrival = max(arrival, way.last_arrival)
             way.last_arrival = arrival
         way.in_flight += 1
-        self._kernel.at(arrival, self._arrived, way, way.epoch, buffer, segment_size or max(1, len(buffer)))
+        arrive = self._enqueue_at_receiver if destination in self.ingress else self._arrived
+        self._kernel.at(arrival, arrive, way, way.epoch, buffer, segment_size or max(1, len(buffer)))
+
+    def _enqueue_at_receiver(self, way: _Way, epoch: int, buffer: bytes, segment_size: int) -> None:
+        bottleneck, now = self.ingress.get(way.destination), self._kernel.now
+        arrival = now if bottleneck is None else bottleneck.enqueue(len(buffer), now)
+        if arrival is None:
+            way.in_flight -= 1
+            self.counters.overflowed += 1
+        else:
+            self._kernel.at(arrival, self._arrived, way, epoch, buffer, segment_size)
 
     def _arrived(self, way: _Way, epoch: int, buffer: bytes, segment_size: int) -> None:
         way.in_flight -= 1

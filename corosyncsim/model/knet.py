@@ -18,6 +18,7 @@ from corosyncd.knet.crypto import Crypto, Encryption
 from corosyncd.knet.knet import Knet
 from corosyncd.knet.packets import UDP_HEADER
 from corosyncd.log.event import LogEvent
+from corosyncd.transport.datagrams import LARGEST_TRAIN
 from corosyncsim.network import FRAME_TYPE_OFFSET, Network
 
 LINKS_LIMIT: Final = 8
@@ -117,6 +118,9 @@ class KnetLinks:
         """Frames for every node, followed by a token for one."""
         if frames and self.before_frames is not None:
             self.before_frames(frames[0])
+        while len(frames) > 1 and len(frames[0]) > LARGEST_TRAIN // 2:  # As the transport does.
+            self.knet.send(frames[:1])
+            frames = frames[1:]
         self.knet.send(frames, target, token)
         self._send()
 

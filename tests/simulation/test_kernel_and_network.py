@@ -22,7 +22,7 @@ from corosyncsim.model.payload import (
     body,
     identity,
 )
-from corosyncsim.network import WAY_DATAGRAMS_LIMIT, Conditions, Network
+from corosyncsim.network import WAY_DATAGRAMS_LIMIT, Bottleneck, Conditions, Network
 from corosyncsim.record.history import Message, Process, RingNames
 from corosyncsim.run import execute
 
@@ -36,6 +36,16 @@ def network(conditions: Conditions, seed: int = 1) -> tuple[Kernel, Network, lis
         kernel, (1, 2, 3), conditions, lambda node, buffer, size, _sender: arrivals.append((kernel.now, node, buffer, size))
     )
     return kernel, net, arrivals
+
+
+@pytest.mark.parametrize(("side", "host"), [("egress", 1), ("ingress", 2)])
+def test_bottleneck_spaces_datagrams_and_drops_those_beyond_its_queue(side: str, host: int) -> None:
+    kernel, net, arrivals = network(Conditions(delay=0.0))
+    getattr(net, side)[host] = Bottleneck(rate=8000, packets=3)
+    net.send(1, 2, [bytes(958)] * 5)
+    kernel.run_until(10.0)
+    assert [arrival[0] for arrival in arrivals] == [1.0, 2.0, 3.0]
+    assert net.counters.overflowed == 2
 
 
 def test_actions_run_in_the_order_of_their_times_and_then_of_their_scheduling() -> None:
