@@ -188,11 +188,20 @@ class Diagnostics:
         """The token of a ring that worked is lost."""
         self._lost_with = members
 
+    def recovery_failed(self, members: tuple[int, ...], now: float) -> None:
+        """The token was lost in recovery. Warn if that repeats: no membership change tells the operator of it."""
+        spell = self._many("recovery", 0, TOKEN_LOSSES, TOKEN_LOSS_SPELL, now)
+        if spell is not None:
+            self._effects.logger.throttled(now).warning(
+                "recovery_failed_repeatedly", losses=TOKEN_LOSSES, seconds=spell, nodes=members
+            )
+
     def installed(self, members: tuple[int, ...], now: float) -> None:
         """A ring was installed. If no member is missing, the token was lost although all live: warn of a slow node."""
         self.lacking.clear()
         self._late.clear()
         self._on_time.clear()
+        self._tallies.pop(("recovery", 0), None)
         lost_with, self._lost_with = self._lost_with, ()
         if len(members) > 1 and lost_with and set(lost_with) <= set(members):
             spell = self._many("token", 0, TOKEN_LOSSES, TOKEN_LOSS_SPELL, now)

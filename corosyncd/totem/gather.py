@@ -289,6 +289,7 @@ def lose_token(state: RingState, now: float) -> None:
         enter_gather(state, GatherReason.TOKEN_LOST_COMMIT, now)
     else:
         statistics.recovery_token_lost += 1
+        state.diagnostics.recovery_failed(state.new_members, now)
         enter_gather(state, GatherReason.TOKEN_LOST_RECOVERY, now)
 
 

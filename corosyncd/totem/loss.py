@@ -5,7 +5,7 @@ Nothing here changes a frame's format or a failure timeout. Every node, upstream
 
 from __future__ import annotations
 
-from math import inf
+from math import exp2, inf
 from typing import Final
 
 SHORTEST_TIMEOUT: Final = 0.004
@@ -13,8 +13,17 @@ SHORTEST_TIMEOUT: Final = 0.004
 SMOOTHING: Final = 0.125
 SMALLEST_FRAME: Final = 1300
 """Bytes of payload that fit into one encrypted packet on Ethernet."""
-CLEAN_VISITS: Final = 100
-"""Token visits without a retransmit request after which the frame size doubles."""
+LARGEST_UNCOPIED: Final = 4 * SMALLEST_FRAME
+"""Too few packets for knet to send them twice, even after some regrowth."""
+FRAMES_PER_LOSS: Final = 3
+SAMPLE_LOSSES: Final = 32
+"""The loss rate is averaged over this many losses, or over the bytes in which that many are tolerated."""
+FEWEST_LOSSES: Final = 4
+"""Fewer are not a rate."""
+DOUBLING_TIME: Final = 1.0
+"""Seconds in which shrunken frames double again."""
+MOST_DOUBLINGS: Final = 6
+"""From the smallest frame to the largest."""
 PERSISTENT_ATTEMPTS: Final = 3
 """Retransmits of one frame by this node that suggest more than chance."""
 REPORT_INTERVAL: Final = 0.1
@@ -51,43 +60,85 @@ class RotationTimer:
         return inf if self._mean < 0 else (2 * self._mean + SHORTEST_TIMEOUT) * (1 << self.retries)
 
 
-class FrameLoss:
-    """Halves the frame size while frames are being lost: one lost packet costs a whole frame, which may span 47."""
+class FrameSizer:
+    """Shrinks new frames until at most one in ``FRAMES_PER_LOSS`` is lost: one lost packet costs a frame, which may span 47.
 
-    __slots__ = ("_attempts", "_clean_visits", "_largest", "_reported_at", "_retransmitted", "frame_size")
+    Smaller frames are not free. The window counts frames, so they cut the bytes per rotation, which limits a long link.
+    """
+
+    __slots__ = ("_largest", "_losses", "_sent", "_shrunk_at", "_shrunk_to")
 
     def __init__(self, net_mtu: int) -> None:
-        self.frame_size = self._largest = net_mtu
-        self._clean_visits = 0
+        self._largest = net_mtu
+        self._shrunk_to = float(net_mtu)
+        self._shrunk_at = -inf
+        self._sent = self._losses = 0.0
+        """Recent bytes of this node's frames, including retransmits, and how many of those frames were lost."""
+
+    def sent(self, size: int) -> None:
+        """Count the bytes of new frames."""
+        self._sent += size
+        tolerated = SAMPLE_LOSSES * FRAMES_PER_LOSS * self._largest
+        if self._sent > tolerated:
+            self._forget(tolerated / self._sent)
+
+    def lost(self, size: int, now: float) -> None:
+        """Count the retransmit, by any member, of a frame that this node originated."""
+        self._sent += size
+        self._losses += 1
+        if self._losses > SAMPLE_LOSSES:
+            self._forget(SAMPLE_LOSSES / self._losses)
+        fitting = self._sent / (FRAMES_PER_LOSS * self._losses)
+        if self._losses >= FEWEST_LOSSES and fitting < self._limit(now):
+            self._shrunk_to, self._shrunk_at = max(fitting, float(SMALLEST_FRAME)), now
+
+    def retransmits_lost(self, now: float) -> None:
+        """Cut short a shrinking that is under way: knet now sends large frames twice, which hides their loss rate."""
+        if LARGEST_UNCOPIED < self._limit(now) < self._largest:
+            self._shrunk_to, self._shrunk_at = float(LARGEST_UNCOPIED), now
+
+    def frame_size(self, now: float) -> int:
+        """Bytes of payload for new frames."""
+        limit = int(self._limit(now))
+        if limit >= self._largest or self._largest < 2 * SMALLEST_FRAME:
+            return self._largest
+        return limit - limit % SMALLEST_FRAME
+
+    def _limit(self, now: float) -> float:
+        doublings = (now - self._shrunk_at) / DOUBLING_TIME
+        return self._shrunk_to * exp2(doublings) if doublings < MOST_DOUBLINGS else float(self._largest)
+
+    def _forget(self, factor: float) -> None:
+        self._sent *= factor
+        self._losses *= factor
+
+
+class FrameLoss:
+    """Notices when retransmits are lost as well, and limits the rate of reports to the transport."""
+
+    __slots__ = ("_attempts", "_reported_at", "_retransmitted")
+
+    def __init__(self) -> None:
         self._retransmitted = b""
         self._attempts = 0
         self._reported_at = [-inf, -inf]
 
     @property
-    def adapting(self) -> bool:
+    def retransmitting(self) -> bool:
         """Whether ``visit`` must be called even for a token without requests."""
-        return self.frame_size < self._largest or self._attempts > 0
+        return self._attempts > 0
 
     @property
     def persistent(self) -> bool:
         """Whether retransmits keep being lost as well."""
         return self._attempts >= PERSISTENT_ATTEMPTS
 
-    def visit(self, requested: bool, retransmitted: bytes) -> None:
-        """A token visit: whether any frame is requested, and the first one that this node has retransmitted, if any."""
+    def visit(self, retransmitted: bytes) -> None:
+        """A token visit, with the first frame that this node has retransmitted, if any."""
         if retransmitted and retransmitted is not self._retransmitted:
             self._attempts = 0
         self._attempts = self._attempts + 1 if retransmitted else 0
         self._retransmitted = retransmitted
-        if requested:
-            self._clean_visits = 0
-            if self._largest >= 2 * SMALLEST_FRAME:
-                self.frame_size = max(self.frame_size // 2, SMALLEST_FRAME)
-            return
-        self._clean_visits += 1
-        if self._clean_visits >= CLEAN_VISITS:
-            self._clean_visits = 0
-            self.frame_size = min(self.frame_size * 2, self._largest)
 
     def should_report(self, now: float) -> bool:
         """Whether to tell the transport of a loss now."""

@@ -9,6 +9,7 @@ from collections.abc import Callable
 from typing import Final
 
 from corosyncd.totem.commit import install
+from corosyncd.totem.congestion import even_frame_size
 from corosyncd.totem.early_gather import PROVING_VISITS
 from corosyncd.totem.events import RingId
 from corosyncd.totem.gather import enter_gather, foreign
@@ -34,6 +35,7 @@ from corosyncd.totem.wire import (
     decode_token_hold_cancel,
     encode_orf_token,
     encode_token_hold_cancel,
+    originator,
     ring_id,
 )
 
@@ -53,7 +55,7 @@ class _Nothing:
     def backlog(self) -> int:
         return 0
 
-    def take(self, limit: int, seq: int, this_seqno: int, ring: RingId) -> list[bytes]:
+    def take(self, limit: int, seq: int, this_seqno: int, ring: RingId, budget: int) -> list[bytes]:
         return []
 
 
@@ -120,7 +122,9 @@ def _drop_originator(state: RingState, node: int, seq: int, frame: bytes, now: f
     """Drop a frame of nobody in the ring, or of this node: others may send its frames again, but it has all of them."""
     own = node == state.node_id
     state.statistics.drop(Reason.DUPLICATE_OR_OUTSIDE_WINDOW if own else Reason.ORIGINATOR)
-    if own and precedes(state.queue.released, seq) and seq not in state.queue.frames:
+    if own and seq in state.queue.frames:
+        state.frame_sizer.lost(len(frame), now)  # Another member served the request before the token came here.
+    elif own and precedes(state.queue.released, seq):
         state.diagnostics.forged(frame, now)
 
 
@@ -209,10 +213,16 @@ def token(state: RingState, frame: bytes, swapped: bool, now: float) -> None:
     elif timers.merge == STOPPED:
         timers.merge = now + state.config.merge
     source: FrameSource = recovery if recovery is not None else NOTHING if state.delivery.installing else state.packer
-    frames, visitor = ordering.visit(visitor, queue, source, state.target, recovery is None)
-    if arrived.rtr or ordering.missing or state.frame_loss.adapting:
+    budget = state.send_budget.token_returned(state.config, len(queue.senders), now)
+    if state.packer.backlog_bytes():
+        state.packer.resize(even_frame_size(budget, state.frame_sizer.frame_size(now)))
+    frames, visitor = ordering.visit(visitor, queue, source, state.target, recovery is None, budget)
+    if arrived.rtr or ordering.missing or state.frame_loss.retransmitting:
         _adapt_to_loss(state, bool(arrived.rtr or ordering.missing), frames, now)
+    if frames or not ordering.held:
+        state.send_budget.sent(ordering.new_bytes + ordering.retransmitted_bytes, now)
     if frames:
+        state.frame_sizer.sent(ordering.new_bytes)
         statistics.mcast_rx += len(frames)
         state.effects.multicast(frames)
     if ordering.missing or state.diagnostics.until > now:
@@ -254,9 +264,15 @@ def _can_wait(state: RingState, token: OrfToken, frame: bytes) -> bool:
 
 def _adapt_to_loss(state: RingState, requested: bool, frames: list[bytes], now: float) -> None:
     ordering, loss = state.ordering, state.frame_loss
-    loss.visit(requested, frames[0] if ordering.retransmits else b"")
-    state.packer.resize(loss.frame_size)
+    loss.visit(frames[0] if ordering.retransmits else b"")
+    for frame in frames[: ordering.retransmits]:
+        if originator(frame) == state.node_id:
+            state.frame_sizer.lost(len(frame), now)
     ordering.sends_copies = loss.persistent
+    if loss.persistent:
+        state.frame_sizer.retransmits_lost(now)
+    if requested:
+        state.send_budget.frames_requested(now)
     if requested and not ordering.standstill:
         ordering.seq_unchanged, ordering.held = 0, False  # Retransmits are getting through: this ring is not idle.
     if requested and loss.should_report(now):

@@ -11,6 +11,7 @@ from typing import Final, Protocol
 
 from corosyncd.totem.config import TotemConfig
 from corosyncd.totem.events import RingId
+from corosyncd.totem.packing import UNLIMITED
 from corosyncd.totem.sequence import BEFORE_ZERO, MASK, lower, precedes
 from corosyncd.totem.statistics import Statistics
 from corosyncd.totem.wire import MAXIMUM_RETRANSMIT_ENTRIES, OrfToken, RetransmitRequest, make_orf_token
@@ -32,8 +33,8 @@ class FrameSource(Protocol):
     def backlog(self) -> int:
         """Frames that wait."""
 
-    def take(self, limit: int, seq: int, this_seqno: int, ring: RingId) -> list[bytes]:
-        """At most ``limit`` frames for the places from ``seq`` on."""
+    def take(self, limit: int, seq: int, this_seqno: int, ring: RingId, budget: int) -> list[bytes]:
+        """At most ``limit`` frames for the places from ``seq`` on, of ``budget`` bytes in all, rounded to whole frames."""
 
 
 class SortQueue:
@@ -132,6 +133,9 @@ class Ordering:
     """Visits in a row on which neither this node's aru nor the token's had moved."""
     retransmits: int = 0
     """Frames retransmitted during the last visit."""
+    retransmitted_bytes: int = 0
+    new_bytes: int = 0
+    """Bytes of the last visit's other frames."""
     sends_copies: bool = False
     """Whether the transport may be sending retransmits twice; half as many leave then, to keep the load the same."""
     _own_aru: int = 0
@@ -173,11 +177,11 @@ class Ordering:
         return False
 
     def visit(
-        self, token: OrfToken, queue: SortQueue, source: FrameSource, target: int, release: bool
+        self, token: OrfToken, queue: SortQueue, source: FrameSource, target: int, release: bool, budget: int = UNLIMITED
     ) -> tuple[list[bytes], OrfToken]:
         """Steps A to H: the frames to multicast, and the token as it goes on to node ``target``.
 
-        ``release`` is set in an operational ring, where delivered frames may be forgotten.
+        ``release`` is set in an operational ring, where delivered frames may be forgotten. ``budget`` limits the bytes.
         """
         seq, aru = token.seq, token.aru
         frames: list[bytes]
@@ -191,10 +195,13 @@ class Ordering:
             if unneeded != queue.released:
                 queue.release(unneeded)
         backlog = source.backlog()
-        allowed = self._allowed(token, backlog)
+        allowed = self._allowed(token, backlog, release)
         requests, frames = token.rtr, []
+        self.retransmitted_bytes = self.new_bytes = 0
         if requests:
-            requests, frames = self._retransmit(requests, queue, (allowed + 1) // 2 if self.sends_copies else allowed)
+            copies = 2 if self.sends_copies else 1
+            requests, frames = self._retransmit(requests, queue, (allowed + copies - 1) // copies, budget // copies)
+            budget -= copies * self.retransmitted_bytes
         sent = self.retransmits = len(frames)
         if queue.aru != seq:
             requests = self._request(requests, queue, seq)
@@ -206,8 +213,10 @@ class Ordering:
         allowed -= sent
         # C and D. Numbers that would leave somebody's window are not given out: an upstream node aborts there.
         limit = queue.released + (NEW_FRAMES if release else WINDOW) - allowed - self.config.window_size
-        if backlog and allowed > 0 and not precedes(limit & MASK, seq):
-            new = source.take(allowed, (seq + 1) & MASK, self.this_seqno, queue.ring_id)
+        if backlog and allowed > 0 and budget > 0 and not precedes(limit & MASK, seq):
+            new = source.take(allowed, (seq + 1) & MASK, self.this_seqno, queue.ring_id, budget)
+            for frame in new:
+                self.new_bytes += len(frame)
             # The token's seq counts frames that have not arrived here, too.
             queue.high_seq = seq
             queue.append(new)
@@ -258,19 +267,19 @@ class Ordering:
             return token._replace(backlog=self.backlog_reported)
         return token
 
-    def _allowed(self, token: OrfToken, backlog: int) -> int:
+    def _allowed(self, token: OrfToken, backlog: int, operational: bool) -> int:
         """Flow control: the window of the whole ring, this node's part of it, and its share of what all have waiting.
 
         Where nobody else has anything waiting, max_messages protects nobody: a lone sender takes what is free of the window, its
         own frames of the last rotation counted as free, less a reserve for whoever comes next. The sums stay exact, so upstream
-        nodes see an ordinary ring whose window is used well.
+        nodes see an ordinary ring whose window is used well. Recovery has no such exception: it restarts if it loses the token.
         """
         config = self.config
         window_size = config.window_size
         # Below zero, as a sum that was false may be, it counts as zero.
         fcc = token.fcc if token.fcc < _HALF else 0
         others = (token.backlog - self.backlog_reported) & MASK
-        if not others:
+        if operational and not others:
             free = window_size - fcc + self._sent_last - window_size // LONE_SENDER_RESERVE
             if free > config.max_messages:
                 return free
@@ -283,7 +292,7 @@ class Ordering:
         return allowed if allowed > 0 else 0
 
     def _retransmit(
-        self, requests: tuple[RetransmitRequest, ...], queue: SortQueue, allowed: int
+        self, requests: tuple[RetransmitRequest, ...], queue: SortQueue, allowed: int, budget: int
     ) -> tuple[tuple[RetransmitRequest, ...], list[bytes]]:
         """A. Serve what is asked for and here; what is not served stays in the list for the next node.
 
@@ -296,10 +305,11 @@ class Ordering:
             if request[:2] != ring or not precedes(queue.released, request.seq):
                 continue
             frame = slots.get(request.seq)
-            if frame is None or len(frames) >= allowed:
+            if frame is None or len(frames) >= allowed or (frames and self.retransmitted_bytes + len(frame) > budget):
                 unserved.append(request)
             else:
                 frames.append(frame)
+                self.retransmitted_bytes += len(frame)
         self._statistics.mcast_retx += len(frames)
         return tuple(unserved), frames
 

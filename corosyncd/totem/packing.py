@@ -32,6 +32,8 @@ if it is as long as the frame before: frames of equal length leave in one system
 KEPT_FROM: Final = 64 << 10
 KEPT_MESSAGES: Final = 8
 """The last few messages of so many bytes are kept until this node delivers them: it need not put them together again."""
+UNLIMITED: Final = 1 << 40
+"""A byte budget that no visit reaches."""
 LENGTH_SIZE: Final = 2
 LAST_FRAGMENT_NUMBER: Final = 255
 
@@ -192,8 +194,11 @@ class Packer:
         """Frames that the queue in use will fill."""
         return -(-self._current.cost // self._room)
 
-    def take(self, limit: int, seq: int, this_seqno: int, ring: RingId) -> list[bytes]:
-        """At most ``limit`` frames with the places ``seq``, ``seq`` + 1, … in the order of ``ring``."""
+    def take(self, limit: int, seq: int, this_seqno: int, ring: RingId, budget: int = UNLIMITED) -> list[bytes]:
+        """At most ``limit`` frames with the places ``seq``, ``seq`` + 1, … in the order of ``ring``.
+
+        Stops when less than half a frame is left of ``budget`` bytes.
+        """
         queued = self._current
         frames: list[bytes] = []
         node, (representative, sequence) = self._node_id, ring
@@ -201,7 +206,7 @@ class Packer:
         room_before = -1
         whole = self._room - LENGTH_SIZE
         only = lengths_layout(1).pack(whole)
-        while queued.runs and len(frames) < limit:
+        while queued.runs and len(frames) < limit and 2 * budget >= self._room:
             continuation = queued.fragment
             ended, guarantee = b"", AGREED
             if continuation and len(queued.partial) - queued.offset > whole:
@@ -220,6 +225,7 @@ class Packer:
                         0, 0, queued.fragment, continuation, count)
             # fmt: on
             frames.append(b"".join([head, *pieces]))
+            budget -= len(frames[-1])
             if ended:
                 self._kept.append((frames[-1], ended))
                 del self._kept[:-KEPT_MESSAGES]

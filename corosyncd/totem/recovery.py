@@ -71,11 +71,14 @@ class Recovery:
         """Old frames that wait to be sent."""
         return len(self._waiting)
 
-    def take(self, limit: int, seq: int, this_seqno: int, ring: RingId) -> list[bytes]:
-        """Old frames, unchanged, inside frames of the new ring."""
-        frames = []
+    def take(self, limit: int, seq: int, this_seqno: int, ring: RingId, budget: int) -> list[bytes]:
+        """Old frames, unchanged, inside frames of the new ring. The first may exceed ``budget``: it cannot be split."""
+        frames: list[bytes] = []
         node, pack, waiting = self._node_id, MCAST.little.pack, self._waiting
         for index, old_place in enumerate(list(islice(waiting, limit))):
+            budget -= len(waiting[old_place])
+            if frames and budget < 0:
+                break
             place, serial = (seq + index) & MASK, (this_seqno + index) & MASK
             head = pack(MAGIC, VERSION, FrameType.MCAST, ENCAPSULATED, node, 0, node, place, serial, *ring, 0, 0)
             frames.append(head + waiting.pop(old_place))

@@ -10,13 +10,14 @@ from enum import IntEnum
 from math import inf
 
 from corosyncd.totem.config import TotemConfig
+from corosyncd.totem.congestion import SendBudget
 from corosyncd.totem.connectivity import BrokenPairs, Suspicions
 from corosyncd.totem.delivery import Delivery
 from corosyncd.totem.diagnostics import Diagnostics
 from corosyncd.totem.early_gather import EarlyGather
 from corosyncd.totem.effects import EffectQueue
 from corosyncd.totem.events import RingId
-from corosyncd.totem.loss import FrameLoss, RotationTimer
+from corosyncd.totem.loss import FrameLoss, FrameSizer, RotationTimer
 from corosyncd.totem.membership import Membership
 from corosyncd.totem.node_list import NodeList
 from corosyncd.totem.ordering import Ordering, SortQueue
@@ -61,7 +62,9 @@ class RingState:
     """No join is sent before this time: the join of a reporter must be heard first."""
     rotation: RotationTimer = field(default_factory=RotationTimer)
     pacing: Pacing = field(default_factory=Pacing)
-    frame_loss: FrameLoss = field(init=False)
+    send_budget: SendBudget = field(default_factory=SendBudget)
+    frame_loss: FrameLoss = field(default_factory=FrameLoss)
+    frame_sizer: FrameSizer = field(init=False)
     node_list: NodeList = field(init=False)
     queue: SortQueue = field(init=False)
     """The frames of the last installed ring. It does not change between the commit and the installation of the next, so what a
@@ -110,7 +113,7 @@ class RingState:
         self.suspicions = Suspicions(node_id)
         self.broken_pairs = BrokenPairs(node_id)
         self.diagnostics = Diagnostics(node_id, self.effects)
-        self.frame_loss = FrameLoss(config.net_mtu)
+        self.frame_sizer = FrameSizer(config.net_mtu)
         self.node_list = NodeList(node_id)
         self.queue = SortQueue(self.ring_id, (node_id,), node_id, config.first_sequence)
 

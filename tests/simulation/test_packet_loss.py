@@ -77,6 +77,7 @@ def test_frames_grow_again_when_the_loss_ends():
     transfer(cluster, 100_000, 5)
     lose(cluster.network, 0.0)
     slowest_small_message(cluster)
+    transfer(cluster, 500_000)  # Opens the byte budget, which also limits frames.
     statistics = cluster.nodes[2].core.statistics
     before = statistics.mcast_tx
     transfer(cluster, 60_000)

@@ -84,6 +84,11 @@ TOTEM: Final[Templates] = {
         "Node {node} is flooding the ring: {joins} joins in {seconds:.1f} s. Nodes that disagree on which node has failed "
         "reply to each other indefinitely: check the log of node {node} for the nodes it cannot hear, or restart it."
     ),
+    "recovery_failed_repeatedly": (
+        "The token was lost {losses} times in {seconds:.0f} s during recovery with {nodes:nodes}, so no new membership has "
+        "formed and no messages are delivered. Check the links between these nodes for congestion and packet loss "
+        "(tc -s qdisc, ip -s link). On a slow link, raise totem.token or lower totem.netmtu on all nodes."
+    ),
     "token_lost_repeatedly": (
         "The token was lost {losses} times in {seconds:.0f} s although no member left ({nodes:nodes}): a node is not "
         "scheduled in time, or the network drops the token. Check their logs for pauses; give the slow node more CPU "

@@ -26,7 +26,7 @@ class Source:
     def backlog(self) -> int:
         return self.waiting
 
-    def take(self, limit: int, seq: int, this_seqno: int, ring: RingId) -> list[bytes]:
+    def take(self, limit: int, seq: int, this_seqno: int, ring: RingId, budget: int) -> list[bytes]:
         count = min(limit, self.waiting)
         self.waiting -= count
         return [b"%d" % ((seq + index) & MASK) for index in range(count)]
@@ -114,6 +114,20 @@ def test_a_lone_sender_takes_the_free_window_less_a_reserve_visit_after_visit() 
         frames, onward = node.visit(onward, queue, source, 3, True)
         assert len(frames) == 45
         assert onward.fcc == 45
+
+
+def test_a_lone_sender_keeps_to_max_messages_in_recovery() -> None:
+    frames, _ = ordering().visit(token(), SortQueue(RING, (1, 2, 3)), Source(100), 3, False)
+    assert len(frames) == 17
+
+
+@pytest.mark.parametrize(("budget", "sent"), [(1, 1), (2000, 2), (3001, 3 + 10)])
+def test_retransmits_use_the_byte_budget_first_and_one_always_leaves(budget: int, sent: int) -> None:
+    queue = SortQueue(RING, (1, 2, 3))
+    queue.append([bytes(1000)] * 3)
+    frames, onward = ordering().visit(token(seq=3, rtr=requests(1, 2, 3)), queue, Source(10), 3, True, budget)
+    assert len(frames) == sent
+    assert onward.rtr == requests(1, 2, 3)[sent:]
 
 
 def test_a_lone_sender_counts_what_others_have_sent_as_taken() -> None:

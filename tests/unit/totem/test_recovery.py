@@ -251,9 +251,16 @@ def test_every_transitional_member_offers_what_it_has_above_the_lowest_aru() -> 
     for seq in (1, 2, 3, 5):
         old.insert(seq, b"%d" % seq)
     recovery = Recovery(1, commit_token(entry(3, 0), entry(1, 0)), old, (1, 2))
-    frames = recovery.take(10, 1, 0, RingId(1, 9))
+    frames = recovery.take(10, 1, 0, RingId(1, 9), 10_000)
     assert [decode(frame).payload for frame in frames] == [b"2", b"3", b"5"]
     assert recovery.deliver_members == (1, 2)
+
+
+def test_recovery_keeps_to_the_byte_budget_but_sends_at_least_one_frame() -> None:
+    old = SortQueue(OLD, (1, 2, 3))
+    old.append([bytes(1000)] * 6)
+    recovery = Recovery(1, commit_token(entry(6, 0), entry(0, 0)), old, (1, 2))
+    assert [len(recovery.take(10, 1, 0, RingId(1, 9), budget)) for budget in (1, 2500, 10_000)] == [1, 2, 3]
 
 
 def test_a_false_aru_in_a_commit_token_does_not_make_a_member_search_without_end() -> None:

@@ -1,0 +1,86 @@
+"""Congestion control: how many bytes a node may send in one token visit. See docs/internals/decisions.md.
+
+The token queues behind the frames of its visit, and so do knet's pings. Totem's flow control counts frames, so on a slow link it
+permits bursts that outlast the token timeout.
+"""
+
+from __future__ import annotations
+
+from math import inf
+from typing import Final
+
+from corosyncd.totem.config import TotemConfig
+from corosyncd.totem.loss import SMALLEST_FRAME
+from corosyncd.totem.wire import MCAST
+
+INITIAL_BURST: Final = 64 << 10
+"""Bytes per visit, summed over all peers, on a link whose rate is unknown."""
+HEADROOM_SHARE: Final = 0.125
+"""The part of the time between an unloaded rotation and the token timeout that one node's burst may take."""
+LONGEST_BASE: Final = 0.75
+"""Of the token timeout: a slower rotation is never taken as normal."""
+GROWTH: Final = 8
+"""The budget grows to at most this multiple of the last burst: a traffic shaper passes a small burst at any speed."""
+EXACT_FRAMES: Final = 4
+"""A budget for fewer full frames than this is divided evenly."""
+SLOWEST_RATE: Final = 125_000
+"""Bytes per second (1 Mbit/s). A burst larger than upstream's must pass such a link in half the token timeout."""
+
+
+class SendBudget:
+    """Scales each burst by the ratio of the target rotation time to the rotation time that the previous burst produced.
+
+    Bytes per rotation never overestimate the link's rate, whatever else delayed the token. A lost token counts as one very long
+    rotation, so every failed attempt at recovery shrinks the next one's bursts.
+    """
+
+    __slots__ = ("_base", "_budget", "_lost_at", "_measured_at", "_sent", "_sent_at", "_sent_before")
+
+    def __init__(self) -> None:
+        self._budget = 0
+        self._measured_at = self._lost_at = -inf
+        self._base = 0.0
+        """Seconds that a rotation takes without a large burst from this node."""
+        self._sent = self._sent_before = 0
+        self._sent_at = -inf
+
+    def sent(self, size: int, now: float) -> None:
+        """Record the bytes of a visit's frames. Not for a token that the representative will hold."""
+        self._sent_before, self._sent, self._sent_at = self._sent, size, now
+
+    def frames_requested(self, now: float) -> None:
+        """Record a retransmit request. A burst may have overflowed a queue that upstream's would fit into."""
+        self._lost_at = now
+
+    def token_returned(self, config: TotemConfig, peers: int, now: float) -> int:
+        """Update the budget from the rotation that ends now, and return the bytes that this visit may send."""
+        copies = max(peers, 1)
+        upstream = config.max_messages * (config.net_mtu + MCAST.size)
+        initial = min(max(INITIAL_BURST // copies, SMALLEST_FRAME), upstream)
+        if now - self._measured_at > config.token:
+            self._budget = initial  # A link may have changed since it was last filled.
+        if self._sent_at > -inf:
+            self._measure(now - self._sent_at, copies, initial, config.token, now)
+            self._sent_at = -inf
+        if self._budget > upstream:
+            harmless = int(SLOWEST_RATE * config.token) // (2 * copies) if now - self._lost_at > config.token else 0
+            self._budget = max(upstream, min(self._budget, harmless))
+        return self._budget
+
+    def _measure(self, rotation: float, copies: int, initial: int, token: float, now: float) -> None:
+        sent, before = self._sent, self._sent_before
+        if max(sent, before) <= initial + SMALLEST_FRAME or rotation < self._base:
+            self._base = min(rotation, LONGEST_BASE * token)
+        if not sent:
+            return
+        # If the successor is served first, the token overtakes the other peers' copies, which delay the next token instead.
+        ahead = min(sent, (sent + (copies - 1) * before) // copies)
+        target = self._base + HEADROOM_SHARE * (token - self._base)
+        fitting = sent * GROWTH if rotation * sent * GROWTH <= target * ahead else int(ahead * target / rotation)
+        if fitting >= self._budget or rotation > target:
+            self._budget, self._measured_at = max(fitting, SMALLEST_FRAME), now
+
+
+def even_frame_size(budget: int, largest: int) -> int:
+    """The largest frame size that divides the budget: with a few large frames, rounding would distort it."""
+    return largest if budget >= EXACT_FRAMES * largest else budget // -(-budget // largest)

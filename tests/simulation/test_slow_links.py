@@ -1,0 +1,152 @@
+"""Large messages on slow, long and lossy links, on virtual time: bursts must not outlast the token or knet's pings."""
+
+from dataclasses import replace
+
+import pytest
+
+from corosyncd.totem.loss import FEWEST_LOSSES
+from corosyncd.totem.wire import FrameType
+from corosyncsim.model.knet import KnetOptions
+from corosyncsim.network import Bottleneck, Conditions
+from corosyncsim.run import violations_of
+from tests.simulation.failover_scenarios import formed, plan
+
+SHORT_TIMERS = {"token": 1700, "token_coefficient": 0}
+"""Those of ``corosyncctl config new``."""
+MEGABYTE = 1_000_000
+MBIT = 1_000_000
+DEEP_QUEUE = 10_000
+LINKS_SETTLED = 10.0
+"""Seconds after which knet no longer extends a new link's ping timeout."""
+
+
+def ring(nodes=3, delay=0.0002, knet=True, **settings):
+    base = plan(nodes=tuple(range(1, nodes + 1)), conditions=Conditions(delay=delay), **settings)
+    cluster = formed(replace(base, knet=KnetOptions() if knet else None))
+    cluster.run(LINKS_SETTLED)
+    return cluster
+
+
+def slow_down(cluster, rate, packets=DEEP_QUEUE):
+    for node_id in cluster.nodes:
+        cluster.network.egress[node_id] = Bottleneck(rate, packets)
+
+
+def submit(cluster, count, size=MEGABYTE, senders=(2,)):
+    return [cluster.nodes[sender].upper.submit(size) for sender in senders for _ in range(count)]
+
+
+def deliver(cluster, messages):
+    """Seconds until every node has delivered the messages."""
+    began = cluster.kernel.now
+    assert cluster.run_until(lambda: all(node.upper.delivered.issuperset(messages) for node in cluster.nodes.values()), 30.0)
+    assert violations_of(cluster) == ()
+    return cluster.kernel.now - began
+
+
+def total(cluster, counter):
+    return sum(getattr(node.core.statistics, counter) for node in cluster.nodes.values())
+
+
+def assert_undisturbed(cluster):
+    assert total(cluster, "operational_token_lost") == total(cluster, "mcast_retx") == 0
+    assert all(change.up for change in cluster.recorder.history.links)
+
+
+@pytest.mark.parametrize(
+    ("nodes", "rate", "packets", "settings"),
+    [
+        (3, 10 * MBIT, DEEP_QUEUE, {}),
+        (3, 10 * MBIT, 1000, {}),
+        (3, 10 * MBIT, DEEP_QUEUE, SHORT_TIMERS),
+        (3, 20 * MBIT, DEEP_QUEUE, SHORT_TIMERS),
+        pytest.param(11, 100 * MBIT, DEEP_QUEUE, SHORT_TIMERS, marks=pytest.mark.extensive),
+    ],
+)
+def test_lone_sender_fills_a_slow_link_without_disturbing_the_ring(nodes, rate, packets, settings):
+    cluster = ring(nodes, **settings)
+    slow_down(cluster, rate, packets)
+    wire_time = 3 * MEGABYTE * 8 * (nodes - 1) / rate
+    assert deliver(cluster, submit(cluster, 3)) < 1.1 * wire_time
+    assert_undisturbed(cluster)
+
+
+def test_all_nodes_share_slow_links():
+    cluster = ring(**SHORT_TIMERS)
+    slow_down(cluster, 10 * MBIT)
+    deliver(cluster, submit(cluster, 1, senders=(1, 2, 3)))
+    assert_undisturbed(cluster)
+
+
+@pytest.mark.parametrize("receiver", [1, 3])
+def test_one_slow_receiver_slows_the_sender(receiver):
+    cluster = ring(**SHORT_TIMERS)
+    cluster.network.ingress[receiver] = Bottleneck(5 * MBIT, DEEP_QUEUE)
+    deliver(cluster, submit(cluster, 2))
+    assert_undisturbed(cluster)
+
+
+def test_udpu_bursts_fit_a_very_slow_link():
+    cluster = ring(knet=False, **SHORT_TIMERS)
+    slow_down(cluster, MBIT // 2)
+    deliver(cluster, submit(cluster, 3, 100_000))
+    assert_undisturbed(cluster)
+
+
+def test_rate_measured_before_an_idle_period_is_not_trusted():
+    cluster = ring(**SHORT_TIMERS)
+    deliver(cluster, submit(cluster, 3))
+    cluster.run(2.0)
+    slow_down(cluster, 10 * MBIT)
+    deliver(cluster, submit(cluster, 2))
+    assert_undisturbed(cluster)
+
+
+def test_link_that_slows_down_under_load_costs_one_token():
+    cluster = ring(**SHORT_TIMERS)
+    deliver(cluster, submit(cluster, 3))
+    slow_down(cluster, 10 * MBIT)
+    assert deliver(cluster, submit(cluster, 3)) < 10.0
+    assert cluster.nodes[2].core.statistics.operational_token_lost == 1
+    assert total(cluster, "recovery_token_lost") == 0
+
+
+def test_retransmits_fit_a_slow_link():
+    cluster = ring(**SHORT_TIMERS)
+    slow_down(cluster, 10 * MBIT)
+    cluster.network.conditions = replace(cluster.network.conditions, loss=0.01)
+    deliver(cluster, submit(cluster, 3))
+    assert total(cluster, "mcast_retx") > 0
+    assert total(cluster, "operational_token_lost") == 0
+
+
+def test_delay_is_not_mistaken_for_congestion():
+    cluster = ring(delay=0.1, **SHORT_TIMERS)  # A rotation takes longer than one node's share of the token timeout.
+    deliver(cluster, submit(cluster, 5))
+    assert deliver(cluster, submit(cluster, 5)) < 3.0
+
+
+def test_repeated_token_loss_in_recovery_is_logged():
+    cluster = ring(knet=False, **SHORT_TIMERS)
+    cluster.network.mute(2, 3, FrameType.ORF_TOKEN)
+    cluster.run(10.0)
+    assert [note for note in cluster.recorder.history.notes if note.text.startswith("warning: The token was lost 3 times")]
+
+
+@pytest.mark.parametrize(("loss", "megabytes_per_second"), [(0.001, 20), (0.005, 15), (0.01, 10)])
+def test_light_loss_leaves_a_long_link_its_throughput(loss, megabytes_per_second):
+    cluster = ring(delay=0.007)
+    cluster.network.conditions = replace(cluster.network.conditions, loss=loss)
+    deliver(cluster, submit(cluster, 50, 100_000))  # The frame size adapts.
+    assert 10 / deliver(cluster, submit(cluster, 100, 100_000)) > megabytes_per_second
+
+
+def test_sender_shrinks_its_frames_when_another_node_retransmits_them():
+    cluster = ring(knet=False, netmtu=9000)
+    cluster.network.limit_size(2, 3, 4000)  # Node 3's requests reach node 1 first.
+    deliver(cluster, submit(cluster, 1, 200_000))
+    sender = cluster.nodes[2].core.statistics
+    before = sender.mcast_tx
+    deliver(cluster, submit(cluster, 1, 8000))
+    assert sender.mcast_retx < FEWEST_LOSSES
+    assert sender.mcast_tx - before > 1
