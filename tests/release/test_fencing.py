@@ -34,6 +34,8 @@ TOLERANCE = {"hang": 1.5, "partition": 1.5}
 (up to 0.7 s) and with whether Pacemaker's controller takes one of its one-second sleeps. Other faults have no tolerance."""
 STABLE_SECONDS = 4.0
 """Longer than the intervals at which Pacemaker and systemd restart a process."""
+RECOVERY_LIMIT = 20.0
+"""Seconds until a cluster that fences nobody must be stable. A stalled ring does not stop the resource, but exceeds this."""
 RESOURCES = """
 <resources>
   <primitive id="switch" class="stonith" type="fence_lab">
@@ -192,6 +194,7 @@ def measure(tmp_path_factory):
             last_start = max(event.time for event in history(cluster.lab) if event.kind == "start")
             outcome = Outcome(max(0.0, last_start - struck), victim.is_fenced())
             if not outcome.fenced:
+                assert now() - struck < RECOVERY_LIMIT, "the cluster was slow to become healthy"
                 cluster.check_control()
             return outcome
 
