@@ -36,24 +36,32 @@ STABLE_SECONDS = 4.0
 """Longer than the intervals at which Pacemaker and systemd restart a process."""
 RECOVERY_LIMIT = 20.0
 """Seconds until a cluster that fences nobody must be stable. A stalled ring does not stop the resource, but exceeds this."""
-RESOURCES = """
-<resources>
-  <primitive id="switch" class="stonith" type="fence_lab">
-    <instance_attributes id="switch-options">
-      <nvpair id="switch-hosts" name="pcmk_host_list" value="node1 node2 node3"/>
-    </instance_attributes>
-  </primitive>
-  <primitive id="service" class="ocf" provider="heartbeat" type="Recorded">
-    <operations><op id="service-monitor" name="monitor" interval="10s"/></operations>
-  </primitive>
-</resources>
+CONFIGURATION = f"""
+<configuration>
+  <crm_config>
+    <cluster_property_set id="lab">
+      <nvpair id="lab-fencing" name="stonith-enabled" value="true"/>
+      <nvpair id="lab-election" name="dc-deadtime" value="20s"/>
+      <nvpair id="lab-action" name="stonith-action" value="off"/>
+    </cluster_property_set>
+  </crm_config>
+  <resources>
+    <primitive id="switch" class="stonith" type="fence_lab">
+      <instance_attributes id="switch-options">
+        <nvpair id="switch-hosts" name="pcmk_host_list" value="node1 node2 node3"/>
+      </instance_attributes>
+    </primitive>
+    <primitive id="service" class="ocf" provider="heartbeat" type="Recorded">
+      <operations><op id="service-monitor" name="monitor" interval="10s"/></operations>
+    </primitive>
+  </resources>
+  <constraints>
+    <rsc_location id="switch-home" rsc="switch" node="node{CONTROLLER}" score="100"/>
+    <rsc_location id="service-home" rsc="service" node="node{VICTIM}" score="100"/>
+  </constraints>
+</configuration>
 """
-CONSTRAINTS = f"""
-<constraints>
-  <rsc_location id="switch-home" rsc="switch" node="node{CONTROLLER}" score="100"/>
-  <rsc_location id="service-home" rsc="service" node="node{VICTIM}" score="100"/>
-</constraints>
-"""
+"""Applied once all nodes are online. It restores the defaults of the options that the seed changes for a quick start."""
 
 
 class Outcome(NamedTuple):
@@ -79,11 +87,7 @@ class Cluster:
         for host in self.hosts:
             host.start("pacemaker")
         self.wait(lambda: not self.problem(), "all nodes")
-        run = self.controller.node.run
-        run("cibadmin", "--modify", "--allow-create", "--xml-text", f"<configuration>{RESOURCES}{CONSTRAINTS}</configuration>")
-        run("crm_attribute", "--name=stonith-action", "--update=off")
-        for option in ("dc-deadtime", "stonith-enabled"):  # The seed's values only speed up the start.
-            run("crm_attribute", f"--name={option}", "--delete")
+        self.controller.node.run("cibadmin", "--modify", "--allow-create", "--xml-text", CONFIGURATION)
         self.wait(lambda: self.running() == {self.victim.name} and not self.problem(), "the resource")
         if self.has_device:  # qnetd's timeout runs from the last heartbeat, so every fault must come at the same phase.
             self.victim.systemctl("restart", "corosync-qdevice")
