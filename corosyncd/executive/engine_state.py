@@ -70,6 +70,8 @@ class EngineState:
     """When its oldest unconfirmed work was sent; None when nothing is unconfirmed."""
     ping_sent_at: float | None = None
     """When ALIVE was sent; None when it has answered."""
+    ping_due: float = 0.0
+    """When it is pinged even if it is idle."""
     ready_by: float | None = None
     """The time by which its new process must be ready; None when it is."""
     cpu_time: float | None = None

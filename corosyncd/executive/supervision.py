@@ -31,6 +31,8 @@ STOP_LIMIT: Final = 20.0
 """Seconds that one engine may take to close its clients, or the progress limit if that is shorter. The unit allows 30 s."""
 CHECK_PERIOD: Final = 0.25
 """Seconds between two checks of the engines. A check that is late by as much again shows that this process was not scheduled."""
+PING_PERIOD: Final = 2.0
+"""Seconds between pings of an idle essential engine: the executive cannot see that clients are waiting for it."""
 EXIT_FATAL: Final = 15
 ESSENTIAL_ENGINES: Final = ("cmap", "cfg", "cpg", "quorum", "votequorum")
 WATCHDOG_ENGINE: Final = "wd"
@@ -88,6 +90,7 @@ class Supervision:
         ring."""
         state = self._state
         engine.ready_by = None
+        engine.ping_due = state.now + PING_PERIOD
         if not engine.deaths_in_all:
             return
         for batch, _size in list(engine.outstanding):
@@ -246,7 +249,8 @@ class Supervision:
             return
         elif engine.waiting_since is None and engine.ping_sent_at is None:
             engine.cpu_time = None
-            if self._waits_for(engine):
+            if self._waits_for(engine) or (now >= engine.ping_due and engine.name in ESSENTIAL_ENGINES):
+                engine.ping_due = now + PING_PERIOD
                 engine.send(Alive())
                 engine.ping_sent_at = now
         else:

@@ -264,10 +264,18 @@ def test_an_engine_that_works_off_its_deliveries_slowly_lives() -> None:
     assert killed(node) == []
 
 
-def test_an_engine_of_which_nothing_is_wanted_is_asked_nothing() -> None:
+def test_an_idle_engine_is_pinged_every_two_seconds() -> None:
     cluster, node = idle_node()
-    live(cluster, node, 60.0)
-    assert not [engine.name for engine in node.engines.values() if engine.received(Alive)]
+    live(cluster, node, 61.0)
+    assert {len(engine.received(Alive)) for engine in node.engines.values()} == {30}
+
+
+@pytest.mark.parametrize("name", ["cmap", "cfg", "cpg", "quorum", "votequorum"])
+def test_an_engine_that_hangs_on_an_idle_ring_is_killed(name) -> None:
+    cluster, node = idle_node()
+    node.engines[name].hangs = True
+    live(cluster, node, PROGRESS_LIMIT + 2.5)
+    assert [action.name for action in node.actions if isinstance(action, KillEngine)] == [name]
 
 
 def test_a_question_is_no_longer_open_when_its_executive_was_away() -> None:
