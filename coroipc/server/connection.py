@@ -68,6 +68,15 @@ class Handler(Protocol):
         """The client's connection has ended, and all that it had sent before has been handed over. Comes last, once."""
 
 
+def orphan(client: socket.socket) -> None:
+    """End a connection from another process, through a copy of its socket, and set ``Connection.orphaned``. Raises OSError.
+
+    The mark is an option that means nothing on a Unix socket. Unlike a message, it cannot arrive after the hang-up.
+    """
+    client.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    client.shutdown(socket.SHUT_RDWR)
+
+
 class Registry(Protocol):
     """The server, as its connections see it."""
 
@@ -94,6 +103,8 @@ class Connection:
     gid: int = field(init=False)
     procname: str = field(init=False)
     closed: bool = False
+    orphaned: bool = False
+    """Whether ``orphan`` has ended it."""
     state: object | None = None
     """The handler's own."""
     requests: int = 0
@@ -177,6 +188,7 @@ class Connection:
         if not self._leaving:
             self._server.loop.remove_reader(self._socket.fileno())
         try:
+            self.orphaned = bool(self._socket.getsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR))
             self._socket.shutdown(socket.SHUT_RDWR)
         except OSError:
             pass

@@ -80,7 +80,7 @@ class Description:
 class Client:
     """A connected client. The engine may store anything in ``state``."""
 
-    __slots__ = ("administrator", "gid", "identifier", "pid", "state", "uid")
+    __slots__ = ("administrator", "gid", "identifier", "orphaned", "pid", "state", "uid")
 
     def __init__(self, identifier: int, pid: int, uid: int, gid: int, daemon_uid: int = 0) -> None:
         """``identifier`` is unique in this engine process for its whole life (u64, opaque on the ring)."""
@@ -90,6 +90,8 @@ class Client:
         self.pid = pid
         self.uid = uid
         self.gid = gid
+        self.orphaned = False
+        """Set before ``client_gone`` if the daemon has disconnected it because another engine died."""
         self.state: Any = None
 
 

@@ -17,6 +17,7 @@ import struct
 from contextlib import suppress
 from typing import Final, NamedTuple
 
+from coroipc.server.connection import orphan
 from corosyncd.log.api import Logger
 
 RESERVED_DESCRIPTORS: Final = 1024
@@ -67,7 +68,7 @@ class ClientSockets:
         ending.sort(key=lambda copy: (copy.engine != "cpg", copy.engine == engine))
         for copy in ending:
             with suppress(OSError):
-                copy.socket.shutdown(socket.SHUT_RDWR)
+                orphan(copy.socket)
         for copy in ending:
             self._release(copy)
         if others := sorted({copy.pid for copy in ending if copy.engine != engine}):

@@ -297,9 +297,9 @@ class EngineLinks:
     def _settle(self, name: str, child: _Child) -> None:
         if child.link_gone and child.exit_reason and self._children.get(name) is child:
             assert self._client_sockets is not None
+            self._client_sockets.engine_died(name)
             self._drop(name)
             self._death(name, child.exit_reason, child.by_client)
-            self._client_sockets.engine_died(name)  # Last, so that cpg knows why these clients go.
 
     def _drop(self, name: str) -> None:
         child = self._children.pop(name)

@@ -182,6 +182,7 @@ class IpcClients(Clients):
 
     def gone(self, connection: Connection, reason: str) -> None:
         program = self._program_of(connection)
+        program.client.orphaned = connection.orphaned
         program.events.clear()
         program.waiting.clear()
         del self._connected[program.client.identifier]

@@ -15,7 +15,7 @@ from corosyncd.engines.cpg.connection import Connection
 from corosyncd.engines.cpg.iteration import ITERATIONS_OF_ONE_CLIENT, ITERATIONS_OF_ONE_USER, listing
 from corosyncd.engines.cpg.membership import Membership
 from corosyncd.engines.cpg.wire import Function
-from corosyncd.engines.engine import Client, Description, Engine, Host, KeyChange, MulticastClass
+from corosyncd.engines.engine import Client, Description, Engine, Host, MulticastClass
 from corosyncd.engines.quota import Quota
 from corosyncd.engines.wire import CPG_NAME_MAX
 from corosyncd.totem.events import RingId
@@ -270,10 +270,6 @@ class CpgEngine(Engine):
         if known:
             self._iterations.give_back(connection.client.uid)
         return status_response(Response.ITERATION_FINALIZE, Status.OK if known else Status.LIBRARY)
-
-    def keys_changed(self, changes: list[KeyChange]) -> None:
-        """Another engine may have died."""
-        self._membership.rejoin.keys_changed(changes)
 
     def timer(self, token: Hashable) -> None:
         """The former members have had their time to rejoin."""

@@ -73,7 +73,7 @@ class Membership:
     def __init__(self, host: Host, saved_state: bytes | None = None) -> None:
         """Nobody is known, and nobody listens."""
         self._host = host
-        self.rejoin = Rejoin(host, saved_state)
+        self._rejoin = Rejoin(host, saved_state)
         self.processes = ProcessList()
         # Connections that get events, in order of arrival.
         self._connections: dict[int, Connection] = {}
@@ -135,7 +135,11 @@ class Membership:
     def gone(self, connection: Connection) -> None:
         """The cluster is told that the process is down, unless its leave is on the ring already or it may rejoin."""
         self.stop_listening(connection)
-        if connection.state is State.JOINED and self.rejoin.keeps((connection.pid, connection.group)):
+        if (
+            connection.client.orphaned
+            and connection.state is State.JOINED
+            and self._rejoin.keeps((connection.pid, connection.group))
+        ):
             del self._claims[connection.pid, connection.group]
             connection.enter(State.UNJOINED)
         elif connection.sends:
@@ -144,14 +148,14 @@ class Membership:
 
     def drop_former(self, group: bytes | None = None) -> list[int]:
         """Send the leaves of the members that ``Rejoin`` has kept in one group, or in all; returns their process ids."""
-        former = self.rejoin.release(group)
+        former = self._rejoin.release(group)
         for pid, name in former:
             self._send_leave(name, pid, Reason.PROCESS_DOWN)
         return [pid for pid, _ in former]
 
     def _send_leave(self, name: bytes, pid: int, reason: int) -> None:
         """Always NORMAL: a leave that overtook the round would leave the process in the join list just sent."""
-        self.rejoin.leaving((pid, name))
+        self._rejoin.leaving((pid, name))
         self._host.multicast(Function.PROCESS_LEAVE, (wire.encode_process(name, pid, reason),), MulticastClass.NORMAL)
 
     # What the ring says.
@@ -189,7 +193,7 @@ class Membership:
             return
         if connection.state is State.JOIN_STARTED:  # Else the program has left meanwhile: the leave ends what this begins.
             connection.enter(State.JOINED)
-            self.rejoin.joined((pid, name))
+            self._rejoin.joined((pid, name))
         receivers = self.processes.groups[name].receivers
         if connection.listening and connection.client not in receivers:
             receivers.insert(0, connection.client)
@@ -270,7 +274,7 @@ class Membership:
             return
         down_list = wire.encode_down_list(len(self._members), self._round.left)
         self._host.multicast(Function.DOWN_LIST, (down_list,), MulticastClass.SYNC)
-        for pid, name in self.rejoin.restore():
+        for pid, name in self._rejoin.restore():
             self.processes.add(self._host.node_id, pid, name)
         own = self.processes.of_node(self._host.node_id)
         if own:

@@ -7,12 +7,11 @@ engine's death stay in their groups for that long, or until a local process take
 
 from __future__ import annotations
 
-from math import inf
 from typing import Final
 
 from msgpack import packb, unpackb
 
-from corosyncd.engines.engine import Host, KeyChange
+from corosyncd.engines.engine import Host
 from corosyncd.icmap.runtime_keys import CLUSTER_MANAGER
 from corosyncd.icmap.values import integer_of
 
@@ -21,10 +20,8 @@ Member = tuple[int, bytes]
 
 MEMBERS_LIMIT: Final = 128
 """With more local members, none survives cpg's own death: the whole list is saved at each change."""
-DISCONNECT_SECONDS: Final = 1.0
-"""A connection that ends so soon after another engine's death is taken to have ended because of it."""
 _TIMEOUTS: Final = ("runtime.config.totem.token", "runtime.config.totem.consensus")
-TRACKED: Final = ("runtime.engines.", *_TIMEOUTS)
+TRACKED: Final = (CLUSTER_MANAGER, *_TIMEOUTS)
 
 
 class Rejoin:
@@ -36,7 +33,6 @@ class Rejoin:
         self._saved: list[Member] = list(unpackb(saved_state, use_list=False)) if saved_state else []
         self._restored = False
         self._held: list[Member] = []
-        self._death_at = -inf
 
     def joined(self, member: Member) -> None:
         """Record a join once it is delivered, so that a restart never adds a member that the other nodes do not know."""
@@ -48,14 +44,9 @@ class Rejoin:
         self._current.pop(member, None)
         self._save()
 
-    def keys_changed(self, changes: list[KeyChange]) -> None:
-        """Notice the death of another engine. The executive reports it before it disconnects that engine's clients."""
-        if any(change.name.endswith(".deaths") for change in changes):
-            self._death_at = self._host.now()
-
     def keeps(self, member: Member) -> bool:
-        """Hold a member whose connection has ended, if another engine's death is the cause; returns whether it is held."""
-        if self._host.now() - self._death_at > DISCONNECT_SECONDS or not self._hold([member]):
+        """Hold a member that another engine's death has disconnected; returns whether it is held."""
+        if not self._hold([member]):
             return False
         self.leaving(member)
         return True

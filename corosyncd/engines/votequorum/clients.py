@@ -55,6 +55,8 @@ class Device:
         self._host = host
         self._vote_count = vote_count
         self._registering: tuple[Client, str] | None = None
+        self._poller: Client | None = None
+        """The client that polled last; None if an engine's death has disconnected it."""
         self._awaits_poll = False
         self._step_open = False
         if self.registered and self._vote_count.votes.us.has(NodeFlag.DEVICE_ALIVE):
@@ -103,7 +105,7 @@ class Device:
         self._vote_count.send(wire.DeviceRename(request.old_name, request.new_name))
         return Status.OK
 
-    def poll(self, _client: Client, request: messages.QdevicePollRequest) -> Status:
+    def poll(self, client: Client, request: messages.QdevicePollRequest) -> Status:
         """A sign of life and a vote, for the ring that the device knows."""
         if not self._vote_count.settings.device_usable:
             return Status.ACCESS
@@ -113,6 +115,7 @@ class Device:
             return Status.MESSAGE_ERROR
         if request.name != self.name:
             return Status.INVALID_PARAM
+        self._poller = client
         vote = NodeFlag.DEVICE_CASTS_VOTE if request.cast_vote else 0
         if self._vote_count.set_own_flags(NodeFlag.DEVICE_ALIVE | vote, NodeFlag.DEVICE_CASTS_VOTE):
             self._vote_count.send_own_info()
@@ -141,6 +144,9 @@ class Device:
         """A registration that is still under way is void; one that has succeeded outlives its program."""
         if self._registering is not None and self._registering[0] is client:
             self._registering = None
+        if client is self._poller and client.orphaned:
+            self._poller = None
+            self.timed_out()
 
     # What the ring says -----------------------------------------------------------------------------------------------------
 
@@ -174,9 +180,14 @@ class Device:
     # Rounds and time --------------------------------------------------------------------------------------------------------
 
     def ring_changed(self) -> None:
-        """A new ring: a live device votes for it, or is silent for the time it has in a synchronisation."""
+        """A new ring: a live device votes for it, or is silent for the time it has in a synchronisation.
+
+        A device that an engine's death has disconnected cannot return before the round ends, so its vote lapses instead.
+        """
         self._step_open = False
-        if self._vote_count.votes.us.has(NodeFlag.DEVICE_REGISTERED | NodeFlag.DEVICE_ALIVE):
+        if self._poller is None:
+            self.timed_out()
+        elif self._vote_count.votes.us.has(NodeFlag.DEVICE_REGISTERED | NodeFlag.DEVICE_ALIVE):
             self._arm(self._vote_count.settings.device_sync_timeout_ms)
             self._awaits_poll = True
 

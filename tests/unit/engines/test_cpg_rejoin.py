@@ -6,8 +6,7 @@ from coroipc.layouts import encode
 from corosyncd.engines.cpg.engine import CpgEngine
 from corosyncd.engines.cpg.rejoin import MEMBERS_LIMIT
 from corosyncd.engines.testing import Cluster
-from corosyncd.icmap.changes import KeyChange, Track
-from corosyncd.icmap.values import NO_VALUE, uint32
+from corosyncd.icmap.values import uint32
 from libcpg.messages import LeaveRequest, Reason
 from tests.unit.engines.test_cpg_sync import change, changes, join, members
 
@@ -28,9 +27,8 @@ def crash(cluster, client=None):
     cluster.form((1, 2))
 
 
-def crash_another(cluster, client, delay=0.0):
-    cluster[2].engine.keys_changed([KeyChange(Track.ADD, "runtime.engines.quorum.deaths", uint32(1), NO_VALUE)])
-    cluster[2].host.clock += delay
+def crash_another(cluster, client):
+    client.orphaned = True
     cluster[2].disconnect(client)
     cluster.form((1, 2))
 
@@ -77,9 +75,10 @@ def test_without_a_cluster_manager_members_leave_immediately(death):
     assert changes(cluster[1], peer) == [LEFT]
 
 
-def test_a_client_that_exits_well_after_a_death_leaves_immediately():
+def test_a_client_that_exits_by_itself_leaves_immediately():
     cluster, peer, client = running()
-    crash_another(cluster, client, delay=1.1)
+    cluster[2].disconnect(client)
+    cluster.run()
     assert changes(cluster[1], peer) == [LEFT]
 
 

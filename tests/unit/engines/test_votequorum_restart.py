@@ -117,6 +117,24 @@ def test_the_device_stays_registered_and_has_its_timeout_to_come_back() -> None:
     assert ring[1].host.timers[DEVICE_TIMER] == pytest.approx(0.7)
 
 
+@pytest.mark.parametrize("dead", ["votequorum", "another"])
+def test_no_round_waits_for_a_device_that_an_engines_death_has_disconnected(dead):
+    ring = cluster(2, device_model="net")
+    device = ring[1].connect()
+    ring[1].request(device, encode(messages.QdeviceRegisterRequest("qd")))
+    ring.run()
+    ring[1].request(device, encode(messages.QdevicePollRequest("qd", True, *ring.vote_count(1).votes.ring_id)))
+    ring.run()
+    if dead == "votequorum":
+        replaced(ring, form=False)
+    else:
+        device.orphaned = True
+        ring[1].disconnect(device)
+    ring.install((1, 2))
+    assert ring[1].engine.sync_process()
+    assert not ring.info(1).flags & (InfoFlag.QDEVICE_ALIVE | InfoFlag.QDEVICE_CAST_VOTE)
+
+
 def test_a_configuration_changed_meanwhile_is_announced() -> None:
     ring = cluster()
     ring.keys[1] = {**ring.keys[1], "nodelist.node.0.quorum_votes": uint32(2)}
