@@ -131,11 +131,13 @@ class Host:
 
     def processes(self):
         """The command line of each process, by pid."""
-        found = {}
-        for members in self._cgroup.rglob("cgroup.procs"):
-            for pid in members.read_text().split():
-                with contextlib.suppress(OSError):
-                    found[int(pid)] = Path(f"/proc/{pid}/cmdline").read_text().replace("\0", " ").strip()
+        pids, found = [], {}
+        for cgroup, _, _ in os.walk(self._cgroup):
+            with contextlib.suppress(OSError):  # systemd removes the cgroup of a unit that has stopped.
+                pids += Path(cgroup, "cgroup.procs").read_text().split()
+        for pid in pids:
+            with contextlib.suppress(OSError):
+                found[int(pid)] = Path(f"/proc/{pid}/cmdline").read_text().replace("\0", " ").strip()
         return found
 
     def runnable_seconds(self):
