@@ -148,7 +148,7 @@ def _accept_exit_notice(state: RingState, notice: MembJoin) -> bool:
     node, membership = notice.system_from, state.membership
     current = node in membership.members and node != state.node_id and notice.ring_seq >= state.queue.ring_id.sequence
     well_formed = not notice.proc and notice.failed == (node,) and state.node_list.source in (0, node)
-    if not (state.config.fast_failover and current and well_formed):
+    if not (state.config.fast_failover and state.early_gather.all_wait and current and well_formed):
         state.statistics.drop(Reason.JOIN_IGNORED)
         return False
     if node not in membership.exited:

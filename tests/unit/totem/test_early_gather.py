@@ -89,6 +89,14 @@ def test_a_mixed_ring_does_not_gather_early_while_a_member_is_silent(cause):
     assert overlap(cluster, 5) < TOLERANCE
 
 
+def test_a_mixed_ring_ignores_the_exit_notice_of_an_older_version():
+    cluster = idle(MixedCluster)
+    isolate(cluster, 5)
+    cluster.kill(2)
+    cluster.multicast(2, [wire.encode_memb_join(wire.exit_notice(sender=2, ring_seq=cluster[2].ring.ring_id.sequence))])
+    assert overlap(cluster, 5) < TOLERANCE
+
+
 def test_a_crash_while_a_ring_is_being_formed_waits_too():
     cluster = idle()
     restart_engine(cluster)
