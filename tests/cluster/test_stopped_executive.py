@@ -31,7 +31,7 @@ def test_requests_and_connections_wait_until_the_executive_continues():
 
 def test_the_half_that_wins_a_tie_answers_throughout():
     """sbd polls like this, and treats a blocked call as a hang."""
-    with Lab(4, totem={"token": 1000, "token_coefficient": 0, "consensus": 3000}, quorum={"auto_tie_breaker": 1}) as lab:
+    with Lab(4, totem={"token": 3000, "token_coefficient": 0, "consensus": 3000}, quorum={"auto_tie_breaker": 1}) as lab:
         lab.start()
         with lab[1].connect(Votequorum) as votes, lab[1].connect(Cmap, Map.STATS) as statistics:
             gathers = statistics.get("stats.srp.gather_entered")

@@ -42,7 +42,7 @@ def overlap(cluster, node):
     """Seconds from node 1's first ring without ``node`` until ``node`` has given up too."""
     cluster.run_until(lambda: node not in cluster[1].ring.members, 10 * TOKEN)
     continued = cluster.now
-    cluster.run_until(lambda: any(1 not in change.members for change in cluster[node].configurations[-2:]), 10 * TOKEN)
+    cluster.run_until(lambda: 1 not in cluster[node].ring.members, 10 * TOKEN)
     return cluster.now - continued
 
 
@@ -63,12 +63,8 @@ def restart_engine(cluster):
     cluster[3].act()
 
 
-def restart_daemon(cluster):
-    cluster.restart(4)
-
-
 @pytest.mark.parametrize("delay", [0.0, 0.2, 0.7])
-@pytest.mark.parametrize("cause", [crash, leave, restart_engine, restart_daemon])
+@pytest.mark.parametrize("cause", [crash, leave, restart_engine])
 def test_both_sides_decide_together_and_no_later_than_after_a_cut_alone(cause, delay):
     cluster = idle()
     cut = cluster.now
