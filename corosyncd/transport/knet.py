@@ -18,6 +18,7 @@ from corosyncd.knet.config import KnetConfig
 from corosyncd.knet.crypto import Crypto
 from corosyncd.knet.knet import LINKS, Datagrams, Knet
 from corosyncd.log.event import LogEvent
+from corosyncd.transport.backlog import Destination, SendBacklog
 from corosyncd.transport.datagrams import (
     IP_RECVERR,
     IPV6_RECVERR,
@@ -52,6 +53,10 @@ SO_SNDBUFFORCE: Final = 32
 SO_RCVBUFFORCE: Final = 33
 UNREACHABLE: Final = frozenset({errno.ENETUNREACH, errno.EHOSTUNREACH, errno.EHOSTDOWN, errno.ENETDOWN, errno.ENONET})
 """ICMP errors that take a link down, besides a closed port (§7.3)."""
+SENT: Final = 0
+FULL: Final = 1
+"""The socket's buffer or the interface's queue has no room."""
+FAILED: Final = 2
 
 
 class KnetTransport:
@@ -75,6 +80,7 @@ class KnetTransport:
         self.offload = SegmentOffload()
         self.knet = Knet(config, clock(), crypto)
         self._clock = clock
+        self._backlog = SendBacklog()
         self._largest_segment = LARGEST_TRAIN // 2
         self._ports = dict(ports)
         self._addresses: dict[int, str] = {}
@@ -186,10 +192,12 @@ class KnetTransport:
     @property
     def next_timer(self) -> float:
         """When ``handle_timer`` wants to be called."""
-        return self.knet.next_timer
+        return min(self.knet.next_timer, self._backlog.next_timer)
 
     def handle_timer(self, now: float) -> None:
-        """Send the pings and probes that are due."""
+        """Retry refused datagrams, and send the pings and probes that are due."""
+        if self._backlog.queues:
+            self.counters.send_full += self._backlog.retry(self._send_again, now)
         self.knet.handle_timer(now)
         self._flush()
 
@@ -311,6 +319,7 @@ class KnetTransport:
             self._send(each, plan)
 
     def _send(self, datagrams: Datagrams, plan: list[tuple[int, list[bytes]]]) -> None:
+        destination = (datagrams.link, datagrams.address)
         sock = self._sockets.get(datagrams.link)
         if sock is None:
             return
@@ -319,41 +328,58 @@ class KnetTransport:
         except OSError as error:
             self._unsent(error)
             return
+        waiting = self._backlog.queues
         for segment, packets in plan:
             refused = False
-            if segment:
+            if segment and destination not in waiting:
                 try:
                     sock.sendmsg(packets, [(SOL_UDP, UDP_SEGMENT, SEGMENT_SIZE.pack(segment))], 0, target)
                     continue
                 except OSError as error:
                     refused = error.errno in NO_SEGMENTATION
-            sent = [self._send_one(sock, packet, target, datagrams) for packet in packets]
-            if refused and all(sent):
+            for index, packet in enumerate(packets):
+                outcome = FULL if destination in waiting else self._send_one(sock, packet, target, destination)
+                refused = refused and outcome == SENT
+                if outcome == FULL:
+                    self.counters.send_full += self._backlog.add(destination, packets[index:], self._clock())
+                    self.offload.suspend()  # A shaper may drop the tail of a train without reporting it.
+                    break
+            if refused:
                 # Not for the interface's MTU: the kernel makes no trains of this size, so never try it again.
                 self._largest_segment = min(self._largest_segment, segment - 1)
 
-    def _send_one(self, sock: socket.socket, packet: bytes, target: tuple[str | int, ...], datagrams: Datagrams) -> bool:
-        """Send a datagram alone; whether this host has taken it."""
+    def _send_again(self, destination: Destination, packet: bytes) -> bool:
+        """Retry a datagram of the backlog; False if it must stay there."""
+        link, address = destination
+        if link not in self._sockets:
+            return True
+        try:
+            target = socket_address(address, self._ports[link])
+        except OSError as error:
+            self._unsent(error)
+            return True
+        return self._send_one(self._sockets[link], packet, target, destination) != FULL
+
+    def _send_one(self, sock: socket.socket, packet: bytes, target: tuple[str | int, ...], destination: Destination) -> int:
+        """Send a datagram alone; returns SENT, FULL or FAILED."""
+        link, address = destination
         for _ in range(2):  # The first error may belong to an earlier datagram; then this one was not sent yet.
             try:
                 sock.sendto(packet, target)
-                return True
+                return SENT
             except OSError as error:
                 if error.errno == errno.EMSGSIZE:
-                    largest = self._read_errors(datagrams.link)
-                    self.knet.too_large(datagrams.link, datagrams.address, largest, self._clock())
-                    return False
-                failure = error
+                    self.knet.too_large(link, address, self._read_errors(link), self._clock())
+                    return FAILED
                 if error.errno in (errno.EAGAIN, errno.ENOBUFS):
-                    break
+                    return FULL
+                failure = error
         self._unsent(failure)
-        self.knet.send_failed(datagrams.link, datagrams.address)
-        return False
+        self.knet.send_failed(link, address)
+        return FAILED
 
     def _unsent(self, error: OSError) -> None:
-        if error.errno in (errno.EAGAIN, errno.ENOBUFS):
-            self.counters.send_full += 1
-        elif error.errno == errno.ECONNREFUSED:
+        if error.errno == errno.ECONNREFUSED:
             self.counters.send_refused += 1
         else:
             self.counters.send_unreachable += 1

@@ -1,0 +1,56 @@
+"""Datagrams that a full interface queue has refused, kept for a retry as in libknet (docs/protocol/knet.md §7.2)."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable
+from math import inf
+from typing import Final
+
+RETRY_INTERVAL: Final = 0.002
+STALL_TIMEOUT: Final = 1.0
+"""Seconds after which a destination that accepts nothing loses its datagrams."""
+BACKLOG_LIMIT: Final = 4096
+"""Datagrams per destination."""
+
+Destination = tuple[int, str]
+"""Link number and address."""
+
+
+class SendBacklog:
+    """One FIFO per destination, served round-robin, so that a blocked destination does not delay the others."""
+
+    def __init__(self) -> None:
+        self.queues: dict[Destination, deque[bytes]] = {}
+        self.next_timer = inf
+        self._progress_at: dict[Destination, float] = {}
+
+    def add(self, destination: Destination, packets: list[bytes], now: float) -> int:
+        """Queue datagrams; returns how many were dropped for lack of room."""
+        queue = self.queues.setdefault(destination, deque())
+        self._progress_at.setdefault(destination, now)
+        self.next_timer = min(self.next_timer, now + RETRY_INTERVAL)
+        room = BACKLOG_LIMIT - len(queue)
+        queue.extend(packets[:room])
+        return max(len(packets) - room, 0)
+
+    def retry(self, send: Callable[[Destination, bytes], bool], now: float) -> int:
+        """Offer datagrams to ``send`` until it has refused every destination; returns how many were given up."""
+        dropped = 0
+        turns = deque(self.queues)
+        while turns:
+            destination = turns.popleft()
+            queue = self.queues[destination]
+            if send(destination, queue[0]):
+                queue.popleft()
+                self._progress_at[destination] = now
+                self.queues[destination] = self.queues.pop(destination)  # Last in line for the next retry.
+                if queue:
+                    turns.append(destination)
+            elif now - self._progress_at[destination] >= STALL_TIMEOUT:
+                dropped += len(queue)
+                queue.clear()
+            if not queue:
+                del self.queues[destination], self._progress_at[destination]
+        self.next_timer = now + RETRY_INTERVAL if self.queues else inf
+        return dropped
