@@ -20,7 +20,7 @@ from typing import Final
 from bench import conditions
 from bench.figures import COMPILED, PURE, UPSTREAM
 from bench.usage import processor_share
-from corosyncctl.commands.new_cluster import FAILURE_TIMERS
+from corosyncctl.commands.new_cluster import FAILURE_TIMERS, LINK_TIMERS
 from corosynclab import DEADLINE, Lab, LabError
 from corosynclab.namespaces import missing_requirements
 from corosynclab.node import PACKAGES
@@ -37,7 +37,8 @@ COLUMNS: Final = ("Formation, s", "Join, s", f"Evicted by a {PAUSE} s pause", "L
 def lab_of(size: int, side: str, packages: Path) -> Lab:
     """Encrypted knet, without real-time scheduling."""
     upstream = range(1, size + 1) if side == UPSTREAM else ()
-    return Lab(size, namespaces=True, upstream=upstream, packages=packages, totem=FAILURE_TIMERS, system={"sched_rr": "no"})
+    totem = FAILURE_TIMERS | {"interface": [{"linknumber": 0} | LINK_TIMERS]}
+    return Lab(size, namespaces=True, upstream=upstream, packages=packages, totem=totem, system={"sched_rr": "no"})
 
 
 def timed(action: Callable[[], object]) -> str:
