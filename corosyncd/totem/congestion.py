@@ -13,8 +13,10 @@ from corosyncd.totem.config import TotemConfig
 from corosyncd.totem.loss import SMALLEST_FRAME
 from corosyncd.totem.wire import MCAST
 
-INITIAL_BURST: Final = 64 << 10
-"""Bytes per visit, summed over all peers, on a link whose rate is unknown."""
+SMALL_BURST: Final = 64 << 10
+"""Bytes per visit, summed over all peers, that are taken not to delay the token."""
+MEMORY: Final = 30.0
+"""Seconds for which a reduced budget outlasts the burst that justified it."""
 HEADROOM_SHARE: Final = 0.125
 """The part of the time between an unloaded rotation and the token timeout that one node's burst may take."""
 LONGEST_BASE: Final = 0.75
@@ -29,6 +31,9 @@ SLOWEST_RATE: Final = 125_000
 
 class SendBudget:
     """Scales each burst by the ratio of the target rotation time to the rotation time that the previous burst produced.
+
+    It starts at upstream's burst. A slow start would spread a single large message over many rotations: that is slow on a long
+    link, and a node that joins meanwhile misses the message.
 
     Bytes per rotation never overestimate the link's rate, whatever else delayed the token. A lost token counts as one very long
     rotation, so every failed attempt at recovery shrinks the next one's bursts.
@@ -56,20 +61,20 @@ class SendBudget:
         """Update the budget from the rotation that ends now, and return the bytes that this visit may send."""
         copies = max(peers, 1)
         upstream = config.max_messages * (config.net_mtu + MCAST.size)
-        initial = min(max(INITIAL_BURST // copies, SMALLEST_FRAME), upstream)
-        if now - self._measured_at > config.token:
-            self._budget = initial  # A link may have changed since it was last filled.
+        idle = now - self._measured_at
+        if idle > MEMORY or (idle > config.token and self._budget > upstream):
+            self._budget = upstream  # A link may have changed since it was last filled.
         if self._sent_at > -inf:
-            self._measure(now - self._sent_at, copies, initial, config.token, now)
+            self._measure(now - self._sent_at, copies, min(SMALL_BURST // copies, upstream), config.token, now)
             self._sent_at = -inf
         if self._budget > upstream:
             harmless = int(SLOWEST_RATE * config.token) // (2 * copies) if now - self._lost_at > config.token else 0
             self._budget = max(upstream, min(self._budget, harmless))
         return self._budget
 
-    def _measure(self, rotation: float, copies: int, initial: int, token: float, now: float) -> None:
+    def _measure(self, rotation: float, copies: int, small: int, token: float, now: float) -> None:
         sent, before = self._sent, self._sent_before
-        if max(sent, before) <= initial + SMALLEST_FRAME or rotation < self._base:
+        if max(sent, before) <= max(small, SMALLEST_FRAME) + SMALLEST_FRAME or rotation < self._base:
             self._base = min(rotation, LONGEST_BASE * token)
         if not sent:
             return

@@ -12,7 +12,7 @@ from corosyncsim.run import violations_of
 from tests.simulation.failover_scenarios import formed, plan
 
 SHORT_TIMERS = {"token": 1700, "token_coefficient": 0}
-"""Those of ``corosyncctl config new``."""
+"""Slightly shorter than those of ``corosyncctl config new``."""
 MEGABYTE = 1_000_000
 MBIT = 1_000_000
 DEEP_QUEUE = 10_000
@@ -48,9 +48,20 @@ def total(cluster, counter):
     return sum(getattr(node.core.statistics, counter) for node in cluster.nodes.values())
 
 
-def assert_undisturbed(cluster):
-    assert total(cluster, "operational_token_lost") == total(cluster, "mcast_retx") == 0
-    assert all(change.up for change in cluster.recorder.history.links)
+def disturbances(cluster):
+    links_lost = sum(not change.up for change in cluster.recorder.history.links)
+    return total(cluster, "operational_token_lost"), total(cluster, "mcast_retx"), links_lost
+
+
+def adapt(cluster, senders=(2,)):
+    """Each sender's first burst is upstream's, and may cost it the token once. Returns the disturbances so far."""
+    for sender in senders:
+        lost = cluster.nodes[sender].core.statistics.operational_token_lost
+        deliver(cluster, submit(cluster, 1, senders=(sender,)))
+        assert cluster.nodes[sender].core.statistics.operational_token_lost <= lost + 1
+    assert total(cluster, "recovery_token_lost") == 0
+    cluster.run(2.0)
+    return disturbances(cluster)
 
 
 @pytest.mark.parametrize(
@@ -66,40 +77,41 @@ def assert_undisturbed(cluster):
 def test_lone_sender_fills_a_slow_link_without_disturbing_the_ring(nodes, rate, packets, settings):
     cluster = ring(nodes, **settings)
     slow_down(cluster, rate, packets)
+    before = adapt(cluster)
     wire_time = 3 * MEGABYTE * 8 * (nodes - 1) / rate
     assert deliver(cluster, submit(cluster, 3)) < 1.1 * wire_time
-    assert_undisturbed(cluster)
+    assert disturbances(cluster) == before
 
 
 def test_all_nodes_share_slow_links():
     cluster = ring(**SHORT_TIMERS)
     slow_down(cluster, 10 * MBIT)
+    before = adapt(cluster, (1, 2, 3))
     deliver(cluster, submit(cluster, 1, senders=(1, 2, 3)))
-    assert_undisturbed(cluster)
+    assert disturbances(cluster) == before
 
 
 @pytest.mark.parametrize("receiver", [1, 3])
 def test_one_slow_receiver_slows_the_sender(receiver):
     cluster = ring(**SHORT_TIMERS)
     cluster.network.ingress[receiver] = Bottleneck(5 * MBIT, DEEP_QUEUE)
+    before = adapt(cluster)
     deliver(cluster, submit(cluster, 2))
-    assert_undisturbed(cluster)
+    assert disturbances(cluster) == before
 
 
 def test_udpu_bursts_fit_a_very_slow_link():
     cluster = ring(knet=False, **SHORT_TIMERS)
     slow_down(cluster, MBIT // 2)
     deliver(cluster, submit(cluster, 3, 100_000))
-    assert_undisturbed(cluster)
+    assert disturbances(cluster) == (0, 0, 0)
 
 
-def test_rate_measured_before_an_idle_period_is_not_trusted():
-    cluster = ring(**SHORT_TIMERS)
-    deliver(cluster, submit(cluster, 3))
-    cluster.run(2.0)
-    slow_down(cluster, 10 * MBIT)
-    deliver(cluster, submit(cluster, 2))
-    assert_undisturbed(cluster)
+@pytest.mark.parametrize(("nodes", "delay"), [(3, 0.15), (8, 0.05)])
+def test_large_message_on_an_idle_long_link_leaves_in_one_visit(nodes, delay):
+    """Otherwise it would take many rotations, and a node that joined meanwhile would miss it."""
+    cluster = ring(nodes, delay=delay, **SHORT_TIMERS)
+    assert deliver(cluster, submit(cluster, 1)) < (nodes + 3) * delay * 1.2
 
 
 def test_link_that_slows_down_under_load_costs_one_token():
@@ -114,10 +126,11 @@ def test_link_that_slows_down_under_load_costs_one_token():
 def test_retransmits_fit_a_slow_link():
     cluster = ring(**SHORT_TIMERS)
     slow_down(cluster, 10 * MBIT)
+    tokens_lost, retransmits, _ = adapt(cluster)
     cluster.network.conditions = replace(cluster.network.conditions, loss=0.01)
     deliver(cluster, submit(cluster, 3))
-    assert total(cluster, "mcast_retx") > 0
-    assert total(cluster, "operational_token_lost") == 0
+    assert total(cluster, "mcast_retx") > retransmits
+    assert total(cluster, "operational_token_lost") == tokens_lost
 
 
 def test_delay_is_not_mistaken_for_congestion():

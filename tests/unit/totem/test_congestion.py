@@ -31,10 +31,16 @@ class Sender:
         return self.budget
 
 
-def test_knet_burst_reaches_upstreams_size_in_three_rotations_and_never_exceeds_it():
+def test_knet_burst_starts_at_upstreams_size_and_never_exceeds_it():
     sender = Sender(KNET)
-    assert sender.budget == 32 << 10
-    assert sender.rotate(3) == sender.rotate(100) == 17 * KNET_FRAME
+    assert sender.budget == sender.rotate(100) == 17 * KNET_FRAME
+
+
+def test_reduced_budget_is_remembered_for_thirty_idle_seconds():
+    sender = Sender(KNET)
+    reduced = sender.rotate(10, bytes_per_second=250_000)
+    assert sender.control.token_returned(KNET, PEERS, sender.now + 25.0) == reduced < 17 * KNET_FRAME
+    assert sender.control.token_returned(KNET, PEERS, sender.now + 31.0) == 17 * KNET_FRAME
 
 
 def test_small_frames_exceed_upstreams_allowance_only_while_none_is_lost():
