@@ -8,8 +8,9 @@ from math import inf
 from typing import Final
 
 RETRY_INTERVAL: Final = 0.002
-STALL_TIMEOUT: Final = 1.0
-"""Seconds after which a destination that accepts nothing loses its datagrams."""
+STALL_TIMEOUT: Final = 0.1
+"""Seconds after which a refused datagram is dropped, with all of its size or larger: a veth peer or a shaper reports one that
+is too large for it as a full queue. Tokens and pings behind it then pass."""
 BACKLOG_LIMIT: Final = 4096
 """Datagrams per destination."""
 
@@ -48,8 +49,12 @@ class SendBacklog:
                 if queue:
                     turns.append(destination)
             elif now - self._progress_at[destination] >= STALL_TIMEOUT:
-                dropped += len(queue)
+                smaller = [packet for packet in queue if len(packet) < len(queue[0])]
+                dropped += len(queue) - len(smaller)
                 queue.clear()
+                queue.extend(smaller)
+                if queue:
+                    turns.append(destination)
             if not queue:
                 del self.queues[destination], self._progress_at[destination]
         self.next_timer = now + RETRY_INTERVAL if self.queues else inf

@@ -65,3 +65,10 @@ def test_blocked_destination_delays_no_other_and_is_bounded():
     assert list(backlog.queues) == [FIRST]
     assert backlog.retry(lambda *_: False, STALL_TIMEOUT) == BACKLOG_LIMIT
     assert not backlog.queues
+
+
+def test_datagrams_that_never_fit_do_not_take_the_token_with_them():
+    backlog, sent = SendBacklog(), []
+    backlog.add(FIRST, [bytes(9000), b"ping", bytes(9000), b"token"], 0.0)
+    assert backlog.retry(lambda _, packet: len(packet) < 1500 and not sent.append(packet), 0.1) == 2
+    assert sent == [b"ping", b"token"]
