@@ -251,7 +251,10 @@ class Core:
         if nomination is None or nomination.node != self._node:
             return
         usable = ballot is not None and (self._leads() or bool(ballot.creates) == nomination.creates)
-        if ballot is None or not usable or not all(ballot.is_open_to(node, peers[node]) for node in missing):
+        can_accept = [ballot is not None and ballot.is_open_to(node, peers[node]) for node in missing]
+        # Wait for the promises in flight: they would close the next ballot to their senders, and so on indefinitely.
+        is_spent = not all(can_accept) and (not any(can_accept) or self._is_overdue(self._ballot_sent_at, now))
+        if ballot is None or not usable or is_spent:
             voters = {node: (report.incarnation, report.promised) for node, report in present.items()}
             epoch = max(report.promised for report in present.values()) + 1
             ballot = Ballot(epoch, self._incarnation, self._random_id() if nomination.creates else 0, voters)

@@ -84,6 +84,17 @@ def test_no_acknowledged_entry_is_ever_lost(seed: int, simulated_cluster: MakeCl
     assert len(dict(ledgers[0].entries)) == len(ledgers[0].entries) == 41
 
 
+def test_two_replicas_that_return_together_cost_few_epochs(simulated_cluster: MakeCluster) -> None:
+    cluster = simulated_cluster(5, token=0.3, delay=0.001)
+    ledgers = replicas(cluster)
+    cluster.partition([1, 2])
+    ledgers[2].add("in the majority", 1)
+    assert cluster.run_until(lambda: ledgers[2].acknowledged, 10.0)
+    cluster.heal()
+    assert cluster.run_until(lambda: all(len(ledger.entries) == 2 and ledger.active for ledger in ledgers), 3.0)
+    assert max(ledger._core.status.epoch for ledger in ledgers) < 10
+
+
 def test_a_seed_means_one_history(simulated_cluster: MakeCluster) -> None:
     def history() -> list[list[tuple[str, int]]]:
         cluster = simulated_cluster(3, seed=5, loss=0.05)

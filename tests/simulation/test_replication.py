@@ -15,7 +15,7 @@ SEEDS_OF_DEFECTS = {
     "HalfIsAMajority": 6,
     "LeaderConfirmsAlone": 1,
     "RetriesAreApplied": 1,
-    "GapsAreIgnored": 5,
+    "GapsAreIgnored": 15,
     "ReadsAreLocal": 1,
     "LongestLogWins": 56,
 }
