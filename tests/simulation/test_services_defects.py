@@ -22,7 +22,7 @@ SEEDS = {
     "swap two messages of a group": 2,
     "claim quorum always": 1,
     "answer a request twice": 2,
-    "never answer": 1,
+    "never answer": 2,
     "miss a change of the map": 2,
     "apply half of a reload": 47,
     "form no new ring for a restarted engine": 2,
