@@ -101,6 +101,6 @@ def test_a_switch_that_passes_no_multicasts_is_named_with_the_address_and_what_t
             node.wait_members({node.number})
 
 
-def test_a_killed_daemon_is_found_through_its_closed_port() -> None:
+def test_a_killed_daemon_is_found_through_its_exit_notice() -> None:
     with ring(ALL, {"transport": "udp"}) as lab:
-        check_death(lab, 3, ALL)
+        check_death(lab, 3)
