@@ -40,7 +40,7 @@ class Injector:
         self._started: dict[int, float] = {}
         self._paused: dict[int, float] = {}
         self.pauses: list[tuple[int, float, float]] = []
-        """Executives that were stopped and continued: the node, and both times."""
+        """Executives that were stopped and continued: the node, and both times on the monotonic clock."""
         self._rules: dict[int, dict[int, Callable[[], None]]] = {}
         self._parted = False
         self._unplugged: set[int] = set()
@@ -149,7 +149,7 @@ class Injector:
     def _resume(self, number: int) -> None:
         process = self._lab[number].process
         if number in self._paused and process is not None:
-            self.pauses.append((number, self._paused[number], self.now))
+            self.pauses.append((number, self._paused[number], time.monotonic()))
             process.send_signal(signal.SIGCONT)
         self._paused.pop(number, None)
 
@@ -202,7 +202,7 @@ class Injector:
         if process is None or not self._runs(number):
             return False
         process.send_signal(signal.SIGSTOP)
-        self._paused[number] = self.now
+        self._paused[number] = time.monotonic()
         self._later(fault.seconds, lambda: self._resume(number))
         return True
 

@@ -323,10 +323,10 @@ class Trial:
             watcher.replies.clear()
             if not node.upstream:
                 self.outcome.replies += len(replies)
-                for number, stopped, continued in injector.pauses:
+                for paused, stopped, continued in injector.pauses:
                     # An engine that was stopped too reads the executive's last frames late.
-                    if number == node.number and number not in injector.struck:
-                        found += checks.stale_replies(number, replies, stopped, continued)
+                    if paused == node.number and paused not in injector.struck:
+                        found += checks.stale_replies(paused, replies, stopped - self._origin, continued - self._origin)
                 if "stats.ipcs.service" not in node.run("corosync-cmapctl", "-m", "stats", check=False).stdout:
                     found.append(f"the statistics of node {node.number} cannot be listed")
                 if node.number not in self._struck and node.logged("has died"):
