@@ -27,6 +27,7 @@ NOBODY = "65534"
 """systemd computes a boot for an ordinary user only."""
 SBD = {"sbd.service": "[Unit]\nPartOf=corosync.service\n[Service]\nExecStart=/bin/sleep infinity\n"}
 """The real one disarms its watchdog when systemd stops or restarts it."""
+VICTIMS = ("executive", "fork server", "all")
 FAILOVER_SECONDS = 0.5
 
 
@@ -90,11 +91,8 @@ def wait_failed(lab, manager):
     assert manager.show("SubState") == "failed"
 
 
-@pytest.mark.parametrize("victim", ["executive", "fork server", "all"])
-def test_crash_fails_over_quickly_and_restarts_neither_the_daemon_nor_sbd(managed, victim):
-    lab, manager = managed
-    start(lab, manager)
-    sbd = manager.show("MainPID", "sbd")
+def crash(lab, victim):
+    """Kill processes of node 2, and return the seconds until node 1 has a membership without it."""
     processes = lab[2].processes()
     pids = sorted(
         (pid for pid in processes if victim in (processes[pid], "all")), key=lambda pid: processes[pid] != "fork server"
@@ -105,10 +103,27 @@ def test_crash_fails_over_quickly_and_restarts_neither_the_daemon_nor_sbd(manage
             with suppress(ProcessLookupError):  # Engines die with the fork server.
                 os.kill(pid, signal.SIGKILL)
         lab[1].next_membership(quorum, [1])
-        seconds = time.monotonic() - began
-    print(f"failover: {seconds:.3f} s")
+        return time.monotonic() - began
+
+
+@pytest.mark.parametrize("victim", VICTIMS)
+def test_crash_fails_over_without_a_timeout_and_restarts_neither_the_daemon_nor_sbd(managed, victim):
+    lab, manager = managed
+    start(lab, manager)
+    sbd = manager.show("MainPID", "sbd")
+    crash(lab, victim)
     wait_failed(lab, manager)
     assert manager.show("MainPID", "sbd") == sbd
+
+
+@pytest.mark.extensive  # It needs an idle machine, so make release-check runs it.
+@pytest.mark.parametrize("victim", VICTIMS)
+def test_failover_time(managed, victim):
+    lab, manager = managed
+    start(lab, manager)
+    seconds = crash(lab, victim)
+    print(f"failover: {seconds:.3f} s")
+    wait_failed(lab, manager)
     assert seconds < FAILOVER_SECONDS
 
 

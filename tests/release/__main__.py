@@ -47,6 +47,7 @@ STEPS = {
     ),
     "aarch64": Step(f"{PYTEST}test_emulated.py -k aarch64", (*EMULATOR, "qemu-system-arm")),
     "watchdog": Step(f"{PYTEST}test_emulated.py -k watchdog", (*EMULATOR, "qemu-system-x86")),
+    "failover": Step("pytest tests/interop/test_systemd.py -k failover_time", (*LAB, "systemd")),
     "fencing": Step(f"{PYTEST}test_fencing.py", (*LAB, *CLUSTER_STACK)),
     "reload": Step("tests.reconfigure.differential --steps 20 --seed 1", LAB),
     "soak": Step("tests.chaos.soak --minutes 1 --seed 1", (*LAB, *COMPILER, "libcpg-dev")),
