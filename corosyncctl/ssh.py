@@ -1,74 +1,331 @@
-"""Runs commands on several nodes in parallel, under one deadline."""
+"""Runs commands on nodes, in parallel: as a child process on this host, and elsewhere over ssh.
+
+Each command runs inside a small shell script that frames its output, so nothing that a login prints is taken for a reply. The
+other host needs only a POSIX shell.
+"""
 
 from __future__ import annotations
 
 import os
+import re
+import secrets
+import select
+import shlex
 import signal
 import subprocess
-from collections.abc import Callable, Mapping, Sequence
+import threading
+import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor, as_completed
-from contextlib import ExitStack, suppress
-from typing import Final, NamedTuple, TypeVar
+from contextlib import suppress
+from typing import IO, Final, NamedTuple
 
+from coroipc.syscalls import memfd_create
 from corosyncctl.tool import printable
 
-K = TypeVar("K")
-
-SSH: Final = ("ssh", "-o", "BatchMode=yes", "-o", "ConnectTimeout=10")
 TIMEOUT_SECONDS: Final = 20.0
+EXIT_SECONDS: Final = 1.0
+"""How long ssh may take to exit after the reply. A login's background job can keep it open indefinitely."""
+OPTIONS: Final = (
+    "IgnoreUnknown=*",  # Older clients lack the last three.
+    "BatchMode=yes",
+    "ConnectTimeout=10",
+    "LogLevel=INFO",
+    "RemoteCommand=none",
+    "RequestTTY=no",
+    "PermitLocalCommand=no",
+    "ClearAllForwardings=yes",
+    "ForwardX11=no",
+    "Tunnel=no",
+    "ControlMaster=no",  # An existing master is used, but a new one would die with the command that started it.
+    "SessionType=default",
+    "StdinNull=no",
+    "ForkAfterAuthentication=no",
+)
+"""They override what ssh_config(5) sets for interactive logins, and leave alone how a host is reached."""
+_SSH_FAILED: Final = 255
+_NOT_FOUND: Final = 127
+
+# One line without backslashes or exclamation marks, which some login shells interpret inside quotes. $0 is the frame's mark.
+_FIND: Final = 'PATH=$PATH:/usr/local/sbin:/usr/local/bin:/usr/sbin:/sbin; p=$(command -v "$1") || p=$1; shift; set -- "$p" "$@"'
+_SUDO: Final = 'test "$(id -u)" = 0 || set -- env LANGUAGE=C sudo -n -- "$@"'
+_FRAME: Final = 'echo "$0:started"; exec 3>&1; e=$({ %s >&3; } 2>&1); printf %%s "$0:errors:$e$0:end"'
+_COLLECTED: Final = 'o=$("$@" 3>&-); printf %s "$0:output:$o$0:status:$?:"'
+_STREAMED: Final = '"$@" >&3 3>&-; printf %s "$0:output:$0:status:$?:"'
+
+_UNRESOLVED: Final = re.compile(r"Could not resolve hostname|Name or service not known|failure in name resolution")
+_CHANGED_KEY: Final = re.compile(r"HOST IDENTIFICATION HAS CHANGED|REVOKED HOST KEY")
+_UNKNOWN_KEY: Final = re.compile(r"Host key verification failed")
+_DENIED: Final = re.compile(r"Permission denied \(|Too many authentication failures")
+_NO_SUDO: Final = re.compile(
+    r"sudo(-rs)?: .*(password is required|authentication is required|have a tty|terminal is required|can't do that).*"
+    r"|.*(not in the sudoers|not allowed to (execute|run sudo)|may not run sudo).*|env: .*sudo.*: No such file.*"
+)
+
+
+class Host(NamedTuple):
+    """A node. ssh reaches it by its name or, failing that, by its address."""
+
+    name: str
+    id: int = 0
+    address: str = ""
+    local: bool = False
 
 
 class Reply(NamedTuple):
-    """A command's standard output, and why it failed; ``error`` is empty on success."""
+    """A command's standard output, and why it failed, with the remedy; ``error`` is empty on success."""
 
     output: str
     error: str
+    unreachable: bool = False
+    """The host may be down, as opposed to refusing the login or the command."""
 
 
-def command(host: str, line: str) -> list[str]:
-    """Return the command line that runs ``line`` in the login shell of a host, whatever its name looks like."""
-    return [*SSH, "--", host, line]
+class Session:
+    """One running command. Its input stays open if ``request`` is None."""
+
+    def __init__(self, words: Sequence[str], request: bytes | None) -> None:
+        """Start it. Raises OSError."""
+        self.received = bytearray()
+        self._errors = _memory_file(b"")
+        # Neither kind of input can raise SIGPIPE: one is a file, and the pipe's reading end stays open here.
+        self._feed: IO[bytes] | None
+        self._input, self._feed = (_memory_file(request), None) if request is not None else _pipe()
+        # In its own session, so that a hangup of the terminal cannot interrupt it halfway.
+        self._process = subprocess.Popen(
+            words, stdin=self._input, stdout=subprocess.PIPE, stderr=self._errors, bufsize=0, start_new_session=True
+        )
+
+    def send(self, data: bytes) -> None:
+        """Write to the open input, without blocking."""
+        assert self._feed is not None
+        self._feed.write(data)
+
+    def receive(self, seconds: float) -> bool:
+        """Append to ``received`` what arrives first within this time. Return False at the end of the output."""
+        assert self._process.stdout is not None
+        poll = select.poll()
+        poll.register(self._process.stdout, select.POLLIN)
+        if not poll.poll(max(seconds, 0) * 1000):
+            return True
+        data = self._process.stdout.read(1 << 16)
+        self.received += data
+        return bool(data)
+
+    def end_input(self) -> None:
+        """Close the open input."""
+        if self._feed:
+            self._feed.close()
+
+    def kill(self) -> None:
+        """Kill the local processes. The remote part may still run later."""
+        if self._process.returncode is None:
+            with suppress(ProcessLookupError):
+                os.killpg(self._process.pid, signal.SIGKILL)
+
+    def close(self, seconds: float = EXIT_SECONDS) -> tuple[int, str]:
+        """End the command, by force after this time. Return the exit status and standard error of the local process."""
+        self.end_input()
+        with suppress(subprocess.TimeoutExpired):
+            self._process.wait(seconds)
+        self.kill()
+        with self._process, self._input, self._errors:
+            self._errors.seek(0)
+            return self._process.wait(), self._errors.read().decode(errors="replace")
 
 
-def run_all(
-    commands: Mapping[K, Sequence[str]],
-    stdin: bytes | Mapping[K, bytes] = b"",
-    timeout: float | None = None,
-    done: Callable[[K, Reply], None] | None = None,
-) -> dict[K, Reply]:
-    """Run the commands, and call ``done`` as each finishes. Raises OSError if one cannot be started.
-
-    A command is killed after ``timeout`` seconds (default: TIMEOUT_SECONDS), or when an exception interrupts the caller. Its
-    remote part may still run later.
-    """
-    with ThreadPoolExecutor(len(commands) or 1) as pool, ExitStack() as stack:
-        replies = {}
-        for key, words in commands.items():
-            # In its own session, so that a hangup of the terminal cannot interrupt it halfway.
-            pipe = subprocess.PIPE
-            process = subprocess.Popen(words, stdin=pipe, stdout=pipe, stderr=pipe, start_new_session=True)
-            stack.callback(_kill, process)
-            data = stdin if isinstance(stdin, bytes) else stdin[key]
-            replies[key] = pool.submit(_reply, process, data, timeout or TIMEOUT_SECONDS)
-        keys = {reply: key for key, reply in replies.items()}
-        for reply in as_completed(keys):
-            if done:
-                done(keys[reply], reply.result())
-        return {key: reply.result() for key, reply in replies.items()}
+def _memory_file(data: bytes) -> IO[bytes]:
+    """A file that never reaches a disk, since a request may hold the key."""
+    file = os.fdopen(memfd_create("corosyncctl"), "w+b")
+    file.write(data)
+    file.seek(0)
+    return file
 
 
-def _reply(process: subprocess.Popen[bytes], stdin: bytes, timeout: float) -> Reply:
-    with process:
-        try:
-            output, errors = process.communicate(stdin, timeout)
-        except subprocess.TimeoutExpired:
-            _kill(process)
-            return Reply("", f"no reply within {timeout:g} s")
-    lines = errors.decode(errors="replace").strip().splitlines() or [f"exit status {process.returncode}"]
-    return Reply(output.decode(errors="replace"), printable(lines[-1]) if process.returncode else "")
+def _pipe() -> tuple[IO[bytes], IO[bytes]]:
+    reading, writing = os.pipe()
+    os.set_blocking(writing, False)
+    return os.fdopen(reading, "rb"), os.fdopen(writing, "wb", buffering=0)
 
 
-def _kill(process: subprocess.Popen[bytes]) -> None:
-    if process.returncode is None:
-        with suppress(ProcessLookupError):
-            os.killpg(process.pid, signal.SIGKILL)
+class _Attempt(NamedTuple):
+    reply: Reply
+    diagnostics: str = ""
+    """What ssh printed, if the login failed."""
+    session: Session | None = None
+    """The command, if it was to stay running and does."""
+
+
+class _Call:
+    """The sessions of one call, which an exception in the calling thread kills."""
+
+    def __init__(self, timeout: float, ready: bytes) -> None:
+        self.timeout = timeout
+        self.ready = ready
+        self._sessions: list[Session] = []
+        self._cancelled = False
+        self._mutex = threading.Lock()
+
+    def start(self, words: Sequence[str], request: bytes) -> Session:
+        with self._mutex:
+            if self._cancelled:
+                raise InterruptedError
+            self._sessions.append(Session(words, None if self.ready else request))
+            return self._sessions[-1]
+
+    def cancel(self) -> None:
+        with self._mutex:
+            self._cancelled = True
+            for session in self._sessions:
+                session.kill()
+
+
+class Ssh:
+    """Reaches the hosts of one command, and remembers for each which destination works, and whether sudo does."""
+
+    def __init__(self) -> None:
+        """No host is contacted yet."""
+        self._destinations: dict[Host, tuple[str, ...]] = {}
+        self._without_sudo: dict[Host, str] = {}
+
+    def run(
+        self,
+        commands: Mapping[Host, Sequence[str]],
+        stdin: bytes | Mapping[Host, bytes] = b"",
+        timeout: float | None = None,
+        done: Callable[[Host, Reply], None] | None = None,
+    ) -> dict[Host, Reply]:
+        """Run the commands, and call ``done`` as each finishes.
+
+        A command is killed after ``timeout`` seconds (default: TIMEOUT_SECONDS), or when an exception interrupts the caller. Its
+        remote part may still run later.
+        """
+        attempts = self._all(_Call(timeout or TIMEOUT_SECONDS, b""), commands, stdin, done)
+        return {host: attempt.reply for host, attempt in attempts.items()}
+
+    def open(self, commands: Mapping[Host, Sequence[str]], ready: bytes, timeout: float) -> dict[Host, Session | Reply]:
+        """Start commands that keep running. Return the session of each that has printed ``ready``, or else its reply."""
+        attempts = self._all(_Call(timeout, ready), commands, b"", None)
+        return {host: attempt.session or attempt.reply for host, attempt in attempts.items()}
+
+    def _all(
+        self,
+        call: _Call,
+        commands: Mapping[Host, Sequence[str]],
+        stdin: bytes | Mapping[Host, bytes],
+        done: Callable[[Host, Reply], None] | None,
+    ) -> dict[Host, _Attempt]:
+        with ThreadPoolExecutor(len(commands) or 1) as pool:
+            try:
+                hosts = {
+                    pool.submit(self._privileged, call, host, words, stdin if isinstance(stdin, bytes) else stdin[host]): host
+                    for host, words in commands.items()
+                }
+                for future in as_completed(hosts):
+                    if done:
+                        done(hosts[future], future.result().reply)
+                return {host: future.result() for future, host in hosts.items()}
+            except BaseException:
+                call.cancel()
+                raise
+
+    def _privileged(self, call: _Call, host: Host, words: Sequence[str], request: bytes) -> _Attempt:
+        """Use sudo for a login other than root. If it refuses, the login's own rights may be enough."""
+        if host.local:
+            return _attempt(call, (), words, request, sudo=False)
+        if host not in self._without_sudo:
+            attempt = self._logged_in(call, host, words, request)
+            if not _NO_SUDO.fullmatch(attempt.reply.error):
+                return attempt
+            self._without_sudo[host] = attempt.reply.error
+        attempt = self._logged_in(call, host, words, request)
+        if not attempt.reply.error or attempt.reply.unreachable:
+            return attempt
+        advice = f"log in as root, or give the login passwordless sudo (NOPASSWD in sudoers): {self._without_sudo[host]}"
+        return attempt._replace(reply=attempt.reply._replace(error=f"{attempt.reply.error}; {advice}"))
+
+    def _logged_in(self, call: _Call, host: Host, words: Sequence[str], request: bytes) -> _Attempt:
+        """Try each destination until a login succeeds. If none does, return the most telling failure."""
+        failures = []
+        for destination in [self._destinations[host]] if host in self._destinations else _destinations(host):
+            attempt = _attempt(call, destination, words, request, sudo=host not in self._without_sudo)
+            if not attempt.diagnostics:
+                if not attempt.reply.unreachable:
+                    self._destinations[host] = destination
+                return attempt
+            failures.append(attempt)
+            if _CHANGED_KEY.search(attempt.diagnostics) or "timed out" in attempt.diagnostics:
+                break
+        return min(failures, key=lambda each: (bool(_UNRESOLVED.search(each.diagnostics)), each.reply.unreachable))
+
+
+def _destinations(host: Host) -> Iterator[tuple[str, ...]]:
+    yield "--", host.name
+    if host.address and host.address != host.name:
+        yield "--", host.address
+        # For a Host section that gives the name a user, port or identity, but no HostName.
+        yield "-o", f"HostName={host.address.replace('%', '%%')}", "--", host.name
+
+
+def _attempt(call: _Call, destination: Sequence[str], words: Sequence[str], request: bytes, *, sudo: bool) -> _Attempt:
+    """Run a command once; on this host if there is no destination."""
+    mark = secrets.token_hex(8)
+    script = "; ".join([_FIND, *([_SUDO] if sudo else []), _FRAME % (_STREAMED if call.ready else _COLLECTED)])
+    line = ["sh", "-c", script, mark, *words]
+    if destination:
+        line = ["ssh", *(word for option in OPTIONS for word in ("-o", option)), *destination, shlex.join(line)]
+    try:
+        session = call.start(line, request)
+    except FileNotFoundError:
+        return _Attempt(Reply("", f"{line[0]} is not installed on this host; install it"))
+    deadline, end, searched = time.monotonic() + call.timeout, f"{mark}:end".encode(), 0
+    while session.receive(deadline - time.monotonic()) and session.received.find(end, searched) < 0:
+        searched = max(len(session.received) - len(end), 0)
+        if call.ready and call.ready in session.received:
+            return _Attempt(Reply("", ""), session=session)
+        if time.monotonic() >= deadline:
+            session.close(0)
+            return _Attempt(Reply("", f"no reply within {call.timeout:g} s; check that the host is up and not overloaded", True))
+    status, diagnostics = session.close()
+    text = session.received.decode(errors="replace")
+    frame = re.search(rf"{mark}:output:(.*){mark}:status:(\d+):.*{mark}:errors:(.*){mark}:end", text, re.DOTALL)
+    if frame and status != _SSH_FAILED:
+        return _Attempt(Reply(frame[1], _command_error(words[0], int(frame[2]), frame[3])))
+    if f"{mark}:started" in text:
+        return _Attempt(Reply("", _last_line(diagnostics, status), unreachable=True))
+    if status != _SSH_FAILED:
+        said = _last_line(diagnostics.strip() or text, status)
+        return _Attempt(Reply("", f"the login did not run the command ({said}); set a User with a shell in ~/.ssh/config"))
+    return _Attempt(_login_failure(destination[-1], diagnostics), diagnostics or "nothing")
+
+
+def _last_line(text: str, status: int) -> str:
+    return printable((text.strip().splitlines() or [f"exit status {status}"])[-1])
+
+
+def _command_error(program: str, status: int, errors: str) -> str:
+    if not status:
+        return ""
+    error = _last_line(errors, status)
+    if _NO_SUDO.fullmatch(error):
+        return error
+    if f"{program}: command not found" in error or (status == _NOT_FOUND and f"{program}: " in error):
+        return f"{program} is not installed there, or is not on the login's PATH; install it"
+    if program == "corosyncctl" and re.search("invalid choice|unrecognized arguments", error):
+        return "corosyncctl is too old there; upgrade it"
+    return error
+
+
+def _login_failure(destination: str, diagnostics: str) -> Reply:
+    error, name = _last_line(diagnostics, _SSH_FAILED), printable(destination)
+    remedies = {
+        _CHANGED_KEY: f"its host key has changed; find out why, then remove the old one with 'ssh-keygen -R {name}'",
+        _UNKNOWN_KEY: f"its host key is unknown; run 'ssh {name}' once, and verify the fingerprint",
+        _DENIED: f"install your public key with 'ssh-copy-id {name}', or set User and IdentityFile in ~/.ssh/config",
+    }
+    for pattern, remedy in remedies.items():
+        if pattern.search(diagnostics):
+            return Reply("", f"{error.rstrip('.')}; {remedy}")
+    if _UNRESOLVED.search(diagnostics):
+        return Reply("", f"{error}; add it to /etc/hosts, or give it a HostName in ~/.ssh/config", unreachable=True)
+    return Reply("", f"{error}; check that the host is up and runs sshd", unreachable=True)

@@ -3,33 +3,22 @@
 from __future__ import annotations
 
 import json
-import shlex
 import sys
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
-from corosyncctl import ssh
 from corosyncctl.change.agent import PROTOCOL, Json
 from corosyncctl.change.editor import Editor, editor
 from corosyncctl.change.edits import NODES, addresses_of, name_of
 from corosyncctl.cluster.snapshot import Snapshot
+from corosyncctl.ssh import Host as Host
+from corosyncctl.ssh import Reply, Ssh
 from corosyncctl.tool import Failed, printable
 
 SECONDS: Final = {"reload": 240.0, "start": 120.0, "retire": 200.0, "report": 120.0}
 """Time limits of the operations that wait for a daemon or an init system."""
 DEFAULT_SECONDS: Final = 60.0
-
-
-class Host(NamedTuple):
-    """A node. ssh reaches it by its name or, if that does not resolve, by its address."""
-
-    name: str
-    id: int = 0
-    address: str = ""
-    local: bool = False
-
-
 THIS_HOST: Final = Host("this host", local=True)
 
 
@@ -87,35 +76,23 @@ class Agents:
     def __init__(self, config: str = "") -> None:
         """``config`` is the path of the configuration on every host; by default each uses its own."""
         self._options = [f"--config={config}"] if config else []
-        self._by_address: set[Host] = set()
+        self.ssh = Ssh()
 
     def ask(
         self, operation: str, requests: Mapping[Host, Json], done: Callable[[Host, Json], None] | None = None
     ) -> dict[Host, Json]:
-        """Run an operation on these hosts in parallel. The reply of one that failed has only the key ``failure``."""
+        """Run an operation on these hosts in parallel. The reply of one that failed has ``failure`` and ``unreachable``."""
         replies: dict[Host, Json] = {}
-        unresolved = []
 
-        def finished(host: Host, reply: ssh.Reply) -> None:
-            if "Could not resolve hostname" in reply.error and host.address and host not in self._by_address:
-                unresolved.append(host)
-            else:
-                replies[host] = _parse(reply)
-                if done:
-                    done(host, replies[host])
+        def finished(host: Host, reply: Reply) -> None:
+            replies[host] = _parse(reply)
+            if done:
+                done(host, replies[host])
 
         words = ["corosyncctl", "agent", operation, *self._options]
-        commands = {
-            host: [sys.executable, "-P", "-m", *words]
-            if host.local
-            else ssh.command(host.address if host in self._by_address else host.name, shlex.join(words))
-            for host in requests
-        }
+        commands = {host: [sys.executable, "-P", "-m", *words] if host.local else words for host in requests}
         inputs = {host: json.dumps({"protocol": PROTOCOL, **request}).encode() for host, request in requests.items()}
-        ssh.run_all(commands, inputs, SECONDS.get(operation, DEFAULT_SECONDS), finished)
-        if unresolved:
-            self._by_address.update(unresolved)
-            replies |= self.ask(operation, {host: requests[host] for host in unresolved}, done)
+        self.ssh.run(commands, inputs, SECONDS.get(operation, DEFAULT_SECONDS), finished)
         return {host: replies[host] for host in requests}
 
     def states(self, hosts: Iterable[Host], **request: Any) -> dict[Host, State | str]:
@@ -131,14 +108,10 @@ class Agents:
         return state
 
 
-def _parse(reply: ssh.Reply) -> Json:
-    if "corosyncctl: command not found" in reply.error or "corosyncctl: not found" in reply.error:
-        return {"failure": "corosyncctl is not installed there, or is not on root's PATH"}
-    if "invalid choice: 'agent'" in reply.error:
-        return {"failure": "corosyncctl is too old there; upgrade it"}
+def _parse(reply: Reply) -> Json:
     if reply.error:
-        return {"failure": reply.error.removeprefix("corosyncctl: ")}
+        return {"failure": reply.error.removeprefix("corosyncctl: "), "unreachable": reply.unreachable}
     try:
-        return dict(json.loads(reply.output.splitlines()[-1]))  # A login script may have printed more.
-    except (ValueError, TypeError, IndexError):
+        return dict(json.loads(reply.output))
+    except (ValueError, TypeError):
         return {"failure": f"unexpected reply {printable(reply.output[-80:])!r}"}

@@ -9,21 +9,13 @@ from __future__ import annotations
 import hashlib
 import os
 from collections.abc import Collection
-from shlex import join, quote
+from shlex import quote
 from typing import Final, NamedTuple
 
-from corosyncctl import ssh
+from corosyncctl.ssh import Host, Ssh
 from corosyncctl.tool import printable
 
 _PREAMBLE: Final = 'set -e; digest() { sha256sum < "$1" | cut -c1-64; }'
-
-
-class Host(NamedTuple):
-    """A node, by the name under which ssh reaches it."""
-
-    name: str
-    local: bool
-    member: bool
 
 
 class Checksums(NamedTuple):
@@ -45,9 +37,10 @@ def checksum(key: bytes) -> str:
 class KeyFiles:
     """The key file at one path on every host. Each method acts on all hosts in parallel, and raises Unfinished."""
 
-    def __init__(self, hosts: list[Host], path: str) -> None:
+    def __init__(self, ssh: Ssh, hosts: list[Host], path: str) -> None:
         """No host is contacted yet."""
         self.hosts = hosts
+        self._ssh = ssh
         self._key, self._new, self._old = (quote(path + suffix) for suffix in ("", ".new", ".old"))
         self._directory = quote(os.path.dirname(path) or ".")
 
@@ -57,8 +50,8 @@ class KeyFiles:
         outputs = self._run(f"sha256sum < {key}; if test -e {old}; then sha256sum < {old}; else sha256sum < {key}; fi")
         found = {}
         for host, output in outputs.items():
-            lines = output.splitlines()[-2:]  # A login script may have printed more.
-            if len(lines) < 2:
+            lines = output.splitlines()
+            if len(lines) != 2:
                 raise Unfinished(f"{printable(host.name)}: sha256sum printed no checksum")
             found[host] = Checksums(*(line[:64] for line in lines))
         return found
@@ -90,8 +83,7 @@ class KeyFiles:
 
     def _run(self, script: str, stdin: bytes = b"") -> dict[Host, str]:
         words = ["sh", "-c", f"{_PREAMBLE}; {script}"]
-        commands = {host: words if host.local else ssh.command(host.name, join(words)) for host in self.hosts}
-        replies = ssh.run_all(commands, stdin)
+        replies = self._ssh.run(dict.fromkeys(self.hosts, words), stdin)
         if failures := [f"{printable(host.name)}: {reply.error}" for host, reply in replies.items() if reply.error]:
             raise Unfinished("\n".join(failures))
         return {host: reply.output for host, reply in replies.items()}

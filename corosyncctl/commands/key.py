@@ -13,11 +13,11 @@ from pathlib import Path
 from typing import Final
 
 from coroipc.errors import NotExist
-from corosyncctl.cluster.key_files import Host
 from corosyncctl.cluster.node_list import configured_nodes
 from corosyncctl.cluster.snapshot import ANSWER_SECONDS, time_limit
 from corosyncctl.commands.dry_run import KEY, predict
 from corosyncctl.commands.key_rotation import rotate
+from corosyncctl.ssh import Host
 from corosyncctl.tool import Failed, printable
 from corosyncd.config.load import load
 from corosyncd.knet.key import KEY_FILE
@@ -37,7 +37,7 @@ def add_key(parser: argparse.ArgumentParser) -> None:
     generate.set_defaults(run=_generate)
     text = "rotate the key of a running cluster; without --ssh, print the manual steps"
     rotate = commands.add_parser("rotate", help=text, description=f"{text.capitalize()}.")
-    rotate.add_argument("--ssh", action="store_true", help="rotate on all nodes over ssh (requires root login from this host)")
+    rotate.add_argument("--ssh", action="store_true", help="rotate on all nodes over ssh (as root, or with passwordless sudo)")
     rotate.add_argument("-c", "--config", default="", metavar="FILE", help="configuration file (default: the daemon's)")
     rotate.set_defaults(run=_rotate)
 
@@ -80,14 +80,11 @@ def write_key(path: Path, *, replace: bool = False) -> bool:
 def _rotate(options: argparse.Namespace) -> int:
     with time_limit(ANSWER_SECONDS), Cmap() as cmap, Cfg() as cfg:
         own = cfg.local_nodeid()
-        hosts = [
-            Host(
-                node.name or next(iter(node.addresses.values()), f"node {node.id}"),
-                node.id == own,
-                _text(cmap, f"runtime.members.{node.id}.status") == "joined",
-            )
-            for node in configured_nodes(cmap)
-        ]
+        hosts = []
+        for node in configured_nodes(cmap):
+            address = next(iter(node.addresses.values()), "")
+            hosts.append(Host(node.name or address or f"node {node.id}", node.id, address, node.id == own))
+        members = [host.id for host in hosts if _text(cmap, f"runtime.members.{host.id}.status") == "joined"]
         if _text(cmap, "totem.crypto_hash") in ("", "none") and _text(cmap, "totem.secauth") != "on":
             raise Failed("this ring is not encrypted, so it has no key to change")
         path = _text(cmap, "totem.keyfile") or KEY_FILE
@@ -108,7 +105,7 @@ def _rotate(options: argparse.Namespace) -> int:
         raise Failed(f"Nothing was changed: the configuration does not take its key from {path}.")
     if edits:
         print(printable(f"The rotation also applies pending edits of the configuration: {', '.join(edits)}"), flush=True)
-    rotate(hosts, path, loaded, os.urandom(KEY_BYTES))
+    rotate(hosts, members, path, loaded, os.urandom(KEY_BYTES))
     return 0
 
 

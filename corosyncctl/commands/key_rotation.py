@@ -10,16 +10,17 @@ import os
 import signal
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from typing import Final, NoReturn
 
 from coroipc.errors import CorosyncError, TryAgain
 from corosyncctl.cluster.encryption import fingerprint_in_force, fingerprint_of
-from corosyncctl.cluster.key_files import Host, KeyFiles, Unfinished, checksum
+from corosyncctl.cluster.key_files import KeyFiles, Unfinished, checksum
 from corosyncctl.cluster.reload import reload_cluster, table
 from corosyncctl.cluster.snapshot import ANSWER_SECONDS, time_limit
+from corosyncctl.ssh import Host, Ssh
 from corosyncctl.tool import Failed, printable
 from corosyncd.config.problems import Outcome
 from corosyncd.knet.key import LARGEST_KEY
@@ -31,9 +32,9 @@ _INTERRUPTS: Final = (signal.SIGINT, signal.SIGTERM)
 _RERUN: Final = "Run 'corosyncctl key rotate --ssh' again before you restart any node."
 
 
-def rotate(hosts: list[Host], path: str, loaded: Outcome, key: bytes) -> None:
+def rotate(hosts: list[Host], members: Collection[int], path: str, loaded: Outcome, key: bytes) -> None:
     """Install ``key`` at ``path`` on all hosts and bring it into force. ``loaded`` is the local configuration. Raises Failed."""
-    files = KeyFiles(hosts, path)
+    files = KeyFiles(Ssh(), hosts, path)
     with _exclusive(path):
         for number in (signal.SIGHUP, signal.SIGPIPE):
             signal.signal(number, signal.SIG_IGN)
@@ -50,7 +51,7 @@ def rotate(hosts: list[Host], path: str, loaded: Outcome, key: bytes) -> None:
             raise Failed(f"{failure}\nEvery node has the new key file, but the ring may not use it yet. {_RERUN}") from None
         _step(4, "reload", "every node uses the new key" if confirmed else "every node reads the new key")
         for host in hosts:
-            if not host.member:
+            if host.id not in members:
                 _say(f"{host.name} is not a member. It has the new key file; if its daemon is running, reload it there.")
         try:
             files.remove_previous(checksum(key))

@@ -9,9 +9,10 @@ import re
 import time
 
 from corosyncctl import terminal
-from corosyncctl.change.hosts import Agents, Host
+from corosyncctl.change.hosts import Agents
 from corosyncctl.cluster.snapshot import SCHEMA
 from corosyncctl.diagnose.bundle import case_of, collect, write_bundle
+from corosyncctl.diagnose.gathering import other_hosts
 from corosyncctl.tool import Failed, printable
 
 
@@ -30,7 +31,7 @@ def _report(options: argparse.Namespace) -> int:
     own = collect(options.config)
     case = case_of(own)
     nodes, failures = {case.here: own}, {}
-    hosts = [Host(name, node) for node, name in case.names.items() if options.ssh and node != case.here]
+    hosts = other_hosts(case) if options.ssh else []
     with terminal.progress("collect", (host.name for host in hosts)) as finished:
         replies = Agents(options.config).ask(
             "report",

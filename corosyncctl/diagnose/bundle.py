@@ -63,6 +63,7 @@ def collect(config: str) -> dict[str, str]:
     observed = {
         "node": case.here,
         "names": dict(case.names),
+        "addresses": dict(case.addresses),
         "time": case.now.isoformat(),
         "boot": case.boot,
         "hung": bool(case.hung),
@@ -116,6 +117,7 @@ def case_of(files: dict[str, str]) -> Case:
         ),
         now=datetime.fromisoformat(observed["time"]).astimezone(),
         boot=observed["boot"],
+        addresses={int(node): printable(address) for node, address in observed.get("addresses", {}).items()},
     )
 
 

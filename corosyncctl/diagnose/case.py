@@ -45,6 +45,8 @@ class Case:
     network: Network = field(default_factory=Network)
     now: datetime = field(default_factory=lambda: datetime.now().astimezone())
     boot: str = field(default_factory=lambda: BOOT_ID.read_text().strip())
+    addresses: Mapping[int, str] = field(default_factory=dict)
+    """Each node's first address, for ssh."""
 
     def node(self, name: str) -> int:
         """The node with this name or id. Raises Failed."""

@@ -47,9 +47,7 @@ def add_explain(parser: argparse.ArgumentParser) -> None:
         metavar="NODE=FILE",
         help="another node's log, flight record or corosyncctl events --json output",
     )
-    parser.add_argument(
-        "--ssh", action="store_true", help="fetch the records and views of all other nodes over ssh, by node name"
-    )
+    parser.add_argument("--ssh", action="store_true", help="fetch the records and views of all other nodes over ssh")
     parser.add_argument("--report", metavar="FILE", help="explain a support bundle from corosyncctl report, instead of this host")
     parser.add_argument(
         "-c",

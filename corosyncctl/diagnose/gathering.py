@@ -11,19 +11,19 @@ from pathlib import Path
 from typing import Final
 
 from coroipc.errors import LibraryError, TimedOut
-from corosyncctl import ssh as remote
 from corosyncctl.cluster.flight_record import state_directory
 from corosyncctl.cluster.node_list import setting
 from corosyncctl.cluster.snapshot import NOT_RESPONDED, Hung, Snapshot, take_probed
 from corosyncctl.diagnose.case import Case
 from corosyncctl.diagnose.events import Event, parse, read, recorded
 from corosyncctl.diagnose.network import examine
+from corosyncctl.ssh import Host, Reply, Ssh
 from corosyncctl.tool import Failed, printable
 from corosyncd.config.load import load
 from libcmap import Cmap
 
-_EVENTS: Final = "corosyncctl events --json"
-_STATUS: Final = "corosyncctl status --json"
+_EVENTS: Final = ("corosyncctl", "events", "--json")
+_STATUS: Final = ("corosyncctl", "status", "--json")
 
 
 def observe(config: str = "", *, ssh: bool = False, need_daemon: bool = False) -> Case:
@@ -38,6 +38,7 @@ def observe(config: str = "", *, ssh: bool = False, need_daemon: bool = False) -
     else:
         snapshot, heard, network = examine(snapshot)
         case = Case(snapshot.node, {node.id: node.name for node in snapshot.nodes}, snapshot, heard=heard, network=network)
+        case = replace(case, addresses={node.id: node.links[0].address for node in snapshot.nodes if node.links})
         events = recorded(state_directory()) if snapshot.corosyncd else _upstream_log()
     if events:
         case.records[case.here] = events
@@ -69,27 +70,31 @@ def _without_daemon(config: str, hung: bool) -> tuple[Case, str]:
         raise Failed(f"no daemon is responding, and its configuration file cannot be used: {fault}")
     names = {node.node_id: printable(node.name) or f"node {node.node_id}" for node in loaded.nodes}
     here = loaded.local.node_id
-    return Case(here, names, None, hung={here} if hung else set()), loaded.settings["state_dir"]
+    addresses = {node.node_id: next(iter(node.links.values()), "") for node in loaded.nodes}
+    return Case(here, names, None, hung={here} if hung else set(), addresses=addresses), loaded.settings["state_dir"]
+
+
+def other_hosts(case: Case) -> list[Host]:
+    """Return all nodes but this one."""
+    return [Host(name, node, case.addresses.get(node, "")) for node, name in case.names.items() if node != case.here]
 
 
 def _ask_others(case: Case) -> None:
-    others = {node: name for node, name in case.names.items() if node != case.here}
-    lines = [(node, line) for node in others for line in (_EVENTS, _STATUS)]
-    replies = remote.run_all({(node, line): remote.command(others[node], line) for node, line in lines})
-    case.records.update(_records({node: replies[node, _EVENTS] for node in others}, others))
-    for node in others:
-        reply = replies[node, _STATUS]
+    ssh = Ssh()
+    replies = ssh.run(dict.fromkeys(other_hosts(case), _EVENTS))
+    case.records.update(_records(replies))
+    for host, reply in ssh.run({host: _STATUS for host in replies if not replies[host].unreachable}).items():
         if NOT_RESPONDED in reply.error:
-            case.hung.add(node)
-        with suppress(ValueError, KeyError, TypeError, IndexError):  # Its daemon is down, or the host is unreachable.
-            view = Snapshot.from_json(json.loads(reply.output.splitlines()[-1]))
-            if view.node == node:
-                case.views[node] = view
+            case.hung.add(host.id)
+        with suppress(ValueError, KeyError, TypeError):  # Its daemon is down.
+            view = Snapshot.from_json(json.loads(reply.output))
+            if view.node == host.id:
+                case.views[host.id] = view
 
 
-def _records(replies: Mapping[int, remote.Reply], names: Mapping[int, str]) -> Iterator[tuple[int, list[Event]]]:
-    for node, (output, error) in replies.items():
-        if events := list(parse(output.splitlines())):
-            yield node, events
+def _records(replies: Mapping[Host, Reply]) -> Iterator[tuple[int, list[Event]]]:
+    for host, reply in replies.items():
+        if events := list(parse(reply.output.splitlines())):
+            yield host.id, events
         else:
-            print(f"corosyncctl: no record of {names[node]}: {error or 'it has none'}", file=sys.stderr)
+            print(f"corosyncctl: no record of {host.name}: {reply.error or 'it has none'}", file=sys.stderr)

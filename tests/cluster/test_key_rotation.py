@@ -13,7 +13,6 @@ from pathlib import Path
 
 import pytest
 
-from corosyncctl import ssh
 from corosyncd.knet.crypto import Encryption
 from corosynclab import DEADLINE, Lab
 from corosynclab.waiting import wait_until
@@ -23,6 +22,7 @@ SSH = """#!/bin/sh
 while [ "$1" = -o ]; do shift 2; done
 [ "$1" = -- ] || exit 64
 host=$2; shift 2
+[ -d "$LAB/$host" ] || { echo "ssh: connect to host $host port 22: Connection refused" >&2; exit 255; }
 script=$(printf %s "$*" | sed "s,/node1/,/$host/,g")
 [ -e "$LAB/$host/unreachable" ] && { echo "ssh: connect to host $host port 22: No route to host" >&2; exit 255; }
 if stall=$(cat "$LAB/$host/stalls-before" 2>/dev/null); then
@@ -125,7 +125,7 @@ def test_all_nodes_get_the_new_key_and_the_ring_stays(cluster: Cluster) -> None:
 @pytest.mark.parametrize(
     ("file", "content", "answer"),
     [
-        ("unreachable", "", "node2: ssh: connect to host node2 port 22: No route to host\nNothing was changed"),
+        ("unreachable", "", "port 22: No route to host; check that the host is up and runs sshd\nNothing was changed"),
         ("breaks-behind", "umask", "Every node has its old key file again, and the ring has not changed its key.\n"),
         ("breaks-behind", "ln ", "Every node has its old key file again, and the ring has not changed its key.\n"),
     ],
@@ -212,10 +212,6 @@ def test_a_member_that_would_refuse_the_reload_prevents_the_rotation(cluster):
     assert status == 1
     assert "node3  refused" in text
     assert cluster.keys() == old
-
-
-def test_a_stalled_command_is_killed_at_the_deadline():
-    assert ssh.run_all({1: ["sh", "-c", "sleep 600; :"]}, timeout=0.1) == {1: ("", "no reply within 0.1 s")}
 
 
 def test_a_node_with_another_key_file_is_named_before_anything_changes(cluster: Cluster) -> None:

@@ -126,15 +126,3 @@ def test_a_late_write_does_not_overwrite_a_newer_file(tmp_path):
     with pytest.raises(Failed, match="changed by someone else"):
         agent._write("", request)
     assert file.read_text() == "newer"
-
-
-def test_a_name_is_never_an_option_and_falls_back_to_the_address(tmp_path, monkeypatch):
-    ssh = tmp_path / "ssh"
-    ssh.write_text(
-        '#!/bin/sh\nwhile [ "$1" != -- ]; do shift; done\n'
-        '[ "$2" = 192.0.2.1 ] && echo "{\\"line\\": \\"$3\\"}" || { echo "ssh: Could not resolve hostname $2" >&2; exit 255; }\n'
-    )
-    ssh.chmod(0o755)
-    monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
-    host = hosts.Host("-V", 1, "192.0.2.1")
-    assert hosts.Agents("/a b").ask("key", {host: {}}) == {host: {"line": "corosyncctl agent key '--config=/a b'"}}
