@@ -1,7 +1,7 @@
 """``corosyncctl agent``: this host's part of a cluster-wide command, which runs it over ssh.
 
-It reads one JSON object from standard input and prints one. Every operation may be repeated, and a write verifies the previous
-content, because a stalled host may run it long after the command has given up.
+It reads one JSON object from standard input and prints one. Every operation may be repeated. A stalled host may run one long
+after the command has given up, so those that change anything verify the cluster lock, and a write also the previous content.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ import signal
 import sys
 import tempfile
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from pathlib import Path
 from typing import Any, Final
 
@@ -23,24 +23,30 @@ from coroipc.errors import LibraryError, TimedOut
 from corosyncctl.change import service
 from corosyncctl.change.editor import editor
 from corosyncctl.change.edits import TOTEM
-from corosyncctl.change.files import digest, locked, read_text, replace_file
+from corosyncctl.change.files import digest, read_text, replace_file
+from corosyncctl.change.lock import fenced, lock_folder
 from corosyncctl.cluster import programs
 from corosyncctl.cluster.in_force import quorum_contradiction
+from corosyncctl.cluster.prediction import voting_values
 from corosyncctl.cluster.reload import reload_cluster
-from corosyncctl.cluster.snapshot import Hung, Snapshot, take, take_probed, time_limit
+from corosyncctl.cluster.snapshot import ANSWER_SECONDS, Hung, Snapshot, take, take_probed, time_limit
 from corosyncctl.commands.dry_run import predict
 from corosyncctl.tool import Failed, patiently
 from corosyncd.config import source
 from corosyncd.config.addresses import is_elsewhere
 from corosyncd.config.load import USERS_DIRECTORY, load
 from corosyncd.knet.key import KEY_FILE
+from libcmap import Cmap, ValueType
 
 PROTOCOL: Final = 1
 LARGEST_REQUEST: Final = 64 << 20
 """Bytes; two configurations of the largest size fit, with every character escaped."""
 PREDICT_SECONDS: Final = 30.0
 """For reading the whole map, which takes a thousand requests."""
+BOOT_ID: Final = Path("/proc/sys/kernel/random/boot_id")
 PROXMOX_FILE: Final = "/etc/pve/corosync.conf"
+READ_ONLY: Final = frozenset(("inspect", "check", "key", "report"))
+"""The operations that need no lock."""
 Json = dict[str, Any]
 
 
@@ -60,8 +66,11 @@ def agent(options: argparse.Namespace) -> int:
             raise Failed("this host's corosyncctl is of an incompatible version")
     except (ValueError, KeyError, TypeError):
         raise Failed("expected a request from another corosyncctl on standard input") from None
-    # The retries are here because the caller's would find standard input consumed.
-    print(json.dumps(patiently(lambda: _OPERATIONS[options.operation](options.config, request), 10)))
+    lock = request.get("lock") or {"folder": lock_folder(options.config)}
+    with nullcontext() if options.operation in READ_ONLY else fenced(**lock):
+        # The retries are here because the caller's would find standard input consumed.
+        reply = patiently(lambda: _OPERATIONS[options.operation](options.config, request), 10)
+    print(json.dumps(reply))
     return 0
 
 
@@ -112,15 +121,33 @@ def _inspect(config: str, request: Json) -> Json:
         "key_digest": digest(key_file),
         "proxmox": os.path.exists(PROXMOX_FILE),
         "needing_corosync_conf": programs.needing_corosync_conf(),
+    } | (_details(paths, running=snapshot is not None) if request.get("details") else {})
+
+
+def _details(paths: list[str], *, running: bool) -> Json:
+    """What only a change needs."""
+    details: Json = {
+        "previous_files": {path: text for path in paths if (text := read_text(f"{os.path.realpath(path)}.bak")) is not None},
+        "users": _users(paths[0]),
     }
+    if running:
+        with time_limit(PREDICT_SECONDS), Cmap() as cmap:
+            details["voting"] = voting_values(cmap)
+    return details
+
+
+def _users(path: str) -> dict[str, str]:
+    files = Path(path).absolute().parent.glob(f"{USERS_DIRECTORY}/*")
+    return {file.name: read_text(str(file)) or "" for file in files if file.is_file() and os.access(file, os.R_OK)}
 
 
 def _check(config: str, request: Json) -> Json:
-    """Validate files as this host's daemon would, without installing them. ``new_key`` stands in for a key file to come."""
+    """Validate files as this host's daemon would, without installing them. A key and ``users`` may be yet to come."""
     _, snapshot = _daemon()
     path, text = next(iter(request["files"].items()))
     with tempfile.TemporaryDirectory() as folder:
-        Path(folder, USERS_DIRECTORY).symlink_to(Path(path).absolute().parent / USERS_DIRECTORY)
+        for name, content in (_users(path) | request.get("users", {})).items():
+            replace_file(f"{folder}/{USERS_DIRECTORY}/{Path(name).name}", content.encode(errors="surrogateescape"), backup=False)
         if request["new_key"]:
             replace_file(f"{folder}/key", os.urandom(256), 0o400)
             file = editor(path, text)
@@ -129,7 +156,9 @@ def _check(config: str, request: Json) -> Json:
         copy = Path(folder, Path(path).name)
         copy.write_bytes(text.encode(errors="surrogateescape"))
         loaded = load(str(copy), hint=str(snapshot.node) if snapshot else "")
-    errors = [str(each).replace(str(copy), path) for each in loaded.errors]
+    errors, warnings = (
+        [str(each).replace(folder, os.path.dirname(path) or ".") for each in found] for found in (loaded.errors, loaded.warnings)
+    )
     if errors or loaded.local is None:
         return {"errors": errors}
     errors += filter(None, [quorum_contradiction(loaded)])
@@ -141,6 +170,9 @@ def _check(config: str, request: Json) -> Json:
     reply: Json = {
         "links": {node.node_id: list(node.links) for node in loaded.nodes},
         "votes": {node: value.python() if value else 1 for node, value in votes.items()},
+        "warnings": warnings,
+        "addresses": {node.node_id: list(node.links.values()) for node in loaded.nodes},
+        "network": f"{BOOT_ID.read_text().strip()} {os.readlink('/proc/self/ns/net')}",
     }
     if snapshot and not errors:
         with time_limit(PREDICT_SECONDS):
@@ -157,16 +189,22 @@ def _write(_config: str, request: Json) -> Json:
     Then rename the ``superseded`` files to FILE.bak.
     """
     files = {path: base64.b64decode(each["data"]) for path, each in request["files"].items()}
-    with locked(os.path.dirname(os.path.abspath(list(files)[-1]))):
-        todo = {path: data for path, data in files.items() if digest(path) != hashlib.sha256(data).hexdigest()}
-        for path in todo:
-            if digest(path) != request["files"][path]["previous"]:
-                raise Failed(f"{path} was changed by someone else in the meantime")
-        for path, data in todo.items():
-            replace_file(path, data, request["files"][path].get("mode"))
-        for path in request.get("superseded", ()):
-            with suppress(FileNotFoundError):
-                os.replace(path, f"{path}.bak")
+    todo = {path: data for path, data in files.items() if digest(path) != hashlib.sha256(data).hexdigest()}
+    for path in todo:
+        if digest(path) != request["files"][path]["previous"]:
+            raise Failed(f"{path} was changed by someone else in the meantime")
+    for path, data in todo.items():
+        replace_file(path, data, request["files"][path].get("mode"), backup=Path(path).parent.name != USERS_DIRECTORY)
+    for path in request.get("superseded", ()):
+        with suppress(FileNotFoundError):
+            os.replace(path, f"{path}.bak")
+    return {}
+
+
+def _stand_alone(_config: str, request: Json) -> Json:
+    """Turn two_node ``on`` or off in this daemon only, until the next reload."""
+    with time_limit(ANSWER_SECONDS), Cmap() as cmap:
+        cmap.set("quorum.two_node", int(request["on"]), ValueType.UINT8)
     return {}
 
 
@@ -204,6 +242,7 @@ _OPERATIONS: Final[dict[str, Callable[[str, Json], Json]]] = {
     "key": _key,
     "reload": _reload,
     "start": _start,
+    "stand-alone": _stand_alone,
     "retire": _retire,
     "report": _report,
 }

@@ -2,21 +2,16 @@
 
 from __future__ import annotations
 
-import fcntl
 import hashlib
 import os
 import stat
 import tempfile
-import time
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from pathlib import Path
-from typing import Final
 
 from corosyncctl.tool import Failed
 from corosyncd.config.source import MAXIMUM_FILE_SIZE
-
-LOCK_SECONDS: Final = 10.0
 
 
 def _read(path: str) -> bytes | None:
@@ -42,8 +37,8 @@ def digest(path: str) -> str | None:
     return None if data is None else hashlib.sha256(data).hexdigest()
 
 
-def replace_file(path: str, data: bytes, mode: int | None = None) -> None:
-    """Write a file whole or not at all, and keep the previous one as ``FILE.bak``. Its owner and, by default, its mode stay."""
+def replace_file(path: str, data: bytes, mode: int | None = None, *, backup: bool = True) -> None:
+    """Write a file whole or not at all, with the previous one as a ``backup`` in FILE.bak. Its owner and default mode stay."""
     target = Path(path).resolve()
     target.parent.mkdir(parents=True, exist_ok=True)
     descriptor, temporary = tempfile.mkstemp(prefix=f".{target.name}.", dir=target.parent)
@@ -53,8 +48,9 @@ def replace_file(path: str, data: bytes, mode: int | None = None) -> None:
                 old = target.stat()
                 os.fchown(descriptor, old.st_uid, old.st_gid)
                 mode = mode or stat.S_IMODE(old.st_mode)
-                Path(f"{target}.bak").unlink(missing_ok=True)
-                os.link(target, f"{target}.bak")
+                if backup:
+                    Path(f"{target}.bak").unlink(missing_ok=True)
+                    os.link(target, f"{target}.bak")
             os.fchmod(descriptor, mode or 0o644)
             file.write(data)
             file.flush()
@@ -73,19 +69,3 @@ def _directory(path: str) -> Iterator[int]:
         yield descriptor
     finally:
         os.close(descriptor)
-
-
-@contextmanager
-def locked(folder: str) -> Iterator[None]:
-    """Exclude other writers of a directory, including a key rotation. Raises Failed."""
-    os.makedirs(folder, exist_ok=True)
-    deadline = time.monotonic() + LOCK_SECONDS
-    with _directory(folder) as descriptor:
-        while True:
-            with suppress(BlockingIOError):
-                fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-                break
-            if time.monotonic() > deadline:
-                raise Failed(f"another command is changing {folder}")
-            time.sleep(0.1)
-        yield

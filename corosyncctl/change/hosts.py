@@ -5,12 +5,13 @@ from __future__ import annotations
 import json
 import sys
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, Final
 
 from corosyncctl.change.agent import PROTOCOL, Json
 from corosyncctl.change.editor import Editor, editor
 from corosyncctl.change.edits import NODES, addresses_of, name_of
+from corosyncctl.change.lock import ClusterLock
 from corosyncctl.cluster.snapshot import Snapshot
 from corosyncctl.ssh import Host as Host
 from corosyncctl.ssh import Reply, Ssh
@@ -43,6 +44,12 @@ class State:
     proxmox: bool
     needing_corosync_conf: Sequence[str] = ()
     """Installed programs, such as pcs. Version 0.1.0 does not report them."""
+    voting: dict[str, int | str] | None = None
+    """votequorum's keys in force. This field and the next two are reported on request, and not before version 0.3.0."""
+    previous_files: dict[str, str] = field(default_factory=dict)
+    """The content of each FILE.bak, by FILE."""
+    users: dict[str, str] = field(default_factory=dict)
+    """The files in uidgid.d, by name."""
 
     @classmethod
     def from_json(cls, data: Json) -> State:
@@ -77,6 +84,7 @@ class Agents:
         """``config`` is the path of the configuration on every host; by default each uses its own."""
         self._options = [f"--config={config}"] if config else []
         self.ssh = Ssh()
+        self.lock = ClusterLock(self.ssh, config)
 
     def ask(
         self, operation: str, requests: Mapping[Host, Json], done: Callable[[Host, Json], None] | None = None
@@ -91,7 +99,10 @@ class Agents:
 
         words = ["corosyncctl", "agent", operation, *self._options]
         commands = {host: [sys.executable, "-P", "-m", *words] if host.local else words for host in requests}
-        inputs = {host: json.dumps({"protocol": PROTOCOL, **request}).encode() for host, request in requests.items()}
+        inputs = {
+            host: json.dumps({"protocol": PROTOCOL, "lock": self.lock.proof(host), **request}).encode()
+            for host, request in requests.items()
+        }
         self.ssh.run(commands, inputs, SECONDS.get(operation, DEFAULT_SECONDS), finished)
         return {host: replies[host] for host in requests}
 

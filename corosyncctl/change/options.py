@@ -10,3 +10,8 @@ def add_common_arguments(parser: argparse.ArgumentParser, *, skip: bool = True) 
     if skip:
         text = "leave out a node that is down; run 'config sync' before it starts again (may be repeated)"
         parser.add_argument("--skip", action="append", default=[], metavar="NODE", help=text)
+        text = (
+            "for disaster recovery: as --skip, and assert that the node is powered off and will not start with its old "
+            "configuration; if that is wrong, the result is split brain (may be repeated)"
+        )
+        parser.add_argument("--assume-down", action="append", default=[], metavar="NODE", help=text)

@@ -1,29 +1,35 @@
-"""Brings new configuration files into force on all nodes: inspect, validate, write, reload.
+"""The one path of every cluster change: lock, inspect, validate, stop the leaver, write, reload, and equip the joiners.
 
 A rollout keeps no state and only moves forward. Each step is derived from what the nodes have now, so rerunning an interrupted
 command completes it. Nothing is written until every node has validated its file, and nothing is reloaded until all have it.
+All guards are in ``begin`` and ``validate``, without which no step changes anything.
 """
 
 from __future__ import annotations
 
 import argparse
 import base64
-import difflib
 import hashlib
+import os
 import signal
 import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
+from ipaddress import ip_address
 from typing import Final, NoReturn
 
 from corosyncctl import terminal
+from corosyncctl.change import quorum_guard, review
 from corosyncctl.change.agent import PROXMOX_FILE, Json
 from corosyncctl.change.editor import Editor, editor
-from corosyncctl.change.edits import TOTEM, redacted, shared_settings, version_of
+from corosyncctl.change.edits import TOTEM, redacted, settings_of, shared_settings, version_of
 from corosyncctl.change.hosts import Agents, Host, State
+from corosyncctl.change.quorum_guard import Participant, Plan, keys_of
+from corosyncctl.cluster.prediction import keys_from
 from corosyncctl.cluster.snapshot import Snapshot
-from corosyncctl.tool import Failed, counted, listed, printable
+from corosyncctl.tool import Failed, listed, printable
 from corosyncd.config.differences import differences
+from corosyncd.config.load import USERS_DIRECTORY
 
 SETTLE_SECONDS: Final = 90.0
 """How long nodes may take to join, links to come up, or a reload to take effect."""
@@ -31,22 +37,88 @@ POLL_SECONDS: Final = 0.5
 
 
 class Rollout:
-    """One change. Callers fill ``files`` and ``keys``, then call the steps in order. Each raises Failed."""
+    """One change. Callers ``begin``, fill ``files`` and ``keys``, ``validate``, and then ``apply``. Each raises Failed."""
 
-    def __init__(self, config: str) -> None:
+    def __init__(self, options: argparse.Namespace) -> None:
         """No host is contacted yet."""
-        self.agents = Agents(config)
+        self.agents = Agents(options.config)
+        self.dry_run: bool = getattr(options, "dry_run", False)
+        self.force: bool = getattr(options, "force", False)
+        """Whether content that only some nodes have may be discarded."""
+        self.two_node: bool = getattr(options, "two_node", False)
+        """Whether it may be turned on."""
+        self._assumed_down: list[str] = getattr(options, "assume_down", [])
+        self._skipped: list[str] = [*getattr(options, "skip", []), *self._assumed_down]
         self.states: dict[Host, State] = {}
         self.files: dict[Host, dict[str, str]] = {}
         """What each host is to have, by path."""
         self.keys: dict[Host, bytes] = {}
         """For the hosts that need the key."""
+        self.users: dict[Host, dict[str, str]] = {}
+        """Files to put into uidgid.d, by name."""
         self.superseded: dict[Host, list[str]] = {}
         """Files that are renamed when the host gets its configuration in the other format."""
+        self.joiners: set[Host] = set()
+        """Stopped hosts without a file of this cluster. They get theirs last, so that they cannot vote too early."""
+        self.leaver: Host | None = None
+        """The node that is being removed."""
+        self.leaver_failure = ""
+        """Why it cannot be stopped, if that is so."""
         self.begun = False
+        self._may_skip = hasattr(options, "skip")
+        self._edited: set[Host] = set()
+        self._validated = False
+        self._stand_alone = False
+
+    def begin(self, *, joiner: Host | None = None, leaver: str = "") -> list[Host]:
+        """Lock and inspect this node's cluster. Return the nodes that stay in it and are not skipped, this node first.
+
+        A ``joiner``, and the ``leaver`` with this name or id, are locked as well, but are not returned.
+        """
+        before = self.agents.local_state()
+        refuse_proxmox(before, "this host")
+        configured = before.hosts()
+        if not any(host.local for host in configured):
+            raise Failed(before.errors[0] if before.errors else "this host is not in its own nodelist; run the command on a node")
+        self.leaver = next((host for host in known_hosts(before) if leaver in (host.name, str(host.id))), None)
+        if self.leaver and self.leaver.local:
+            raise Failed(f"{self.leaver.name} is this node; run the command on a node that stays")
+        for name in self._skipped:
+            if not any(host.name == name and not host.local for host in known_hosts(before)):
+                raise Failed(f"cannot skip {name}: expected another node, such as {listed(host.name for host in configured)}")
+        apart = [*self._skipped, *(host.name for host in (joiner, self.leaver) if host)]
+        hosts = sorted((host for host in configured if host.local or host.name not in apart), key=lambda host: not host.local)
+        self.lock([*hosts, *([joiner] if joiner and joiner.name != hosts[0].name else [])], skippable=hosts)
+        self.inspect(hosts)
+        if known_hosts(self.local) != known_hosts(before):
+            raise Failed("another command has just changed the nodes; check the result, and run this one again")
+        if self.leaver and not self.leaver_failure:
+            self._inspect_leaver(self.leaver)
+        return hosts
+
+    def lock(self, hosts: Collection[Host], *, skippable: Collection[Host] = ()) -> None:
+        """Take the cluster lock on these hosts, and on the leaver if it is reachable. A dry run takes none."""
+        if self.leaver and self.leaver.name in self._skipped:
+            self.leaver_failure = "it is skipped"
+        leavers = [self.leaver] if self.leaver and not self.leaver_failure else []
+        failed = {} if self.dry_run else self.agents.lock.acquire([*hosts, *leavers])
+        if self.leaver and self.leaver in failed:
+            self.leaver_failure = failed.pop(self.leaver).error
+        if failed:
+            lines = "".join(f"{host.name}: {failed[host].error}\n" for host in sorted(failed))
+            hint = _skip_hint(host for host in skippable if host in failed and failed[host].unreachable)
+            if any(host.local and "Permission denied" in reply.error for host, reply in failed.items()):
+                hint = "; run the command as root"
+            raise Failed(f"{lines}The step 'lock' failed on {listed(host.name for host in sorted(failed))}{hint}")
+
+    @property
+    def local(self) -> State:
+        """This node's state, as inspected under the lock."""
+        return next(state for host, state in self.states.items() if host.local)
 
     def step(self, title: str, operation: str, requests: Mapping[Host, Json], result: Callable[[Json], str]) -> dict[Host, Json]:
         """Run an operation and print a line per node. It fails if any reply has a ``failure`` or ``errors``."""
+        self.agents.lock.verify()
         with terminal.progress(title, (host.name for host in requests)) as finished:
 
             def done(host: Host, reply: Json) -> None:
@@ -55,19 +127,33 @@ class Rollout:
 
             replies = self.agents.ask(operation, requests, done)
         if failed := [host.name for host, reply in replies.items() if _problem(operation, reply)]:
-            raise Failed(f"the step '{title}' failed on {listed(failed)}")
+            down = [host for host, reply in replies.items() if reply.get("unreachable") and not self.states]
+            raise Failed(f"the step '{title}' failed on {listed(failed)}{_skip_hint(down) if self._may_skip else ''}")
         return replies
 
     def inspect(self, hosts: Iterable[Host], **request: object) -> None:
         """Read the state of hosts that must take part."""
         replies = self.step(
-            "inspect", "inspect", dict.fromkeys(hosts, request), lambda each: f"{each['version']}, {each['daemon']}"
+            "inspect",
+            "inspect",
+            dict.fromkeys(hosts, request | {"details": True}),
+            lambda each: f"{each['version']}, {each['daemon']}",
         )
         self.states |= {host: State.from_json(reply) for host, reply in replies.items()}
         for host, state in self.states.items():
             refuse_proxmox(state, host.name)
             if state.daemon == "hung":
                 raise Failed(f"the daemon on {host.name} does not respond; see corosyncctl explain --ssh")
+
+    def _inspect_leaver(self, leaver: Host) -> None:
+        state = self.agents.states([leaver], compare=False)[leaver]
+        if isinstance(state, str):
+            self.leaver_failure = state
+            return
+        refuse_proxmox(state, leaver.name)
+        cluster = {_cluster_name(each.files) for each in (state, self.local) if each.files}
+        if state.node not in (None, leaver.id) or len(cluster) > 1:
+            raise Failed(f"the host that ssh reaches as {leaver.name} is another node, or belongs to another cluster")
 
     @property
     def views(self) -> dict[Host, Snapshot]:
@@ -83,6 +169,7 @@ class Rollout:
             for file in editors:
                 change(file)
             self.files[host] = {file.name: file.text for file in editors}
+            self._edited.add(host)
         (first, wanted), *others = (
             (host, shared_settings(*file)) for host, files in self.files.items() for file in files.items()
         )
@@ -113,56 +200,152 @@ class Rollout:
         for host, files in self.files.items():
             yield from ((host, path, text != self.states[host].files.get(path)) for path, text in files.items())
 
-    def validate(self, leaving: Collection[int] = ()) -> None:
-        """Have every host check its file, and refuse what would cost quorum or cut a member off. Then show the change."""
-        requests = {host: {"files": files, "node": host.id, "new_key": host in self.keys} for host, files in self.files.items()}
-        replies = self.step("validate", "check", requests, lambda _: "valid")
-        for host, reply in replies.items():
-            if view := self.views.get(host):
-                _refuse_harm(view, reply, leaving)
-        self._show(next((reply for reply in replies.values() if "consequences" in reply), {}))
+    def validate(self, *, device_stopped: bool = False) -> None:
+        """Have every host check its file, show the change, and refuse it unless it is safe.
 
-    def _show(self, reply: Json) -> None:
-        screen = terminal.console()
-        changed = [(host, path) for host, path, differs in self._each_file() if differs]
-        for host, path in changed[:1]:
-            before, after = (
-                redacted(path, files.get(path, "")).splitlines() for files in (self.states[host].files, self.files[host])
+        ``device_stopped`` promises that the quorum device stops voting before the reload. A new one must not vote until after it.
+        """
+        requests = {
+            host: {"files": files, "node": host.id, "new_key": host in self.keys, "users": self.users.get(host, {})}
+            for host, files in self.files.items()
+        }
+        replies = self.step("validate", "check", requests, lambda _: "valid")
+        self._show(replies)
+        self._refuse_loopback(replies)
+        self._refuse_bystanders(replies)
+        self.check_quorum(device_stopped=device_stopped)
+        replaced = [host for host in self.files if host not in self._edited and not self.force]
+        if lost := review.discarded(self.states, self.files, replaced):
+            lines = "".join(f"{host.name} would lose {listed(items)}\n" for host, items in lost.items())
+            raise Failed(f"{lines}Copy what should stay into this node's file, or add --force to discard it")
+        self._validated = True
+
+    def check_quorum(self, *, device_stopped: bool = False) -> None:
+        """The part of ``validate`` that concerns votes; see ``quorum_guard``."""
+        known = {host.name: host.id for state in self.states.values() for host in known_hosts(state)}
+        fallback = next((state.voting for state in self.states.values() if state.voting), None)
+        participants = []
+        for host, files in self.files.items():
+            state = self.states[host]
+            if not state.snapshot and (not state.files or _cluster_name(state.files) != _cluster_name(files)):
+                self.joiners.add(host)
+            current = None if host in self.joiners else keys_of(state.files)
+            voting = state.voting or fallback  # An earlier agent does not report it.
+            participants.append(
+                Participant(host.id, state.snapshot, keys_from(voting) if voting else current or {}, current, keys_of(files))
             )
-            screen.line()
-            screen.print(terminal.text(f"{path} on {listed(each.name for each, _ in changed)}; the change on {host.name}:"))
-            for line in list(difflib.unified_diff(before, after, n=1, lineterm=""))[2:]:
-                screen.print(terminal.text(line.expandtabs(4), {"+": "green", "-": "red"}.get(line[0], "dim")), soft_wrap=True)
-        for name, (before, after) in reply.get("consequences", {}).items():
-            print(printable(f"{name}: {before} → {after}"))
-        if reply.get("needs_restart"):
-            print(printable(f"Takes effect only after a restart of every node: {', '.join(reply['needs_restart'])}"))
+        plan = Plan(
+            participants,
+            names={node: name for name, node in known.items()} | {host.id: host.name for host in self.files},
+            leaver=self.leaver.id if self.leaver and not self.leaver_failure else None,
+            assumed_down=[known[name] for name in self._assumed_down],
+            two_node=self.two_node,
+            device_stopped=device_stopped,
+        )
+        self._stand_alone = quorum_guard.check(plan)
+
+    def _show(self, replies: Mapping[Host, Json]) -> None:
+        review.show_diffs(self.states, self.files)
+        for host, users in self.users.items():
+            print(printable(f"{USERS_DIRECTORY} on {host.name} gets {listed(users, len(users))}"))
+        running = {host: reply for host, reply in replies.items() if "consequences" in reply}
+        effects = {
+            host: [f"{name}: {old} → {new}" for name, (old, new) in each["consequences"].items()]
+            for host, each in running.items()
+        }
+        review.show_grouped("", effects)
+        restart = {host: each.get("needs_restart", []) for host, each in running.items()}
+        review.show_grouped("Takes effect only after a restart of every node: ", restart)
+        review.show_grouped("Warning: ", {host: reply.get("warnings", []) for host, reply in replies.items()})
         print(flush=True)
 
-    def write(self) -> None:
-        """Install what has changed. The lowest node id goes first, so that of two concurrent commands one fails there."""
+    def _refuse_loopback(self, replies: Mapping[Host, Json]) -> None:
+        """Loopback addresses work only if all nodes have them and share one network stack."""
+        one_host = len({reply.get("network") for reply in replies.values()}) == 1
+        for host, reply in replies.items():
+            addresses = [address for node in reply.get("addresses", {}).values() for address in node]
+            loopback = [address for address in addresses if ip_address(address.partition("%")[0]).is_loopback]
+            if loopback and len(reply["addresses"]) > 1 and (loopback != addresses or not one_host):
+                raise Failed(
+                    f"on {host.name}, a node's address is or resolves to {loopback[0]}, a loopback address that other hosts "
+                    "cannot reach; give the node's real address as NAME=ADDRESS, or correct /etc/hosts there"
+                )
+
+    def _refuse_bystanders(self, replies: Mapping[Host, Json]) -> None:
+        """Every member takes part in a reload, and must keep a link to every other."""
+        taking_part = {host.id for host in self.files}
+        for host, view in self.views.items():
+            links = {int(node): numbers for node, numbers in replies[host]["links"].items()}
+            for node in (node for node in view.nodes if node.id != view.node):
+                if node.name in self._assumed_down and (node.member or node.reachable):
+                    raise Failed(f"{node.name} is not down: it answers {host.name}")
+                if self.leaver and node.id == self.leaver.id:
+                    if self.leaver_failure and (node.member or node.reachable):
+                        raise Failed(
+                            f"{node.name} is running but cannot be reached ({self.leaver_failure}); stop its daemon first"
+                        )
+                elif node.member and node.id not in links:
+                    raise Failed(f"{node.name} is a member but not in the new nodelist; use corosyncctl node remove")
+                elif node.member and node.id not in taking_part:
+                    raise Failed(f"cannot skip {node.name}: expected a node that is not a member")
+                elif node.member and not any(link.connected and link.number in links[node.id] for link in node.links):
+                    raise Failed(f"{host.name} would have no working link to {node.name}; bring another link up first")
+
+    def apply(self) -> None:
+        """Make the validated change. A dry run does nothing."""
+        assert self._validated
+        if not self.dry_run:
+            if self.leaver and not self.leaver_failure:
+                self._retire(self.leaver)
+            self._write(host for host in self.files if host not in self.joiners)
+            self._reload()
+            self._write(self.joiners)
+        self._validated = False
+
+    def _retire(self, leaver: Host) -> None:
+        def obstacle(state: State) -> str:
+            node = state.snapshot and state.snapshot.find(str(leaver.id))
+            return f"{leaver.name} is still a member" if node and node.member else ""
+
+        self.begun = True
+        alone = list(self.views) if self._stand_alone else []
+        if alone:
+            self.step("prepare", "stand-alone", {host: {"on": True} for host in alone}, lambda _: "may continue alone")
+            self.wait("prepare", alone, "needs one vote", _needs_partner)
+        try:
+            self.step("stop", "retire", {leaver: {}}, lambda _: "stopped and disabled; its file is now FILE.removed")
+        except Failed:
+            if not any(isinstance(each, str) or not obstacle(each) for each in self.agents.states(alone, compare=False).values()):
+                self.agents.ask("stand-alone", {host: {"on": False} for host in alone})
+            raise
+        self.wait("leave", self.views, f"continues without {leaver.name}", obstacle)
+
+    def _write(self, hosts: Iterable[Host]) -> None:
+        """Install what has changed. The lowest node id goes first: there, a command of a version without the lock fails."""
         requests: dict[Host, Json] = {}
-        for host in sorted(self.files):
+        for host in sorted(hosts):
             state, files = self.states[host], {}
+            for name, text in self.users.get(host, {}).items():
+                path = os.path.join(os.path.dirname(next(iter(self.files[host]))), USERS_DIRECTORY, name)
+                files[path] = _upload(text.encode(errors="surrogateescape"), _digest(state.users.get(name)))
             if host in self.keys:
                 files[state.key_file] = _upload(self.keys[host], state.key_digest) | {"mode": 0o400}
             for path, text in self.files[host].items():
                 if text != (old := state.files.get(path)):
-                    previous = None if old is None else hashlib.sha256(old.encode(errors="surrogateescape")).hexdigest()
-                    files[path] = _upload(text.encode(errors="surrogateescape"), previous)
+                    files[path] = _upload(text.encode(errors="surrogateescape"), _digest(old))
                     if old is None and redacted(path, text) != text:
                         files[path]["mode"] = 0o600
             if files:
                 requests[host] = {"files": files, "superseded": self.superseded.get(host, [])}
         self.begun |= bool(requests)
         order = sorted(requests, key=lambda host: host.id)
-        for hosts in filter(None, (order[:1], order[1:])):
-            self.step("write", "write", {host: requests[host] for host in hosts}, lambda _: "written")
+        for batch in filter(None, (order[:1], order[1:])):
+            self.step("write", "write", {host: requests[host] for host in batch}, lambda _: "written")
 
-    def reload(self) -> None:
+    def _reload(self) -> None:
         """Reload each partition once, unless everything is in force, and verify the result on every running node."""
         views = {host: view for host, view in self.views.items() if host in self.files}
-        if not self.begun and not any(self.states[host].pending for host in views):
+        if not views or not (self.begun or any(self.states[host].pending for host in views)):
             return
         self.begun = True
         partitions = {tuple(node.id for node in view.nodes if node.member): host for host, view in reversed(views.items())}
@@ -184,6 +367,7 @@ class Rollout:
         deadline = time.monotonic() + SETTLE_SECONDS
         with terminal.progress(title, (host.name for host in waiting)) as finished:
             while waiting:
+                self.agents.lock.verify()
                 late = time.monotonic() > deadline
                 problems = {
                     host: state
@@ -229,6 +413,33 @@ def _problem(operation: str, reply: Json) -> str:
     return str(reply.get("failure") or "; ".join(problems[:3]))
 
 
+def _skip_hint(hosts: Iterable[Host]) -> str:
+    flags = " ".join(f"--skip {host.name}" for host in hosts)
+    return flags and f"; to leave out what is down, add {flags}"
+
+
+def _needs_partner(state: State) -> str:
+    return "" if state.snapshot and state.snapshot.votes and state.snapshot.votes.needed == 1 else "still needs the other node"
+
+
+def _cluster_name(files: Mapping[str, str]) -> str | None:
+    return next((settings_of(*file).get("totem.cluster_name") for file in files.items()), None)
+
+
+def known_hosts(state: State) -> list[Host]:
+    """Return the nodes of a host's file, and those that only its daemon still lists."""
+    hosts = []
+    with suppress(Failed):  # It has no usable file.
+        hosts = state.hosts()
+    ids = {host.id for host in hosts}
+    running = (node for node in (state.snapshot.nodes if state.snapshot else ()) if node.id not in ids)
+    return hosts + [Host(node.name, node.id, node.links[0].address if node.links else "") for node in running]
+
+
+def _digest(text: str | None) -> str | None:
+    return None if text is None else hashlib.sha256(text.encode(errors="surrogateescape")).hexdigest()
+
+
 def _upload(data: bytes, previous: str | None) -> Json:
     return {"data": base64.b64encode(data).decode(), "previous": previous}
 
@@ -242,31 +453,14 @@ def refuse_proxmox(state: State, name: str) -> None:
         )
 
 
-def _refuse_harm(view: Snapshot, reply: Json, leaving: Collection[int]) -> None:
-    links, votes = ({int(node): value for node, value in reply[name].items()} for name in ("links", "votes"))
-    staying = [node for node in view.nodes if node.member and node.id not in leaving]
-    for node in staying:
-        if node.id not in links:
-            raise Failed(f"{node.name} is a member but not in the new nodelist; use corosyncctl node remove")
-        if not any(link.connected and link.number in links[node.id] for link in node.links):
-            raise Failed(f"{view.name(view.node)} would have no working link to {node.name}; bring another link up first")
-    if view.quorate and view.votes:
-        needed = int(reply.get("consequences", {}).get("votes needed", [0, view.votes.needed])[1])
-        present = sum(votes[node.id] for node in staying) + view.votes.device_votes
-        if present < needed:
-            absent = listed(node.name for node in view.missing if node.id in links)
-            advice = f"; bring back or remove {absent} first" if absent else ""
-            raise Failed(f"the cluster would lose quorum: {counted(present, 'vote')} present, {needed} needed{advice}")
-
-
 @contextmanager
 def rolling_out(options: argparse.Namespace) -> Iterator[Rollout]:
-    """Yield a rollout. A failure or an interrupt is reported with whether anything was changed."""
+    """Yield a rollout, and release its lock at the end. A failure or an interrupt says whether anything was changed."""
 
     def interrupt(number: int, _frame: object) -> NoReturn:
         raise Failed(f"interrupted by {signal.Signals(number).name}")
 
-    rollout = Rollout(options.config)
+    rollout = Rollout(options)
     before = {number: signal.signal(number, interrupt) for number in (signal.SIGINT, signal.SIGTERM)}
     try:
         yield rollout
@@ -276,20 +470,7 @@ def rolling_out(options: argparse.Namespace) -> Iterator[Rollout]:
     finally:
         for number, handler in before.items():
             signal.signal(number, handler)
-
-
-def participants(local: State, skipped: Collection[str]) -> list[Host]:
-    """Return the configured nodes without the skipped ones, this node first."""
-    refuse_proxmox(local, "this host")
-    hosts = local.hosts()
-    if not any(host.local for host in hosts):
-        raise Failed(local.errors[0] if local.errors else "this host is not in its own nodelist; run the command on a node")
-    members = {node.id for node in local.snapshot.nodes if node.member} if local.snapshot else set()
-    for name in skipped:
-        host = next((host for host in hosts if host.name == name), None)
-        if host is None or host.local or host.id in members:
-            raise Failed(f"--skip {name}: expected another configured node that is not a member")
-    return sorted((host for host in hosts if host.name not in skipped), key=lambda host: not host.local)
+        rollout.agents.lock.release()
 
 
 def conclude(options: argparse.Namespace, message: str) -> int:
@@ -297,4 +478,8 @@ def conclude(options: argparse.Namespace, message: str) -> int:
     print(printable("Dry run: nothing was changed." if options.dry_run else message))
     if getattr(options, "skip", None) and not options.dry_run:
         print(printable(f"Run corosyncctl config sync before {listed(options.skip)} starts again."))
+    if getattr(options, "assume_down", None) and not options.dry_run:
+        print(
+            printable(f"{listed(options.assume_down)} must never start with the old configuration: replace or delete it first.")
+        )
     return 0

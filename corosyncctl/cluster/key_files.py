@@ -8,12 +8,12 @@ from __future__ import annotations
 
 import hashlib
 import os
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from shlex import quote
 from typing import Final, NamedTuple
 
 from corosyncctl.ssh import Host, Ssh
-from corosyncctl.tool import printable
+from corosyncctl.tool import Failed, printable
 
 _PREAMBLE: Final = 'set -e; digest() { sha256sum < "$1" | cut -c1-64; }'
 
@@ -37,10 +37,11 @@ def checksum(key: bytes) -> str:
 class KeyFiles:
     """The key file at one path on every host. Each method acts on all hosts in parallel, and raises Unfinished."""
 
-    def __init__(self, ssh: Ssh, hosts: list[Host], path: str) -> None:
-        """No host is contacted yet."""
+    def __init__(self, ssh: Ssh, hosts: list[Host], path: str, verify_lock: Callable[[], None]) -> None:
+        """No host is contacted yet. ``verify_lock`` raises Failed once the cluster lock is lost."""
         self.hosts = hosts
         self._ssh = ssh
+        self._verify_lock = verify_lock
         self._key, self._new, self._old = (quote(path + suffix) for suffix in ("", ".new", ".old"))
         self._directory = quote(os.path.dirname(path) or ".")
 
@@ -71,7 +72,8 @@ class KeyFiles:
         key, old = self._key, self._old
         self._run(
             f"rm -f {self._new}; case $(digest {key}) in {'|'.join(map(quote, unwanted))}) mv -f {old} {key};; esac; "
-            f"sync {self._directory}"
+            f"sync {self._directory}",
+            needs_lock=False,
         )
 
     def remove_previous(self, current: str) -> None:
@@ -81,7 +83,12 @@ class KeyFiles:
     def _verify(self, key: bytes) -> str:
         return f'test "$(digest {self._new})" = {checksum(key)} || {{ echo the staged key is not the one sent >&2; exit 1; }}'
 
-    def _run(self, script: str, stdin: bytes = b"") -> dict[Host, str]:
+    def _run(self, script: str, stdin: bytes = b"", *, needs_lock: bool = True) -> dict[Host, str]:
+        try:
+            if needs_lock:
+                self._verify_lock()
+        except Failed as failure:
+            raise Unfinished(str(failure)) from None
         words = ["sh", "-c", f"{_PREAMBLE}; {script}"]
         replies = self._ssh.run(dict.fromkeys(self.hosts, words), stdin)
         if failures := [f"{printable(host.name)}: {reply.error}" for host, reply in replies.items() if reply.error]:

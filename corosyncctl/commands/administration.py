@@ -11,7 +11,7 @@ from typing import Final
 from coroipc.errors import Busy, LibraryError, TryAgain
 from corosyncctl.cluster.reload import reload_cluster, table
 from corosyncctl.cluster.snapshot import Snapshot, take
-from corosyncctl.commands.quorum import count
+from corosyncctl.commands.quorum import count, partition_of
 from corosyncctl.tool import Failed, counted, printable
 from libcfg import Cfg, ShutdownFlag
 
@@ -85,7 +85,9 @@ def cost(snapshot: Snapshot, leaver: int) -> str | None:
     others = [node for node in snapshot.nodes if node.member and node.id != leaver]
     if snapshot.votes is None or not snapshot.quorate or not others:
         return None
-    without = count(snapshot, [node for node in snapshot.nodes if node.id == leaver])
+    without = count(
+        partition_of(snapshot), [node for node in snapshot.nodes if node.id == leaver], cleanly=leaver == snapshot.node
+    )
     if without["quorate"]:
         return None
     absent = [node.name for node in snapshot.nodes if not node.member]

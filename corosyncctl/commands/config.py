@@ -41,7 +41,9 @@ def add_config(parser: argparse.ArgumentParser) -> None:
     diff = add("diff", _diff, "compare configurations in either format")
     sync = add("sync", _sync, "copy this node's configuration to all nodes over ssh, and reload")
     add_common_arguments(sync)
-    sync.add_argument("--force", action="store_true", help="even if another node has a newer config_version")
+    sync.add_argument(
+        "--force", action="store_true", help="overrule a newer config_version, and discard other nodes' own content"
+    )
     new_cluster.add_arguments(new)
     for command in (check, show):
         command.add_argument("file", nargs="?", default="", help=f"the configuration (default: {default})")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import socket
 from collections.abc import Collection, Iterator, Mapping
+from contextlib import closing
 from ipaddress import ip_address
 from typing import Any, Final, NamedTuple
 
@@ -11,6 +12,8 @@ from coroipc.errors import CorosyncError
 from coroipc.map_values import ValueType
 from corosyncctl.cluster.encryption import fingerprint_in_force, fingerprint_of
 from corosyncctl.cluster.node_list import ConfiguredNode, configured_nodes
+from corosyncctl.cluster.prediction import Partition
+from corosyncctl.cluster.snapshot import Reader
 from corosyncctl.tool import printable
 from corosyncd.config.load import load
 from corosyncd.config.problems import Outcome
@@ -19,7 +22,6 @@ from corosyncd.config.schema import setting_of
 from corosyncd.config.setting import OnReload
 from corosyncd.engines.votequorum import configuration as votes
 from corosyncd.executive.reload_plan import Links, plan, refusals, transport_of
-from corosyncd.icmap.rules import EXPECTED_VOTES_BARRIER
 from corosyncd.icmap.runtime_keys import RESOLVED
 from corosyncd.icmap.values import Value, integer_of, text_of
 from corosyncd.totem.config import derive
@@ -27,7 +29,6 @@ from corosyncd.transport.datagrams import bind
 from libcfg import Cfg
 from libcmap import Cmap
 from libcmap.values import pack_value
-from libvotequorum import Votequorum
 
 KEY: Final = "encryption key"
 """Name of the ``Change`` for a key file that is not in force."""
@@ -114,7 +115,8 @@ def predict(loaded: Outcome, *, try_ports: bool = True) -> DryRun:
             for key, value in cmap.items()
             if key != SECRET
         }
-        known = {node.id: _addresses(cfg, current, node) for node in configured_nodes(cmap)}
+        nodes = configured_nodes(cmap)
+        known = {node.id: _addresses(cfg, current, node) for node in nodes}
         members = [node for node in known if text_of(current.get(f"runtime.members.{node}.status")) == "joined"]
         if refused := refusals(loaded, current, known, members) or list(_occupied_ports(loaded, known) if try_ports else ()):
             return DryRun(refused=tuple(refused))
@@ -128,7 +130,7 @@ def predict(loaded: Outcome, *, try_ports: bool = True) -> DryRun:
     return DryRun(
         at_once=(*live, *_key_change(loaded)),
         after_restart=tuple(_compare("", now, then)),
-        consequences=(*_timeouts(current, loaded), *_votes(after, loaded, members)),
+        consequences=(*_timeouts(current, loaded), *_votes(current, after, nodes, loaded)),
         warnings=(*map(str, warnings), *hazards),
     )
 
@@ -234,17 +236,14 @@ def _timeouts(current: Mapping[str, Value], loaded: Outcome) -> Iterator[Change]
         yield Change(DETECTION_TIME, f"{now / 1000:.1f} s", f"{then / 1000:.1f} s")
 
 
-def _votes(after: Mapping[str, Value], loaded: Outcome, members: Collection[int]) -> Iterator[Change]:
-    """Predict the quorum once all members have applied the file and removed nodes have left."""
-    if "quorum.provider" not in after or loaded.local is None:
-        return
-    barrier = integer_of(after.get(EXPECTED_VOTES_BARRIER), 0)
-    settings = votes.read(votes.StaticKeys(after), loaded.local.node_id, barrier).settings
-    staying = [node for node in loaded.nodes if node.node_id in members]
-    present = sum(integer_of(after.get(f"nodelist.node.{node.position}.quorum_votes"), 1) for node in staying)
-    configured = barrier if settings.rules.expected_votes_tracking and barrier else settings.expected_votes
-    wanted = 1 if settings.rules.two_node else max(configured, present + settings.device_votes) // 2 + 1
-    with Votequorum() as votequorum:
-        needed = votequorum.getinfo().quorum
-    if wanted != needed:
-        yield Change("votes needed", str(needed), str(wanted))
+def _votes(
+    current: Mapping[str, Value], after: Mapping[str, Value], nodes: list[ConfiguredNode], loaded: Outcome
+) -> Iterator[Change]:
+    """Predict the quorum once removed nodes have left and all members have applied the file."""
+    with closing(Reader()) as reader:
+        view = reader.snapshot(nodes)
+    if view.votes is not None:
+        partition = Partition.of(view, current).without([node.id for node in view.nodes if node.id not in loaded.links])
+        needed = partition.reloaded(dict.fromkeys(partition.votes.members, after)).needed
+        if needed != view.votes.needed:
+            yield Change("votes needed", str(view.votes.needed), str(needed))

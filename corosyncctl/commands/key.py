@@ -16,10 +16,10 @@ from coroipc.errors import NotExist
 from corosyncctl.cluster.node_list import configured_nodes
 from corosyncctl.cluster.snapshot import ANSWER_SECONDS, time_limit
 from corosyncctl.commands.dry_run import KEY, predict
-from corosyncctl.commands.key_rotation import rotate
 from corosyncctl.ssh import Host
 from corosyncctl.tool import Failed, printable
 from corosyncd.config.load import load
+from corosyncd.config.problems import Outcome
 from corosyncd.knet.key import KEY_FILE
 from libcfg import Cfg
 from libcmap import Cmap
@@ -78,35 +78,57 @@ def write_key(path: Path, *, replace: bool = False) -> bool:
 
 
 def _rotate(options: argparse.Namespace) -> int:
+    hosts = _hosts()
+    if not options.ssh:
+        print(by_hand([printable(host.name) for host in hosts], _rotatable(options.config)[0]))
+        return 0
+    from corosyncctl.change.rollout import Rollout  # They import this module.
+    from corosyncctl.commands.key_rotation import rotate
+
+    rollout = Rollout(options)
+    try:
+        try:
+            rollout.lock(hosts)
+        except Failed as failure:
+            raise Failed(f"{failure}.\nNothing was changed.") from None
+        path, loaded, edits = _rotatable(options.config)
+        if _hosts() != hosts or {"nodelist", "totem.keyfile"} & set(edits):
+            raise Failed("Nothing was changed: the nodelist or totem.keyfile has been edited; run 'corosyncctl reload' first.")
+        if not loaded.knet_key or not Path(path).read_bytes().startswith(loaded.knet_key):
+            raise Failed(f"Nothing was changed: the configuration does not take its key from {path}.")
+        if edits:
+            print(printable(f"The rotation also applies pending edits of the configuration: {', '.join(edits)}"), flush=True)
+        rotate(rollout, hosts, path, loaded, os.urandom(KEY_BYTES))
+    finally:
+        rollout.agents.lock.release()
+    return 0
+
+
+def _hosts() -> list[Host]:
+    with time_limit(ANSWER_SECONDS), Cmap() as cmap, Cfg() as cfg:
+        own, nodes = cfg.local_nodeid(), configured_nodes(cmap)
+    addresses = [next(iter(node.addresses.values()), "") for node in nodes]
+    return [
+        Host(node.name or address or f"node {node.id}", node.id, address, node.id == own)
+        for node, address in zip(nodes, addresses, strict=True)
+    ]
+
+
+def _rotatable(config: str) -> tuple[str, Outcome, list[str]]:
+    """The key file, the configuration, and its pending edits. Raises Failed if the key cannot be rotated."""
     with time_limit(ANSWER_SECONDS), Cmap() as cmap, Cfg() as cfg:
         own = cfg.local_nodeid()
-        hosts = []
-        for node in configured_nodes(cmap):
-            address = next(iter(node.addresses.values()), "")
-            hosts.append(Host(node.name or address or f"node {node.id}", node.id, address, node.id == own))
-        members = [host.id for host in hosts if _text(cmap, f"runtime.members.{host.id}.status") == "joined"]
         if _text(cmap, "totem.crypto_hash") in ("", "none") and _text(cmap, "totem.secauth") != "on":
             raise Failed("this ring is not encrypted, so it has no key to change")
         path = _text(cmap, "totem.keyfile") or KEY_FILE
         if _text(cmap, "totem.key"):
             raise Failed("the key is set in the configuration itself, as totem.key; change it there, on every node, and reload")
-    loaded = load(options.config, hint=str(own))
+    loaded = load(config, hint=str(own))
     with time_limit(ANSWER_SECONDS):
         pending = predict(loaded)
     if pending.refused:
         raise Failed("\n".join((*pending.refused, "Nothing was changed: a reload would be refused.")))
-    if not options.ssh:
-        print(by_hand([printable(host.name) for host in hosts], path))
-        return 0
-    edits = [change.name for change in pending.at_once if change.name != KEY]
-    if {"nodelist", "totem.keyfile"} & set(edits):
-        raise Failed("Nothing was changed: the nodelist or totem.keyfile has been edited; run 'corosyncctl reload' first.")
-    if not loaded.knet_key or not Path(path).read_bytes().startswith(loaded.knet_key):
-        raise Failed(f"Nothing was changed: the configuration does not take its key from {path}.")
-    if edits:
-        print(printable(f"The rotation also applies pending edits of the configuration: {', '.join(edits)}"), flush=True)
-    rotate(hosts, members, path, loaded, os.urandom(KEY_BYTES))
-    return 0
+    return path, loaded, [change.name for change in pending.at_once if change.name != KEY]
 
 
 def by_hand(names: Iterable[str], path: str) -> str:

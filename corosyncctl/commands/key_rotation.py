@@ -5,22 +5,22 @@ Until every node has installed the new key file, a failure or an interrupt rolls
 
 from __future__ import annotations
 
-import fcntl
 import os
 import signal
 import sys
 import time
-from collections.abc import Collection, Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import Collection
+from contextlib import suppress
 from dataclasses import replace
 from typing import Final, NoReturn
 
 from coroipc.errors import CorosyncError, TryAgain
+from corosyncctl.change.hosts import Host
+from corosyncctl.change.rollout import Rollout
 from corosyncctl.cluster.encryption import fingerprint_in_force, fingerprint_of
 from corosyncctl.cluster.key_files import KeyFiles, Unfinished, checksum
 from corosyncctl.cluster.reload import reload_cluster, table
 from corosyncctl.cluster.snapshot import ANSWER_SECONDS, time_limit
-from corosyncctl.ssh import Host, Ssh
 from corosyncctl.tool import Failed, printable
 from corosyncd.config.problems import Outcome
 from corosyncd.knet.key import LARGEST_KEY
@@ -32,32 +32,54 @@ _INTERRUPTS: Final = (signal.SIGINT, signal.SIGTERM)
 _RERUN: Final = "Run 'corosyncctl key rotate --ssh' again before you restart any node."
 
 
-def rotate(hosts: list[Host], members: Collection[int], path: str, loaded: Outcome, key: bytes) -> None:
-    """Install ``key`` at ``path`` on all hosts and bring it into force. ``loaded`` is the local configuration. Raises Failed."""
-    files = KeyFiles(Ssh(), hosts, path)
-    with _exclusive(path):
-        for number in (signal.SIGHUP, signal.SIGPIPE):
-            signal.signal(number, signal.SIG_IGN)
-        for number in _INTERRUPTS:
-            signal.signal(number, _interrupt)
-        try:
-            _prepare(files, path, loaded)
-        except Unfinished as failure:
-            raise Failed(f"{failure}\nNothing was changed: every configured node must be able to take the new key.") from None
-        _distribute(files, key)
-        try:
-            confirmed = _activate(replace(loaded, knet_key=key))
-        except (Unfinished, CorosyncError, Failed) as failure:
-            raise Failed(f"{failure}\nEvery node has the new key file, but the ring may not use it yet. {_RERUN}") from None
-        _step(4, "reload", "every node uses the new key" if confirmed else "every node reads the new key")
-        for host in hosts:
-            if host.id not in members:
-                _say(f"{host.name} is not a member. It has the new key file; if its daemon is running, reload it there.")
-        try:
-            files.remove_previous(checksum(key))
-        except Unfinished as failure:
-            for line in str(failure).splitlines():
-                _say(f"{line}; remove {path}.old there")
+def rotate(rollout: Rollout, hosts: list[Host], path: str, loaded: Outcome, key: bytes) -> None:
+    """Install ``key`` at ``path`` on the locked hosts and bring it into force. ``loaded`` is the local file. Raises Failed."""
+    files = KeyFiles(rollout.agents.ssh, hosts, path, rollout.agents.lock.verify)
+    for number in (signal.SIGHUP, signal.SIGPIPE):
+        signal.signal(number, signal.SIG_IGN)
+    for number in _INTERRUPTS:
+        signal.signal(number, _interrupt)
+    try:
+        members = _check_reload(rollout, hosts)
+        _prepare(files, path, loaded)
+    except Unfinished as failure:
+        raise Failed(f"{failure}\nNothing was changed: every configured node must be able to take the new key.") from None
+    _distribute(files, key)
+    try:
+        rollout.agents.lock.verify()
+        confirmed = _activate(replace(loaded, knet_key=key))
+    except (Unfinished, CorosyncError, Failed) as failure:
+        raise Failed(f"{failure}\nEvery node has the new key file, but the ring may not use it yet. {_RERUN}") from None
+    _step(4, "reload", "every node uses the new key" if confirmed else "every node reads the new key")
+    for host in hosts:
+        if host.id not in members:
+            _say(f"{host.name} is not a member. It has the new key file; if its daemon is running, reload it there.")
+    try:
+        files.remove_previous(checksum(key))
+    except Unfinished as failure:
+        for line in str(failure).splitlines():
+            _say(f"{line}; remove {path}.old there")
+
+
+def _check_reload(rollout: Rollout, hosts: list[Host]) -> Collection[int]:
+    """Refuse if a reload, which applies each member's pending edits, would endanger quorum. Return the members.
+
+    A node without a usable corosyncctl is taken to have this node's file.
+    """
+    states = rollout.agents.states(hosts, compare=False, details=True)
+    local = next(state for host, state in states.items() if host.local)
+    if isinstance(local, str) or local.snapshot is None:
+        raise Failed(f"Nothing was changed: {local if isinstance(local, str) else 'the daemon has stopped'}.")
+    members = [node.id for node in local.snapshot.nodes if node.member]
+    for host, state in states.items():
+        if isinstance(state, str) or state.node != host.id or state.errors:
+            state = replace(local, snapshot=local.snapshot._replace(node=host.id) if host.id in members else None)
+        rollout.states[host], rollout.files[host] = state, state.files
+    try:
+        rollout.check_quorum()
+    except Failed as refusal:
+        raise Failed(f"Nothing was changed: a rotation reloads the configuration, and {refusal}.") from None
+    return members
 
 
 def _prepare(files: KeyFiles, path: str, loaded: Outcome) -> None:
@@ -114,19 +136,6 @@ def _activate(loaded: Outcome) -> bool:
                 return fingerprint is not None
         time.sleep(POLL_SECONDS)
     raise Unfinished("The ring has not switched keys: a member read a different key file, cipher or hash. The log names it.")
-
-
-@contextmanager
-def _exclusive(path: str) -> Iterator[None]:
-    descriptor = os.open(os.path.dirname(path) or ".", os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        try:
-            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            raise Failed("another key rotation is running on this host") from None
-        yield
-    finally:
-        os.close(descriptor)
 
 
 def _interrupt(number: int, _frame: object) -> NoReturn:

@@ -8,7 +8,7 @@ from corosyncctl.change import edits
 from corosyncctl.change.edits import NODES, TOTEM, addresses_of, name_of
 from corosyncctl.change.hosts import State
 from corosyncctl.change.options import add_common_arguments
-from corosyncctl.change.rollout import Rollout, conclude, participants, rolling_out
+from corosyncctl.change.rollout import Rollout, conclude, rolling_out
 from corosyncctl.cluster.node_list import LINKS
 from corosyncctl.commands import new_cluster
 from corosyncctl.commands.new_cluster import NewNode
@@ -38,21 +38,19 @@ def _add(options: argparse.Namespace) -> int:
     with rolling_out(options) as rollout:
         if fault := new_cluster.fault_of(nodes, new_cluster.DEFAULT_NAME):
             raise Failed(fault)
-        local = rollout.agents.local_state()
-        hosts = participants(local, options.skip)
+        hosts = rollout.begin()
+        local = rollout.local
         addresses = {node.name: node.addresses[0] for node in nodes}
         names = [host.name for host in local.hosts()]
         if sorted(addresses) != sorted(names) or len(nodes[0].addresses) != 1:
             raise Failed(f"expected one address for each of {listed(names, len(names))}")
         if local.file().get(TOTEM, "transport") in ("udp", "udpu"):
             raise Failed("only the transport knet has several links")
-        rollout.inspect(hosts)
         link = _number(rollout, addresses, options.link)
         rollout.edit(hosts, lambda file: edits.add_link(file, link, addresses))
         rollout.validate()
+        rollout.apply()
         if not options.dry_run:
-            rollout.write()
-            rollout.reload()
             rollout.wait("connect", rollout.views, f"link {link} is up", lambda state: _down(state, link))
     return conclude(options, f"Link {link} was added.")
 
@@ -80,14 +78,11 @@ def _down(state: State, number: int) -> str:
 
 def _remove(options: argparse.Namespace) -> int:
     with rolling_out(options) as rollout:
-        local = rollout.agents.local_state()
-        hosts = participants(local, options.skip)
+        hosts = rollout.begin()
+        local = rollout.local
         if any(addresses_of(node).keys() == {options.link} for node in local.file().sections(NODES)):
             raise Failed(f"link {options.link} is the only link; add another one first")
-        rollout.inspect(hosts)
         rollout.edit(hosts, lambda file: edits.remove_link(file, options.link))
         rollout.validate()
-        if not options.dry_run:
-            rollout.write()
-            rollout.reload()
+        rollout.apply()
     return conclude(options, f"Link {options.link} was removed." if rollout.begun else f"There is no link {options.link}.")

@@ -131,8 +131,8 @@ def fault_of(nodes: list[NewNode], name: str) -> str:
     return ""
 
 
-def configuration(nodes: list[NewNode], name: str, key_file: str = KEY_FILE) -> str:
-    """The file's text."""
+def configuration(nodes: list[NewNode], name: str, key_file: str = KEY_FILE, *, two_node: bool = True) -> str:
+    """The file's text. ``two_node`` applies if there are two nodes."""
     entries = "".join(
         f"    - name: {node.name}\n      nodeid: {number}\n"
         + "".join(f"      ring{link}_addr: {_quoted(address)}\n" for link, address in enumerate(node.addresses))
@@ -149,7 +149,11 @@ def configuration(nodes: list[NewNode], name: str, key_file: str = KEY_FILE) -> 
         + f"  interface:\n{links}"
         + f"\nnodelist:\n  node:\n{entries}"
         "\nquorum:\n  provider: corosync_votequorum\n"
-        + ("  # One of two nodes may continue alone: use it with fencing.\n  two_node: 1\n" if len(nodes) == 2 else "")
+        + (
+            "  # One of two nodes may continue alone: use it with fencing.\n  two_node: 1\n"
+            if two_node and len(nodes) == 2
+            else ""
+        )
         + "\nlogging:\n  to_syslog: yes\n  to_stderr: no\n"
     )
 

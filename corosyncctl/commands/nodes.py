@@ -5,26 +5,29 @@ from __future__ import annotations
 import argparse
 import hashlib
 import os
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
+from dataclasses import replace
 
 from corosyncctl.change import edits
-from corosyncctl.change.editor import editor
-from corosyncctl.change.edits import NODES, QUORUM, TOTEM, addresses_of, copy_for, name_of, shared_settings
+from corosyncctl.change.editor import Editor, editor
+from corosyncctl.change.edits import NODES, QUORUM, TOTEM, addresses_of, copy_for, name_of, settings_of, shared_settings
 from corosyncctl.change.hosts import Host, State
 from corosyncctl.change.options import add_common_arguments
-from corosyncctl.change.rollout import Rollout, conclude, participants, refuse_proxmox, rolling_out
+from corosyncctl.change.quorum_guard import TWO_NODE, LosesQuorum
+from corosyncctl.change.rollout import Rollout, conclude, known_hosts, rolling_out
 from corosyncctl.commands import new_cluster
-from corosyncctl.commands.administration import cost
 from corosyncctl.commands.dry_run import KEY
 from corosyncctl.commands.key import KEY_BYTES
 from corosyncctl.commands.new_cluster import NewNode
 from corosyncctl.tool import LARGEST_U32, Failed, counted, listed, printable
 from corosyncd.config import source
 from corosyncd.config.addresses import interface_addresses
+from corosyncd.config.load import USERS_DIRECTORY
 from corosyncd.knet.key import KEY_FILE
 
 _NODE = "NAME=ADDRESS[,ADDRESS…]"
 _FORCE = "replace the configuration and key of a host that has different ones; they are kept as FILE.bak"
+_TWO_NODE = "if the cluster then has two nodes, let either continue alone; without fencing, both do when the network fails"
 
 
 def add_setup(parser: argparse.ArgumentParser) -> None:
@@ -32,6 +35,7 @@ def add_setup(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("node", nargs="+", type=new_cluster.parse_node, metavar=_NODE, help="a node and its address on each link")
     parser.add_argument("--name", default=new_cluster.DEFAULT_NAME, help="the cluster's name (default: %(default)s)")
     parser.add_argument("--force", action="store_true", help=_FORCE)
+    parser.add_argument("--two-node", action="store_true", help=_TWO_NODE)
     add_common_arguments(parser, skip=False)
     parser.set_defaults(run=_setup)
 
@@ -50,6 +54,7 @@ def add_node(parser: argparse.ArgumentParser) -> None:
     remove.add_argument("node", help="name or id")
     remove.set_defaults(run=_remove)
     for command in (add, remove):
+        command.add_argument("--two-node", action="store_true", help=_TWO_NODE)
         add_common_arguments(command)
 
 
@@ -60,18 +65,22 @@ def _setup(options: argparse.Namespace) -> int:
             raise Failed(fault)
         own = set(interface_addresses())
         hosts = [Host(node.name, number, node.addresses[0], node.addresses[0] in own) for number, node in enumerate(nodes, 1)]
+        rollout.lock(hosts)
         rollout.inspect(hosts, key_file=KEY_FILE)
         file = editor(source.DEFAULT_FILES[0], new_cluster.configuration(nodes, options.name))
         file.put(TOTEM, "config_version", "1")
+        if not (options.two_node or any(_has_settings(state, file.name, file.text) for state in rollout.states.values())):
+            file = editor(file.name, new_cluster.configuration(nodes, options.name, two_node=False))
+            file.put(TOTEM, "config_version", "1")
         for host in hosts:
             _provide(rollout, host, file.name, file.text, options)
-        # A key that exists already is kept: an interrupted run may have started nodes with it.
-        holders = sorted(hosts, key=lambda host: (rollout.states[host].daemon != "running", not rollout.states[host].key_digest))
-        key = rollout.fetch_key(holders[0]) if rollout.states[holders[0]].key_digest else os.urandom(KEY_BYTES)
-        _provide_key(rollout, hosts, key, options.force)
+        # An interrupted run may have started nodes with a key. One without this cluster's file may be another cluster's.
+        holders = [host for host in hosts if host not in rollout.joiners and rollout.states[host].key_digest]
+        holders.sort(key=lambda host: rollout.states[host].daemon != "running")
+        _provide_key(rollout, hosts, rollout.fetch_key(holders[0]) if holders else os.urandom(KEY_BYTES), options.force)
         rollout.validate()
+        rollout.apply()
         if not options.dry_run:
-            rollout.write()
             rollout.start(hosts)
             rollout.wait_connected(hosts)
     _mention_format(rollout, hosts)
@@ -79,16 +88,21 @@ def _setup(options: argparse.Namespace) -> int:
     return conclude(options, f"The cluster '{options.name}' is running with {counted(len(hosts), 'node')}, encrypted.")
 
 
+def _has_settings(state: State, path: str, text: str) -> bool:
+    return bool(state.files) and all(shared_settings(*file) == shared_settings(path, text) for file in state.files.items())
+
+
 def _provide(rollout: Rollout, host: Host, path: str, text: str, options: argparse.Namespace) -> None:
     """Plan the configuration of a joining host. One that it has already is kept if it is the same cluster's."""
     state = rollout.states[host]
-    if state.files and all(shared_settings(*file) == shared_settings(path, text) for file in state.files.items()):
+    if _has_settings(state, path, text):
         rollout.files[host] = dict(state.files)
         return
     if state.daemon != "stopped":
         raise Failed(f"{host.name} runs a daemon with a different configuration; stop it first: systemctl stop corosync")
     if state.files and not options.force:
         raise Failed(f"{host.name} already has a different {next(iter(state.files))}; add --force to replace it")
+    rollout.joiners.add(host)
     yaml_path, conf_path = source.DEFAULT_FILES
     targets = list(state.files or [state.default_file])
     if not options.config and state.default_file in source.DEFAULT_FILES:
@@ -127,14 +141,12 @@ def _add(options: argparse.Namespace) -> int:
     with rolling_out(options) as rollout:
         if fault := new_cluster.fault_of([new], new_cluster.DEFAULT_NAME):
             raise Failed(fault)
-        local = rollout.agents.local_state()
-        hosts = [host for host in participants(local, options.skip) if host.name != new.name or host.local]
-        rollout.inspect(hosts)
-        _require_quorum(rollout)
+        hosts = rollout.begin(joiner=Host(new.name, 0, new.addresses[0]))
+        local = rollout.local
         joiner, addresses = _identify(rollout, local, new, options.id)
         if joiner.id == local.node:
             raise Failed(f"{new.name} is this node; run the command on another node")
-        rollout.edit(hosts, lambda file: edits.add_node(file, new.name, joiner.id, addresses))
+        rollout.edit(hosts, lambda file: _enter(file, joiner, addresses, options.two_node))
         rollout.inspect([joiner], key_file=local.key_file)
         path, text = next(iter(rollout.files[hosts[0]].items()))
         _provide(rollout, joiner, path, text, options)
@@ -143,19 +155,77 @@ def _add(options: argparse.Namespace) -> int:
             if KEY in rollout.states[hosts[0]].pending:
                 raise Failed("this node's key file is not the one in force; see corosyncctl doctor")
             _provide_key(rollout, [joiner], rollout.fetch_key(hosts[0]), options.force)
-        rollout.validate()
+        _provide_users(rollout, joiner)
         running = [host for host in rollout.views if host != joiner]
-        if not options.dry_run:
-            rollout.write()
-            rollout.reload()
-            if running:
-                rollout.start([joiner])
-                rollout.wait_connected([*running, joiner])
+        final = dict(rollout.files[hosts[0]])
+        if in_two_steps := _would_cost_lone_node_quorum(rollout):
+            print(f"{new.name} gets its vote once it has joined, so that {hosts[0].name} keeps quorum.")
+            rollout.files[hosts[0]] = {path: _with_vote(editor(path, text), new.name, 0).text for path, text in final.items()}
+        rollout.validate()
+        rollout.apply()
+        if running and not options.dry_run:
+            rollout.start([joiner])
+            rollout.wait_connected([*running, joiner])
+            if in_two_steps:
+                rollout.inspect([*hosts, joiner])
+                rollout.files[hosts[0]] = final
+                rollout.joiners, rollout.keys, rollout.users = set(), {}, {}
+                rollout.validate()
+                rollout.apply()
     _mention_format(rollout, [joiner])
     _mention_two_node(rollout)
     if local.file().sections((*QUORUM, "device")):
         print(f"Set up corosync-qdevice and its certificate on {new.name}, and restart it on the other nodes.")
     return conclude(options, f"{new.name} is {'a member' if running else 'configured'}, with node id {joiner.id}.")
+
+
+def _with_consent(file: Editor, edit: Callable[[], None], two_node: bool) -> None:
+    """Make an edit, but let it turn two_node on only with consent."""
+    before = file.get(QUORUM, "two_node")
+    edit()
+    if not two_node and file.get(QUORUM, "two_node") == "1":
+        file.put(QUORUM, "two_node", before)
+
+
+def _enter(file: Editor, joiner: Host, addresses: dict[int, str], two_node: bool) -> None:
+    _with_consent(file, lambda: edits.add_node(file, joiner.name, joiner.id, addresses), two_node)
+    if (
+        len(file.sections(NODES)) == 2
+        and settings_of(file.name, file.text).get(f"nodelist.node.{joiner.name}.quorum_votes") == "0"
+    ):
+        _with_vote(file, joiner.name, 1)  # An interrupted run has made the first of two steps.
+
+
+def _with_vote(file: Editor, name: str, vote: int) -> Editor:
+    """Take a node's one vote away, or give it back."""
+    index = list(map(name_of, file.sections(NODES))).index(name)
+    if expected := int(settings_of(file.name, file.text).get("quorum.expected_votes", 0)):
+        file.put(QUORUM, "expected_votes", str(expected + (1 if vote else -1)))
+    if vote:
+        file.delete(NODES, index, "quorum_votes")
+    else:
+        file.set(NODES, index, "quorum_votes", "0")
+    return file
+
+
+def _would_cost_lone_node_quorum(rollout: Rollout) -> bool:
+    """A single node that expects two votes has no quorum until the second node has joined."""
+    if len({host.id for host in (*rollout.local.hosts(), *rollout.files)}) == 2:
+        try:
+            rollout.check_quorum()
+        except LosesQuorum:
+            return True
+    return False
+
+
+def _provide_users(rollout: Rollout, joiner: Host) -> None:
+    """Plan the copy of uidgid.d. Files that only the joiner has stay."""
+    present = rollout.states[joiner].users
+    users = {name: text for name, text in rollout.local.users.items() if present.get(name) != text}
+    if (different := sorted(users.keys() & present.keys())) and not rollout.force:
+        raise Failed(f"{joiner.name} already has a different {USERS_DIRECTORY}/{different[0]}; add --force to replace it")
+    if users:
+        rollout.users[joiner] = users
 
 
 def _identify(rollout: Rollout, local: State, new: NewNode, wanted_id: int | None) -> tuple[Host, dict[int, str]]:
@@ -177,76 +247,38 @@ def _identify(rollout: Rollout, local: State, new: NewNode, wanted_id: int | Non
 
 def _remove(options: argparse.Namespace) -> int:
     with rolling_out(options) as rollout:
-        local = rollout.agents.local_state()
-        configured = participants(local, options.skip)
-        leaver = next((host for host in local.hosts() if options.node in (host.name, str(host.id))), None)
-        if leaver is not None and leaver.local:
-            raise Failed(f"{leaver.name} is this node; run the command on a node that stays")
-        hosts = [host for host in configured if host != leaver]
-        rollout.inspect(hosts)
-        _require_quorum(rollout)
-        # After an interruption it may be left only in other nodes' files, or only in the running configuration.
-        listings = [host for state in rollout.states.values() if state.files for host in state.hosts()]
-        listings += [Host(node.name, node.id) for view in rollout.views.values() for node in view.nodes]
-        target = leaver or next((host for host in listings if options.node in (host.name, str(host.id))), None)
-        if target is None:
-            return conclude(
-                options, f"{options.node} is not in the cluster; its nodes are {listed(host.name for host in hosts)}."
-            )
-        reachable = _inspect_leaver(rollout, target) if leaver or _is_member(rollout, target) else True
-        rollout.edit(hosts, lambda file: edits.remove_node(file, target.name))
-        rollout.validate(leaving=[target.id])
-        if not options.dry_run:
-            if reachable and (leaver or _is_member(rollout, target)):
-                rollout.begun = True
-                rollout.step("stop", "retire", {target: {}}, lambda _: "stopped and disabled; its file is now FILE.removed")
-                rollout.wait(
-                    "leave", rollout.views, f"continues without {target.name}", lambda state: _still_member(state, target)
-                )
-            rollout.write()
-            rollout.reload()
+        hosts = rollout.begin(leaver=options.node)
+        if rollout.leaver is None:
+            # After an interruption only other nodes may still list it. It was stopped before the first file was written.
+            rollout.leaver, rollout.leaver_failure = _find(options.node, rollout.states.values()), "this node no longer lists it"
+        if (leaver := rollout.leaver) is None:
+            if _find(options.node, (replace(each, files=each.previous_files) for each in rollout.states.values())):
+                return conclude(options, f"{options.node} has already been removed.")
+            names = [host.name for host in rollout.local.hosts()]
+            raise Failed(f"unknown node {options.node}; the nodes are {listed(names, len(names))}")
+        rollout.edit(hosts, lambda file: _with_consent(file, lambda: edits.remove_node(file, leaver.name), options.two_node))
+        rollout.validate()
+        rollout.apply()
     _mention_two_node(rollout)
-    if not reachable:
-        print(f"{target.name} could not be reached: before it starts again, disable its daemon and remove its configuration.")
-    return conclude(options, f"{target.name} was removed. It still has the cluster's key; see corosyncctl key rotate.")
+    if rollout.leaver_failure:
+        print(
+            printable(f"{leaver.name} was not reached: before it starts again, disable its daemon and remove its configuration.")
+        )
+    return conclude(options, f"{leaver.name} was removed. It still has the cluster's key; see corosyncctl key rotate.")
 
 
-def _is_member(rollout: Rollout, host: Host) -> bool:
-    return any(node.member and node.id == host.id for view in rollout.views.values() for node in view.nodes)
-
-
-def _still_member(state: State, host: Host) -> str:
-    nodes = state.snapshot.nodes if state.snapshot else ()
-    return f"{host.name} is still a member" if any(node.member and node.id == host.id for node in nodes) else ""
-
-
-def _inspect_leaver(rollout: Rollout, leaver: Host) -> bool:
-    """Return whether it can be reached. Raises Failed if it runs but cannot be stopped safely."""
-    state = rollout.agents.states([leaver])[leaver]
-    for view in rollout.views.values():
-        node = view.find(str(leaver.id))
-        if node and node.member and cost(view, leaver.id):
-            raise Failed(
-                f"the cluster would lose quorum when {leaver.name} stops; see corosyncctl quorum --without {leaver.name}"
-            )
-        if node and isinstance(state, str) and (node.member or node.reachable):
-            raise Failed(f"{leaver.name} is running but cannot be reached over ssh ({state}); stop its daemon first")
-    if isinstance(state, str):
-        return False
-    refuse_proxmox(state, leaver.name)
-    cluster = {each.file().get(TOTEM, "cluster_name") for each in (state, *rollout.states.values()) if each.files}
-    if state.node not in (None, leaver.id) or len(cluster) > 1:
-        raise Failed(f"the host that ssh reaches as {leaver.name} is another node, or belongs to another cluster")
-    return True
-
-
-def _require_quorum(rollout: Rollout) -> None:
-    """A nodelist that changes without quorum could make two partitions quorate."""
-    if rollout.views and not any(view.quorate for view in rollout.views.values()):
-        raise Failed("the cluster has no quorum; see corosyncctl explain quorum")
+def _find(name: str, states: Iterable[State]) -> Host | None:
+    return next((host for state in states for host in known_hosts(state) if name in (host.name, str(host.id))), None)
 
 
 def _mention_two_node(rollout: Rollout) -> None:
-    files = next(iter(rollout.files.values()))
-    if editor(*next(iter(files.items()))).get(QUORUM, "two_node") == "1":
+    path, text = next(iter(next(iter(rollout.files.values())).items()))
+    settings = settings_of(path, text)
+    has_arbiter = "quorum.device.model" in settings or settings.get("quorum.auto_tie_breaker", "0") != "0"
+    if settings.get(TWO_NODE, "0") != "0":
         print("two_node is set: either node may continue alone, so configure fencing or add a quorum device.")
+    elif len(editor(path, text).sections(NODES)) == 2 and TWO_NODE not in settings and not has_arbiter:
+        print(
+            "With two nodes, the loss of either costs quorum. Add a quorum device (corosyncctl device add HOST). Or, with "
+            "fencing, set 'two_node: 1' in the quorum section and run corosyncctl config sync; --two-node does that at once."
+        )

@@ -8,16 +8,17 @@ import time
 from typing import Any, Final
 
 from coroipc.errors import InvalidParameter
-from corosyncctl.cluster.snapshot import Node, Snapshot, take
+from corosyncctl.cluster.prediction import Partition, keys_from, voting_values
+from corosyncctl.cluster.snapshot import ANSWER_SECONDS, Node, Snapshot, take, time_limit
 from corosyncctl.tool import Failed, counted
+from libcmap import Cmap
 from libvotequorum import Votequorum
 
 ESTIMATES: Final = {
     "last_man_standing": "with last_man_standing the cluster needs fewer votes some time after a loss",
-    "auto_tie_breaker": "with auto_tie_breaker one half of the cluster may stay quorate",
     "allow_downscale": "with allow_downscale the cluster needs fewer votes after a node has left cleanly",
 }
-"""Settings by which a cluster may stay quorate where the plain count says that it does not."""
+"""Settings by which a cluster may stay quorate although a sudden loss of the same nodes would cost quorum."""
 DECISION_SECONDS: Final = 2.0
 """Longest wait for the decision after a changed number: with wait_for_all, enough votes may not be enough."""
 POLL_SECONDS: Final = 0.05
@@ -49,9 +50,10 @@ def quorum(options: argparse.Namespace) -> int:
     snapshot = decided() if options.action == "expect" else take()
     if snapshot.votes is None:
         raise Failed("votequorum is not the quorum provider here, so nodes have no votes")
-    cases = [count(snapshot, [])]
+    partition = partition_of(snapshot)
+    cases = [count(partition, [])]
     if options.without:
-        cases.append(count(snapshot, snapshot.members_named(options.without)))
+        cases.append(count(partition, snapshot.members_named(options.without)))
     if options.json:
         print(json.dumps({"schema": 1, "cases": cases}))
     else:
@@ -70,20 +72,22 @@ def decided() -> Snapshot:
         time.sleep(POLL_SECONDS)
 
 
-def count(snapshot: Snapshot, without: list[Node]) -> dict[str, Any]:
+def partition_of(snapshot: Snapshot) -> Partition:
+    """Return the local daemon's vote count, for predictions. Raises CorosyncError, Failed."""
+    with time_limit(ANSWER_SECONDS), Cmap() as cmap:
+        return Partition.of(snapshot, keys_from(voting_values(cmap)))
+
+
+def count(partition: Partition, without: list[Node], *, cleanly: bool = False) -> dict[str, Any]:
     """The votes without some members, and whether they are enough."""
-    votes = snapshot.votes
-    assert votes is not None
-    lost = {node.id: node for node in without if node.member}
-    left = votes.total - sum(node.votes or 0 for node in lost.values())
-    quorate = snapshot.quorate and left >= votes.needed
-    weights = [node.votes or 0 for node in snapshot.nodes if node.member and node.id not in lost]
+    lost = {node.id: node.name for node in without if node.member}
+    left = partition.without(lost, cleanly=cleanly)
     return {
-        "without": [node.name for node in lost.values()],
-        "votes": left,
-        "needed": votes.needed,
-        "quorate": quorate,
-        "survives_next_loss": quorate and left - max(weights, default=0) >= votes.needed,
+        "without": list(lost.values()),
+        "votes": left.total,
+        "needed": left.needed,
+        "quorate": left.quorate,
+        "survives_next_loss": left.quorate and all(left.without([node]).quorate for node in left.votes.members),
     }
 
 

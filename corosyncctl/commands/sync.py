@@ -7,7 +7,7 @@ from contextlib import suppress
 
 from corosyncctl.change.edits import copy_for, settings_of, version_of
 from corosyncctl.change.hosts import Host, State
-from corosyncctl.change.rollout import Rollout, conclude, participants, rolling_out
+from corosyncctl.change.rollout import Rollout, conclude, rolling_out
 from corosyncctl.tool import Failed, listed
 from corosyncd.config import source
 
@@ -15,11 +15,10 @@ from corosyncd.config import source
 def sync(options: argparse.Namespace) -> int:
     """Copy, reload and verify. Raises Failed."""
     with rolling_out(options) as rollout:
-        local = rollout.agents.local_state()
-        hosts = participants(local, options.skip)
+        hosts = rollout.begin()
+        local = rollout.local
         if local.errors:
             raise Failed(local.errors[0])
-        rollout.inspect(hosts)
         file = local.file()
         for host in hosts:
             rollout.files[host] = _files(host, rollout.states[host], file.name, file.text)
@@ -38,10 +37,9 @@ def sync(options: argparse.Namespace) -> int:
         if local.key_digest and (odd := [host.name for host in hosts if rollout.states[host].key_digest != local.key_digest]):
             raise Failed(f"the key file on {listed(odd)} is missing or differs from this node's; copy the one in force first")
         rollout.validate()
-        if not options.dry_run:
-            rollout.write()
-            rollout.reload()
-    return conclude(options, f"{listed(host.name for host in hosts)} have the same configuration.")
+        rollout.apply()
+    names = listed(host.name for host in hosts)
+    return conclude(options, f"{names} have the same configuration." if hosts[1:] else f"{names} has the configuration.")
 
 
 def _files(host: Host, state: State, path: str, text: str) -> dict[str, str]:

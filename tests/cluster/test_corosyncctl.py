@@ -256,15 +256,20 @@ SSH = """\
 #!/bin/sh
 while [ "$1" != -- ]; do shift; done
 export COROSYNC_INSTANCE={lab}-${{2#node}}
-exec {python} -m $3
+exec sh -c "$3"
 """
 """A node's name leads to its daemon in the lab."""
 
 
 def test_the_records_of_others_come_through_ssh(cluster: Lab, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    program = tmp_path / "ssh"
-    program.write_text(SSH.format(lab=cluster.name, python=sys.executable))
-    program.chmod(0o755)
+    programs = {
+        "ssh": SSH.format(lab=cluster.name),
+        "corosyncctl": f'#!/bin/sh\nexec {sys.executable} -m corosyncctl "$@"\n',
+        "id": "#!/bin/sh\necho 0\n",  # Keeps sudo out of the test.
+    }
+    for name, script in programs.items():
+        (tmp_path / name).write_text(script)
+        (tmp_path / name).chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
     cluster.start(3)
     cluster[3].kill()

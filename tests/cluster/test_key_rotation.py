@@ -94,8 +94,10 @@ class Cluster:
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     programs = tmp_path_factory.mktemp("bin")
-    (programs / "ssh").write_text(SSH)
-    (programs / "ssh").chmod(0o755)
+    # The nodes have no corosyncctl, and the login counts as root's.
+    for name, script in {"ssh": SSH, "id": "#!/bin/sh\necho 0\n", "corosyncctl": "#!/bin/sh\nexit 127\n"}.items():
+        (programs / name).write_text(script)
+        (programs / name).chmod(0o755)
     with Lab(3) as lab:
         for node in lab:
             lab.configure(node, totem={"transport": "knet", "crypto_cipher": "aes256", "crypto_hash": "sha256"})
@@ -125,8 +127,8 @@ def test_all_nodes_get_the_new_key_and_the_ring_stays(cluster: Cluster) -> None:
 @pytest.mark.parametrize(
     ("file", "content", "answer"),
     [
-        ("unreachable", "", "port 22: No route to host; check that the host is up and runs sshd\nNothing was changed"),
-        ("breaks-behind", "umask", "Every node has its old key file again, and the ring has not changed its key.\n"),
+        ("unreachable", "", "check that the host is up and runs sshd\nThe step 'lock' failed on node2.\nNothing was changed"),
+        ("breaks-behind", "cat >", "Every node has its old key file again, and the ring has not changed its key.\n"),
         ("breaks-behind", "ln ", "Every node has its old key file again, and the ring has not changed its key.\n"),
     ],
 )
@@ -149,7 +151,7 @@ def test_a_node_that_may_be_left_with_the_new_key_is_named(cluster: Cluster) -> 
     assert text.endswith("\nnode3: Connection to node3 closed by remote host.\n")
 
 
-STEPS = {"survey": "if test -e", "stage": "umask", "install": "ln ", "clean-up": "then rm -f"}
+STEPS = {"survey": "if test -e", "stage": "cat >", "install": "ln ", "clean-up": "then rm -f"}
 
 
 @pytest.mark.extensive
@@ -195,7 +197,8 @@ def test_an_interrupt_rolls_back(cluster, step):
 def test_a_rotation_finishes_without_its_terminal(cluster):
     old = cluster.key_in_force()
     with cluster.stalled(STEPS["stage"]) as (process, gate):
-        assert cluster.rotate() == (1, "corosyncctl: another key rotation is running on this host\n")
+        status, text = cluster.rotate()
+        assert (status, f"(pid {process.pid}, since " in text) == (1, True)
         process.stdout.close()
         process.send_signal(signal.SIGHUP)
         gate.close()

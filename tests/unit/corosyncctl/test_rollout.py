@@ -6,25 +6,42 @@ import hashlib
 import pytest
 
 from corosyncctl.__main__ import main
-from corosyncctl.change import agent, hosts
+from corosyncctl.change import agent, hosts, lock
 from corosyncctl.change.editor import editor
 from corosyncctl.change.edits import NODES, addresses_of
+from corosyncctl.change.quorum_guard import keys_of
+from corosyncctl.cluster.prediction import weights
 from corosyncctl.cluster.snapshot import Link, Node, Snapshot, Votes
 from corosyncctl.commands.new_cluster import NewNode, configuration
+from corosyncctl.ssh import Reply
 from corosyncctl.tool import Failed
 
 PATH = "/etc/corosync/corosync.yaml"
-FILE = configuration([NewNode(f"n{id}", (f"192.0.2.{id}", f"198.51.100.{id}")) for id in (1, 2, 3)], "test").replace(
-    "totem:\n", "totem:\n  config_version: 7\n"
-)
+
+
+def file_of(*ids, two_node=False):
+    nodes = [NewNode(f"n{id}", (f"192.0.2.{id}", f"198.51.100.{id}")) for id in ids]
+    return configuration(nodes, "test", two_node=two_node).replace("totem:\n", "totem:\n  config_version: 7\n")
+
+
+FILE = file_of(1, 2, 3)
 
 
 class Cluster:
-    """Three hosts as their agents would report them. A reload always takes effect."""
+    """Hosts as their agents would report them; the command runs on the first. A reload always takes effect."""
 
     def __init__(self):
-        self.files = dict.fromkeys((1, 2, 3), FILE)
-        self.members, self.links_up, self.extra, self.failing, self.calls = {1, 2, 3}, {0, 1}, {}, set(), []
+        self.form(1, 2, 3)
+        self.links_up, self.extra, self.failing, self.calls = {0, 1}, {}, set(), []
+        self.previous, self.keys, self.users, self.checked, self.written = {}, {}, {}, {}, {}
+
+    def form(self, *ids, two_node=False):
+        self.in_force = file_of(*ids, two_node=two_node)
+        self.files, self.members = dict.fromkeys(ids, self.in_force), set(ids)
+
+    def acquire(self, locking):
+        self.calls.append(("lock", sorted(host.name for host in locking)))
+        return {host: Reply("", "No route", unreachable=True) for host in locking if ("lock", host.id) in self.failing}
 
     def ask(self, operation, requests, done=None):
         replies = {}
@@ -32,36 +49,77 @@ class Cluster:
             node = host.id or 1
             self.calls.append((operation, node))
             replies[host] = (
-                {"failure": "No route"} if (operation, node) in self.failing else getattr(self, operation)(node, request)
+                {"failure": "No route"}
+                if (operation, node) in self.failing
+                else getattr(self, operation.replace("-", "_"))(node, request)
             )
             if done:
                 done(host, replies[host])
         return replies
 
-    def inspect(self, node, _request):
-        links = tuple(Link(number, "", number in self.links_up) for number in (0, 1))
-        nodes = tuple(Node(id, f"n{id}", id in self.members, 1, links, 1, 7) for id in (1, 2, 3))
-        view = Snapshot("test", node, len(self.members) > 1, 1, 4, Votes(len(self.members), 2, 3, None, 0, ()), nodes, 1, 0, 0)
-        state = {"version": "corosyncd", "daemon": "running", "snapshot": view.as_json(), "node": node, "default_file": PATH}
-        state |= {"files": {PATH: self.files[node]}, "key_file": "", "key_digest": None, "proxmox": False}
-        return state | {name: [] for name in ("errors", "pending", "needs_restart")} | self.extra
+    def view(self, node, voting):
+        votes, two_node = weights(voting), "quorum.two_node" in voting or ("stand-alone", node) in self.calls
+        links = {id: tuple(Link(link, "", link in self.links_up and id in self.members) for link in (0, 1)) for id in votes}
+        nodes = tuple(Node(id, f"n{id}", id in self.members, 1, links[id], 1, 7) for id in votes)
+        expected = max(sum(votes.values()), len(self.members))
+        count = Votes(len(self.members), 1 if two_node else expected // 2 + 1, expected, None, 0, ("two_node",) * two_node)
+        return Snapshot("test", node, count.total >= count.needed, 1, 4, count, nodes, 1, 0, 0)
 
-    def check(self, _node, request):
-        links = {node["nodeid"]: list(addresses_of(node)) for node in editor(PATH, request["files"][PATH]).sections(NODES)}
-        return {"errors": [], "links": links, "votes": dict.fromkeys(links, 1), "consequences": {}}
+    def inspect(self, node, _request):
+        state = {"version": "corosyncd", "daemon": "stopped", "snapshot": None, "node": node, "default_file": PATH}
+        if node in self.members:
+            voting = keys_of({PATH: self.in_force})
+            state |= {"daemon": "running", "snapshot": self.view(node, voting).as_json()}
+            state["voting"] = {key: value.python() for key, value in voting.items()}
+        for name, files in (("files", self.files), ("previous_files", self.previous)):
+            state[name] = {PATH: files[node]} if node in files else {}
+        key = self.keys.get(node)
+        pending = ["nodelist"] if node in self.members and keys_of(state["files"]) != voting else []
+        state |= {"key_file": "/key", "key_digest": key and hashlib.sha256(key).hexdigest(), "proxmox": False}
+        return state | {"users": self.users.get(node, {}), "errors": [], "pending": pending, "needs_restart": []} | self.extra
+
+    def check(self, node, request):
+        links = {each["nodeid"]: list(addresses_of(each)) for each in editor(PATH, request["files"][PATH]).sections(NODES)}
+        return {"errors": [], "links": links, "consequences": {}} | self.checked.get(node, {})
 
     def write(self, node, request):
-        self.files[node] = base64.b64decode(request["files"][PATH]["data"]).decode()
+        files = {path: base64.b64decode(each["data"]) for path, each in request["files"].items()}
+        self.written.setdefault(node, {}).update(files)
+        if node in self.files:
+            self.previous[node] = self.files[node]
+        self.files[node] = files[PATH].decode()
+        self.keys[node] = files.get("/key", self.keys.get(node))
         return {}
 
-    def reload(self, _node, _request):
+    def key(self, node, _request):
+        return {"data": base64.b64encode(self.keys[node]).decode()}
+
+    def reload(self, node, _request):
+        self.in_force = self.files[node]
         return {}
+
+    def start(self, node, _request):
+        self.members.add(node)
+        self.in_force = self.in_force or self.files[node]
+        return {"how": "started"}
+
+    def retire(self, node, _request):
+        self.members.discard(node)
+        self.files.pop(node, None)
+        return {}
+
+    def stand_alone(self, _node, _request):
+        return {}
+
+    def changes(self):
+        return [call for call in self.calls if call[0] not in ("lock", *agent.READ_ONLY)]
 
 
 @pytest.fixture
 def cluster(monkeypatch):
     scripted = Cluster()
     monkeypatch.setattr(hosts.Agents, "ask", scripted.ask)
+    monkeypatch.setattr(lock.ClusterLock, "acquire", scripted.acquire)
     return scripted
 
 
@@ -85,6 +143,19 @@ def test_a_rerun_finishes_an_interrupted_change_with_one_version(cluster, capsys
     [
         ({"extra": {"proxmox": True}}, "config sync", "use pvecm"),
         ({"failing": {("inspect", 3)}}, "link remove 1", "failed on n3"),
+        ({"failing": {("lock", 3)}}, "link remove 1", "add --skip n3"),
+        ({}, "node remove nod3", "unknown node nod3; the nodes are n1, n2 and n3"),
+        ({}, "link remove 1 --skip nod3", "cannot skip nod3"),
+        ({}, "link remove 1 --assume-down n3", "n3 is not down"),
+        ({"members": {1}}, "link remove 1 --skip n2 --skip n3", "has no quorum of its own"),
+        ({"members": {1}, "files": {1: file_of(1)}}, "config sync", "n2 and n3 are powered off, see --assume-down"),
+        ({"files": {1: FILE.replace("nodeid: 1", "nodeid: 1\n      quorum_votes: 3"), 2: FILE, 3: FILE}}, "config sync", "split"),
+        ({"files": {1: FILE.replace("quorum:", "quorum:\n  two_node: 1"), 2: FILE, 3: FILE}}, "config sync", "could split"),
+        ({"files": {1: FILE, 2: FILE, 3: FILE + "# Mine.\n"}}, "config sync", "n3 would lose the comment 'Mine.'"),
+        ({"files": {1: FILE, 2: FILE + "uidgid: {uid: 0}\n", 3: FILE}}, "config sync", "n2 would lose uidgid.uid.0"),
+        ({"checked": {2: {"addresses": {1: ["192.0.2.1"], 2: ["127.0.1.1"]}}}}, "link remove 1", "127.0.1.1, a loopback"),
+        ({"checked": {2: {"addresses": {1: ["::1"], 2: ["127.0.0.2"]}, "network": "b"}}}, "link remove 1", "::1, a loopback"),
+        ({"users": {1: {"a": "x"}, 4: {"a": "y"}}}, "node add n4=192.0.2.4,198.51.100.4", "different uidgid.d/a"),
         ({"failing": {("check", 2)}}, "link remove 1", "failed on n2"),
         ({"links_up": {1}}, "link remove 1", "would have no working link"),
         ({"members": {1, 2}}, "node remove n2", "would lose quorum"),
@@ -111,7 +182,103 @@ def test_a_refused_change_writes_nothing(cluster, capsys, state, line, reason):
     error = capsys.readouterr().err
     assert reason in error
     assert error.endswith("Nothing was changed.\n")
-    assert {operation for operation, _ in cluster.calls} <= {"inspect", "check"}
+    assert cluster.changes() == []
+
+
+def test_the_lock_covers_the_leaver_and_precedes_the_inspection(cluster):
+    assert main(["node", "remove", "n3"]) == 0
+    assert cluster.calls[1:3] == [("lock", ["n1", "n2", "n3"]), ("inspect", 1)]
+
+
+def test_a_command_stops_when_its_lock_is_lost(cluster, monkeypatch, capsys):
+    def verify(_lock):
+        if cluster.changes():
+            raise Failed("the cluster lock was lost on n2")
+
+    monkeypatch.setattr(lock.ClusterLock, "verify", verify)
+    assert main(["link", "remove", "1"]) == 1
+    assert cluster.changes() == [("write", 1)]
+    assert "lock was lost on n2.\nThe change is incomplete" in capsys.readouterr().err
+
+
+def test_assume_down_recovers_from_the_loss_of_most_nodes(cluster):
+    cluster.members, cluster.files = {1}, {1: file_of(1)}
+    assert main(["config", "sync", "--assume-down", "n2", "--assume-down", "n3"]) == 0
+    assert "n2" not in cluster.in_force
+
+
+@pytest.mark.parametrize("flags", [[], ["--two-node"]])
+def test_two_node_needs_consent(cluster, capsys, flags):
+    assert main(["node", "remove", "n3", *flags]) == 0
+    assert ("two_node" in cluster.in_force) is bool(flags)
+    assert ("two_node is set" if flags else "the loss of either costs quorum") in capsys.readouterr().out
+
+
+def test_only_the_last_node_gets_two_node_while_its_partner_stops(cluster):
+    cluster.form(1, 2)
+    assert main(["node", "remove", "n2"]) == 0
+    assert cluster.changes() == [("stand-alone", 1), ("retire", 2), ("write", 1), ("reload", 1)]
+
+
+@pytest.mark.parametrize("interrupted", [False, True])
+def test_a_second_node_gets_its_vote_once_it_has_joined(cluster, interrupted):
+    cluster.form(1)
+    line = ["node", "add", "n2=192.0.2.2,198.51.100.2"]
+    if interrupted:
+        cluster.failing = {("start", 2)}
+        assert main(line) == 1
+        assert weights(keys_of({PATH: cluster.in_force})) == {1: 1, 2: 0}
+        cluster.failing = set()
+    assert main(line) == 0
+    assert cluster.changes()[-3:] == [("start", 2), ("write", 1), ("reload", 1)]
+    assert keys_of({PATH: cluster.in_force}) == keys_of({PATH: cluster.files[2]}) == keys_of({PATH: file_of(1, 2)})
+
+
+def test_a_joiner_gets_its_files_last_with_uidgid_d(cluster):
+    cluster.users = {1: {"backup": "uidgid: {uid: 0}\n"}}
+    assert main(["node", "add", "n4=192.0.2.4,198.51.100.4"]) == 0
+    assert cluster.changes()[-3:] == [("reload", 1), ("write", 4), ("start", 4)]
+    assert cluster.written[4]["/etc/corosync/uidgid.d/backup"] == b"uidgid: {uid: 0}\n"
+
+
+@pytest.mark.parametrize("failing", [("write", 1), ("write", 2), ("reload", 1), None])
+def test_a_rerun_finishes_a_removal(cluster, failing):
+    cluster.failing = {failing}
+    assert main(["node", "remove", "n3"]) == bool(failing)
+    cluster.failing = set()
+    assert main(["node", "remove", "n3"]) == 0
+    assert cluster.files[1] == cluster.files[2] == cluster.in_force
+    assert "n3" not in cluster.in_force
+
+
+def test_every_distinct_diff_and_warning_is_shown(cluster, capsys):
+    cluster.files |= {1: FILE.replace("token: 1800", "token: 2600"), 3: FILE + "# Mine.\n"}
+    cluster.checked = {2: {"warnings": ["odd"]}}
+    assert main(["config", "sync", "--force", "--dry-run"]) == 0
+    output = capsys.readouterr().out
+    assert (output.count("+  token: 2600"), output.count("-# Mine."), output.count("Warning: odd (on n2)")) == (2, 1, 1)
+
+
+def test_a_comment_that_was_deleted_on_this_node_needs_no_force(cluster):
+    cluster.files |= dict.fromkeys((2, 3), FILE + "# Obsolete.\n")
+    cluster.failing = {("write", 3)}
+    assert main(["config", "sync"]) == 1
+    cluster.failing = set()
+    assert main(["config", "sync"]) == 0
+    assert cluster.files[3] == FILE
+
+
+def test_setup_reuses_only_its_own_key(cluster, capsys):
+    cluster.files, cluster.members, cluster.in_force, cluster.keys = {}, set(), "", {2: b"foreign"}
+    line = ["setup", "--name", "test", "n1=192.0.2.1", "n2=192.0.2.2"]
+    assert main(line) == 1
+    assert "n2 already has a different /key; add --force" in capsys.readouterr().err
+    cluster.failing = {("write", 2)}
+    assert main([*line, "--force"]) == 1
+    first, cluster.failing = cluster.keys[1], set()
+    assert main([*line, "--force"]) == 0
+    assert cluster.keys[1] == cluster.keys[2] == first != b"foreign"
+    assert "two_node" not in cluster.in_force
 
 
 def test_a_late_write_does_not_overwrite_a_newer_file(tmp_path):

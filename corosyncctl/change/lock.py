@@ -1,0 +1,160 @@
+"""The cluster-wide lock: an flock(2) on every participating host, held by a shell that lives as long as the command's connection.
+
+It needs neither a daemon nor corosyncctl on the hosts. Only root can open the lock file, which names the holder and has its
+token. The agent compares that token before each step, so a step that arrives after the lock has passed on does nothing. One that
+is already running holds a second file, for which the next holder waits.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import secrets
+import shlex
+import socket
+import sys
+import threading
+import time
+from collections.abc import Collection, Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import Final
+
+from corosyncctl.ssh import Host, Reply, Session, Ssh
+from corosyncctl.tool import Failed, listed, printable
+from corosyncd.config import source
+
+LOCK_FILE: Final = ".corosyncctl.lock"
+STEP_FILE: Final = ".corosyncctl.step"
+LEASE_SECONDS: Final = 30
+"""A host releases the lock after this long without a heartbeat. It waits twice as long for the first."""
+LOST_SECONDS: Final = 20.0
+"""The holder gives up after this long without a reply, which is before the host can have released the lock."""
+HEARTBEAT_SECONDS: Final = 3.0
+WAIT_SECONDS: Final = 5
+"""For another holder, which may just have exited."""
+_BUSY: Final = "the cluster is being changed by "
+_SCRIPT: Final = "; ".join(
+    (
+        'set -e; folder=$1 token=$2 holder=$3 wait=$4 lease=$5; mkdir -p "$folder"; cd "$folder"; umask 077',
+        'for tool in flock timeout; do command -v $tool > /dev/null || { echo "install $tool there" >&2; exit 1; }; done',
+        f"exec 9>> {LOCK_FILE}",
+        f'flock -n 9 || {{ test $wait -gt 0 && timeout $wait flock 9; }} || {{ other=$(cut -s -d" " -f2- {LOCK_FILE}); '
+        f'echo "{_BUSY}${{other:-another command}}" >&2; exit 1; }}',
+        f'trap "true > {LOCK_FILE}" EXIT; echo "$token $holder" > {LOCK_FILE}',
+        f"timeout $lease flock {STEP_FILE} true 9>&- || "
+        '{ echo "a step of an interrupted command is still running; try again later" >&2; exit 1; }',
+        'echo "$token:locked"; limit=$((2 * lease))',
+        'while timeout $limit sh -c "read line" 9>&-; do echo; limit=$lease; done',
+    )
+)
+
+
+def lock_folder(config: str) -> str:
+    """Return the directory of the lock files, which is the configuration's."""
+    return os.path.dirname(source.choose(config)[0]) or "."
+
+
+class ClusterLock:
+    """The lock of one command. Its hosts must overlap with those of any other command; ``quorum_guard`` sees to that."""
+
+    def __init__(self, ssh: Ssh, config: str) -> None:
+        """No host is contacted yet."""
+        self._ssh = ssh
+        self._folder = lock_folder(config)
+        self._token = secrets.token_hex(16)
+        self._sessions: dict[Host, Session] = {}
+        self._heard: dict[Host, float] = {}
+        self._lost: set[Host] = set()
+        self._mutex = threading.Lock()
+        self._released = threading.Event()
+
+    def acquire(self, hosts: Collection[Host]) -> dict[Host, Reply]:
+        """Lock the hosts, and return the replies of those that failed. Raises Failed if another command holds any.
+
+        All are tried at once. If one is taken, they are locked one by one in the order of their names, which one contender wins.
+        """
+        failed = self._try(hosts, 0)
+        if any(_BUSY in reply.error for reply in failed.values()):
+            self.release()
+            failed = {host: reply for host, reply in failed.items() if _BUSY not in reply.error}
+            for host in sorted(set(hosts) - failed.keys()):
+                failed |= self._try([host], WAIT_SECONDS)
+                if host in failed and _BUSY in failed[host].error:
+                    self.release()
+                    raise Failed(f"{failed[host].error.partition('; log in as root')[0]}; wait until it has finished")
+        return failed
+
+    def _try(self, hosts: Collection[Host], wait: int) -> dict[Host, Reply]:
+        command = printable(shlex.join(["corosyncctl", *sys.argv[1:]]))[:200]
+        user = os.environ.get("SUDO_USER") or os.environ.get("LOGNAME") or f"user {os.getuid()}"
+        holder = f"{user} on {socket.gethostname()} (pid {os.getpid()}, since {time.strftime('%H:%M:%S %Z')}): {command}"
+        holder = holder.replace("\\", "/").replace("!", ".")  # Some shells would interpret them.
+        words = ["sh", "-c", _SCRIPT, "sh", self._folder, self._token, holder, str(wait), str(LEASE_SECONDS)]
+        results = self._ssh.open(dict.fromkeys(hosts, words), f"{self._token}:locked".encode(), LEASE_SECONDS + 20)
+        opened = {host: result for host, result in results.items() if isinstance(result, Session)}
+        with self._mutex:
+            if opened and not self._sessions:
+                self._released = threading.Event()
+                threading.Thread(target=self._beat, args=(self._released,), daemon=True).start()
+            self._sessions |= opened
+            self._heard |= dict.fromkeys(opened, _now())
+        return {host: result for host, result in results.items() if isinstance(result, Reply)}
+
+    def _beat(self, released: threading.Event) -> None:
+        while not released.is_set():
+            with self._mutex:
+                self._listen()
+                for session in self._sessions.values():
+                    session.send(b"\n")
+            released.wait(HEARTBEAT_SECONDS)
+
+    def _listen(self) -> None:
+        for host, session in self._sessions.items():
+            session.received.clear()
+            # A second read finds the end of the output behind the last reply.
+            if _now() - self._heard[host] > LOST_SECONDS or not (session.receive(0) and session.receive(0)):
+                self._lost.add(host)
+            elif session.received:
+                self._heard[host] = _now()
+
+    def verify(self) -> None:
+        """Raise Failed if the lock may have been lost on any host."""
+        with self._mutex:
+            self._listen()
+            if self._lost:
+                raise Failed(f"the cluster lock was lost on {listed(host.name for host in sorted(self._lost))}")
+
+    def proof(self, host: Host) -> dict[str, str] | None:
+        """Return the arguments of ``fenced`` for a host, or None if it is not locked."""
+        locked = any(host.name == each.name for each in self._sessions)
+        return {"folder": self._folder, "token": self._token} if locked else None
+
+    def release(self) -> None:
+        """Unlock all hosts."""
+        with self._mutex:
+            self._released.set()
+            sessions, self._sessions = self._sessions.values(), {}
+            self._lost.clear()
+        for session in sessions:
+            session.end_input()
+        for session in sessions:
+            session.close()
+
+
+def _now() -> float:
+    return time.clock_gettime(time.CLOCK_BOOTTIME)  # The hosts' leases also run while this one is suspended.
+
+
+@contextmanager
+def fenced(folder: str, token: str | None = None) -> Iterator[None]:
+    """Run one step on this host, unless ``token`` no longer holds the lock. Earlier versions send none. Raises Failed."""
+    os.makedirs(folder, exist_ok=True)
+    with open(os.open(Path(folder, STEP_FILE), os.O_WRONLY | os.O_CREAT, 0o600), "wb") as step:
+        fcntl.flock(step, fcntl.LOCK_EX)
+        holder = b""
+        with suppress(FileNotFoundError):
+            holder = Path(folder, LOCK_FILE).read_bytes()
+        if token is not None and not holder.startswith(f"{token} ".encode()):
+            raise Failed("the command no longer holds the cluster lock")
+        yield

@@ -1,0 +1,249 @@
+"""Refuses a change that could cost quorum, make two partitions quorate, or run at the same time as another one.
+
+A change has these steps: the leaving node stops; the others get their files and reload, in any order; joining nodes get theirs.
+It can be interrupted anywhere, any node can restart with the file that it then has, and absent nodes keep their old one.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import lru_cache
+from typing import Final, NamedTuple
+
+from corosyncctl.change.split_brain import Electorate, Holdings, find_split, splits_by_itself
+from corosyncctl.cluster.prediction import VOTING_KEY, Keys, Partition, weights
+from corosyncctl.cluster.snapshot import Snapshot
+from corosyncctl.tool import Failed, counted, listed
+from corosyncd.config import conf_file, source, yaml_file
+from corosyncd.config.document import read_document
+from corosyncd.config.problems import Problems
+from corosyncd.engines.votequorum.configuration import Conflict, StaticKeys, read
+from corosyncd.icmap.values import uint8
+
+TWO_NODE: Final = "quorum.two_node"
+
+
+class LosesQuorum(Failed):
+    """A step would leave a quorate partition without quorum."""
+
+
+class Participant(NamedTuple):
+    """A node that the command has locked, and that stays in the cluster."""
+
+    id: int
+    view: Snapshot | None
+    """None if its daemon is stopped."""
+    in_force: Keys
+    current: Keys | None
+    """Its file; None if it has none of this cluster, and is joining."""
+    planned: Keys
+
+
+@dataclass
+class Plan:
+    """A change, as far as quorum is concerned."""
+
+    participants: Sequence[Participant]
+    names: Mapping[int, str]
+    leaver: int | None = None
+    """A node that is stopped for good before the others change."""
+    assumed_down: Collection[int] = ()
+    """Nodes that, by the administrator's word, will never run with their old configuration."""
+    two_node: bool = False
+    """Whether the administrator has agreed to turn it on."""
+    device_stopped: bool = False
+    """Whether the quorum device stops voting before the reload."""
+
+
+def check(plan: Plan) -> bool:
+    """Raise Failed unless every step is safe. Return whether the only remaining node needs two_node while the other stops."""
+    try:
+        guard = _Guard(plan)
+        guard.require_exclusion()
+        guard.require_quorum()
+        bridged = [guard.keep_quorum(each) for each in guard.partitions()]
+        guard.prevent_split()
+    except Conflict as conflict:
+        raise Failed(str(conflict)) from None
+    return any(bridged)
+
+
+def keys_of(files: Mapping[str, str]) -> Keys:
+    """Return votequorum's keys in the file that a host reads; none if it cannot be parsed."""
+    return next((_parsed(*file) for file in files.items()), {})
+
+
+@lru_cache(maxsize=16)  # Most nodes have the same text.
+def _parsed(name: str, text: str) -> Keys:
+    problems, data = Problems(), text.encode(errors="surrogateescape")
+    if is_conf := source.is_corosync_conf(name, data):
+        problems.corosync_confs.add(name)
+    tree = (conf_file if is_conf else yaml_file).parse(name, data, problems)
+    values = {} if problems.errors else read_document(tree, problems).values
+    return {key: value for key, value in values.items() if VOTING_KEY.match(key)}
+
+
+def _at_start(keys: Keys | None, node: int) -> Electorate | None:
+    """None for a file with which a node does not start, or does not count votes."""
+    if keys and "quorum.provider" in keys:
+        with suppress(Conflict):
+            return Electorate.of(keys, read(StaticKeys(keys), node, 0).settings)
+    return None
+
+
+@dataclass
+class _Node:
+    """A participant's configurations: as it runs and as it would restart, before the change and after it."""
+
+    joining: bool
+    file: Electorate | None
+    new_file: Electorate | None
+    in_force: Electorate | None = None
+    reloaded: Electorate | None = None
+    old: list[Electorate] = field(init=False)
+    new: list[Electorate] = field(init=False)
+
+
+class _Guard:
+    def __init__(self, plan: Plan) -> None:
+        self._plan = plan
+        self._nodes: dict[int, _Node] = {}
+        self._partitions: dict[int, Partition] = {}
+        for each in plan.participants:
+            node = _Node(
+                each.current is None and not each.view, _at_start(each.current, each.id), _at_start(each.planned, each.id)
+            )
+            if each.view and each.view.votes:
+                if "quorum.provider" not in each.planned:
+                    raise Failed("without quorum.provider every partition would be quorate; stop the cluster to remove it")
+                partition = self._partitions[each.id] = Partition.of(each.view, each.in_force)
+                node.in_force = Electorate.of(each.in_force, partition.settings_after(each.in_force))
+                node.reloaded = Electorate.of(each.planned, partition.settings_after(each.planned))
+            node.old, node.new = _distinct([node.in_force, node.file]), _distinct([node.reloaded, node.new_file])
+            self._nodes[each.id] = node
+        self._in_force = _distinct(node.in_force for node in self._nodes.values())
+        self._old = _distinct(each for node in self._nodes.values() for each in node.old)
+        self._gone = {*plan.assumed_down, plan.leaver}
+
+    def _absent(self, electorate: Electorate) -> list[int]:
+        return [node for node in electorate.votes if node not in self._nodes and node not in self._gone]
+
+    def _named(self, nodes: Iterable[int]) -> str:
+        return listed(self._plan.names.get(node, f"node {node}") for node in nodes)
+
+    def _override(self, absent: Collection[int]) -> str:
+        if not absent:
+            return ""
+        return f". Only if {self._named(absent)} {'is' if len(absent) == 1 else 'are'} powered off, see --assume-down"
+
+    def require_exclusion(self) -> None:
+        """The absent nodes are not locked, so they must be unable to pass this same test."""
+        has_device = any(each.view and each.view.votes and each.view.votes.device_votes for each in self._plan.participants)
+        for electorate in (each.without_two_node() for each in self._in_force or self._old):
+            if absent := self._absent(electorate):
+                present = [node for node in electorate.votes if node in self._nodes or node == self._plan.leaver]
+                ours = electorate.is_quorate(electorate.claims(present), device=has_device)
+                theirs = electorate.is_quorate(electorate.claims(absent), device=not has_device)
+                if theirs or not (ours or (len(present), -min(present, default=0)) > (len(absent), -min(absent))):
+                    raise Failed(
+                        f"this part of the cluster has no quorum of its own: {self._named(absent)} may be running, and be "
+                        f"changed from there. Run the command on that side, or restore the connection{self._override(absent)}"
+                    )
+
+    def require_quorum(self) -> None:
+        """Votes change only with quorum, or with every node in view."""
+        if not any(each.quorate for each in self._partitions.values()):
+            for node, partition in self._partitions.items():
+                before, after = self._nodes[node].in_force, self._nodes[node].reloaded
+                assert before is not None
+                missing = [each for each in before.votes if each not in (*partition.votes.members, *self._plan.assumed_down)]
+                if before != after and missing:
+                    raise Failed(f"the cluster has no quorum; see corosyncctl explain quorum{self._override(missing)}")
+
+    def partitions(self) -> list[Partition]:
+        """Return each quorate partition once."""
+        return list({each.votes.members: each for each in self._partitions.values() if each.quorate}.values())
+
+    def keep_quorum(self, partition: Partition) -> bool:
+        """Follow a partition through the steps; return whether it needs two_node for the first."""
+        leaver, bridged = self._plan.leaver, False
+        if leaver in partition.votes.members:
+            assert leaver is not None
+            remaining = partition.without([leaver], cleanly=True)
+            if bridged := remaining.interrupted and self._may_bridge(partition, leaver):
+                own = next(each for each in self._plan.participants if each.id == partition.votes.own_id)
+                remaining = partition.reloaded({own.id: {**own.in_force, TWO_NODE: uint8(1)}}).without([leaver], cleanly=True)
+            self._refuse_loss(remaining, f" when {self._named([leaver])} stops")
+            partition = remaining
+        if self._plan.device_stopped:
+            partition = partition.without_device()
+            self._refuse_loss(partition, " when the quorum device stops")
+        files = {each.id: each.planned for each in self._plan.participants if each.id in partition.votes.members}
+        self._refuse_loss(partition.reloaded(files), "")
+        return bridged
+
+    def _may_bridge(self, partition: Partition, leaver: int) -> bool:
+        """two_node on one of two nodes is harmless as long as the other cannot be quorate alone."""
+        electorate = self._nodes[partition.votes.own_id].in_force
+        assert electorate is not None
+        alone = electorate.is_quorate(electorate.claims([leaver]), device=True)
+        return electorate.votes.keys() == {partition.votes.own_id, leaver} and not alone
+
+    def _refuse_loss(self, partition: Partition, when: str) -> None:
+        if not partition.interrupted:
+            return
+        if partition.quorate:
+            raise LosesQuorum(
+                f"the cluster would lose quorum for a moment{when or ' during the reload'}; "
+                "change the votes in smaller steps, or while the cluster is stopped"
+            )
+        planned = weights(next(each.planned for each in self._plan.participants if each.id == partition.votes.own_id))
+        down = [node for node in planned if node not in partition.votes.members and node in self._in_force[0].votes]
+        advice = f"; bring back or remove {self._named(down)} first" if down else ""
+        numbers = f"{counted(partition.total, 'vote')} present, {partition.needed} needed"
+        raise LosesQuorum(f"the cluster would lose quorum{when}: {numbers}{advice}")
+
+    def prevent_split(self) -> None:
+        """Compare each new configuration with every one that a node may have at the same time."""
+        nodes = self._nodes.values()
+        if all(node.in_force == node.reloaded and node.file == node.new_file for node in nodes):
+            return
+        # What is in force everywhere was checked when it came into force; spreading it to stale files only helps.
+        new = _distinct(each for node in nodes for each in node.new if [each] != self._in_force)
+        if any(each.rules.two_node for each in new) and not (self._plan.two_node or any(e.rules.two_node for e in self._old)):
+            raise Failed("the change would turn two_node on, with which both nodes can be quorate at once; add --two-node")
+        # If the old configuration allows a split by itself, as with two_node, no change could be made otherwise.
+        old = [each for each in self._old if each not in new and not splits_by_itself(each)]
+        agreed = {each: each.without_two_node() for each in new if len(each.nodes) <= 2}
+        for holdings, device in self._phases():
+            held = {node: [agreed.get(each, each) for each in holdings[node]] for node in holdings}
+            for second in (agreed.get(each, each) for each in new):
+                for first in (agreed.get(each, each) for each in (*new, *old)):
+                    if split := find_split(first, second, held, device=device):
+                        absent = [node for side in split for node in side if node not in self._nodes]
+                        advice = (
+                            "correct expected_votes and two_node"
+                            if first == second and splits_by_itself(first)
+                            else "change one node or vote at a time, with all nodes reachable"
+                        )
+                        raise Failed(
+                            f"the change could split the cluster into two partitions with quorum, ({self._named(split[0])}) and "
+                            f"({self._named(split[1])}); {advice}{self._override(absent)}"
+                        )
+
+    def _phases(self) -> Iterator[tuple[Holdings, bool]]:
+        """What each node may be running with, and whether the device may vote: after the change, and during it."""
+        absent: dict[int, list[Electorate]] = {}
+        for electorate in self._old:
+            for node in self._absent(electorate):
+                absent.setdefault(node, []).append(electorate)
+        yield absent | {id: node.new for id, node in self._nodes.items()}, True
+        if self._in_force:  # A stopped cluster may be changed in any way.
+            device = not self._plan.device_stopped and any(each.device_votes for each in self._in_force)
+            yield absent | {id: node.old + node.new for id, node in self._nodes.items() if not node.joining}, device
+
+
+def _distinct(electorates: Iterable[Electorate | None]) -> list[Electorate]:
+    return [each for each in dict.fromkeys(electorates) if each]

@@ -1,0 +1,78 @@
+"""What a change does to each node's file: the diffs to show, and the content that would be lost."""
+
+from __future__ import annotations
+
+import difflib
+import re
+from collections.abc import Collection, Iterable, Mapping
+from typing import Final
+
+from corosyncctl import terminal
+from corosyncctl.change.edits import redacted, settings_of, shared_settings
+from corosyncctl.change.hosts import Host, State
+from corosyncctl.tool import listed
+
+_COMMENT: Final = re.compile(r"(?:^|[ \t])#[# \t]*(\S[^\r\n]*?)[ \t\r]*$", re.MULTILINE)
+
+
+def show_diffs(states: Mapping[Host, State], files: Mapping[Host, Mapping[str, str]]) -> None:
+    """Print each distinct diff once, with the hosts that get it."""
+    diffs: dict[tuple[str, tuple[str, ...]], tuple[list[str], list[str]]] = {}
+    for host, planned in files.items():
+        for path, text in planned.items():
+            current = states[host].files
+            if text != current.get(path):
+                old = current.get(path, next(iter(current.values()), ""))
+                before, after = (redacted(path, each).splitlines() for each in (old, text))
+                lines = list(difflib.unified_diff(before, after, n=1, lineterm=""))
+                changed = tuple(line for line in lines[2:] if line[0] in "+-")
+                diffs.setdefault((path, changed), (lines[2:], []))[1].append(host.name)
+    screen = terminal.console()
+    for (path, _), (lines, names) in diffs.items():
+        screen.line()
+        screen.print(terminal.text(f"{path} on {listed(names, len(names))}:"), soft_wrap=True)
+        for line in lines or [" (only the key or the line endings change)"]:
+            screen.print(terminal.text(line.expandtabs(4), {"+": "green", "-": "red"}.get(line[0], "dim")), soft_wrap=True)
+
+
+def show_grouped(prefix: str, lines: Mapping[Host, Iterable[str]]) -> None:
+    """Print each distinct line once, with its hosts unless it comes from all."""
+    hosts: dict[str, list[str]] = {}
+    for host, each in lines.items():
+        for line in each:
+            hosts.setdefault(line, []).append(host.name)
+    for line, names in hosts.items():
+        where = "" if len(names) == len(lines) else f" (on {listed(names)})"
+        terminal.console().print(terminal.text(f"{prefix}{line}{where}"), soft_wrap=True)
+
+
+def _content(files: Mapping[str, str]) -> set[tuple[str, str]]:
+    """Comments and settings. Those on which nodes must agree count without their value, since aligning it is the purpose."""
+    found = set()
+    for path, text in files.items():
+        shared = shared_settings(path, text, version=True)
+        found |= {("#", comment) for comment in _COMMENT.findall(redacted(path, text))}
+        found |= {(key, "" if key in shared else value) for key, value in settings_of(path, text).items()}
+    return {item for item in found if item[0] not in ("totem.config_version", "system.local_node")}
+
+
+def discarded(
+    states: Mapping[Host, State], files: Mapping[Host, Mapping[str, str]], hosts: Collection[Host]
+) -> dict[Host, list[str]]:
+    """Return what these hosts would lose that is their own, as opposed to what was edited out of this node's file.
+
+    Content is common if this node had it, in force or in its previous file, or if all other nodes have it or had it.
+    """
+    had = {host: _content(state.files) | _content(state.previous_files) for host, state in states.items() if state.files}
+    common = set().union(*(had[host] for host in had if host.local))
+    if len(others := [had[host] for host in had if not host.local]) > 1:
+        common |= set.intersection(*others)
+    edited = {name for host, state in states.items() if host.local for name in (*state.pending, *state.needs_restart)}
+    sections = ("nodelist.",) * ("nodelist" in edited)
+    lost = {}
+    for host in hosts:
+        items = sorted(_content(states[host].files) - _content(files[host]) - common)
+        own = [(key, value) for key, value in items if key not in edited and not key.startswith(sections)]
+        if own:
+            lost[host] = [f"the comment '{value}'" if key == "#" else key for key, value in own]
+    return lost

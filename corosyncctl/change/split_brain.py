@@ -1,0 +1,120 @@
+"""Searches for two disjoint sets of nodes that could both be quorate while nodes have different configurations.
+
+votequorum's own code decides each candidate. A partition is quorate if one member says so, and that member counts the votes that
+the others claim against its own expected votes. More votes never hurt, so one candidate per vote sum is enough.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import dataclass, replace
+from functools import cached_property
+
+from corosyncctl.cluster.prediction import Keys, weights
+from corosyncd.engines.votequorum.configuration import Settings
+from corosyncd.engines.votequorum.votes import Node, NodeFlag, NodeState, Rules, TieBreaker, Votes, recalculate
+from corosyncd.icmap.values import text_of
+
+Claims = tuple[tuple[int, int], ...]
+"""Node ids with their votes."""
+
+
+@dataclass(frozen=True)
+class Electorate:
+    """All that decides quorum in one configuration."""
+
+    nodes: Claims
+    expected_votes: int
+    rules: Rules
+    device_votes: int
+    ffsplit: bool
+    """Whether the device votes only for a partition with at least half of the nodes. With lms it may choose any."""
+
+    @classmethod
+    def of(cls, keys: Keys, settings: Settings) -> Electorate:
+        """``settings`` is what votequorum has read from ``keys``."""
+        model, algorithm = (text_of(keys.get(f"quorum.device.{name}")) for name in ("model", "net.algorithm"))
+        nodes, ffsplit = tuple(sorted(weights(keys).items())), model == "net" and algorithm in ("", "ffsplit")
+        return cls(nodes, settings.expected_votes, settings.rules, settings.device_votes, ffsplit)
+
+    @cached_property
+    def votes(self) -> dict[int, int]:
+        """By node id."""
+        return dict(self.nodes)
+
+    @cached_property
+    def tie_breaker(self) -> int | None:
+        """The node whose half wins a tie."""
+        listed = (node for node in self.rules.tie_breaker_nodes if node in self.votes)
+        return {
+            TieBreaker.LOWEST: min(self.votes, default=None),
+            TieBreaker.HIGHEST: max(self.votes, default=None),
+            TieBreaker.LIST: next(listed, None),
+        }.get(self.rules.tie_breaker)
+
+    def without_two_node(self) -> Electorate:
+        """Return the same with a plain majority."""
+        return replace(self, rules=replace(self.rules, two_node=False))
+
+    def claims(self, nodes: Iterable[int]) -> Claims:
+        """Return those of the nodes that are listed, with their votes."""
+        return tuple((node, self.votes[node]) for node in nodes if node in self.votes)
+
+    def is_quorate(self, members: Claims, *, device: bool) -> bool:
+        """Whether these nodes have quorum when they split from the rest, with or without the ``device``'s vote."""
+        if not members:
+            return False
+        if self.ffsplit and 2 * sum(max(claim, 1) for _, claim in members) < len(self.nodes):
+            device = False
+        flags = NodeFlag.DEVICE_CASTS_VOTE if device and self.device_votes else 0
+        votes = Votes(
+            own_id=members[0][0],
+            nodes={node: Node(node, claim, self.expected_votes, flags, NodeState.MEMBER) for node, claim in members},
+            rules=self.rules,
+            device_votes=self.device_votes,
+            members=tuple(node for node, _ in members),
+            previous_members=tuple(self.votes),
+            lowest_id=min(self.votes, default=0),
+            highest_id=max(self.votes, default=0),
+        )
+        return recalculate(votes, allow_decrease=True).votes.quorate
+
+
+Holdings = Mapping[int, Collection[Electorate]]
+"""The configurations with which each node may be running."""
+
+
+def find_split(first: Electorate, second: Electorate, holdings: Holdings, *, device: bool) -> tuple[list[int], list[int]] | None:
+    """Return a set that is quorate under ``first`` and a disjoint one that is under ``second``, if there are such.
+
+    With ``device``, the quorum device votes for one of them, whichever it may choose.
+    """
+    judges = (first, second)
+    # By the first set's votes and what each set has (a node with its configuration, its tie breaker): the second set's best.
+    best: dict[tuple[int, int], tuple[int, Claims, Claims]] = {(0, 0): (0, (), ())}
+    for node, held in holdings.items():
+        choices = {
+            (side, each.votes[node], ((each == judge) | (node == judge.tie_breaker) << 1) << 2 * side)
+            for side, judge in enumerate(judges)
+            for each in held
+            if node in judge.votes and node in each.votes
+        }
+        for (total, marks), (other, left, right) in list(best.items()):
+            for side, votes, mark in sorted(choices):
+                claim = (node, votes)
+                key = (total if side else total + votes, marks | mark)
+                value = (other + votes, left, (*right, claim)) if side else (other, (*left, claim), right)
+                if key not in best or value[0] >= best[key][0]:
+                    best[key] = value
+    both_judged = 0b0101
+    device_goes_to = (0, 1) if device and (first.device_votes or second.device_votes) else (None,)
+    for (_, marks), (_, left, right) in best.items():
+        for chosen in device_goes_to if marks & both_judged == both_judged else ():
+            if first.is_quorate(left, device=chosen == 0) and second.is_quorate(right, device=chosen == 1):
+                return [node for node, _ in left], [node for node, _ in right]
+    return None
+
+
+def splits_by_itself(electorate: Electorate) -> bool:
+    """Whether two partitions can be quorate although all nodes have this configuration."""
+    return find_split(electorate, electorate, dict.fromkeys(electorate.votes, (electorate,)), device=True) is not None

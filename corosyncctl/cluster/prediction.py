@@ -1,0 +1,236 @@
+"""Predicts what a running partition decides after a loss or a reload, by running votequorum's vote count on a copy of its state.
+
+This module has no arithmetic of its own. It rebuilds the engine's state from a snapshot, and delivers what the ring would.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Hashable, Iterable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from typing import Final, cast
+
+from corosyncctl.cluster.snapshot import Snapshot
+from corosyncd.engines.engine import Host, MulticastClass
+from corosyncd.engines.votequorum import configuration, wire
+from corosyncd.engines.votequorum.configuration import Conflict, Settings, StaticKeys
+from corosyncd.engines.votequorum.vote_count import QuorumNotifier, VoteCount
+from corosyncd.engines.votequorum.votes import Node, NodeFlag, NodeState, TieBreaker, Votes, calculate
+from corosyncd.icmap.rules import EXPECTED_VOTES_BARRIER, EXPECTED_VOTES_TRACKING_KEYS
+from corosyncd.icmap.values import Value, integer_of, text, text_of, uint32
+from corosyncd.log.api import make_logger
+from libcmap import Cmap
+
+Keys = Mapping[str, Value]
+"""Keys of a map or a file, of which votequorum's matter."""
+
+_RUNTIME: Final = "runtime.votequorum."
+VOTING_KEY: Final = re.compile(r"quorum\.|runtime\.votequorum\.|nodelist\.node\.\d+\.(nodeid|quorum_votes)$")
+_TIE_BREAKER_KEYS: Final = ("quorum.auto_tie_breaker", "quorum.auto_tie_breaker_node")
+
+
+def voting_values(cmap: Cmap) -> dict[str, int | str]:
+    """Return the keys in force that concern votequorum, in a form that suits JSON. Raises CorosyncError."""
+    items = (item for prefix in (*configuration.PREFIXES, _RUNTIME) for item in cmap.items(prefix))
+    return {key: value.value for key, value in items if VOTING_KEY.match(key) and isinstance(value.value, int | str)}
+
+
+def keys_from(values: Mapping[str, int | str]) -> Keys:
+    """Invert ``voting_values``. The engine does not care about the width of a number, and ignores one out of range."""
+    usable = {key: value for key, value in values.items() if isinstance(value, str) or 0 <= value < 1 << 32}
+    return {key: text(value) if isinstance(value, str) else uint32(value) for key, value in usable.items()}
+
+
+def weights(keys: Keys) -> dict[int, int]:
+    """Return the votes of the listed nodes, by id."""
+    return {
+        integer_of(value, 0): integer_of(keys.get(key.removesuffix("nodeid") + "quorum_votes"), 1)
+        for key, value in keys.items()
+        if key.startswith("nodelist.node.") and key.endswith(".nodeid")
+    }
+
+
+class _Recorder(VoteCount):
+    """A vote count without a daemon, which keeps the messages that it would multicast."""
+
+    class _Host:
+        logger = make_logger(lambda _event: None)
+
+        def after(self, _seconds: float, _token: Hashable) -> None:
+            """No timer expires. The only one, last_man_standing's window, could only lower the votes needed."""
+
+        def cancel(self, _token: Hashable) -> None:
+            """See ``after``."""
+
+        def set_quorate(self, *_decision: object) -> None:
+            """The decision is read from ``votes``."""
+
+    def __init__(self, votes: Votes, settings: Settings) -> None:
+        host = cast(Host, self._Host())
+        super().__init__(host, votes, settings, QuorumNotifier(host))
+        self.sent: list[wire.Message] = []
+        self.lost = not votes.quorate
+
+    def send(self, message: wire.Message, kind: MulticastClass = MulticastClass.CURRENT) -> None:
+        self.sent.append(message)
+
+    def deliver(self, source: int, messages: Iterable[wire.Message]) -> None:
+        for message in messages:
+            if isinstance(message, wire.NodeInfo):
+                self.node_info(source, message)
+            elif isinstance(message, wire.Reconfigure):
+                self.reconfigure(message)
+            self.lost |= not self.votes.quorate
+
+
+@dataclass(frozen=True, slots=True)
+class Partition:
+    """The members of one ring, as one of them counts their votes. A quorum device that votes for it is expected to continue."""
+
+    votes: Votes
+    settings: Settings
+    interrupted: bool = False
+    """Whether a member was without quorum at some point on the way here, however briefly."""
+
+    @classmethod
+    def of(cls, view: Snapshot, keys: Keys) -> Partition:
+        """Rebuild the state of a node that runs votequorum. Without its ``keys``, the lowest node id breaks a tie."""
+        assert view.votes is not None
+        settings = _settings_in_force(view, keys)
+        flags = NodeFlag.QUORATE if view.quorate else NodeFlag.WAITING if settings.rules.wait_for_all else 0
+        flags |= NodeFlag.DEVICE_REGISTERED if view.votes.device is not None else 0
+        flags |= NodeFlag.DEVICE_CASTS_VOTE if view.votes.device_votes else 0
+        nodes = {
+            node.id: Node(node.id, node.votes or 0, view.votes.expected, flags, NodeState.MEMBER)
+            for node in view.nodes
+            if node.member or node.id == view.node
+        }
+        votes = Votes(
+            own_id=view.node,
+            nodes=nodes,
+            rules=settings.rules,
+            device_votes=settings.device_votes,
+            quorum=view.votes.needed,
+            members=tuple(nodes),
+            previous_members=tuple(nodes),
+            expected_barrier=integer_of(keys.get(f"{_RUNTIME}ev_barrier"), view.votes.expected),
+            tracking_barrier=integer_of(keys.get(EXPECTED_VOTES_BARRIER), 0),
+            lowest_id=integer_of(keys.get(f"{_RUNTIME}lowest_node_id"), min(nodes)),
+            highest_id=integer_of(keys.get(f"{_RUNTIME}highest_node_id"), max(nodes)),
+        )
+        return cls(votes, settings)
+
+    @property
+    def quorate(self) -> bool:
+        """Whether it has quorum."""
+        return self.votes.quorate
+
+    @property
+    def total(self) -> int:
+        """The votes present."""
+        return calculate(self.votes, allow_decrease=False).total if self.votes.members else 0
+
+    @property
+    def needed(self) -> int:
+        """The votes needed for quorum."""
+        return self.votes.quorum
+
+    def without(self, gone: Collection[int], *, cleanly: bool = False) -> Partition:
+        """Return what remains when these nodes fail at once, or shut down ``cleanly``."""
+        staying = tuple(node for node in self.votes.members if node not in gone)
+        if staying == self.votes.members:
+            return self
+        if not staying:
+            return Partition(replace(self.votes, members=()).with_flag(NodeFlag.QUORATE, False), self.settings, True)
+        count = self._count(self.votes.own_id if self.votes.own_id in staying else staying[0])
+        for node in self.votes.voters:
+            if cleanly and self.votes.rules.allow_downscale and node.node_id in gone:
+                leaving = wire.NodeInfo(node.node_id, node.votes, node.expected_votes, node.flags | NodeFlag.LEAVING)
+                count.deliver(node.node_id, [leaving])
+        count.ring_changed(staying, self.votes.ring_id)
+        count.activate()
+        return Partition(count.votes, self.settings, self.interrupted or count.lost or not count.votes.quorate)
+
+    def without_device(self) -> Partition:
+        """Return the state once the quorum device has stopped voting."""
+        count = self._count(self.votes.own_id)
+        count.set_own_flags(0, NodeFlag.DEVICE_CASTS_VOTE)
+        count.recalculate()
+        return Partition(count.votes, self.settings, self.interrupted or not count.votes.quorate)
+
+    def reloaded(self, files: Mapping[int, Keys]) -> Partition:
+        """Return the state once these members, which include this node, have reloaded these keys. Raises Conflict.
+
+        Members finish reloading in any order, so the result is ``interrupted`` if any of the extreme orders costs quorum.
+        """
+        before = self.votes.nodes
+        read: list[tuple[Keys, Settings, dict[int, int]]] = []
+        applied: dict[int, tuple[Settings, dict[int, int]]] = {}
+        sent = {}
+        for node, keys in files.items():
+            if not any(keys == known for known, _, _ in read):
+                read.append((keys, self.settings_after(keys), weights(keys)))
+            settings, listed = next(each[1:] for each in read if each[0] == keys)
+            applied[node] = replace(settings, votes=listed.get(node, 1)), listed
+            count = self._count(node)
+            count.apply(*applied[node])
+            sent[node] = count.sent
+        losers_first = sorted(files, key=lambda node: applied[node][0].votes - before[node].votes)
+        kinds = {(before[node].votes, applied[node][0]): node for node in files}
+        interrupted = self.interrupted
+        results: dict[int, _Recorder] = {}
+        for observer in {self.votes.own_id, *kinds.values()}:
+            others = [node for node in losers_first if node != observer]
+            for order in {(observer, *others), (*others, observer), (observer, *others[::-1]), (*others[::-1], observer)}:
+                count = self._count(observer)
+                for node in order:
+                    if node == observer:
+                        count.apply(*applied[node])
+                    count.deliver(node, sent[node])
+                interrupted |= count.lost
+                if observer not in results or count.votes.quorum > results[observer].votes.quorum:
+                    results[observer] = count
+        own = results[self.votes.own_id]
+        return Partition(own.votes, own.settings, interrupted)
+
+    def settings_after(self, keys: Keys) -> Settings:
+        """Return this node's settings after a reload, which leaves some options as they are. Raises Conflict."""
+        votes = self.votes
+        registered = votes.us.has(NodeFlag.DEVICE_REGISTERED)
+        return configuration.read(
+            StaticKeys(keys), votes.own_id, votes.tracking_barrier, self.settings, device_registered=registered
+        ).settings
+
+    def _count(self, node: int) -> _Recorder:
+        return _Recorder(replace(self.votes, own_id=node), self.settings)
+
+
+def _settings_in_force(view: Snapshot, keys: Keys) -> Settings:
+    """The options come from the snapshot where it has them, because upstream's map may show ones that need a restart."""
+    assert view.votes is not None
+    features = view.votes.features
+    options = {key: keys[key] for key in (*_TIE_BREAKER_KEYS, *EXPECTED_VOTES_TRACKING_KEYS) if key in keys}
+    if "auto_tie_breaker" in features:
+        options[_TIE_BREAKER_KEYS[0]] = uint32(1)
+    initial = configuration.read(StaticKeys(options | {"quorum.expected_votes": uint32(2)}), view.node, 0).settings
+    rules = replace(
+        initial.rules,
+        two_node="two_node" in features,
+        wait_for_all="wait_for_all" in features,
+        last_man_standing="last_man_standing" in features,
+        allow_downscale="allow_downscale" in features,
+        tie_breaker=initial.rules.tie_breaker if "auto_tie_breaker" in features else TieBreaker.NONE,
+    )
+    settings = replace(
+        initial,
+        expected_votes=view.votes.expected,
+        rules=rules,
+        waiting_follows_two_node="quorum.wait_for_all" not in keys,
+        device_configured=view.votes.device is not None or text_of(keys.get("quorum.device.model")) != "",
+        device_votes=view.votes.device_votes,
+    )
+    with suppress(Conflict):
+        configured = configuration.read(StaticKeys(keys), view.node, 0, settings).settings
+        settings = replace(settings, device_votes=view.votes.device_votes or configured.device_votes)
+    return settings

@@ -1,0 +1,193 @@
+"""The predictions of quorum, compared with running engines, and the changes that the guard refuses."""
+
+import itertools
+import random
+import time
+
+import pytest
+
+from corosyncctl.change.quorum_guard import Participant, Plan, check
+from corosyncctl.change.split_brain import Electorate, find_split
+from corosyncctl.cluster.prediction import Partition, weights
+from corosyncctl.cluster.snapshot import Node, Snapshot, Votes, _votes
+from corosyncctl.tool import Failed
+from corosyncd.engines.votequorum.configuration import StaticKeys, read
+from tests.support.quorum_cluster import QuorumCluster, configuration
+
+OPTIONS = [
+    {},
+    {"two_node": 1},
+    {"wait_for_all": 1},
+    {"auto_tie_breaker": 1},
+    {"auto_tie_breaker": 1, "auto_tie_breaker_node": "highest", "wait_for_all": 1},
+    {"auto_tie_breaker": 1, "auto_tie_breaker_node": "2 1"},
+    {"last_man_standing": 1},
+    {"allow_downscale": 1},
+    {"expected_votes": 5},
+]
+LMS = {"device_model": "net", "device_net.algorithm": "lms"}
+FFSPLIT = {"device_model": "net", "device_votes": 1}
+
+
+def keys(count, votes=None, **options):
+    return configuration(range(1, count + 1), votes, **options)
+
+
+def view_of(cluster, node=1):
+    votes = cluster.vote_count(node).votes
+    nodes = tuple(Node(id, f"n{id}", id in votes.members, each.votes, ()) for id, each in sorted(votes.nodes.items()))
+    return Snapshot("test", node, votes.quorate, 1, 4, _votes(cluster.info(node)), nodes, 1, 0, 0)
+
+
+def partition_of(cluster):
+    return Partition.of(view_of(cluster), dict(cluster[1].host.keys("")))
+
+
+def random_keys(rng, count, options):
+    return keys(count, {node: rng.choice([1, 1, 1, 2, 3]) for node in range(1, count + 1)}, **options)
+
+
+@pytest.mark.parametrize("options", OPTIONS, ids=str)
+def test_a_loss_is_predicted_as_the_engines_decide_it(options):
+    for count, votes in ((2, None), (4, None), (4, {2: 3}), (5, None)):
+        for size in range(count - 1):
+            cluster = QuorumCluster(range(1, count + 1), keys(count, votes, **options))
+            staying = [1, *range(count - size + 1, count + 1)]
+            predicted = partition_of(cluster).without(set(cluster.nodes) - set(staying))
+            cluster.form(staying)
+            assert (predicted.quorate, predicted.needed) == (*cluster.quorate(1), cluster.quorum()), (count, votes, staying)
+
+
+@pytest.mark.parametrize("options", OPTIONS, ids=str)
+def test_a_reload_that_interrupts_the_engines_is_predicted_to(options):
+    rng = random.Random(1)
+    for _ in range(12):
+        old, new = (random_keys(rng, count, options) for count in (3, rng.choice([3, 4])))
+        cluster = QuorumCluster([1, 2, 3], old)
+        predicted = partition_of(cluster).reloaded(dict.fromkeys([1, 2, 3], new))
+        cluster.decisions.clear()
+        for node in rng.sample([1, 2, 3], 3):
+            cluster.change(node, new)
+        if not predicted.interrupted:
+            assert all(quorate for each in cluster.decisions.values() for quorate, _, _ in each)
+            assert all(cluster.quorate())
+            assert predicted.needed >= cluster.quorum()
+
+
+def test_the_search_finds_a_split_exactly_if_there_is_one():
+    rng, found = random.Random(2), 0
+    for _ in range(150):
+        files = [random_keys(rng, rng.choice([3, 4]), rng.choice([*OPTIONS, FFSPLIT])) for _ in range(2)]
+        first, second = (Electorate.of(each, read(StaticKeys(each), 1, 0).settings) for each in files)
+        holdings = {node: rng.choice([[first], [second], [first, second]]) for node in range(1, 5)}
+        choices = [
+            [
+                None,
+                *(
+                    (side, node, held)
+                    for side, judge in enumerate((first, second))
+                    for held in holdings[node]
+                    if node in judge.votes and node in held.votes
+                ),
+            ]
+            for node in holdings
+        ]
+
+        def wins(judge, side, placed, device):
+            members = [each[1:] for each in placed if each and each[0] == side]
+            claims = tuple((node, held.votes[node]) for node, held in members)
+            return any(held == judge for _, held in members) and judge.is_quorate(claims, device=device == side)
+
+        exists = any(
+            wins(first, 0, placed, device) and wins(second, 1, placed, device)
+            for placed in itertools.product(*choices)
+            for device in (0, 1)
+        )
+        assert (find_split(first, second, holdings, device=True) is not None) is exists, (first, second, holdings)
+        found += exists
+    assert 20 < found < 130
+
+
+def judge(old, new, *, down=(), skipped=(), leaver=None, **plan):
+    """Return why a change of a running cluster is refused, or "". A quorum device votes for the members."""
+    listed = weights(old)
+    members = [node for node in listed if node not in (*down, *skipped)]
+    settings = read(StaticKeys(old), members[0], 0).settings
+    features = [
+        name for name in ("two_node", "wait_for_all", "last_man_standing", "allow_downscale") if getattr(settings.rules, name)
+    ]
+    features += ["auto_tie_breaker"] * bool(settings.rules.tie_breaker)
+    total = sum(listed[node] for node in members) + settings.device_votes
+    expected = max(settings.expected_votes, sum(listed.values()) + settings.device_votes)
+    needed = 1 if settings.rules.two_node else expected // 2 + 1
+    votes = Votes(total, needed, expected, "Qdevice" if settings.device_votes else None, settings.device_votes, tuple(features))
+    nodes = tuple(Node(node, f"n{node}", node in members, listed[node], ()) for node in listed)
+    participants = [
+        Participant(node, Snapshot("test", node, total >= needed, 1, 4, votes, nodes, 1, 0, 0), old, old, new)
+        if node in members
+        else Participant(node, None, {}, old if node in listed else None, new)
+        for node in weights(new)
+        if node not in skipped
+    ]
+    try:
+        check(Plan(participants, {}, leaver, **plan))
+    except Failed as error:
+        return str(error)
+    return ""
+
+
+@pytest.mark.parametrize(
+    "options",
+    [{}, {"wait_for_all": 1}, {"auto_tie_breaker": 1}, {"last_man_standing": 1}, {"allow_downscale": 1}, LMS, FFSPLIT],
+    ids=str,
+)
+@pytest.mark.parametrize("count", [2, 3, 4, 5])
+def test_a_whole_cluster_may_grow_and_shrink_by_one_node(count, options):
+    small, large = keys(count, **options), keys(count + 1, **options)
+    assert judge(small, large) == ""
+    assert judge(large, small, leaver=count + 1) == ""
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "circumstances", "reason"),
+    [
+        (keys(3), keys(4), {"down": [3]}, "would lose quorum: 2 votes present, 3 needed; bring back or remove node 3"),
+        (keys(3), keys(2), {"down": [2], "leaver": 3}, "would lose quorum when node 3 stops"),
+        (keys(3, {3: 3}), keys(2), {"leaver": 3}, "would lose quorum when node 3 stops"),
+        (keys(2, {2: 2}), keys(1), {"leaver": 2}, "would lose quorum when node 2 stops"),
+        (keys(3), keys(3, expected_votes=7), {}, "would lose quorum"),
+        (keys(3, {1: 5}), keys(3), {}, "for a moment during the reload"),
+        (keys(3), keys(3, {1: 3}), {}, "could split"),
+        (keys(4), keys(4, expected_votes=2), {}, "correct expected_votes"),
+        (keys(5), keys(3), {"skipped": [4, 5]}, "node 4 and node 5 are powered off"),
+        (keys(5), keys(3), {"skipped": [4, 5], "assumed_down": [4, 5]}, ""),
+        (keys(5), keys(4), {"skipped": [4, 5]}, ""),
+        (keys(3), keys(1), {"skipped": [2, 3]}, "no quorum of its own"),
+        (keys(3), keys(2), {"down": [2, 3], "leaver": 3}, "has no quorum; see"),
+        (keys(3), keys(2, two_node=1), {"leaver": 3}, "add --two-node"),
+        (keys(3), keys(2, two_node=1), {"leaver": 3, "two_node": True}, ""),
+        (keys(2, two_node=1), keys(3), {}, ""),
+        (keys(2, two_node=1), keys(2, two_node=1), {"skipped": [2]}, ""),
+        (keys(2, two_node=1), keys(2, two_node=1), {"skipped": [1]}, "no quorum of its own"),
+        (keys(2, **FFSPLIT), keys(2, **FFSPLIT), {"skipped": [1]}, ""),
+        (keys(2, two_node=1), keys(2, **FFSPLIT), {}, ""),
+        (keys(2, **FFSPLIT), keys(2), {}, ""),
+        (keys(3), keys(3, **LMS), {}, ""),
+        (keys(3, **LMS), keys(3), {}, "could split"),
+        (keys(3, **LMS), keys(3), {"device_stopped": True}, ""),
+        (keys(3, **LMS), keys(3), {"device_stopped": True, "down": [3]}, "when the quorum device stops"),
+        (keys(4, auto_tie_breaker=1), keys(4, auto_tie_breaker=1, auto_tie_breaker_node="highest"), {}, "could split"),
+        (keys(5, auto_tie_breaker=1), keys(4, auto_tie_breaker=1), {"skipped": [5]}, "could split"),
+    ],
+)
+def test_a_change_is_judged_by_all_its_intermediate_states(old, new, circumstances, reason):
+    refusal = judge(old, new, **circumstances)
+    assert reason in refusal
+    assert bool(refusal) is bool(reason)
+
+
+def test_a_large_cluster_is_judged_in_seconds():
+    votes = {node: 1 + node % 3 for node in range(1, 48)}
+    started = time.process_time()
+    assert judge(keys(48, votes), keys(47, votes), leaver=48) == ""
+    assert time.process_time() - started < 5
