@@ -21,6 +21,7 @@ from corosyncd.config.problems import Problems
 NODES: Final = ("nodelist", "node")
 TOTEM: Final = ("totem",)
 QUORUM: Final = ("quorum",)
+DEVICE: Final = ("quorum", "device")
 INTERFACES: Final = ("totem", "interface")
 _SHARED: Final = re.compile(r"(?!totem\.(keyfile|nodeid|config_version|interface\.\d+\.bindnetaddr)$)(totem|nodelist|quorum)\.")
 REDACTED: Final = "(redacted)"
@@ -39,37 +40,43 @@ def addresses_of(node: Mapping[str, str]) -> dict[int, str]:
     return {link: node[key] for link in range(8) if (key := f"ring{link}_addr") in node}
 
 
-def add_node(file: Editor, name: str, node_id: int, addresses: Mapping[int, str]) -> None:
-    """Add a node with one vote."""
+def add_node(file: Editor, name: str, node_id: int, addresses: Mapping[int, str], *, two_node: bool = True) -> None:
+    """Add a node with one vote. ``two_node`` says whether that setting may be turned on."""
     nodes = file.sections(NODES)
     if name not in map(name_of, nodes):
         values = {"name": name, "nodeid": str(node_id)} | {f"ring{link}_addr": address for link, address in addresses.items()}
         file.append(NODES, values)
-        _adjust_quorum(file, 1)
+        _adjust_quorum(file, 1, two_node)
 
 
-def remove_node(file: Editor, name: str) -> None:
-    """Remove a node."""
+def remove_node(file: Editor, name: str, *, two_node: bool = True) -> None:
+    """Remove a node. ``two_node`` says whether that setting may be turned on."""
     for index, node in enumerate(file.sections(NODES)):
         if name_of(node) == name:
             file.remove(NODES, index)
-            _adjust_quorum(file, -_number(node.get("quorum_votes", "1")))
+            _adjust_quorum(file, -_number(node.get("quorum_votes", "1")), two_node)
             return
 
 
-def _adjust_quorum(file: Editor, votes: int) -> None:
+def _adjust_quorum(file: Editor, votes: int, two_node: bool) -> None:
     if file.get(QUORUM, "provider") is None:
         return
-    if expected := file.get(QUORUM, "expected_votes"):
-        file.put(QUORUM, "expected_votes", str(max(1, _number(expected) + votes)))
-    has_arbiter = file.sections((*QUORUM, "device")) or file.get(QUORUM, "auto_tie_breaker") not in (None, "0", "no", "false")
+    if expected := _number(file.get(QUORUM, "expected_votes") or "0"):
+        file.put(QUORUM, "expected_votes", str(max(1, expected + votes)))
+    has_arbiter = file.get(DEVICE, "model") or is_on(file, "auto_tie_breaker")
     weights = [node.get("quorum_votes", "1") for node in file.sections(NODES)]
-    if file.get(QUORUM, "two_node") == "0":  # The administrator's decision.
+    if file.get(QUORUM, "two_node") is not None and not is_on(file, "two_node"):  # The administrator's decision.
         return
     if weights != ["1", "1"]:
         file.put(QUORUM, "two_node", None)
-    elif not has_arbiter:
+    elif two_node and not has_arbiter:
         file.put(QUORUM, "two_node", "1")
+
+
+def is_on(file: Editor, option: str) -> bool:
+    """Return whether a flag of the quorum section is set. A value that the daemon rejects does not count."""
+    value = file.get(QUORUM, option) or "0"
+    return value.isdecimal() and value != "0"
 
 
 def add_link(file: Editor, link: int, addresses: Mapping[str, str]) -> None:
@@ -78,23 +85,22 @@ def add_link(file: Editor, link: int, addresses: Mapping[str, str]) -> None:
     sections = file.sections(INTERFACES)
     if any(timers.items() <= each.items() for each in sections) and str(link) not in map(_link_number, sections):
         file.append(INTERFACES, {"linknumber": str(link)} | timers)
-    for index, node in enumerate(file.sections(NODES)):
-        if f"ring{link}_addr" not in node and name_of(node) in addresses:
-            file.set(NODES, index, f"ring{link}_addr", addresses[name_of(node)])
+    key, nodes = f"ring{link}_addr", enumerate(file.sections(NODES))
+    file.update(
+        NODES, key, {index: addresses[name_of(node)] for index, node in nodes if key not in node and name_of(node) in addresses}
+    )
 
 
 def remove_link(file: Editor, link: int) -> None:
     """Remove a link's addresses and settings."""
-    for index, node in enumerate(file.sections(NODES)):
-        if f"ring{link}_addr" in node:
-            file.delete(NODES, index, f"ring{link}_addr")
+    file.put(NODES, f"ring{link}_addr", None)
     for index, section in reversed(list(enumerate(file.sections(INTERFACES)))):
         if _link_number(section) == str(link):
             file.remove(INTERFACES, index)
 
 
 def _link_number(section: Mapping[str, str]) -> str:
-    return section.get("linknumber", section.get("ringnumber", "0"))
+    return section.get("linknumber", "0")
 
 
 def version_of(name: str, text: str) -> int:

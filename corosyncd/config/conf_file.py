@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from itertools import islice
 
 from corosyncd.config.problems import Place, Problems
-from corosyncd.config.tree import MAXIMUM_ENTRIES, TOO_MANY_ENTRIES, Mapping, Node, Scalar, Sequence
+from corosyncd.config.tree import MAXIMUM_ENTRIES, NOWHERE, TOO_MANY_ENTRIES, Mapping, Node, Scalar, Sequence, Span
 
 LONGEST_LINE = 510
 """Bytes, without the end of the line."""
@@ -37,13 +37,13 @@ class _Section:
     def add(self, key: Scalar, node: Node) -> None:
         self.entries.setdefault(key.text, []).append((key, node))
 
-    def mapping(self) -> Mapping:
+    def mapping(self, span: Span = NOWHERE) -> Mapping:
         """What is given more than once becomes a list."""
         entries = []
         for given in self.entries.values():
             key, node = given[0]
             entries.append((key, node if len(given) == 1 else Sequence([each for _, each in given], node.place)))
-        return Mapping(entries, self.name.place)
+        return Mapping(entries, self.name.place, span)
 
 
 def parse(path: str, data: bytes, problems: Problems) -> Mapping:
@@ -56,8 +56,8 @@ def parse(path: str, data: bytes, problems: Problems) -> Mapping:
     if data.startswith(_BYTE_ORDER_MARK):
         problems.error(Place(path, 1, 1), "", "the file begins with a byte order mark; save it as UTF-8 without one")
         data = data[len(_BYTE_ORDER_MARK) :]
-    for number, line in _lines(path, data, problems):
-        _read_line(line, Place(path, number, 1), stack, problems)
+    for number, offset, line in _lines(path, data, problems):
+        _read_line(line, Place(path, number, 1), offset, stack, problems)
     if root.entries and not any(isinstance(node, Mapping) for given in root.entries.values() for _, node in given):
         message = "no section is opened in this file, as in 'totem {'; if it is YAML, its name must end in .yaml"
         problems.error(root.name.place, "", message)
@@ -65,13 +65,16 @@ def parse(path: str, data: bytes, problems: Problems) -> Mapping:
         message = f"the section {section.name.text} is not closed; add a line with '}}' after its last key"
         problems.error(section.name.place, section.path, message)
     while len(stack) > 1:
-        _close(stack)
+        _close(stack, 0)
     return root.mapping()
 
 
-def _lines(path: str, data: bytes, problems: Problems) -> Iterator[tuple[int, str]]:
-    """Lines that say something, with their numbers."""
+def _lines(path: str, data: bytes, problems: Problems) -> Iterator[tuple[int, int, str]]:
+    """Lines that say something, with their numbers and offsets."""
+    end = 0
     for number, line in enumerate(data.split(b"\n"), 1):
+        text = line.decode("utf-8", "surrogateescape")
+        offset, end = end, end + len(text) + 1
         if not line or line.startswith(b"\0"):
             continue  # What a power failure leaves at the end of a file; Corosync takes it for an empty line.
         if b"\0" in line:
@@ -81,16 +84,16 @@ def _lines(path: str, data: bytes, problems: Problems) -> Iterator[tuple[int, st
             message = f"the line has {len(line)} bytes, and the limit is {LONGEST_LINE}; shorten it"
             problems.error(Place(path, number, 1), "", message)
             continue
-        text = line.removesuffix(b"\r").decode("utf-8", "surrogateescape").rstrip(_BLANKS)
+        text = text.removesuffix("\r").rstrip(_BLANKS)
         if text.lstrip(_BLANKS)[:1] not in ("", "#"):
-            yield number, text
+            yield number, offset, text
 
 
-def _read_line(line: str, start: Place, stack: list[_Section], problems: Problems) -> None:
+def _read_line(line: str, start: Place, offset: int, stack: list[_Section], problems: Problems) -> None:
     """The first '{' counts, else the first ':', else a '}': wherever they stand."""
     section = stack[-1]
     if "{" in line:
-        name, rest = _split(line, "{", start)
+        name, rest = _split(line, "{", start, offset)
         if not name.text and section.without_brace:
             section.without_brace = False  # An error already.
             return
@@ -105,7 +108,7 @@ def _read_line(line: str, start: Place, stack: list[_Section], problems: Problem
                 return
         stack.append(_Section(name, _path(section, name, problems)))
     elif ":" in line:
-        name, value = _split(line, ":", start)
+        name, value = _split(line, ":", start, offset)
         if name.text:
             _path(section, name, problems)
             section.add(name, value)
@@ -116,7 +119,7 @@ def _read_line(line: str, start: Place, stack: list[_Section], problems: Problem
         if line.strip(_BLANKS) != "}":
             problems.error(start, section.path, "'}' closes a section and must be on its own line")
         if len(stack) > 1:
-            _close(stack)
+            _close(stack, offset + len(line))
         else:
             problems.error(start, "", "no section is open that this '}' could close; remove it, or look for a missing '{' above")
     else:
@@ -127,7 +130,7 @@ def _read_line(line: str, start: Place, stack: list[_Section], problems: Problem
             stack.append(_Section(word, word.text, without_brace=True))
 
 
-def _split(line: str, mark: str, start: Place) -> tuple[Scalar, Scalar]:
+def _split(line: str, mark: str, start: Place, offset: int) -> tuple[Scalar, Scalar]:
     """What stands before and behind the first ``mark``, with their places."""
     at = line.index(mark)
     behind = line[at + 1 :].lstrip(_BLANKS)
@@ -137,10 +140,12 @@ def _split(line: str, mark: str, start: Place) -> tuple[Scalar, Scalar]:
     column = start.column + end - len(before)
     while len(before) > 1 and before[-1] in " \t:{":
         before = before[:-1]
-    return (
-        Scalar(before, start._replace(column=column), plain=False),
-        Scalar(behind, start._replace(column=len(line) - len(behind) + 1), plain=False),
-    )
+
+    def scalar(text: str, column: int) -> Scalar:
+        first = offset + column - 1
+        return Scalar(text, start._replace(column=column), plain=False, span=(first, first + len(text)))
+
+    return scalar(before, column), scalar(behind, len(line) - len(behind) + 1)
 
 
 def _path(section: _Section, name: Scalar, problems: Problems) -> str:
@@ -152,10 +157,10 @@ def _path(section: _Section, name: Scalar, problems: Problems) -> str:
     return f"{section.path}.{name.text}" if section.path else name.text
 
 
-def _close(stack: list[_Section]) -> None:
+def _close(stack: list[_Section], end: int) -> None:
     """Put the innermost section under its parent; ``a.b {`` is ``b`` within ``a``."""
     section = stack.pop()
-    node = section.mapping()
+    node = section.mapping((section.name.span[0], end))
     first, *inner = section.name.text.split(".")
     for name in reversed(inner):
         node = Mapping([(Scalar(name, node.place, plain=False), node)], node.place)

@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from corosyncd.config.problems import Place
 
 MAXIMUM_ENTRIES = 25_000
 """Values and sections in one file; 384 nodes with every key need fewer than 5,000."""
 TOO_MANY_ENTRIES = f"the file has more than {MAXIMUM_ENTRIES} entries; is it a configuration?"
+
+Span = tuple[int, int]
+"""The offsets of a node's first character and of the one after its last, in the decoded file."""
+NOWHERE: Span = (0, 0)
+"""The span of a node that has no text of its own."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -18,6 +23,7 @@ class Scalar:
     text: str
     place: Place
     plain: bool = True
+    span: Span = field(default=NOWHERE, compare=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,6 +32,9 @@ class Mapping:
 
     entries: list[tuple[Scalar, Node]]
     place: Place
+    span: Span = field(default=NOWHERE, compare=False)
+    flow: bool = False
+    """Whether it is written in YAML's braces."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,6 +43,9 @@ class Sequence:
 
     items: list[Node]
     place: Place
+    span: Span = field(default=NOWHERE, compare=False)
+    flow: bool = False
+    """Whether it is written in YAML's brackets."""
 
 
 Node = Scalar | Mapping | Sequence

@@ -13,7 +13,7 @@ from typing import Any
 import yaml
 
 from corosyncd.config.problems import Place, Problems
-from corosyncd.config.tree import MAXIMUM_ENTRIES, TOO_MANY_ENTRIES, Mapping, Node, Scalar, Sequence
+from corosyncd.config.tree import MAXIMUM_ENTRIES, TOO_MANY_ENTRIES, Mapping, Node, Scalar, Sequence, Span
 
 MAXIMUM_DEPTH = 16
 LARGE_FILE = 128 << 10
@@ -106,6 +106,8 @@ class _Builder:
         self._entries = 0
         loader = yaml.CBaseLoader if len(text) > LARGE_FILE and yaml.__with_libyaml__ else _Loader
         self._events: Iterator[Any] = yaml.parse(text, Loader=loader)
+        self._text = text
+        self._uncounted = int(loader is not _Loader and text.startswith("\ufeff"))  # libyaml skips a byte order mark.
 
     def document(self) -> Node:
         """The one document of the stream; an empty stream is an empty scalar."""
@@ -122,6 +124,15 @@ class _Builder:
     def _place(self, event: Any) -> Place:
         return Place(self._path, event.start_mark.line + 1, event.start_mark.column + 1)
 
+    def _span(self, event: Any) -> Span:
+        """Without the line breaks that end a block scalar."""
+        start, end = event.start_mark.index + self._uncounted, event.end_mark.index + self._uncounted
+        return start, start + len(self._text[start:end].rstrip(" \t\r\n"))
+
+    def _collection_span(self, opening: Any, closing: Any, last: Node | None) -> Span:
+        """A block ends with its last value; its closing event lies behind the comments that follow."""
+        return self._span(opening)[0], self._span(closing)[1] if opening.flow_style or last is None else last.span[1]
+
     def _node(self, event: Any, depth: int) -> Node:
         place = self._place(event)
         if isinstance(event, yaml.AliasEvent):
@@ -129,27 +140,29 @@ class _Builder:
         if event.tag not in (None, "!"):
             raise _Refused(place, f"tags ({event.tag}) are not supported; remove the tag")
         if isinstance(event, yaml.ScalarEvent):
-            return Scalar(event.value, place, not event.style)
+            return Scalar(event.value, place, not event.style, self._span(event))
         if depth == MAXIMUM_DEPTH:
             raise _Refused(place, f"sections are nested deeper than {MAXIMUM_DEPTH} levels")
         if isinstance(event, yaml.SequenceStartEvent):
-            return self._sequence(place, depth + 1)
-        return self._mapping(place, depth + 1)
+            return self._sequence(event, depth + 1)
+        return self._mapping(event, depth + 1)
 
     def _count_entry(self) -> None:
         self._entries += 1
         if self._entries > MAXIMUM_ENTRIES:
             raise _Refused(Place(self._path), TOO_MANY_ENTRIES)
 
-    def _sequence(self, place: Place, depth: int) -> Sequence:
+    def _sequence(self, opening: Any, depth: int) -> Sequence:
         items = []
         while not isinstance(event := next(self._events), yaml.SequenceEndEvent):
             self._count_entry()
             items.append(self._node(event, depth))
-        return Sequence(items, place)
+        span = self._collection_span(opening, event, items[-1] if items else None)
+        return Sequence(items, self._place(opening), span, bool(opening.flow_style))
 
-    def _mapping(self, place: Place, depth: int) -> Mapping:
+    def _mapping(self, opening: Any, depth: int) -> Mapping:
         entries: dict[str, tuple[Scalar, Node]] = {}
+        node = None
         while not isinstance(event := next(self._events), yaml.MappingEndEvent):
             self._count_entry()
             key = self._node(event, depth)
@@ -166,7 +179,9 @@ class _Builder:
                 )
                 continue
             entries[key.text] = (key, node)
-        return Mapping(list(entries.values()), place)
+        return Mapping(
+            list(entries.values()), self._place(opening), self._collection_span(opening, event, node), bool(opening.flow_style)
+        )
 
 
 class _Dumper(yaml.SafeDumper):

@@ -1,11 +1,14 @@
 """Edits of a configuration keep its layout and comments, and can be repeated."""
 
+import re
+
 import pytest
 
-from corosyncctl.change import edits
+from corosyncctl.change import edits, layout
 from corosyncctl.change.editor import editor
 from corosyncctl.commands.new_cluster import NewNode, configuration
 from corosyncctl.tool import Failed
+from corosyncd.config import yaml_file
 
 CONF = """\
 # The cluster.
@@ -69,6 +72,13 @@ nodelist: {node: [{ring0_addr: 10.0.0.1, name: a, nodeid: 1},
 quorum: {provider: corosync_votequorum, two_node: 1}
 """
 FILES = {"a.conf": CONF, "crlf.conf": CONF.replace("\n", "\r\n"), "block.yaml": BLOCK, "inline.yaml": INLINE, "flow.yaml": FLOW}
+FILES |= {
+    "cr.yaml": BLOCK.replace("\n", "\r"),
+    "crlf.yaml": "\ufeff" + BLOCK.replace("\n", "\r\n"),
+    "folded.yaml": BLOCK.replace("provider: ", "provider: >-\n    ") + "logging:\n  debug: off\n",
+    "anchors.yaml": BLOCK.replace("- ring0_addr: 10.0.0.2", "- &b\n    ring0_addr: 10.0.0.2"),
+    "repeated.conf": "quorum.other {\n}\n# Caf\udce9 \u00e9\n" + CONF + "totem {\n\ttoken: 3000\n}\n",
+}
 layouts = pytest.mark.parametrize("name", FILES)
 
 
@@ -156,3 +166,108 @@ def test_an_inline_key_is_redacted(name, text):
 def test_a_broken_file_is_not_edited(name, text):
     with pytest.raises(Failed, match=name):
         edits.add_node(editor(name, text), "c", 3, {0: "10.0.0.3"})
+
+
+def commented(name):
+    """The file with a numbered comment wherever its format allows one."""
+    numbers = iter(range(1000))
+    text = FILES[name].replace("\r\n", "\n").replace("\r", "\n")
+    if name.endswith(".conf"):
+        return re.sub("\n", lambda _: f"\n  # note{next(numbers)}: {{\n", text)
+    text = text.replace(">-\n    ", "").replace(", ", ",\n      ")
+    return re.sub("\n", lambda _: f"  # note{next(numbers)}, - }}\n# note{next(numbers)}\n", text)
+
+
+@layouts
+@pytest.mark.parametrize("leaver", "ab")
+def test_no_edit_loses_a_comment(name, leaver):
+    file = editor(name, commented(name))
+    edits.add_node(file, "c", 3, {0: "10.0.0.3"})
+    edits.add_link(file, 1, {"a": "10.1.0.1", "b": "10.1.0.2", "c": "10.1.0.3"})
+    edits.add_link(file, 2, {"a": "10.2.0.1", "b": "10.2.0.2", "c": "10.2.0.3"})
+    edits.remove_link(file, 0)
+    edits.remove_link(file, 1)
+    for node in (leaver, "c"):
+        edits.remove_node(file, node)
+    assert [sorted(node) for node in file.sections(edits.NODES)] == [["name", "nodeid", "ring2_addr"]]
+    assert re.findall(r"# note\d+", file.text) == re.findall(r"# note\d+", commented(name))
+
+
+@layouts
+def test_nested_sections_are_added_and_removed(name):
+    file = editor(name, FILES[name])
+    file.append(edits.DEVICE, {"model": "net"})
+    file.append((*edits.DEVICE, "net"), {"host": "fd00::9"})
+    assert changes(file) == {"quorum.device.model": "net", "quorum.device.net.host": "fd00::9"}
+    file.remove(edits.DEVICE, 0)
+    assert file.text == FILES[name]
+
+
+@pytest.mark.parametrize("empty", ["", " {}", " []"])
+def test_an_empty_section_is_filled(empty):
+    file = editor("block.yaml", f"{BLOCK}  device:{empty}\n")
+    file.put(edits.DEVICE, "model", None)
+    if file.sections(edits.DEVICE):
+        file.put(edits.DEVICE, "model", "net")
+    else:
+        file.append(edits.DEVICE, {"model": "net"})
+    assert changes(file) == {"quorum.device.model": "net"}
+
+
+@pytest.mark.parametrize("off", ["false", "False", "00", "+0", '"0"', "no", "off"])
+def test_two_node_stays_off_however_that_is_spelled(off):
+    text = BLOCK.replace("two_node: 1", f"two_node: {off}")
+    file = editor("a.yaml", text)
+    edits.add_node(file, "c", 3, {0: "10.0.0.3"})
+    edits.remove_node(file, "c", two_node=True)
+    assert file.text == text
+
+
+def test_two_node_is_turned_on_only_with_consent():
+    file = editor("a.yaml", BLOCK)
+    edits.add_node(file, "c", 3, {0: "10.0.0.3"})
+    edits.remove_node(file, "c", two_node=False)
+    assert file.get(edits.QUORUM, "two_node") is None
+
+
+def test_numbers_are_compared_as_the_daemon_reads_them():
+    file = editor("a.conf", CONF.replace("linknumber: 1", "linknumber: 01").replace("version: 2", "config_version: +7"))
+    edits.remove_link(file, 1)
+    assert (file.sections(edits.INTERFACES), edits.version_of(file.name, file.text)) == ([], 7)
+
+
+def test_a_repeated_key_is_deleted_everywhere():
+    file = editor("a.conf", CONF + "quorum {\n two_node: 0\n two_node: 1\n}\n")
+    edits.add_node(file, "c", 3, {0: "10.0.0.3"})
+    assert "two_node" not in file.text
+
+
+def test_an_edit_that_changes_another_key_is_refused(monkeypatch):
+    monkeypatch.setattr(layout.YamlLayout, "add_value", lambda *_: (len(BLOCK), len(BLOCK), "  token: 5000\n"))
+    file = editor("a.yaml", BLOCK)
+    with pytest.raises(Failed, match=r"cannot change totem\.token"):
+        file.put(edits.TOTEM, "token", "5000")
+    assert file.text == BLOCK
+
+
+def test_a_value_that_the_format_cannot_hold_is_refused():
+    with pytest.raises(Failed, match=r"cannot change totem\.cluster_name"):
+        editor("a.conf", CONF).put(edits.TOTEM, "cluster_name", "a\ntoken: 1")
+
+
+def test_a_file_that_goes_to_libyaml_is_edited(monkeypatch):
+    monkeypatch.setattr(yaml_file, "LARGE_FILE", 0)
+    text = "\ufeff# \u00e9\u20ac\n" + BLOCK
+    file = editor("large.yaml", text)
+    edits.add_node(file, "c", 3, {0: "10.0.0.3"})
+    edits.remove_node(file, "c", two_node=True)
+    assert file.text == text
+
+
+def test_the_number_of_parses_does_not_grow_with_the_nodes(monkeypatch):
+    parses, parse = [], yaml_file.parse
+    monkeypatch.setattr(yaml_file, "parse", lambda *arguments: parses.append(1) or parse(*arguments))
+    file = editor("many.yaml", "nodelist:\n  node:\n" + "".join(f"  - name: n{node}\n" for node in range(40)))
+    edits.add_link(file, 1, {f"n{node}": f"10.1.0.{node}" for node in range(40)})
+    edits.remove_link(file, 1)
+    assert len(parses) == 2
