@@ -5,10 +5,11 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import NamedTuple
 
-from corosyncd.config import conf_file, knet, schema, source, yaml_file
+from corosyncd.config import conf_file, knet, rules, schema, source, yaml_file
 from corosyncd.config.differences import comparable, differences
 from corosyncd.config.document import read_document
 from corosyncd.config.kinds import Kind, translated
+from corosyncd.config.nodelist import nodes_on_link_0
 from corosyncd.config.problems import Place, Problem, Problems
 from corosyncd.config.reader import quoted
 from corosyncd.config.tree import Mapping, Node, Scalar, Sequence
@@ -54,6 +55,9 @@ def convert(path: str) -> Converted:
     said = {problem.key for problem in notes.warnings}
     lines = [str(problem) for problem in notes.finished()[1]]
     lines += [f"{path}: {key}: this cannot be expressed in {name}" for key in lost if key not in said]
+    # YAML is checked more strictly than corosync.conf, in which whatever Corosync accepts is only a warning.
+    rules.check(second, nodes_on_link_0(second))
+    lines += [f"the daemon would not start with the result: {problem}" for problem in again.finished()[0]]
     return Converted(text, [], lines)
 
 

@@ -228,17 +228,17 @@ def test_true_and_false_become_the_words_of_their_keys(tmp_path: Path) -> None:
 
 
 def test_what_cannot_be_carried_over_is_told(tmp_path: Path) -> None:
-    (tmp_path / "a.yaml").write_text("# x\ntotem: {cluster_name: 'a{b', key: ' x', crypto_cipher: none}\n")
+    (tmp_path / "a.yaml").write_text("# x\ntotem: {cluster_name: 'a{b', key: ' x', crypto_cipher: none, version: 2}\n")
     converted = convert(str(tmp_path / "a.yaml"))
-    assert converted.text == "totem {\n  crypto_cipher: none\n}\n"
+    assert converted.text == "totem {\n  crypto_cipher: none\n  version: 2\n}\n"
     assert [note.removeprefix(f"{tmp_path}/") for note in converted.notes] == [
         "a.yaml: comments are not carried over",
         "a.yaml:2:23: totem.cluster_name: corosync.conf cannot hold a value with '{'; it is omitted",
         "a.yaml:2:35: totem.key: corosync.conf cannot hold a value with leading or trailing whitespace; it is omitted",
     ]
-    (tmp_path / "a.conf").write_text("totem {\n  secauth: yes\n}\n")
+    (tmp_path / "a.conf").write_text("totem {\n  secauth: yes\n  version: 2\n}\n")
     converted = convert(str(tmp_path / "a.conf"))
-    assert converted.text == "totem:\n  crypto_cipher: none\n"
+    assert converted.text == "totem:\n  version: 2\n  crypto_cipher: none\n"
     assert [note.removeprefix(f"{tmp_path}/") for note in converted.notes] == [
         "a.conf:1:1: totem.crypto_cipher: the ring is not encrypted, which YAML must state explicitly: added 'none'",
         'a.conf:2:12: totem.secauth: "yes" has no effect and is omitted',
@@ -344,3 +344,11 @@ def test_diff_compares_what_files_say(
     monkeypatch.setattr(source, "DEFAULT_FILES", (str(good), str(tmp_path / "none")))
     assert run("diff", other, "--json") == 1
     assert json.loads(capsys.readouterr().out)["differences"]["totem.join"] == ["", "60"]
+
+
+def test_convert_says_when_the_result_would_not_start(tmp_path: Path) -> None:
+    nodes = "".join(f"node {{\nnodeid: {node}\nring0_addr: 10.0.0.{node}\n}}\n" for node in (1, 2, 3))
+    quorum = "quorum {\nprovider: corosync_votequorum\ntwo_node: 1\nauto_tie_breaker: 1\n}\n"
+    (tmp_path / "a.conf").write_text(f"totem {{\nversion: 2\ncluster_name: c\n}}\nnodelist {{\n{nodes}}}\n{quorum}")
+    (refusal,) = [note for note in convert(str(tmp_path / "a.conf")).notes if "would not start" in note]
+    assert "quorum.two_node: two_node is for clusters of two nodes" in refusal
