@@ -57,11 +57,12 @@ def _content(files: Mapping[str, str]) -> set[tuple[str, str]]:
 
 
 def discarded(
-    states: Mapping[Host, State], files: Mapping[Host, Mapping[str, str]], hosts: Collection[Host]
+    states: Mapping[Host, State], files: Mapping[Host, Mapping[str, str]], hosts: Collection[Host], version: int
 ) -> dict[Host, list[str]]:
     """Return what these hosts would lose that is their own, as opposed to what was edited out of this node's file.
 
-    Content is common if this node had it, in force or in its previous file, or if all other nodes have it or had it.
+    Content is common if this node had it, in force or in its previous file, or if all other nodes have it or had it. So are
+    the cluster-wide settings of a file older than the config_version in force, ``version``: its node has missed a change.
     """
     had = {host: _content(state.files) | _content(state.previous_files) for host, state in states.items() if state.files}
     common = set().union(*(had[host] for host in had if host.local))
@@ -72,7 +73,13 @@ def discarded(
     lost = {}
     for host in hosts:
         items = sorted(_content(states[host].files) - _content(files[host]) - common)
-        own = [(key, value) for key, value in items if key not in edited and not key.startswith(sections)]
+        missed = {
+            key
+            for file in states[host].files.items()
+            if int(settings_of(*file).get("totem.config_version", version)) < version
+            for key in shared_settings(*file)
+        }
+        own = [(key, value) for key, value in items if key not in edited | missed and not key.startswith(sections)]
         if own:
             lost[host] = [f"the comment '{value}'" if key == "#" else key for key, value in own]
     return lost

@@ -2,7 +2,7 @@
 
 A rollout keeps no state and only moves forward. Each step is derived from what the nodes have now, so rerunning an interrupted
 command completes it. Nothing is written until every node has validated its file, and nothing is reloaded until all have it.
-All guards are in ``begin`` and ``validate``, without which no step changes anything.
+All guards are in ``begin`` and ``validate``, which must precede ``apply``.
 """
 
 from __future__ import annotations
@@ -215,7 +215,7 @@ class Rollout:
         self._refuse_bystanders(replies)
         self.check_quorum(device_stopped=device_stopped)
         replaced = [host for host in self.files if host not in self._edited and not self.force]
-        if lost := review.discarded(self.states, self.files, replaced):
+        if lost := review.discarded(self.states, self.files, replaced, self.running_version):
             lines = "".join(f"{host.name} would lose {listed(items)}\n" for host, items in lost.items())
             raise Failed(f"{lines}Copy what should stay into this node's file, or add --force to discard it")
         self._validated = True

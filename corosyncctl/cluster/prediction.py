@@ -172,7 +172,7 @@ class Partition:
             if not any(keys == known for known, _, _ in read):
                 read.append((keys, self.settings_after(keys), weights(keys)))
             settings, listed = next(each[1:] for each in read if each[0] == keys)
-            applied[node] = replace(settings, votes=listed.get(node, 1)), listed
+            applied[node] = replace(settings, votes=listed.get(node, settings.votes)), listed
             count = self._count(node)
             count.apply(*applied[node])
             sent[node] = count.sent

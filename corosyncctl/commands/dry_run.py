@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import socket
 from collections.abc import Collection, Iterator, Mapping
-from contextlib import closing
+from contextlib import closing, suppress
 from ipaddress import ip_address
 from typing import Any, Final, NamedTuple
 
@@ -243,7 +243,9 @@ def _votes(
     with closing(Reader()) as reader:
         view = reader.snapshot(nodes)
     if view.votes is not None:
-        partition = Partition.of(view, current).without([node.id for node in view.nodes if node.id not in loaded.links])
-        needed = partition.reloaded(dict.fromkeys(partition.votes.members, after)).needed
-        if needed != view.votes.needed:
-            yield Change("votes needed", str(view.votes.needed), str(needed))
+        removed = [node.id for node in view.nodes if loaded.links and node.id not in loaded.links]
+        partition = Partition.of(view, current).without(removed)
+        with suppress(votes.Conflict):  # The engine would keep its settings.
+            needed = partition.reloaded(dict.fromkeys(partition.votes.members, after)).needed
+            if needed != view.votes.needed:
+                yield Change("votes needed", str(view.votes.needed), str(needed))

@@ -118,7 +118,8 @@ def test_life_cycle_under_traffic(hosts, killed):
     change("node remove node2", "stop", "write")
     hosts[1].file.write_text(re.sub("(?m)^totem:", "totem:\n  join: 60", hosts[1].file.read_text()))
     comments = [hosts[number].file.read_text().splitlines()[-1] for number in (1, 3)]
-    change("config sync")
+    assert "node3 would lose the comment" in run(hosts, "config sync", status=1)
+    change("config sync --force")
     change("link remove 0")
 
     for result in map(finish, clients):
@@ -142,7 +143,7 @@ def test_growing_from_one_node_and_refusals(hosts):
     one, two, three, four = (f"node{node.number}={node.address}" for node in hosts.lab)
     run(hosts, f"setup {one}")
     watcher = hosts[1].popen(sys.executable, "-c", QUORUM_WATCH)
-    assert "two_node is set" in run(hosts, f"node add {two}")
+    assert "two_node is set" in run(hosts, f"node add {two} --two-node")
     assert "no node matches this host" in run(hosts, f"node add {three}9", status=1)
     hosts[3].file.write_text("totem: {version: 2, cluster_name: other}\n")
     assert "add --force" in run(hosts, f"node add {three}", status=1)
@@ -155,7 +156,10 @@ def test_growing_from_one_node_and_refusals(hosts):
         assert re.search("would lose quorum.*\nNothing was changed", run(hosts, line, status=1))
     assert "the only link" in run(hosts, "link remove 0", status=1)
     assert hosts[1].file.read_text() == before
-    assert "two_node is set" in run(hosts, "node remove node3")
+    assert "the loss of either costs quorum" in run(hosts, "node remove node3")
+    run(hosts, "node remove node2")
+    assert "gets its vote once it has joined" in run(hosts, f"node add {two}")
+    assert hosts.json(1, "status")["votes"]["needed"] == 2
     run(hosts, "node remove node2")
     assert finish(watcher) == 0
     assert hosts.json(1, "status")["votes"]["expected"] == 1

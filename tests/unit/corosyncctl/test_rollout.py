@@ -268,6 +268,12 @@ def test_a_comment_that_was_deleted_on_this_node_needs_no_force(cluster):
     assert cluster.files[3] == FILE
 
 
+def test_a_node_that_has_missed_changes_needs_no_force(cluster):
+    cluster.members, cluster.files[3] = {1, 2}, file_of(1, 2, 3, 4, 5).replace("version: 7", "version: 5")
+    assert main(["config", "sync"]) == 0
+    assert cluster.files[3] == FILE
+
+
 def test_setup_reuses_only_its_own_key(cluster, capsys):
     cluster.files, cluster.members, cluster.in_force, cluster.keys = {}, set(), "", {2: b"foreign"}
     line = ["setup", "--name", "test", "n1=192.0.2.1", "n2=192.0.2.2"]
