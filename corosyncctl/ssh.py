@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 import re
+import resource
 import secrets
 import select
 import shlex
@@ -43,6 +44,8 @@ OPTIONS: Final = (
     "ForkAfterAuthentication=no",
 )
 """They override what ssh_config(5) sets for interactive logins, and leave alone how a host is reached."""
+_DESCRIPTORS: Final = 16
+"""Enough for one host, with its lock and a command."""
 _SSH_FAILED: Final = 255
 _NOT_FOUND: Final = 127
 
@@ -215,6 +218,9 @@ class Ssh:
         stdin: bytes | Mapping[Host, bytes],
         done: Callable[[Host, Reply], None] | None,
     ) -> dict[Host, _Attempt]:
+        soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+        if soft < (wanted := len(commands) * _DESCRIPTORS):
+            resource.setrlimit(resource.RLIMIT_NOFILE, (min(wanted, hard), hard))
         with ThreadPoolExecutor(len(commands) or 1) as pool:
             try:
                 hosts = {

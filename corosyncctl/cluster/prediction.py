@@ -6,7 +6,7 @@ This module has no arithmetic of its own. It rebuilds the engine's state from a 
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Hashable, Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Final, cast
@@ -19,7 +19,6 @@ from corosyncd.engines.votequorum.vote_count import QuorumNotifier, VoteCount
 from corosyncd.engines.votequorum.votes import Node, NodeFlag, NodeState, TieBreaker, Votes, calculate
 from corosyncd.icmap.rules import EXPECTED_VOTES_BARRIER, EXPECTED_VOTES_TRACKING_KEYS
 from corosyncd.icmap.values import Value, integer_of, text, text_of, uint32
-from corosyncd.log.api import make_logger
 from libcmap import Cmap
 
 Keys = Mapping[str, Value]
@@ -51,23 +50,21 @@ def weights(keys: Keys) -> dict[int, int]:
     }
 
 
+class _NoHost:
+    """Ignores a vote count's logging, decisions and timer. last_man_standing's timer could only lower the votes needed."""
+
+    def __getattr__(self, _name: str) -> _NoHost:
+        return self
+
+    def __call__(self, *_arguments: object, **_fields: object) -> None:
+        pass
+
+
 class _Recorder(VoteCount):
     """A vote count without a daemon, which keeps the messages that it would multicast."""
 
-    class _Host:
-        logger = make_logger(lambda _event: None)
-
-        def after(self, _seconds: float, _token: Hashable) -> None:
-            """No timer expires. The only one, last_man_standing's window, could only lower the votes needed."""
-
-        def cancel(self, _token: Hashable) -> None:
-            """See ``after``."""
-
-        def set_quorate(self, *_decision: object) -> None:
-            """The decision is read from ``votes``."""
-
     def __init__(self, votes: Votes, settings: Settings) -> None:
-        host = cast(Host, self._Host())
+        host = cast(Host, _NoHost())
         super().__init__(host, votes, settings, QuorumNotifier(host))
         self.sent: list[wire.Message] = []
         self.lost = not votes.quorate

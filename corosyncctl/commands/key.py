@@ -10,9 +10,9 @@ import argparse
 import os
 from collections.abc import Iterable
 from pathlib import Path
-from typing import Final
 
 from coroipc.errors import NotExist
+from corosyncctl.cluster.new_key import KEY_BYTES, write_key
 from corosyncctl.cluster.node_list import configured_nodes
 from corosyncctl.cluster.snapshot import ANSWER_SECONDS, time_limit
 from corosyncctl.commands.dry_run import KEY, predict
@@ -23,8 +23,6 @@ from corosyncd.config.problems import Outcome
 from corosyncd.knet.key import KEY_FILE
 from libcfg import Cfg
 from libcmap import Cmap
-
-KEY_BYTES: Final = 256
 
 
 def add_key(parser: argparse.ArgumentParser) -> None:
@@ -53,36 +51,12 @@ def _generate(options: argparse.Namespace) -> int:
     return 0
 
 
-def write_key(path: Path, *, replace: bool = False) -> bool:
-    """Write a new key, whole or not at all; nobody but its owner can read it at any moment.
-
-    False where there is a file that is not to be replaced. Raises OSError.
-    """
-    path.parent.mkdir(parents=True, exist_ok=True)
-    temporary = path.with_name(f".{path.name}.{os.getpid()}")
-    descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o400)
-    try:
-        with open(descriptor, "wb") as file:
-            file.write(os.urandom(KEY_BYTES))
-            file.flush()
-            os.fsync(descriptor)
-        if replace:
-            os.replace(temporary, path)
-        else:
-            os.link(temporary, path)
-    except FileExistsError:
-        return False
-    finally:
-        temporary.unlink(missing_ok=True)
-    return True
-
-
 def _rotate(options: argparse.Namespace) -> int:
     hosts = _hosts()
     if not options.ssh:
         print(by_hand([printable(host.name) for host in hosts], _rotatable(options.config)[0]))
         return 0
-    from corosyncctl.change.rollout import Rollout  # They import this module.
+    from corosyncctl.change.rollout import Rollout  # Loads rich.
     from corosyncctl.commands.key_rotation import rotate
 
     rollout = Rollout(options)

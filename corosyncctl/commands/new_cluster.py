@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from corosyncctl.cluster import programs
-from corosyncctl.commands.key import write_key
+from corosyncctl.cluster.new_key import write_key
 from corosyncctl.tool import listed
 from corosyncd.config import conf_file, source, yaml_file
 from corosyncd.config.problems import Problems

@@ -15,9 +15,9 @@ from corosyncctl.change.hosts import Host, State
 from corosyncctl.change.options import add_common_arguments
 from corosyncctl.change.quorum_guard import TWO_NODE, LosesQuorum
 from corosyncctl.change.rollout import Rollout, conclude, known_hosts, rolling_out
+from corosyncctl.cluster.new_key import KEY_BYTES
 from corosyncctl.commands import new_cluster
 from corosyncctl.commands.dry_run import KEY
-from corosyncctl.commands.key import KEY_BYTES
 from corosyncctl.commands.new_cluster import NewNode
 from corosyncctl.tool import LARGEST_U32, Failed, counted, listed, printable
 from corosyncd.config import source

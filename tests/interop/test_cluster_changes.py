@@ -75,12 +75,14 @@ def finish(client):
 
 @pytest.fixture
 def hosts():
-    """Four installed hosts with two networks, sshd, and no configuration."""
+    """Four installed hosts with two networks, sshd, ssh settings meant for people, and no configuration."""
     with operated(4) as cluster:
         for node in cluster.lab:
             node.file.unlink()
             node.key_file.unlink()
         cluster.start_sshd()
+        with (cluster.lab.folder / "ssh_config").open("a") as file:
+            file.write("Host *\nRemoteCommand tmux\nRequestTTY force\nPermitLocalCommand yes\nLocalCommand printf hello\n")
         try:
             yield cluster
         finally:

@@ -68,6 +68,7 @@ def setup(monkeypatch, tools, *options, files=None):
         return {host: state | ({"needing_corosync_conf": tools} if host.id == 2 else {}) for host in requests}
 
     monkeypatch.setattr(hosts.Agents, "ask", ask)
+    monkeypatch.setattr(Rollout, "lock", lambda *_: None)
     monkeypatch.setattr(Rollout, "wait_connected", lambda *_: None)
     assert main(["setup", *NODES, *options]) == 0
     return written
