@@ -158,7 +158,7 @@ class _Guard:
             for node, partition in self._partitions.items():
                 before, after = self._nodes[node].in_force, self._nodes[node].reloaded
                 assert before is not None
-                missing = [each for each in before.votes if each not in (*partition.votes.members, *self._plan.assumed_down)]
+                missing = [each for each in before.votes if each not in (*partition.votes.members, *self._gone)]
                 if before != after and missing:
                     raise Failed(f"the cluster has no quorum; see corosyncctl explain quorum{self._override(missing)}")
 
@@ -202,6 +202,8 @@ class _Guard:
         planned = weights(next(each.planned for each in self._plan.participants if each.id == partition.votes.own_id))
         down = [node for node in planned if node not in partition.votes.members and node in self._in_force[0].votes]
         advice = f"; bring back or remove {self._named(down)} first" if down else ""
+        if not down and partition.votes.rules.expected_votes_tracking:
+            advice = "; with expected_votes_tracking or allow_downscale, a reload does not lower the expected votes"
         numbers = f"{counted(partition.total, 'vote')} present, {partition.needed} needed"
         raise LosesQuorum(f"the cluster would lose quorum{when}: {numbers}{advice}")
 

@@ -13,7 +13,7 @@ from contextlib import suppress
 from importlib.util import find_spec
 from typing import Final
 
-from coroipc.errors import Busy, LibraryError, TryAgain
+from coroipc.errors import Busy, LibraryError, NotExist, TryAgain
 from corosyncctl.cluster.snapshot import Snapshot, time_limit
 from corosyncctl.tool import Failed
 from corosyncd import VERSION
@@ -76,7 +76,7 @@ def stop() -> None:
 
 def _is_listening() -> bool:
     try:
-        with suppress(TryAgain):
+        with suppress(TryAgain, NotExist):  # An exiting daemon may remove a connection's files during the handshake.
             Cmap().close()
     except LibraryError:
         return False

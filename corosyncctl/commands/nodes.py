@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 import hashlib
 import os
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from dataclasses import replace
 
 from corosyncctl.change import edits
@@ -179,20 +179,10 @@ def _add(options: argparse.Namespace) -> int:
     return conclude(options, f"{new.name} is {'a member' if running else 'configured'}, with node id {joiner.id}.")
 
 
-def _with_consent(file: Editor, edit: Callable[[], None], two_node: bool) -> None:
-    """Make an edit, but let it turn two_node on only with consent."""
-    before = file.get(QUORUM, "two_node")
-    edit()
-    if not two_node and file.get(QUORUM, "two_node") == "1":
-        file.put(QUORUM, "two_node", before)
-
-
 def _enter(file: Editor, joiner: Host, addresses: dict[int, str], two_node: bool) -> None:
-    _with_consent(file, lambda: edits.add_node(file, joiner.name, joiner.id, addresses), two_node)
-    if (
-        len(file.sections(NODES)) == 2
-        and settings_of(file.name, file.text).get(f"nodelist.node.{joiner.name}.quorum_votes") == "0"
-    ):
+    edits.add_node(file, joiner.name, joiner.id, addresses, two_node=two_node)
+    nodes = file.sections(NODES)
+    if len(nodes) == 2 and any(name_of(node) == joiner.name and node.get("quorum_votes") == "0" for node in nodes):
         _with_vote(file, joiner.name, 1)  # An interrupted run has made the first of two steps.
 
 
@@ -256,7 +246,7 @@ def _remove(options: argparse.Namespace) -> int:
                 return conclude(options, f"{options.node} has already been removed.")
             names = [host.name for host in rollout.local.hosts()]
             raise Failed(f"unknown node {options.node}; the nodes are {listed(names, len(names))}")
-        rollout.edit(hosts, lambda file: _with_consent(file, lambda: edits.remove_node(file, leaver.name), options.two_node))
+        rollout.edit(hosts, lambda file: edits.remove_node(file, leaver.name, two_node=options.two_node))
         rollout.validate()
         rollout.apply()
     _mention_two_node(rollout)

@@ -26,7 +26,8 @@ host=$2; shift 2
 script=$(printf %s "$*" | sed "s,/node1/,/$host/,g")
 [ -e "$LAB/$host/unreachable" ] && { echo "ssh: connect to host $host port 22: No route to host" >&2; exit 255; }
 if stall=$(cat "$LAB/$host/stalls-before" 2>/dev/null); then
-  case $script in *"$stall"*) rm "$LAB/$host/stalls-before"; flock -w 60 "$LAB/gate" true; trap 'touch "$LAB/late"' EXIT;; esac
+  case $script in *"$stall"*) rm "$LAB/$host/stalls-before"; flock -w 60 "$LAB/gate" true
+    reply=$(sh -c "$script"); touch "$LAB/late"; exec printf %s "$reply";; esac
 fi
 sh -c "$script" || exit
 broken=$(cat "$LAB/$host/breaks-behind" 2>/dev/null) || exit 0
@@ -175,6 +176,7 @@ def test_a_rerun_repairs_a_killed_rotation_whose_last_command_arrives_late(clust
 def test_doctor_notices_a_rotation_killed_before_its_reload_and_a_rerun_completes_it(cluster):
     node, old = cluster.lab[1], cluster.key_in_force()
     with cluster.stalled(STEPS["install"]) as (process, _gate):
+        wait_until(lambda: all(cluster.lab[n].key_file.read_bytes() != old for n in (1, 2)), "two new files", str)
         process.kill()
     wait_until(lambda: all(each.key_file.read_bytes() != old for each in cluster.lab), "three new files", str)
     doctor = node.run(sys.executable, "-m", "corosyncctl", "doctor", "--config", node.file, check=False)

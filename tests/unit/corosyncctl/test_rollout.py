@@ -5,8 +5,9 @@ import hashlib
 
 import pytest
 
+from coroipc.errors import LibraryError, NotExist
 from corosyncctl.__main__ import main
-from corosyncctl.change import agent, hosts, lock
+from corosyncctl.change import agent, hosts, lock, service
 from corosyncctl.change.editor import editor
 from corosyncctl.change.edits import NODES, addresses_of
 from corosyncctl.change.quorum_guard import keys_of
@@ -285,6 +286,19 @@ def test_setup_reuses_only_its_own_key(cluster, capsys):
     assert main([*line, "--force"]) == 0
     assert cluster.keys[1] == cluster.keys[2] == first != b"foreign"
     assert "two_node" not in cluster.in_force
+
+
+def test_stopping_waits_through_a_handshake_that_the_exit_cuts_short(monkeypatch):
+    errors = [LibraryError("gone"), NotExist("cut short"), LibraryError("gone")]
+
+    def connect():
+        raise errors.pop(0)
+
+    for name in ("Cfg", "Cmap"):
+        monkeypatch.setattr(service, name, connect)
+    monkeypatch.setattr(service.shutil, "which", lambda _name: None)
+    service.stop()
+    assert errors == []
 
 
 def test_a_late_write_does_not_overwrite_a_newer_file(tmp_path):
