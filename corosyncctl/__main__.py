@@ -32,6 +32,7 @@ COMMANDS: Final = {
     "setup": ("commands.nodes", "create an encrypted cluster on installed hosts, over ssh, and start it"),
     "node": ("commands.nodes", "add or remove a node, over ssh"),
     "link": ("commands.links", "add or remove a link, over ssh"),
+    "device": ("commands.device", "add or remove a quorum device, over ssh"),
     "reload": ("commands.administration", "reload the configuration on every node"),
     "leave": ("commands.administration", "stop this node's daemon, unless the other nodes would lose quorum"),
     "expel": ("commands.administration", "kill the daemon on another node"),

@@ -22,7 +22,7 @@ from typing import Any, Final
 from coroipc.errors import LibraryError, TimedOut
 from corosyncctl.change import service
 from corosyncctl.change.editor import editor
-from corosyncctl.change.edits import TOTEM
+from corosyncctl.change.edits import TOTEM, settings_of
 from corosyncctl.change.files import digest, read_text, replace_file
 from corosyncctl.change.lock import fenced, lock_folder
 from corosyncctl.cluster import programs
@@ -31,6 +31,7 @@ from corosyncctl.cluster.prediction import voting_values
 from corosyncctl.cluster.reload import reload_cluster
 from corosyncctl.cluster.snapshot import ANSWER_SECONDS, Hung, Snapshot, take, take_probed, time_limit
 from corosyncctl.commands.dry_run import predict
+from corosyncctl.device import node as device
 from corosyncctl.tool import Failed, patiently
 from corosyncd.config import source
 from corosyncd.config.addresses import is_elsewhere
@@ -45,7 +46,7 @@ PREDICT_SECONDS: Final = 30.0
 """For reading the whole map, which takes a thousand requests."""
 BOOT_ID: Final = Path("/proc/sys/kernel/random/boot_id")
 PROXMOX_FILE: Final = "/etc/pve/corosync.conf"
-READ_ONLY: Final = frozenset(("inspect", "check", "key", "report"))
+READ_ONLY: Final = frozenset(("inspect", "check", "key", "report", "device-inspect", "device-export"))
 """The operations that need no lock."""
 Json = dict[str, Any]
 
@@ -194,7 +195,8 @@ def _write(_config: str, request: Json) -> Json:
         if digest(path) != request["files"][path]["previous"]:
             raise Failed(f"{path} was changed by someone else in the meantime")
     for path, data in todo.items():
-        replace_file(path, data, request["files"][path].get("mode"), backup=Path(path).parent.name != USERS_DIRECTORY)
+        backup = request.get("backup", True) and Path(path).parent.name != USERS_DIRECTORY
+        replace_file(path, data, request["files"][path].get("mode"), backup=backup)
     for path in request.get("superseded", ()):
         with suppress(FileNotFoundError):
             os.replace(path, f"{path}.bak")
@@ -223,6 +225,8 @@ def _start(config: str, _request: Json) -> Json:
 def _retire(config: str, _request: Json) -> Json:
     """Stop the daemon for good: with its old nodelist it would form a cluster of its own."""
     service.stop()
+    if "quorum.device.net.host" in settings_of(file := source.choose(config)[0], read_text(file) or ""):
+        device.stop(forget=True)
     for path in filter(None, source.choose(config)):
         with suppress(FileNotFoundError):
             os.replace(path, f"{path}.removed")
@@ -245,4 +249,5 @@ _OPERATIONS: Final[dict[str, Callable[[str, Json], Json]]] = {
     "stand-alone": _stand_alone,
     "retire": _retire,
     "report": _report,
+    **device.OPERATIONS,
 }

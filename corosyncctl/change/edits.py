@@ -22,6 +22,7 @@ NODES: Final = ("nodelist", "node")
 TOTEM: Final = ("totem",)
 QUORUM: Final = ("quorum",)
 DEVICE: Final = ("quorum", "device")
+NET: Final = ("quorum", "device", "net")
 INTERFACES: Final = ("totem", "interface")
 _SHARED: Final = re.compile(r"(?!totem\.(keyfile|nodeid|config_version|interface\.\d+\.bindnetaddr)$)(totem|nodelist|quorum)\.")
 REDACTED: Final = "(redacted)"
@@ -61,16 +62,24 @@ def remove_node(file: Editor, name: str, *, two_node: bool = True) -> None:
 def _adjust_quorum(file: Editor, votes: int, two_node: bool) -> None:
     if file.get(QUORUM, "provider") is None:
         return
+    total = sum(node_votes(file))
+    if file.get(NET, "algorithm") == "lms" and file.get(DEVICE, "votes") == str(total - votes - 1) and total:
+        file.put(DEVICE, "votes", str(total - 1))  # Enough for any one node, and too few for quorum by itself.
+        votes *= 2
     if expected := _number(file.get(QUORUM, "expected_votes") or "0"):
         file.put(QUORUM, "expected_votes", str(max(1, expected + votes)))
     has_arbiter = file.get(DEVICE, "model") or is_on(file, "auto_tie_breaker")
-    weights = [node.get("quorum_votes", "1") for node in file.sections(NODES)]
     if file.get(QUORUM, "two_node") is not None and not is_on(file, "two_node"):  # The administrator's decision.
         return
-    if weights != ["1", "1"]:
+    if node_votes(file) != [1, 1]:
         file.put(QUORUM, "two_node", None)
     elif two_node and not has_arbiter:
         file.put(QUORUM, "two_node", "1")
+
+
+def node_votes(file: Editor) -> list[int]:
+    """Return the votes of each node."""
+    return [_number(node.get("quorum_votes", "1")) for node in file.sections(NODES)]
 
 
 def is_on(file: Editor, option: str) -> bool:

@@ -17,7 +17,7 @@ from corosyncctl.ssh import Host as Host
 from corosyncctl.ssh import Reply, Ssh
 from corosyncctl.tool import Failed, printable
 
-SECONDS: Final = {"reload": 240.0, "start": 120.0, "retire": 200.0, "report": 120.0}
+SECONDS: Final = {"reload": 240.0, "start": 120.0, "retire": 200.0, "report": 120.0, "device-stop": 120.0}
 """Time limits of the operations that wait for a daemon or an init system."""
 DEFAULT_SECONDS: Final = 60.0
 THIS_HOST: Final = Host("this host", local=True)

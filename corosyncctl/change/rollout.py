@@ -69,6 +69,7 @@ class Rollout:
         self._edited: set[Host] = set()
         self._validated = False
         self._stand_alone = False
+        self._backup = True
 
     def begin(self, *, joiner: Host | None = None, leaver: str = "") -> list[Host]:
         """Lock and inspect this node's cluster. Return the nodes that stay in it and are not skipped, this node first.
@@ -144,6 +145,13 @@ class Rollout:
             refuse_proxmox(state, host.name)
             if state.daemon == "hung":
                 raise Failed(f"the daemon on {host.name} does not respond; see corosyncctl explain --ssh")
+
+    def plan_again(self, hosts: Iterable[Host]) -> None:
+        """Begin a further change under the same lock. Each FILE.bak keeps what the file was before the command."""
+        self.files, self.keys, self.users, self.superseded, self.joiners = {}, {}, {}, {}, set()
+        self._assumed_down = [name for name in self._assumed_down if not (self.leaver and self.leaver.name == name)]
+        self.leaver, self._backup = None, False
+        self.inspect(hosts)
 
     def _inspect_leaver(self, leaver: Host) -> None:
         state = self.agents.states([leaver], compare=False)[leaver]
@@ -336,7 +344,7 @@ class Rollout:
                     if old is None and redacted(path, text) != text:
                         files[path]["mode"] = 0o600
             if files:
-                requests[host] = {"files": files, "superseded": self.superseded.get(host, [])}
+                requests[host] = {"files": files, "superseded": self.superseded.get(host, []), "backup": self._backup}
         self.begun |= bool(requests)
         order = sorted(requests, key=lambda host: host.id)
         for batch in filter(None, (order[:1], order[1:])):

@@ -1,0 +1,154 @@
+"""``corosyncctl device``: add or remove the cluster's quorum device."""
+
+from __future__ import annotations
+
+import argparse
+import re
+from collections.abc import Collection
+from contextlib import suppress
+
+from corosyncctl.change.editor import editor
+from corosyncctl.change.edits import DEVICE, NET, NODES, QUORUM, TOTEM, addresses_of, is_on, name_of
+from corosyncctl.change.hosts import Host
+from corosyncctl.change.options import add_common_arguments
+from corosyncctl.change.quorum_guard import LosesQuorum
+from corosyncctl.change.rollout import Rollout, conclude, rolling_out
+from corosyncctl.device import clients, settings
+from corosyncctl.device.clients import Clients
+from corosyncctl.device.server import Server, ServerState
+from corosyncctl.tool import Failed, listed, printable
+
+
+def add_device(parser: argparse.ArgumentParser) -> None:
+    """Declare the arguments of ``device`` and its commands."""
+    commands = parser.add_subparsers(metavar="COMMAND", required=True)
+    text = "set up corosync-qnetd on a host outside the cluster, and corosync-qdevice with TLS on every node"
+    add = commands.add_parser("add", help=text, description=f"{text[0].upper()}{text[1:]}.")
+    add.add_argument("host", type=_parse_host, metavar="HOST[=ADDRESS]", help="the host, and the address that the nodes use")
+    add_algorithm_argument(add)
+    add.set_defaults(run=_add)
+    text = "stop corosync-qdevice on every node, and remove its configuration and certificate"
+    remove = commands.add_parser("remove", help=text, description=f"{text.capitalize()}.")
+    text = "if the cluster has two nodes, let either continue alone; without fencing, both do when the network fails"
+    remove.add_argument("--two-node", action="store_true", help=text)
+    remove.set_defaults(run=_remove)
+    for command in (add, remove):
+        add_common_arguments(command)
+
+
+def add_algorithm_argument(parser: argparse.ArgumentParser) -> None:
+    """Declare ``--algorithm``."""
+    text = "the quorum device's algorithm (default: ffsplit for an even number of nodes, lms for an odd one)"
+    parser.add_argument("--algorithm", choices=settings.ALGORITHMS, help=text)
+
+
+def _parse_host(text: str) -> Host:
+    name, _, address = text.partition("=")
+    if not re.fullmatch(r"[\w:][\w.:%-]*(=[\w:][\w.:%-]*)?", text, re.ASCII):
+        raise argparse.ArgumentTypeError(f"expected HOST or HOST=ADDRESS, got {text!r}; set an ssh user in ~/.ssh/config")
+    return Host(name, address=address or name)
+
+
+def _add(options: argparse.Namespace) -> int:
+    host: Host = options.host
+    with rolling_out(options) as rollout:
+        hosts = rollout.begin()
+        _refuse_unsuitable(rollout, host)
+        file = rollout.local.file()
+        algorithm = options.algorithm or settings.algorithm_for(len(file.sections(NODES)))
+        server = Server(rollout.agents.ssh, host, file.get(TOTEM, "cluster_name") or "")
+        found = server.inspect()
+        nodes = Clients(rollout, host.address, found.port or settings.port_of(file))
+        nodes.inspect(hosts)
+        nodes.require_port(hosts, listening=found.port is not None)
+        _refuse_namesake(rollout, nodes, found, host)
+        rollout.edit(hosts, lambda file: settings.add(file, host.address, nodes.port, algorithm))
+        restart = nodes.must_restart(found.authority)
+        rollout.validate(device_stopped=restart)
+        if not options.dry_run:
+            rollout.begun = True
+            started = server.start()
+            if started.port != nodes.port:
+                raise Failed(f"corosync-qnetd on {host.name} has started on port {started.port}, not {nodes.port}")
+            if found.port is None:
+                nodes.inspect(hosts)
+                nodes.require_port(hosts)
+            if restart:
+                clients.stop(rollout, hosts)
+            nodes.certify(hosts, started.authority, server)
+            rollout.apply()
+            nodes.start(hosts)
+    if options.skip and not options.dry_run:
+        print(printable(f"Rerun this command when {listed(options.skip)} can be reached, to set up corosync-qdevice there."))
+    state = "votes" if any(view.quorate for view in rollout.views.values()) else "is configured"
+    return conclude(options, f"The quorum device on {host.name} {state}, with the algorithm {algorithm} and TLS.")
+
+
+def _refuse_unsuitable(rollout: Rollout, host: Host) -> None:
+    file = rollout.local.file()
+    nodes = file.sections(NODES)
+    if file.get(QUORUM, "provider") != "corosync_votequorum" or len(nodes) < 2:
+        raise Failed("a quorum device needs at least two nodes, and 'provider: corosync_votequorum' in the quorum section")
+    if not re.fullmatch(r"\w[\w.-]{0,63}", name := file.get(TOTEM, "cluster_name") or "", re.ASCII):
+        raise Failed(f"totem.cluster_name goes into the certificate: expected up to 64 letters, digits and . _ -, got {name!r}")
+    for node in nodes:
+        if {host.name, host.address} & {name_of(node), *addresses_of(node).values()}:
+            raise Failed(f"{host.name} is the node {name_of(node)}; a quorum device must not fail together with a node")
+    for each in (state.file() for state in rollout.states.values() if state.files):
+        model, address = each.get(DEVICE, "model"), each.get(NET, "host")
+        if model not in (None, "net") or address not in (None, host.address):
+            raise Failed(f"the cluster already has the quorum device {address or model}; run corosyncctl device remove first")
+    in_force = {feature for view in rollout.views.values() if view.votes for feature in view.votes.features}
+    if conflicts := [option for option in settings.INCOMPATIBLE if option in in_force or is_on(file, option)]:
+        raise Failed(
+            f"a quorum device cannot be combined with {listed(conflicts)}, which a reload cannot turn off. Remove that from the "
+            "quorum section, run corosyncctl config sync, and restart the nodes one at a time"
+        )
+
+
+def _refuse_namesake(rollout: Rollout, nodes: Clients, server: ServerState, host: Host) -> None:
+    """qnetd tells clusters apart by name only, and would take two with one name for partitions of the same."""
+    absent = {each.id for each in rollout.local.hosts()} - {each.id for each in nodes.reports}
+    ours = {each.id for each, report in nodes.reports.items() if report["running"]}
+    certified = nodes.holders(server.authority)
+    if server.clients - ours - (absent if certified else set()):
+        raise Failed(f"{host.name} already serves another cluster named '{nodes.cluster}'; rename this one, or use another host")
+    if server.signed_before and not certified:
+        print(printable(f"Warning: {host.name} has served a cluster named '{nodes.cluster}' before. No two may share a name."))
+
+
+def _remove(options: argparse.Namespace) -> int:
+    with rolling_out(options) as rollout:
+        hosts = rollout.begin()
+        if not _has_had_device(rollout, hosts):
+            return conclude(options, "The cluster has no quorum device.")
+        rollout.edit(hosts, lambda file: settings.remove(file, two_node=options.two_node))
+        try:
+            rollout.check_quorum(device_stopped=True)
+            stop_first = True
+        except LosesQuorum:  # It needs the device's vote until the reload lowers the quorum.
+            stop_first = False
+        rollout.validate(device_stopped=stop_first)
+        if not options.dry_run:
+            if stop_first:
+                clients.stop(rollout, hosts)
+            rollout.apply()
+            rollout.plan_again(hosts)
+            clients.stop(rollout, hosts, forget=True)
+    file = rollout.local.file()
+    if len(file.sections(NODES)) == 2 and not options.dry_run:
+        if is_on(file, "two_node"):
+            print("two_node is set: either node may continue alone, so configure fencing.")
+        else:
+            print("With two nodes, the loss of either now costs quorum. If you have fencing, rerun this with --two-node.")
+    return conclude(options, "The quorum device was removed. Its server was left as it is.")
+
+
+def _has_had_device(rollout: Rollout, hosts: Collection[Host]) -> bool:
+    """An interrupted run may have left it only in the previous files."""
+    for state in (rollout.states[host] for host in hosts):
+        for path, text in (*state.files.items(), *state.previous_files.items()):
+            with suppress(Failed):  # A previous file may be invalid.
+                if editor(path, text).sections(DEVICE):
+                    return True
+    return any(view.votes and view.votes.device is not None for view in rollout.views.values())

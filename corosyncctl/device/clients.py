@@ -1,0 +1,187 @@
+"""corosync-qdevice on the nodes, as steps of a rollout.
+
+It reads its settings only at startup, and qnetd rejects a node whose algorithm differs from the others'. A device that votes
+while the nodes disagree on its votes could also make two partitions quorate. So every change of its settings stops it on all
+nodes, reloads, and starts it again.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping
+from typing import Final
+
+from corosyncctl.change.agent import Json
+from corosyncctl.change.editor import Editor, editor
+from corosyncctl.change.edits import DEVICE, NET, NODES, TOTEM
+from corosyncctl.change.hosts import Host, State
+from corosyncctl.change.quorum_guard import keys_of
+from corosyncctl.change.rollout import Rollout
+from corosyncctl.device import settings
+from corosyncctl.device.server import Server
+from corosyncctl.tool import Failed, counted, listed, printable
+
+_PREFIX: Final = "quorum.device."
+
+
+class Clients:
+    """The clients of one server. Each method raises Failed."""
+
+    def __init__(self, rollout: Rollout, address: str, port: int) -> None:
+        """``rollout`` has begun."""
+        self.address = address
+        self.port = port
+        self.cluster = rollout.local.file().get(TOTEM, "cluster_name") or ""
+        self.reports: dict[Host, Json] = {}
+        """The replies to ``device-inspect``."""
+        self._rollout = rollout
+
+    @classmethod
+    def configured(cls, rollout: Rollout) -> Clients | None:
+        """Return the clients of the server in this node's file, if it has one."""
+        file = rollout.local.file()
+        address = file.get(NET, "host")
+        return cls(rollout, address, settings.port_of(file)) if address and file.get(DEVICE, "model") == "net" else None
+
+    def inspect(self, hosts: Iterable[Host]) -> None:
+        """Verify that these hosts have the packages."""
+        requests = {host: {"host": self.address, "port": self.port} for host in hosts}
+        self.reports |= self._rollout.step(
+            "qdevice", "device-inspect", requests, lambda each: "running" if each["running"] else "not running"
+        )
+        for host in requests:
+            if missing := self.reports[host]["missing"]:
+                raise Failed(f"{host.name} lacks {listed(missing)}; install the package corosync-qdevice there")
+
+    def require_port(self, hosts: Iterable[Host], *, listening: bool = True) -> None:
+        """Verify that these inspected hosts reach the server's port. Unless it is ``listening``, a refusal is good enough."""
+        for host in hosts:
+            report = self.reports[host]
+            if report["unreachable_because"] and (listening or not report["refused"]):
+                raise Failed(
+                    f"{host.name} cannot reach {self.address} on TCP port {self.port}: {report['unreachable_because']}; "
+                    "check the address, the firewalls, and that corosync-qnetd is running"
+                )
+
+    def _reach_server(self, hosts: Iterable[Host]) -> bool:
+        return not any(self.reports[host]["unreachable_because"] for host in hosts)
+
+    def holders(self, authority: str | None = None) -> list[Host]:
+        """Return the hosts with a valid certificate for the cluster; with ``authority``, only from that one."""
+        certified = {host: each for host, each in self.reports.items() if each["subject"] and each["subject"] == self.cluster}
+        return [host for host, each in certified.items() if authority in (None, each["authority"])]
+
+    def must_restart(self, authority: str | None = None) -> bool:
+        """Whether the planned files, or a certificate from this ``authority``, need corosync-qdevice to be stopped first."""
+        for host, files in self._rollout.files.items():
+            state, report = self._rollout.states[host], self.reports[host]
+            planned = {key: value.python() for key, value in keys_of(files).items() if key.startswith(_PREFIX)}
+            in_force = {key: value for key, value in (state.voting or {}).items() if key.startswith(_PREFIX)}
+            if state.snapshot and _essential(planned) != _essential(in_force):
+                return True
+            if report["running"] and report["algorithm"] != settings.algorithm_of(_file(files)):
+                return True
+            if report["running"] and authority is not None and host not in self.holders(authority):
+                return True
+        return False
+
+    def certify(self, hosts: Collection[Host], authority: str, server: Server | None = None) -> None:
+        """Give these hosts the cluster's certificate. If none has one from this ``authority``, the ``server`` issues it."""
+        holders = self.holders(authority)
+        if not (lacking := [host for host in hosts if host not in holders]):
+            return
+        self._rollout.begun = True
+        if holders:
+            credentials = self._ask("export", holders[0], {}, "exported the certificate")
+        else:
+            assert server is not None
+            first = lacking.pop(0)
+            request = self._ask("request", first, {"authority": authority, "cluster": self.cluster}, "generated a key")
+            credentials = self._ask("accept", first, {"certificate": server.sign(request["request"])}, "has the certificate")
+        self._rollout.step("certify", "device-import", dict.fromkeys(lacking, credentials), lambda _: "has the certificate")
+
+    def _ask(self, operation: str, host: Host, request: Json, result: str) -> Json:
+        return self._rollout.step("certify", f"device-{operation}", {host: request}, lambda _: result)[host]
+
+    def start(self, hosts: Collection[Host]) -> None:
+        """Enable corosync-qdevice, start it where the daemon runs, and wait for its vote there."""
+        rollout = self._rollout
+        rollout.begun = True
+        running = [host for host in hosts if host in rollout.views]
+        rollout.step("start", "device-start", {host: {"now": host in running} for host in hosts}, lambda _: "corosync-qdevice")
+        if not self._reach_server(hosts):
+            print(printable(f"Warning: the quorum device {self.address} is unreachable, so its vote was not verified."))
+            return
+        # The server votes for one partition only.
+        quorate = [host for host in running if rollout.views[host].quorate]
+        silent = "the quorum device does not vote; see journalctl -u corosync-qdevice there"
+        rollout.wait("vote", quorate, "has the quorum device's vote", lambda state: "" if _has_vote(state) else silent)
+
+    def admit(self, hosts: Collection[Host], joiner: Host) -> None:
+        """Verify, before anything changes, that a new node can use the device."""
+        self.inspect([*hosts, joiner])
+        if self._reach_server(hosts):
+            self.require_port([joiner])
+
+    def follow(self, hosts: Collection[Host], algorithm: str | None) -> None:
+        """Adapt the device to a nodelist that has just changed: equip a new node, and change the algorithm if it is safe."""
+        rollout = self._rollout
+        count = len(_file(next(iter(rollout.files.values()), rollout.local.files)).sections(NODES))
+        current = settings.algorithm_of(rollout.local.file())
+        wanted = algorithm or (settings.algorithm_for(count) if count > 1 and current in settings.ALGORITHMS else current)
+        if rollout.dry_run:
+            if wanted != current:
+                print(f"The quorum device would then change from {current} to {wanted}, for {counted(count, 'node')}.")
+            return
+        rollout.plan_again(hosts)
+        self.inspect(hosts)
+        if donor := next(iter(self.holders()), None):  # Without one, the cluster does not use client certificates.
+            self.certify(hosts, self.reports[donor]["authority"])
+        obstacle = "some nodes are left out" if len(hosts) < count else self._retune(hosts, wanted)
+        if obstacle and wanted != current:
+            print(printable(f"The quorum device keeps {current}, since {obstacle}."))
+            print(printable(f"To change it later, run corosyncctl device add {self.address} --algorithm {wanted}"))
+        self.start(hosts)
+        if count == 1 and current == "ffsplit":
+            print("The only node now needs the quorum device's vote, until another node is added.")
+
+    def _retune(self, hosts: Collection[Host], algorithm: str) -> str:
+        """Change the algorithm, or return why that is not safe now."""
+        rollout = self._rollout
+        rollout.edit(hosts, lambda file: settings.retune(file, algorithm))
+        restart = self.must_restart()
+        if not restart and all(rollout.files[host] == rollout.states[host].files for host in hosts):
+            return ""
+        if not self._reach_server(hosts):
+            return "its server is unreachable"
+        try:
+            rollout.check_quorum(device_stopped=restart)
+        except Failed as refusal:
+            return str(refusal)
+        rollout.validate(device_stopped=restart)
+        if restart:
+            stop(rollout, hosts)
+        rollout.apply()
+        return ""
+
+
+def stop(rollout: Rollout, hosts: Collection[Host], *, forget: bool = False) -> None:
+    """Stop and disable corosync-qdevice, and wait until its vote is gone. ``forget`` also deletes the certificate."""
+    rollout.begun = True
+    result = "corosync-qdevice" + ", and deleted its certificate" * forget
+    rollout.step("stop", "device-stop", {host: {"forget": forget} for host in hosts}, lambda _: result)
+    voters = [host for host in hosts if host in rollout.views and _has_vote(rollout.states[host])]
+    rollout.wait("stop", voters, "no longer has the device's vote", lambda state: _has_vote(state) and "the device still votes")
+
+
+def _file(files: Mapping[str, str]) -> Editor:
+    return editor(*next(iter(files.items())))
+
+
+def _has_vote(state: State) -> bool:
+    return bool(state.snapshot and state.snapshot.votes and state.snapshot.votes.device_votes)
+
+
+def _essential(values: Json) -> dict[str, str]:
+    """The settings that the commands change."""
+    names = ("model", "votes", "net.host", "net.port", "net.tls", "net.algorithm")
+    return {name: str(values[_PREFIX + name]) for name in names if _PREFIX + name in values}

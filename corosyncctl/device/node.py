@@ -1,0 +1,181 @@
+"""The agent's operations on this node's corosync-qdevice and its NSS database.
+
+All nodes of a cluster share one client certificate. Its private key travels only in requests and replies, which use standard
+input and output, and otherwise exists only in directories that are closed to other users.
+"""
+
+from __future__ import annotations
+
+import base64
+import re
+import shutil
+import socket
+import subprocess
+import tempfile
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import Any, Final
+
+from corosyncctl.device import services
+from corosyncctl.tool import Failed
+
+SERVICE: Final = "corosync-qdevice"
+CERTUTIL: Final = "corosync-qdevice-net-certutil"
+PROGRAMS: Final = (SERVICE, "corosync-qdevice-tool", CERTUTIL, "certutil", "pk12util")
+DATABASE: Final = Path("/etc/corosync/qdevice/net/nssdb")
+AUTHORITY: Final = "QNet CA"
+CERTIFICATE: Final = "Cluster Cert"
+"""The nicknames that the distribution's tools use."""
+CONNECT_SECONDS: Final = 5.0
+PROGRAM_SECONDS: Final = 50.0
+Json = dict[str, Any]
+
+
+def pem_body(text: str) -> str:
+    """Return the base64 text of the first certificate, without line breaks; nothing if there is none."""
+    found = re.search(r"-----BEGIN CERTIFICATE-----(.*?)-----END CERTIFICATE-----", text, re.DOTALL)
+    return "".join(found[1].split()) if found else ""
+
+
+def _run(*command: str | Path) -> str:
+    """Return the standard output. Raises Failed."""
+    name = SERVICE if command[0] == "sh" else command[0]
+    try:
+        done = subprocess.run(
+            command, stdin=subprocess.DEVNULL, capture_output=True, text=True, errors="replace", timeout=PROGRAM_SECONDS
+        )
+    except (OSError, subprocess.TimeoutExpired):
+        raise Failed(f"{name} is not installed, or did not finish within {PROGRAM_SECONDS:g} s") from None
+    if done.returncode:
+        raise Failed(f"{name} failed with status {done.returncode}: {' '.join(done.stderr.split())[-300:]}")
+    return done.stdout
+
+
+def _output(*command: str | Path) -> str:
+    with suppress(Failed):
+        return _run(*command)
+    return ""
+
+
+def _authority() -> str:
+    return pem_body(_output("certutil", "-L", "-d", DATABASE, "-n", AUTHORITY, "-a"))
+
+
+def _subject() -> str:
+    """The cluster for which this node has a valid certificate."""
+    if not _output("certutil", "-V", "-d", DATABASE, "-n", CERTIFICATE, "-u", "C", "-e"):
+        return ""
+    found = re.search(r'Subject: "CN=([^"]*)"', _run("certutil", "-L", "-d", DATABASE, "-n", CERTIFICATE))
+    return re.sub(r"\n +", "", found[1]) if found else ""
+
+
+def _status() -> str:
+    return _output("corosync-qdevice-tool", "-s")
+
+
+def _inspect(_config: str, request: Json) -> Json:
+    """Report the installation, the certificate and the service, and try the server's ``host`` and ``port``."""
+    reply: Json = {"missing": [name for name in PROGRAMS if not shutil.which(name)], "unreachable_because": "", "refused": False}
+    try:
+        socket.create_connection((request["host"], request["port"]), CONNECT_SECONDS).close()
+    except (OSError, UnicodeError) as error:
+        reply["unreachable_because"] = getattr(error, "strerror", None) or str(error)
+        reply["refused"] = isinstance(error, ConnectionRefusedError)
+    status = _status()
+    found = re.search(r"^Algorithm:\s*(.*)", status, re.MULTILINE)
+    algorithm = found[1].lower().replace("fifty-fifty split", "ffsplit") if found else ""
+    return reply | {"authority": _authority(), "subject": _subject(), "running": bool(status), "algorithm": algorithm}
+
+
+@contextmanager
+def _private_file(data: str = "") -> Iterator[Path]:
+    DATABASE.parent.mkdir(parents=True, exist_ok=True)
+    with tempfile.TemporaryDirectory(dir=DATABASE.parent) as folder:
+        path = Path(folder, "data")
+        path.write_bytes(base64.b64decode(data))
+        yield path
+
+
+def _encoded(path: Path) -> str:
+    return base64.b64encode(path.read_bytes()).decode()
+
+
+def _new_database(authority: str) -> None:
+    """A database that has a certificate is kept as nssdb.bak."""
+    if _output("certutil", "-L", "-d", DATABASE, "-n", CERTIFICATE):
+        shutil.rmtree(DATABASE.with_suffix(".bak"), ignore_errors=True)
+        DATABASE.rename(DATABASE.with_suffix(".bak"))
+    shutil.rmtree(DATABASE, ignore_errors=True)
+    with _private_file(authority) as file:
+        _run(CERTUTIL, "-i", "-c", file)
+
+
+def _request(_config: str, request: Json) -> Json:
+    """Generate a key in a new database that trusts the ``authority``, and return a signing request for the ``cluster``."""
+    _new_database(request["authority"])
+    _run(CERTUTIL, "-r", "-n", request["cluster"])
+    return {"request": _encoded(DATABASE / "qdevice-net-node.crq")}
+
+
+def _accept(_config: str, request: Json) -> Json:
+    """Install the signed ``certificate``. Return it with its key, like ``_export``."""
+    with _private_file(request["certificate"]) as file:
+        _run(CERTUTIL, "-M", "-c", file)
+    exported = DATABASE / "qdevice-net-node.p12"
+    bundle = _encoded(exported)
+    exported.unlink()
+    return {"bundle": bundle, "authority": _authority()}
+
+
+def _export(_config: str, _request: Json) -> Json:
+    """Return the certificate and its key as a PKCS #12 ``bundle``, and the authority."""
+    with _private_file() as file:
+        _run("pk12util", "-d", DATABASE, "-o", file, "-W", "", "-n", CERTIFICATE)
+        return {"bundle": _encoded(file), "authority": _authority()}
+
+
+def _import(_config: str, request: Json) -> Json:
+    """Install what another node has exported."""
+    _new_database(request["authority"])
+    with _private_file(request["bundle"]) as file:
+        _run(CERTUTIL, "-m", "-c", file)
+    return {}
+
+
+def _start(_config: str, request: Json) -> Json:
+    """Enable the service, and start it ``now`` on request. Its unit would also start a stopped daemon."""
+    _run("sh", "-c", services.enable(SERVICE))
+    if request["now"]:
+        _run("sh", "-c", services.start(SERVICE))
+    return {}
+
+
+def _stop(_config: str, request: Json) -> Json:
+    stop(forget=request["forget"])
+    return {}
+
+
+def stop(*, forget: bool) -> None:
+    """Stop and disable the service, and ``forget`` the certificate on request. Raises Failed."""
+    if shutil.which(SERVICE):
+        _run("sh", "-c", services.stop(SERVICE))
+    deadline = time.monotonic() + PROGRAM_SECONDS
+    while _status():
+        if time.monotonic() > deadline:
+            raise Failed(f"{SERVICE} is still running")
+        time.sleep(0.1)
+    if forget:
+        shutil.rmtree(DATABASE, ignore_errors=True)
+
+
+OPERATIONS: Final[dict[str, Callable[[str, Json], Json]]] = {
+    "device-inspect": _inspect,
+    "device-request": _request,
+    "device-accept": _accept,
+    "device-export": _export,
+    "device-import": _import,
+    "device-start": _start,
+    "device-stop": _stop,
+}

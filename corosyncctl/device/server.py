@@ -1,0 +1,105 @@
+"""The corosync-qnetd host, which needs only a POSIX shell. It may serve other clusters, so it is never restarted or reset."""
+
+from __future__ import annotations
+
+import re
+import shlex
+from typing import Final, NamedTuple
+
+from corosyncctl.device import services
+from corosyncctl.device.node import AUTHORITY, pem_body
+from corosyncctl.ssh import Host, Ssh
+from corosyncctl.tool import Failed
+
+SERVICE: Final = "corosync-qnetd"
+DATABASE: Final = "/etc/corosync/qnetd/nssdb"
+SECONDS: Final = 120.0
+"""Generating the authority's keys can be slow on a small machine."""
+
+_INSPECT: Final = f"""
+for program in corosync-qnetd corosync-qnetd-tool corosync-qnetd-certutil certutil base64; do
+    command -v $program >/dev/null || {{ echo "$program is missing; install the package corosync-qnetd" >&2; exit 1; }}
+done
+if [ -e "$db" ] && [ ! -r "$db" ]; then echo "$db: Permission denied" >&2; exit 1; fi
+certutil -L -d "$db" -n '{AUTHORITY}' -a 2>/dev/null || :
+corosync-qnetd-tool -s 2>/dev/null && corosync-qnetd-tool -l -c "$cluster" || :
+if [ -e "$db/cluster-$cluster.crt" ]; then echo Signed before; fi
+"""
+_START: Final = f"""
+if [ ! -e "$db/cert9.db" ] && [ ! -e "$db/cert8.db" ]; then
+    corosync-qnetd-certutil -i -G >/dev/null
+    if id coroqnetd >/dev/null 2>&1; then chgrp -R coroqnetd "$db"; fi
+fi
+{services.enable(SERVICE)}
+{services.start(SERVICE)}
+for attempt in 1 2 3 4 5 6 7 8 9 10; do
+    corosync-qnetd-tool -s >/dev/null 2>&1 && exit
+    sleep 1
+done
+echo "corosync-qnetd did not start; see its log" >&2; exit 1
+"""
+# The lock keeps two clusters from drawing the same serial number.
+_SIGN: Final = """
+exec 9<"$db"
+if command -v flock >/dev/null; then flock 9; fi
+file=$(mktemp)
+trap 'rm -f "$file"' EXIT
+printf %s "$request" | base64 -d >"$file"
+corosync-qnetd-certutil -s -c "$file" -n "$cluster" >/dev/null
+base64 <"$db/cluster-$cluster.crt"
+"""
+
+
+class ServerState(NamedTuple):
+    """What the host reports."""
+
+    authority: str
+    """Its CA certificate in base64; empty if it has none yet."""
+    port: int | None
+    """None unless corosync-qnetd is running."""
+    clients: frozenset[int]
+    """The ids of the nodes that are connected under the cluster's name."""
+    signed_before: bool
+    """Whether it has issued a certificate for that name."""
+
+
+class Server:
+    """The server of one cluster. Each method raises Failed."""
+
+    def __init__(self, ssh: Ssh, host: Host, cluster: str) -> None:
+        """The host is not contacted yet."""
+        self.host = host
+        self._ssh = ssh
+        self._cluster = cluster
+
+    def inspect(self) -> ServerState:
+        """Return the state, unless the server is not installed or does not verify clients."""
+        output = self._run(_INSPECT)
+        port = re.search(r"^QNetd address:.*:(\d+)$", output, re.MULTILINE)
+        if port and not re.search(r"^TLS:\s*(Supported|Required) \(client certificate required\)", output, re.MULTILINE):
+            raise Failed(
+                f"corosync-qnetd on {self.host.name} does not use TLS with client certificates; remove '-s off' and '-c off' "
+                "from COROSYNC_QNETD_OPTIONS there, and restart it"
+            )
+        clients = frozenset(map(int, re.findall(r"^ +Node ID (\d+):", output, re.MULTILINE)))
+        return ServerState(pem_body(output), int(port[1]) if port else None, clients, "Signed before" in output)
+
+    def start(self) -> ServerState:
+        """Create the certificate authority if there is none, and start and enable the service."""
+        self._run(_START)
+        state = self.inspect()
+        if not state.authority:
+            raise Failed(f"{DATABASE} on {self.host.name} has no certificate '{AUTHORITY}'; see corosync-qnetd-certutil(8)")
+        return state
+
+    def sign(self, request: str) -> str:
+        """Return the cluster's certificate for a signing request. Both are in base64."""
+        return "".join(self._run(f"request={shlex.quote(request)}{_SIGN}").split())
+
+    def _run(self, script: str) -> str:
+        # The shell reads the whole group before it runs, so no command can consume the rest of the script.
+        text = f"set -e; db={DATABASE}; cluster={shlex.quote(self._cluster)}\n{{\n{script}\n}} </dev/null\n"
+        reply = self._ssh.run({self.host: ["sh", "-s"]}, text.encode(), SECONDS)[self.host]
+        if reply.error:
+            raise Failed(f"{self.host.name}: {reply.error}")
+        return reply.output

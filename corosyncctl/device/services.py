@@ -1,0 +1,32 @@
+"""Shell commands that control corosync-qdevice and corosync-qnetd, under systemd, OpenRC or no init system."""
+
+_CHOICE = """\
+if [ -d /run/systemd/system ]; then {systemd}
+elif command -v rc-service >/dev/null; then {openrc}
+else {neither}
+fi"""
+
+
+def enable(service: str) -> str:
+    """Return the command that makes a service start at boot."""
+    return _CHOICE.format(systemd=f"systemctl enable {service}", openrc=f"rc-update add {service}", neither=":")
+
+
+def start(service: str) -> str:
+    """Return the command that starts a service unless it is running."""
+    choice = _CHOICE.format(
+        systemd=f"systemctl reset-failed {service} || :; systemctl start {service}",
+        openrc=f"rc-service {service} start",
+        neither=f"mkdir -p -m 0770 /run/{service} && {service} </dev/null >/dev/null 2>&1",
+    )
+    return f"{service}-tool -s >/dev/null 2>&1 || {choice}"
+
+
+def stop(service: str) -> str:
+    """Return the command that stops and disables a service, also if it was started by hand."""
+    choice = _CHOICE.format(
+        systemd=f"systemctl disable --now {service}",
+        openrc=f"rc-update del {service}; rc-service {service} stop",
+        neither=":",
+    )
+    return f"{choice} && {{ {service}-tool -H >/dev/null 2>&1 || :; }}"

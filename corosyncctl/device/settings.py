@@ -1,0 +1,91 @@
+"""The edits of a configuration that add, retune and remove the quorum device. Repeating one changes nothing."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from corosyncctl.change.editor import Editor
+from corosyncctl.change.edits import DEVICE, NET, NODES, QUORUM, is_on, node_votes
+
+ALGORITHMS: Final = ("ffsplit", "lms")
+DEFAULT_PORT: Final = 5403
+INCOMPATIBLE: Final = ("last_man_standing", "auto_tie_breaker", "allow_downscale")
+"""votequorum disables the device if one of these is on, and reads them only at startup."""
+
+
+def algorithm_for(nodes: int) -> str:
+    """Return the algorithm that suits this many nodes: ffsplit's single vote is of no use to an odd number."""
+    return "lms" if nodes % 2 else "ffsplit"
+
+
+def algorithm_of(file: Editor) -> str:
+    """Return the configured algorithm, or corosync-qdevice's default."""
+    return file.get(NET, "algorithm") or "ffsplit"
+
+
+def port_of(file: Editor) -> int:
+    """Return the configured port of the server, or the default."""
+    port = file.get(NET, "port") or ""
+    return int(port) if port.isdecimal() else DEFAULT_PORT
+
+
+def add(file: Editor, host: str, port: int, algorithm: str) -> None:
+    """Configure a device that uses TLS, in place of two_node."""
+    if is_on(file, "two_node"):
+        file.put(QUORUM, "two_node", None)
+    before = _votes(file)
+    device = {"model": "net", "votes": "1"} if algorithm == "ffsplit" else {"model": "net"}
+    for path, values in ((DEVICE, device), (NET, {"host": host})):
+        if not file.sections(path):
+            file.append(path, values)
+        for key, value in values.items():
+            file.put(path, key, value)
+    if port != port_of(file):
+        file.put(NET, "port", str(port))
+    if file.get(NET, "tls") != "on":
+        file.put(NET, "tls", "required")
+    if not before or algorithm != algorithm_of(file):
+        _set_algorithm(file, algorithm, before)
+
+
+def retune(file: Editor, algorithm: str) -> None:
+    """Change the algorithm of the device, and its votes with it."""
+    if algorithm != algorithm_of(file):
+        _set_algorithm(file, algorithm, _votes(file))
+
+
+def remove(file: Editor, *, two_node: bool) -> None:
+    """Remove the device. ``two_node`` says whether that setting may take its place."""
+    _expect_more(file, -_votes(file))
+    for index in reversed(range(len(file.sections(DEVICE)))):
+        file.remove(DEVICE, index)
+    if two_node and node_votes(file) == [1, 1] and file.get(QUORUM, "two_node") is None:
+        file.put(QUORUM, "two_node", "1")
+
+
+def _set_algorithm(file: Editor, algorithm: str, votes_before: int) -> None:
+    file.put(NET, "algorithm", algorithm)
+    if algorithm == "ffsplit":
+        file.put(DEVICE, "votes", "1")
+    elif _expected_votes(file) or set(node_votes(file)) != {1}:
+        file.put(DEVICE, "votes", str(sum(node_votes(file)) - 1))
+    else:
+        file.put(DEVICE, "votes", None)  # votequorum derives the same number, and keeps it up to date.
+    _expect_more(file, _votes(file) - votes_before)
+
+
+def _votes(file: Editor) -> int:
+    if not file.get(DEVICE, "model"):
+        return 0
+    votes = file.get(DEVICE, "votes") or ""
+    return int(votes) if votes.isdecimal() else len(file.sections(NODES)) - 1
+
+
+def _expected_votes(file: Editor) -> int:
+    return int(file.get(QUORUM, "expected_votes") or 0) if is_on(file, "expected_votes") else 0
+
+
+def _expect_more(file: Editor, votes: int) -> None:
+    if expected := _expected_votes(file):
+        # votequorum adds the device's votes by itself to a number that covers only the nodes.
+        file.put(QUORUM, "expected_votes", str(max(expected + votes, min(expected, sum(node_votes(file))))))
