@@ -17,8 +17,10 @@ from corosyncctl.change.quorum_guard import TWO_NODE, LosesQuorum
 from corosyncctl.change.rollout import Rollout, conclude, known_hosts, rolling_out
 from corosyncctl.cluster.new_key import KEY_BYTES
 from corosyncctl.commands import new_cluster
+from corosyncctl.commands.device import add_algorithm_argument
 from corosyncctl.commands.dry_run import KEY
 from corosyncctl.commands.new_cluster import NewNode
+from corosyncctl.device.clients import Clients
 from corosyncctl.tool import LARGEST_U32, Failed, counted, listed, printable
 from corosyncd.config import source
 from corosyncd.config.addresses import interface_addresses
@@ -55,6 +57,7 @@ def add_node(parser: argparse.ArgumentParser) -> None:
     remove.set_defaults(run=_remove)
     for command in (add, remove):
         command.add_argument("--two-node", action="store_true", help=_TWO_NODE)
+        add_algorithm_argument(command)
         add_common_arguments(command)
 
 
@@ -146,6 +149,11 @@ def _add(options: argparse.Namespace) -> int:
         joiner, addresses = _identify(rollout, local, new, options.id)
         if joiner.id == local.node:
             raise Failed(f"{new.name} is this node; run the command on another node")
+        if device := Clients.configured(rollout):
+            device.admit(hosts, joiner)
+            if _has_joined(local, joiner):
+                device.follow([*hosts, joiner], options.algorithm)  # All that an interrupted run can have left undone.
+                return conclude(options, f"{new.name} is a member, with node id {joiner.id}.")
         rollout.edit(hosts, lambda file: _enter(file, joiner, addresses, options.two_node))
         rollout.inspect([joiner], key_file=local.key_file)
         path, text = next(iter(rollout.files[hosts[0]].items()))
@@ -172,10 +180,10 @@ def _add(options: argparse.Namespace) -> int:
                 rollout.joiners, rollout.keys, rollout.users = set(), {}, {}
                 rollout.validate()
                 rollout.apply()
-    _mention_format(rollout, [joiner])
-    _mention_two_node(rollout)
-    if local.file().sections((*QUORUM, "device")):
-        print(f"Set up corosync-qdevice and its certificate on {new.name}, and restart it on the other nodes.")
+        _mention_format(rollout, [joiner])
+        _mention_two_node(rollout)
+        if device:
+            device.follow([*hosts, joiner], options.algorithm)
     return conclude(options, f"{new.name} is {'a member' if running else 'configured'}, with node id {joiner.id}.")
 
 
@@ -208,6 +216,11 @@ def _would_cost_lone_node_quorum(rollout: Rollout) -> bool:
     return False
 
 
+def _has_joined(local: State, joiner: Host) -> bool:
+    node = local.snapshot and local.snapshot.find(str(joiner.id))
+    return bool(node and node.member) and any((host.name, host.id) == (joiner.name, joiner.id) for host in local.hosts())
+
+
 def _provide_users(rollout: Rollout, joiner: Host) -> None:
     """Plan the copy of uidgid.d. Files that only the joiner has stay."""
     present = rollout.states[joiner].users
@@ -238,18 +251,23 @@ def _identify(rollout: Rollout, local: State, new: NewNode, wanted_id: int | Non
 def _remove(options: argparse.Namespace) -> int:
     with rolling_out(options) as rollout:
         hosts = rollout.begin(leaver=options.node)
+        device = Clients.configured(rollout)
         if rollout.leaver is None:
             # After an interruption only other nodes may still list it. It was stopped before the first file was written.
             rollout.leaver, rollout.leaver_failure = _find(options.node, rollout.states.values()), "this node no longer lists it"
         if (leaver := rollout.leaver) is None:
             if _find(options.node, (replace(each, files=each.previous_files) for each in rollout.states.values())):
+                if device:
+                    device.follow(hosts, options.algorithm)
                 return conclude(options, f"{options.node} has already been removed.")
             names = [host.name for host in rollout.local.hosts()]
             raise Failed(f"unknown node {options.node}; the nodes are {listed(names, len(names))}")
         rollout.edit(hosts, lambda file: edits.remove_node(file, leaver.name, two_node=options.two_node))
         rollout.validate()
         rollout.apply()
-    _mention_two_node(rollout)
+        _mention_two_node(rollout)
+        if device:
+            device.follow(hosts, options.algorithm)
     if rollout.leaver_failure:
         print(
             printable(f"{leaver.name} was not reached: before it starts again, disable its daemon and remove its configuration.")

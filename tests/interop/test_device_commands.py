@@ -1,0 +1,125 @@
+"""``device add`` and ``device remove`` over OpenSSH, with the distribution's corosync-qdevice and corosync-qnetd."""
+
+import os
+import signal
+import sys
+from contextlib import suppress
+from pathlib import Path
+
+import pytest
+
+from corosynclab import wait_until
+from corosynclab.processes import remove_shared_files
+from tests.interop.operated import PROGRAMS, operated
+from tests.interop.test_cluster_changes import QUORUM_WATCH, finish, kill_after, run
+
+pytestmark = [pytest.mark.interop, pytest.mark.extensive, pytest.mark.timeout(1200)]
+
+SERVER = 4
+DEVICE_PID = "/run/corosync-qdevice/corosync-qdevice.pid"
+SERVER_PID = "/run/corosync-qnetd/corosync-qnetd.pid"
+DAEMON_PID = "/run/corosync.pid"
+
+
+def pid_in(node, file):
+    pid = node.run("cat", file, check=False).stdout.strip()
+    return int(pid) if pid and is_alive(int(pid)) else None
+
+
+def is_alive(pid):
+    with suppress(OSError):
+        return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] != "Z"
+    return False
+
+
+def end(node, file, number=signal.SIGTERM):
+    """End a daemon that a command has started, and that the lab therefore does not know."""
+    if pid := pid_in(node, file):
+        with suppress(ProcessLookupError):
+            os.kill(pid, number)
+        wait_until(lambda: not is_alive(pid), f"the process of {file} to exit")
+        remove_shared_files(pid)
+
+
+def votes(cluster, number):
+    status = cluster.json(number, "status")
+    return status["quorate"], status["votes"]["total"], status["votes"]["expected"]
+
+
+def server_view(cluster):
+    return cluster[SERVER].run("corosync-qnetd-tool", "-l", "-v").stdout
+
+
+@pytest.fixture
+def hosts():
+    with operated(4, links=1) as cluster:
+        for node in cluster.lab:
+            node.file.unlink()
+            node.key_file.unlink()
+        cluster.start_sshd()
+        try:
+            yield cluster
+        finally:
+            for node in cluster.lab:
+                for file in (DEVICE_PID, SERVER_PID, DAEMON_PID):
+                    end(node, file)
+
+
+def test_two_commands_give_a_cluster_that_survives_the_loss_of_either_node(hosts):
+    one, two, three, server = (f"node{node.number}={node.address}" for node in hosts.lab)
+    run(hosts, f"setup --name example {one} {two}")
+    output = run(hosts, f"device add {server}")
+    assert "MII" not in output  # How every key and certificate begins in base64.
+    assert server_view(hosts).count("Yes (client certificate verified)") == 2
+
+    for lost, survivor in ((1, 2), (2, 1)):
+        watcher = hosts[survivor].popen(sys.executable, "-c", QUORUM_WATCH)
+        end(hosts[lost], DEVICE_PID, signal.SIGKILL)
+        end(hosts[lost], DAEMON_PID, signal.SIGKILL)
+        wait_until(lambda survivor=survivor: votes(hosts, survivor) == (True, 2, 3), "the survivor to have the device's vote")
+        assert finish(watcher) == 0
+        wait_until(lambda lost=lost: hosts[lost].run(PROGRAMS / "corosyncd", check=False).returncode == 0, "the daemon to start")
+        hosts[lost].run("corosync-qdevice")
+        wait_until(lambda lost=lost: votes(hosts, lost) == (True, 3, 3), "the node to rejoin")
+
+    watchers = [hosts[number].popen(sys.executable, "-c", QUORUM_WATCH) for number in (1, 2)]
+    kill_after(hosts, f"node add {three}", "stop")
+    run(hosts, f"node add {three}")
+    assert [votes(hosts, number) for number in (1, 3)] == [(True, 5, 5)] * 2
+    assert ("LMS" in server_view(hosts), server_view(hosts).count("client certificate verified")) == (True, 3)
+    run(hosts, "node remove node3")
+    assert (votes(hosts, 2), "Fifty-Fifty" in server_view(hosts)) == ((True, 3, 3), True)
+    run(hosts, "device remove")
+    assert [votes(hosts, number) for number in (1, 2)] == [(True, 2, 2)] * 2
+    assert [finish(watcher) for watcher in watchers] == [0, 0]
+    for node in (hosts[1], hosts[2], hosts[3]):
+        assert (pid_in(node, DEVICE_PID), (node.folder / "etc/qdevice/net/nssdb").exists()) == (None, False)
+
+
+def test_a_mixed_cluster_trades_two_node_for_a_shared_server_and_back():
+    with operated(2, spare=2, links=1, upstream=[2], totem={"cluster_name": "mixed"}, quorum={"two_node": 1}) as cluster:
+        cluster.stand_in_for_ssh()
+        server = cluster[SERVER]
+        try:
+            server.run("corosync-qnetd-certutil", "-i")
+            server.popen("corosync-qnetd", "-f")
+            database = server.folder / "etc/qnetd/nssdb"
+            before = (database / "qnetd-cacert.crt").read_bytes()
+            cluster.lab.start(1, 2)
+            started = pid_in(server, SERVER_PID)
+            watchers = [cluster[number].popen(sys.executable, "-c", QUORUM_WATCH) for number in (1, 2)]
+            line = f"device add node4={server.address}"
+            kill_after(cluster, line, "write")
+            run(cluster, line)
+            assert [votes(cluster, number) for number in (1, 2)] == [(True, 3, 3)] * 2
+            assert cluster.json(2, "status")["votes"]["features"] == []
+            run(cluster, f"{line} --algorithm lms")
+            assert "LMS" in server_view(cluster)
+            run(cluster, "device remove --two-node")
+            assert [votes(cluster, number) for number in (1, 2)] == [(True, 2, 2)] * 2
+            assert "two_node" in cluster.json(2, "status")["votes"]["features"]
+            assert [finish(watcher) for watcher in watchers] == [0, 0]
+            assert ((database / "qnetd-cacert.crt").read_bytes(), pid_in(server, SERVER_PID)) == (before, started)
+        finally:
+            for node in cluster.lab:
+                end(node, DEVICE_PID)

@@ -1,0 +1,261 @@
+"""The decisions of ``device add`` and ``device remove``, and of ``node`` with a device, against scripted hosts."""
+
+import pytest
+
+from corosyncctl.__main__ import main
+from corosyncctl.change import edits, hosts, lock, rollout
+from corosyncctl.change.editor import editor
+from corosyncctl.change.quorum_guard import keys_of
+from corosyncctl.device import settings
+from corosyncctl.device.server import Server, ServerState
+from corosyncctl.ssh import Host, Reply
+from corosyncctl.tool import Failed
+from tests.unit.corosyncctl.test_edits import FILES, layouts
+from tests.unit.corosyncctl.test_rollout import PATH, Cluster
+
+ADD = "device add q=203.0.113.9"
+SECRET = "the-private-key"
+
+
+class DeviceCluster(Cluster):
+    """Adds corosync-qdevice and its server. It fails the test if the device votes while its algorithm is being changed."""
+
+    def __init__(self):
+        super().__init__()
+        self.form(1, 2)
+        self.running, self.certified, self.reported = {}, set(), {}
+        self.server = ServerState("ca", 5403, frozenset(), False)
+        self.signed = 0
+
+    def algorithm(self):
+        file = editor(PATH, self.in_force)
+        return file.get(edits.DEVICE, "model") and settings.algorithm_of(file)
+
+    def view(self, node, voting):
+        view = super().view(node, voting)
+        if not self.algorithm():
+            return view
+        votes = 1 if self.algorithm() == "ffsplit" else len(view.nodes) - 1
+        cast, expected = votes * (node in self.running), len(view.nodes) + votes
+        count = view.votes._replace(total=len(self.members) + cast, needed=expected // 2 + 1, expected=expected)
+        count = count._replace(device="Qdevice" if cast else None, device_votes=cast)
+        return view._replace(votes=count, quorate=count.total >= count.needed)
+
+    def write(self, node, request):
+        previous = dict(self.previous)
+        super().write(node, request)
+        if not request["backup"]:
+            self.previous = previous
+        return {}
+
+    def reload(self, node, request):
+        super().reload(node, request)
+        assert not self.algorithm() or set(self.running.values()) <= {self.algorithm()}
+        return {}
+
+    def retire(self, node, request):
+        return super().retire(node, request) | self.device_stop(node, {"forget": True})
+
+    def device_inspect(self, node, _request):
+        return {
+            "missing": [],
+            "unreachable_because": "",
+            "refused": False,
+            "authority": "ca" * (node in self.certified),
+            "subject": "test" * (node in self.certified),
+            "running": node in self.running,
+            "algorithm": self.running.get(node, ""),
+        } | self.reported.get(node, {})
+
+    def device_request(self, _node, _request):
+        self.signed += 1
+        return {"request": "request"}
+
+    def device_accept(self, node, _request):
+        self.certified.add(node)
+        return self.device_export(node, {})
+
+    def device_export(self, node, _request):
+        assert node in self.certified
+        return {"bundle": SECRET, "authority": "ca"}
+
+    def device_import(self, node, request):
+        assert request["bundle"] == SECRET
+        self.certified.add(node)
+        return {}
+
+    def device_start(self, node, request):
+        if request["now"]:
+            assert node in self.certified
+            self.running.setdefault(node, self.algorithm())
+        return {}
+
+    def device_stop(self, node, request):
+        self.running.pop(node, None)
+        self.certified -= {node} if request["forget"] else set()
+        return {}
+
+
+@pytest.fixture
+def cluster(monkeypatch):
+    scripted = DeviceCluster()
+    monkeypatch.setattr(hosts.Agents, "ask", scripted.ask)
+    monkeypatch.setattr(lock.ClusterLock, "acquire", scripted.acquire)
+    monkeypatch.setattr(rollout, "SETTLE_SECONDS", 0)
+    monkeypatch.setattr(Server, "inspect", lambda _: scripted.server)
+    monkeypatch.setattr(Server, "start", lambda _: scripted.calls.append(("start-server", 0)) or scripted.server)
+    monkeypatch.setattr(Server, "sign", lambda *_: "certificate")
+    return scripted
+
+
+def run(line):
+    return main(line.split())
+
+
+def node_add(node):
+    return f"node add n{node}=192.0.2.{node},198.51.100.{node}"
+
+
+def quorum_of(text, name=PATH):
+    return {key.removeprefix("quorum."): value for key, value in edits.settings_of(name, text).items() if "quorum." in key}
+
+
+@pytest.mark.parametrize(("nodes", "option", "algorithm"), [(2, "", "ffsplit"), (3, "", "lms"), (4, "--algorithm lms", "lms")])
+def test_every_node_gets_one_certificate_and_the_right_algorithm(cluster, capsys, nodes, option, algorithm):
+    cluster.form(*range(1, nodes + 1), two_node=nodes == 2)
+    assert run(f"{ADD} {option}") == 0
+    assert (cluster.running, cluster.signed) == (dict.fromkeys(cluster.members, algorithm), 1)
+    assert "two_node" not in quorum_of(cluster.in_force)
+    assert SECRET not in "".join(capsys.readouterr())
+
+
+def test_repeating_the_command_does_not_interrupt_the_device(cluster):
+    assert run(ADD) == 0
+    cluster.calls.clear()
+    assert run(ADD) == 0
+    assert not {operation for operation, _ in cluster.calls} & {"device-stop", "write", "device-request"}
+
+
+@pytest.mark.parametrize("failing", ["device-stop", "device-import", "write", "device-start"])
+@pytest.mark.parametrize(
+    ("nodes", "line", "algorithm"),
+    [(2, ADD, "ffsplit"), (2, node_add(3), "lms"), (4, node_add(5), "lms"), (3, "node remove n3", "ffsplit")],
+)
+def test_a_rerun_finishes_the_job(cluster, failing, nodes, line, algorithm):
+    cluster.form(*range(1, nodes + 1))
+    assert line == ADD or run(ADD) == 0
+    ask, failed = cluster.ask, []
+
+    def fail_once(_agents, operation, requests, done=None):
+        is_due = operation == failing and (failing != "write" or not cluster.running) and any(each.id > 1 for each in requests)
+        cluster.failing = {(operation, max(each.id for each in requests))} if is_due and not failed else set()
+        failed.extend(cluster.failing)
+        return ask(operation, requests, done)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(hosts.Agents, "ask", fail_once)
+        assert run(line) == len(failed)
+        assert run(line) == 0
+    assert cluster.running == dict.fromkeys(cluster.members, algorithm)
+    assert (cluster.certified, cluster.signed) == (cluster.members, 1)
+    assert set(cluster.files.values()) == {cluster.in_force}
+
+
+def test_the_algorithm_stays_while_a_node_is_down(cluster, capsys):
+    cluster.form(1, 2, 3, 4, 5)
+    assert run(ADD) == 0
+    cluster.members.remove(4)
+    assert run("node remove n5 --skip n4") == 0
+    assert cluster.running[1] == "lms"
+    assert "keeps lms, since some nodes are left out" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("line", [ADD, "device remove", node_add(3), "node remove n2"])
+def test_a_dry_run_changes_nothing(cluster, line):
+    assert line == ADD or run(ADD) == 0
+    cluster.calls.clear()
+    assert run(f"{line} --dry-run") == 0
+    assert cluster.changes() == []
+
+
+@pytest.mark.parametrize(
+    ("state", "line", "reason"),
+    [
+        ({"reported": {2: {"missing": ["pk12util"]}}}, ADD, "n2 lacks pk12util; install the package corosync-qdevice"),
+        ({"reported": {2: {"unreachable_because": "timed out"}}}, ADD, "n2 cannot reach 203.0.113.9 on TCP port 5403"),
+        ({"server": ServerState("ca", 5403, frozenset([1]), True)}, ADD, "already serves another cluster named 'test'"),
+        ({}, "device add n2", "is the node n2"),
+        ({}, "device add q=198.51.100.1", "is the node n1"),
+        ({"quorum": "last_man_standing: true"}, ADD, "cannot be combined with last_man_standing"),
+        ({"quorum": "device: {model: net, net: {host: other}}"}, ADD, "already has the quorum device other"),
+        ({"nodes": (1,)}, ADD, "at least two nodes"),
+        ({"nodes": (1, 2, 3), "members": {1, 2}}, ADD, "would lose quorum"),
+    ],
+)
+def test_a_refused_device_changes_nothing(cluster, capsys, state, line, reason):
+    cluster.form(*state.get("nodes", (1, 2)))
+    cluster.files = {
+        node: text.replace("quorum:", f"quorum:\n  {state.get('quorum', '')}") for node, text in cluster.files.items()
+    }
+    vars(cluster).update(state)
+    assert run(line) == 1
+    assert reason in capsys.readouterr().err
+    assert cluster.changes() == []
+
+
+def test_a_node_without_the_package_is_not_added(cluster, capsys):
+    assert run(ADD) == 0
+    cluster.calls, cluster.reported = [], {3: {"missing": ["corosync-qdevice"]}}
+    assert run(node_add(3)) == 1
+    assert ("n3 lacks corosync-qdevice" in capsys.readouterr().err, cluster.changes()) == (True, [])
+
+
+@pytest.mark.parametrize("option", ["", "--two-node"])
+def test_removal_turns_two_node_on_only_with_consent(cluster, option):
+    assert run(ADD) == run(f"device remove {option}") == 0
+    assert quorum_of(cluster.in_force) == {"provider": "corosync_votequorum"} | ({"two_node": "1"} if option else {})
+    assert (cluster.running, cluster.certified) == ({}, set())
+
+
+def test_a_device_that_quorum_depends_on_stops_after_the_reload(cluster):
+    assert run(ADD) == 0
+    cluster.members.remove(2)
+    cluster.calls.clear()
+    assert run("device remove --assume-down n2") == 1
+    assert run("device remove --assume-down n2 --two-node") == 0
+    assert cluster.calls.index(("reload", 1)) < cluster.calls.index(("device-stop", 1))
+
+
+@layouts
+def test_adding_and_removing_the_device_restores_the_settings(name):
+    file = editor(name, FILES[name])
+    settings.add(file, "fd00::9", 5404, "ffsplit")
+    net = {"host": "fd00::9", "port": "5404", "tls": "required", "algorithm": "ffsplit"}
+    assert (file.sections(edits.DEVICE), file.sections(edits.NET)) == ([{"model": "net", "votes": "1"}], [net])
+    settings.remove(file, two_node=True)
+    assert keys_of({name: file.text}) == keys_of({name: FILES[name]})
+
+
+def test_explicit_votes_follow_the_device_and_the_nodes():
+    file = editor("a.conf", FILES["a.conf"].replace("two_node: 1", "expected_votes: 2"))
+    steps = [
+        (lambda: settings.add(file, "q", 5403, "ffsplit"), ("3", "1")),
+        (lambda: edits.add_node(file, "c", 3, {0: "10.0.0.3"}), ("4", "1")),
+        (lambda: settings.retune(file, "lms"), ("5", "2")),
+        (lambda: edits.remove_node(file, "c"), ("3", "1")),
+        (lambda: settings.remove(file, two_node=False), ("2", None)),
+    ]
+    for step, votes in steps:
+        for _ in range(2):
+            step()
+            assert (file.get(edits.QUORUM, "expected_votes"), file.get(edits.DEVICE, "votes")) == votes
+
+
+@pytest.mark.parametrize("tls", ["Supported", "Unsupported"])
+def test_a_server_that_does_not_verify_clients_is_refused(tls):
+    class Ssh:
+        def run(self, commands, *_):
+            return dict.fromkeys(commands, Reply(f"QNetd address:\t\t\t*:5403\nTLS:\t\t\t\t{tls}\n", ""))
+
+    with pytest.raises(Failed, match="does not use TLS with client certificates"):
+        Server(Ssh(), Host("q"), "test").inspect()
