@@ -42,7 +42,7 @@ def service_manager(node: Node, other_units: Mapping[str, str]) -> Iterator[Serv
     }
     for name, text in (files | dict(other_units)).items():
         (units / name).write_text(text)
-    group = f"/run/cgroup/{node.lab.name}-{os.getpid()}"
+    group = f"/run/cgroup/{node.lab.name}-{os.getpid()}-{node.number}"
     node.run("sh", "-ec", f"mkdir -p /run/systemd/system {RUNTIME} /run/cgroup; mount -t cgroup2 none /run/cgroup; mkdir {group}")
     variables = f"HOME={RUNTIME} XDG_RUNTIME_DIR={RUNTIME} SYSTEMD_UNIT_PATH={units}"
     mounts = "mount -t tmpfs none /sys/fs/cgroup; mount -t cgroup2 none /sys/fs/cgroup"

@@ -1,9 +1,10 @@
 """``device add`` and ``device remove`` over OpenSSH, with the distribution's corosync-qdevice and corosync-qnetd."""
 
 import os
+import shutil
 import signal
 import sys
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from pathlib import Path
 
 import pytest
@@ -11,6 +12,7 @@ import pytest
 from corosynclab import wait_until
 from corosynclab.processes import remove_shared_files
 from tests.interop.operated import PROGRAMS, operated
+from tests.interop.service_manager import RUNTIME, service_manager
 from tests.interop.test_cluster_changes import QUORUM_WATCH, finish, kill_after, run
 
 pytestmark = [pytest.mark.interop, pytest.mark.extensive, pytest.mark.timeout(1200)]
@@ -123,3 +125,30 @@ def test_a_mixed_cluster_trades_two_node_for_a_shared_server_and_back():
         finally:
             for node in cluster.lab:
                 end(node, DEVICE_PID)
+
+
+def test_the_distribution_s_units_are_started_and_stopped_through_systemd():
+    units = {
+        name: Path("/lib/systemd/system", name).read_text().replace("User=coroqnetd", "").replace("PrivateTmp=yes", "")
+        for name in ("corosync-qdevice.service", "corosync-qnetd.service")
+    } | {"network-online.target": "[Unit]\n"}
+    with operated(3, spare=1, links=1, upstream=[3]) as cluster, ExitStack() as stack:
+        cluster.stand_in_for_ssh()
+        cluster.install("systemctl", f'HOME={RUNTIME} XDG_RUNTIME_DIR={RUNTIME} exec {shutil.which("systemctl")} --user "$@"')
+        managers = {number: stack.enter_context(service_manager(cluster[number], units)) for number in (2, SERVER)}
+        cluster[2].run("mkdir", "/run/corosync-qdevice")  # A user instance creates its runtime directories elsewhere.
+        cluster[SERVER].run("mkdir", "/run/corosync-qnetd")
+        for number in (1, 3):
+            stack.callback(end, cluster[number], DEVICE_PID)
+        cluster.lab.start(1, 3)
+        managers[2].systemctl("start", "corosync")
+        wait_until(lambda: votes(cluster, 1) == (True, 3, 3), "three members")
+        watchers = [cluster[number].popen(sys.executable, "-c", QUORUM_WATCH) for number in (1, 3)]
+        run(cluster, f"device add node4={cluster[SERVER].address}")
+        assert managers[2].show("ActiveState", "corosync-qdevice") == "active"
+        assert managers[SERVER].show("ActiveState", "corosync-qnetd") == "active"
+        assert votes(cluster, 3) == (True, 5, 5)
+        run(cluster, "node remove node2")
+        assert {managers[2].show("ActiveState", unit) for unit in ("corosync", "corosync-qdevice")} <= {"inactive", "failed"}
+        assert [votes(cluster, number) for number in (1, 3)] == [(True, 3, 3)] * 2
+        assert [finish(watcher) for watcher in watchers] == [0, 0]
