@@ -145,7 +145,7 @@ def copy_for(node: str, name: str, text: str, target: str) -> str:
         with tempfile.TemporaryDirectory() as folder:
             copy = Path(folder, Path(name).name)
             copy.write_bytes(text.encode(errors="surrogateescape"))
-            converted = convert(str(copy))
+            converted = convert(str(copy), on_this_host=False)
         if converted.errors:
             raise Failed(f"{name} cannot be converted for {node}: {converted.errors[0].message}")
         text = converted.text

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import tempfile
 from dataclasses import replace
+from pathlib import Path
 from typing import NamedTuple
 
 from corosyncd.config import conf_file, knet, rules, schema, source, yaml_file
 from corosyncd.config.differences import comparable, differences
 from corosyncd.config.document import read_document
 from corosyncd.config.kinds import Kind, translated
+from corosyncd.config.load import load
 from corosyncd.config.nodelist import nodes_on_link_0
 from corosyncd.config.problems import Place, Problem, Problems
 from corosyncd.config.reader import quoted
@@ -24,8 +27,8 @@ class Converted(NamedTuple):
     """What is lost, or said in other words, for people."""
 
 
-def convert(path: str) -> Converted:
-    """A corosync.conf as YAML, or YAML as a corosync.conf."""
+def convert(path: str, *, on_this_host: bool = True) -> Converted:
+    """A corosync.conf as YAML, or YAML as a corosync.conf. ``on_this_host`` also checks the result's addresses and key file."""
     problems = Problems()
     tree = source.read(path, problems)
     if problems.errors:
@@ -57,8 +60,18 @@ def convert(path: str) -> Converted:
     lines += [f"{path}: {key}: this cannot be expressed in {name}" for key in lost if key not in said]
     # YAML is checked more strictly than corosync.conf, in which whatever Corosync accepts is only a warning.
     rules.check(second, nodes_on_link_0(second))
-    lines += [f"the daemon would not start with the result: {problem}" for problem in again.finished()[0]]
+    refusals = again.finished()[0] or (_refused_on_this_host(path, name, text) if from_conf and on_this_host else [])
+    lines += [f"the daemon would not start with the result: {problem}" for problem in refusals]
     return Converted(text, [], lines)
+
+
+def _refused_on_this_host(path: str, name: str, text: str) -> list[Problem]:
+    """The errors that only the result has; the file may be meant for another host."""
+    with tempfile.TemporaryDirectory() as folder:
+        Path(folder, name).write_bytes(text.encode(errors="surrogateescape"))
+        errors = load(f"{folder}/{name}").errors
+    known = {problem.key for problem in load(path).errors} if errors else set()
+    return [replace(problem, file=name) for problem in errors if problem.key not in known]
 
 
 def _converted(section: Mapping, path: str, notes: Problems) -> Mapping:

@@ -352,3 +352,13 @@ def test_convert_says_when_the_result_would_not_start(tmp_path: Path) -> None:
     (tmp_path / "a.conf").write_text(f"totem {{\nversion: 2\ncluster_name: c\n}}\nnodelist {{\n{nodes}}}\n{quorum}")
     (refusal,) = [note for note in convert(str(tmp_path / "a.conf")).notes if "would not start" in note]
     assert "quorum.two_node: two_node is for clusters of two nodes" in refusal
+
+
+def test_convert_says_when_yaml_would_reject_the_key_file(tmp_path: Path) -> None:
+    (tmp_path / "key").write_bytes(bytes(256))
+    (tmp_path / "key").chmod(0o644)
+    totem = f"totem {{\nversion: 2\ncluster_name: c\ncrypto_cipher: aes256\ncrypto_hash: sha256\nkeyfile: {tmp_path}/key\n}}\n"
+    (tmp_path / "a.conf").write_text(totem + "nodelist {\nnode {\nnodeid: 1\nring0_addr: 127.0.0.1\n}\n}\n")
+    (refusal,) = convert(str(tmp_path / "a.conf")).notes
+    assert "would not start" in refusal
+    assert "is accessible to other users" in refusal
