@@ -207,9 +207,15 @@ class Ssh:
         return {host: attempt.reply for host, attempt in attempts.items()}
 
     def open(self, commands: Mapping[Host, Sequence[str]], ready: bytes, timeout: float) -> dict[Host, Session | Reply]:
-        """Start commands that keep running. Return the session of each that has printed ``ready``, or else its reply."""
-        attempts = self._all(_Call(timeout, ready), commands, b"", None)
-        return {host: attempt.session or attempt.reply for host, attempt in attempts.items()}
+        """Start commands that keep running. Return the session of each that has printed ``ready``, or else its reply.
+
+        New hosts get a trial login first, so that no session has to wait for a host that is down.
+        """
+        new = [host for host in commands if not host.local and host not in self._destinations]
+        trials = self.run(dict.fromkeys(new, ("true",)), timeout=timeout)
+        failed = {host: reply for host, reply in trials.items() if reply.error}
+        attempts = self._all(_Call(timeout, ready), {host: commands[host] for host in commands if host not in failed}, b"", None)
+        return {**failed, **{host: attempt.session or attempt.reply for host, attempt in attempts.items()}}
 
     def _all(
         self,

@@ -68,6 +68,12 @@ def test_a_failed_login_says_what_to_do(install, said, remedy, unreachable):
     assert reply.unreachable is unreachable
 
 
+def test_a_session_is_opened_only_where_a_login_has_worked(install):
+    install("ssh", '[ "$host" = 192.0.2.1 ] && exec sh -c "$line"; cat; echo "Could not resolve hostname" >&2; exit 255')
+    session = Ssh().open({HOST: ["sh", "-c", "echo ready; cat"]}, b"ready", 10)[HOST]
+    assert session.close(10)[0] == 0
+
+
 def test_a_missing_or_old_program_is_named(install):
     assert run("no-such-program").error.startswith("no-such-program is not installed there")
     install("corosyncctl", "echo \"corosyncctl: error: argument COMMAND: invalid choice: 'agent'\" >&2; exit 2")
