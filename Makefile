@@ -94,8 +94,9 @@ release-check: $(STAMP)  ## what is too slow for CI; needs root, and names what 
 incidents: $(STAMP)  ## sixteen staged incidents, diagnosed by status, explain and doctor: needs what interop needs, and iputils-ping
 	$(BIN)/python -m pytest --numprocesses 2 tests/interop/test_incidents.py
 
-changes: $(STAMP)  ## setup, node, link, device and config sync under traffic, also killed halfway: needs what interop needs, and openssh-server
+changes: $(STAMP)  ## setup, node, link, device and config sync under traffic, also killed halfway, then at random under faults: STEPS=200 SEED=1; needs what interop needs, and openssh-server
 	$(BIN)/python -m pytest tests/interop/test_cluster_changes.py tests/interop/test_device_commands.py
+	$(BIN)/python -m tests.changes --steps $(or $(STEPS),200) --seed $(or $(SEED),1)
 
 monitoring: $(STAMP)  ## alert rules, dashboard and live page: needs what interop needs, prometheus and chromium
 	$(BIN)/python -m pytest tests/interop/test_prometheus.py tests/interop/test_page.py

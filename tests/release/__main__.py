@@ -50,6 +50,7 @@ STEPS = {
     "failover": Step("pytest tests/interop/test_systemd.py -k failover_time", (*LAB, "systemd")),
     "fencing": Step(f"{PYTEST}test_fencing.py", (*LAB, *CLUSTER_STACK)),
     "reload": Step("tests.reconfigure.differential --steps 20 --seed 1", LAB),
+    "changes": Step("tests.changes --steps 30 --seed 1", (*LAB, "openssh-server", "corosync-qdevice", "corosync-qnetd")),
     "soak": Step("tests.chaos.soak --minutes 1 --seed 1", (*LAB, *COMPILER, "libcpg-dev")),
 }
 

@@ -1,0 +1,1 @@
+"""Random cluster changes under faults, judged from the daemons and their files."""
