@@ -51,14 +51,24 @@ def rotate(rollout: Rollout, hosts: list[Host], path: str, loaded: Outcome, key:
     except (Unfinished, CorosyncError, Failed) as failure:
         raise Failed(f"{failure}\nEvery node has the new key file, but the ring may not use it yet. {_RERUN}") from None
     _step(4, "reload", "every node uses the new key" if confirmed else "every node reads the new key")
-    for host in hosts:
-        if host.id not in members:
-            _say(f"{host.name} is not a member. It has the new key file; if its daemon is running, reload it there.")
+    _reload_others(rollout, [host for host in hosts if host.id not in members])
     try:
         files.remove_previous(checksum(key))
     except Unfinished as failure:
         for line in str(failure).splitlines():
             _say(f"{line}; remove {path}.old there")
+
+
+def _reload_others(rollout: Rollout, hosts: list[Host]) -> None:
+    """Reload every other partition once: with the old key it could not rejoin."""
+    rings = {host: tuple(node.id for node in view.nodes if node.member) for host, view in rollout.views.items() if host in hosts}
+    replies = rollout.agents.ask("reload", {host: {} for host in {ring: host for host, ring in rings.items()}.values()})
+    reloaded = {node for host, reply in replies.items() if reply.get("failed") == [] for node in rings[host]}
+    for host in hosts:
+        if host.id in reloaded:
+            _say(f"{host.name} is in another partition, which was reloaded too.")
+        else:
+            _say(f"{host.name} is not a member. It has the new key file; if its daemon is running, reload it there.")
 
 
 def _check_reload(rollout: Rollout, hosts: list[Host]) -> Collection[int]:

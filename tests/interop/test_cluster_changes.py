@@ -167,6 +167,19 @@ def test_growing_from_one_node_and_refusals(hosts):
     assert hosts.json(1, "status")["votes"]["expected"] == 1
 
 
+def test_a_key_rotation_reloads_every_partition():
+    with operated(2, links=1, totem={"token": 1000}) as cluster:
+        cluster.stand_in_for_ssh()
+        cluster.lab.cut(2)
+        for node in cluster.lab:
+            node.start()
+        for node in cluster.lab:
+            node.wait_members({node.number})
+        assert "node2 is in another partition, which was reloaded too" in run(cluster, "key rotate --ssh")
+        cluster.lab.heal()
+        cluster.lab.wait_ring({1, 2})
+
+
 def test_mixed_cluster_keeps_each_format(tmp_path):
     with operated(2, upstream=[2], totem={"config_version": 1, "token": 5000}) as cluster:
         cluster.stand_in_for_ssh()
