@@ -15,6 +15,7 @@ import signal
 import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
+from dataclasses import replace
 from ipaddress import ip_address
 from typing import Final, NoReturn
 
@@ -76,7 +77,7 @@ class Rollout:
 
         A ``joiner``, and the ``leaver`` with this name or id, are locked as well, but are not returned.
         """
-        before = self.agents.local_state()
+        before = self.agents.local_state(details=True)
         refuse_proxmox(before, "this host")
         configured = before.hosts()
         if not any(host.local for host in configured):
@@ -84,8 +85,10 @@ class Rollout:
         self.leaver = next((host for host in known_hosts(before) if leaver in (host.name, str(host.id))), None)
         if self.leaver and self.leaver.local:
             raise Failed(f"{self.leaver.name} is this node; run the command on a node that stays")
+        # A rerun names the node that the interrupted run has removed.
+        former = known_hosts(replace(before, files=before.previous_files))
         for name in self._skipped:
-            if not any(host.name == name and not host.local for host in known_hosts(before)):
+            if not any(host.name == name and not host.local for host in (*known_hosts(before), *former)):
                 raise Failed(f"cannot skip {name}: expected another node, such as {listed(host.name for host in configured)}")
         apart = [*self._skipped, *(host.name for host in (joiner, self.leaver) if host)]
         hosts = sorted((host for host in configured if host.local or host.name not in apart), key=lambda host: not host.local)
@@ -246,7 +249,7 @@ class Rollout:
             participants,
             names={node: name for name, node in known.items()} | {host.id: host.name for host in self.files},
             leaver=self.leaver.id if self.leaver and not self.leaver_failure else None,
-            assumed_down=[known[name] for name in self._assumed_down],
+            assumed_down=[known[name] for name in self._assumed_down if name in known],
             two_node=self.two_node,
             device_stopped=device_stopped,
         )

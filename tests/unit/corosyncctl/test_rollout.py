@@ -139,6 +139,13 @@ def test_a_rerun_finishes_an_interrupted_change_with_one_version(cluster, capsys
     assert cluster.calls.count(("reload", 1)) == 1
 
 
+@pytest.mark.parametrize("option", ["--skip", "--assume-down"])
+def test_a_rerun_accepts_the_name_of_the_node_that_it_has_removed(cluster, capsys, option):
+    cluster.members = {1, 2}
+    assert [main(["node", "remove", "n3", option, "n3"]) for _ in range(2)] == [0, 0]
+    assert "n3 has already been removed" in capsys.readouterr().out
+
+
 @pytest.mark.parametrize(
     ("state", "line", "reason"),
     [
