@@ -202,6 +202,8 @@ class _Guard:
         planned = weights(next(each.planned for each in self._plan.participants if each.id == partition.votes.own_id))
         down = [node for node in planned if node not in partition.votes.members and node in self._in_force[0].votes]
         advice = f"; bring back or remove {self._named(down)} first" if down else ""
+        if cut_off := [node for node in down if node in self._partitions]:
+            advice = f"; restore the connection between {self._named(cut_off)} and the quorate partition first"
         if not down and partition.votes.rules.expected_votes_tracking:
             advice = "; with expected_votes_tracking or allow_downscale, a reload does not lower the expected votes"
         numbers = f"{counted(partition.total, 'vote')} present, {partition.needed} needed"

@@ -192,6 +192,16 @@ def test_a_change_is_judged_by_all_its_intermediate_states(old, new, circumstanc
     assert bool(refusal) is bool(reason)
 
 
+def test_a_refusal_tells_a_partition_from_a_stopped_node():
+    old, new = keys(3), keys(4)
+    cluster = QuorumCluster([1, 2, 3], old)
+    cluster.form([1])
+    cluster.form([2, 3])
+    participants = [Participant(node, view_of(cluster, node), old, old, new) for node in (1, 2, 3)]
+    with pytest.raises(Failed, match="3 needed; restore the connection between node 1 and the quorate partition first"):
+        check(Plan(participants, {}))
+
+
 def test_a_large_cluster_is_judged_in_seconds():
     votes = {node: 1 + node % 3 for node in range(1, 48)}
     started = time.process_time()
