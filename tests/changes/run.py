@@ -161,6 +161,7 @@ class Run:
         if "down" in fault:
             for file in (DEVICE_PID, DAEMON_PID):
                 end(self.cluster[absent[0]], file, signal.SIGKILL)
+            wait_until(lambda: absent[0] not in self.observer.views(), "the observer to notice the killed daemon")
         if fault not in ("none", "daemon down"):
             self.cut(present, absent, ssh=fault != "ring cut")
         self.wait_rings([present, absent] if "cut" in fault else [present])
