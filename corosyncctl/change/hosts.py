@@ -111,9 +111,9 @@ class Agents:
         replies = self.ask("inspect", dict.fromkeys(hosts, request))
         return {host: reply.get("failure") or State.from_json(reply) for host, reply in replies.items()}
 
-    def local_state(self, *, details: bool = False) -> State:
+    def local_state(self) -> State:
         """Return this host's state, without comparing its file with its daemon. Raises Failed."""
-        state = self.states([THIS_HOST], compare=False, details=details)[THIS_HOST]
+        state = self.states([THIS_HOST], compare=False)[THIS_HOST]
         if isinstance(state, str):
             raise Failed(state)
         return state

@@ -77,7 +77,7 @@ class Rollout:
 
         A ``joiner``, and the ``leaver`` with this name or id, are locked as well, but are not returned.
         """
-        before = self.agents.local_state(details=True)
+        before = self.agents.local_state()
         refuse_proxmox(before, "this host")
         configured = before.hosts()
         if not any(host.local for host in configured):
@@ -85,20 +85,25 @@ class Rollout:
         self.leaver = next((host for host in known_hosts(before) if leaver in (host.name, str(host.id))), None)
         if self.leaver and self.leaver.local:
             raise Failed(f"{self.leaver.name} is this node; run the command on a node that stays")
-        # A rerun names the node that the interrupted run has removed.
-        former = known_hosts(replace(before, files=before.previous_files))
-        for name in self._skipped:
-            if not any(host.name == name and not host.local for host in (*known_hosts(before), *former)):
-                raise Failed(f"cannot skip {name}: expected another node, such as {listed(host.name for host in configured)}")
         apart = [*self._skipped, *(host.name for host in (joiner, self.leaver) if host)]
         hosts = sorted((host for host in configured if host.local or host.name not in apart), key=lambda host: not host.local)
         self.lock([*hosts, *([joiner] if joiner and joiner.name != hosts[0].name else [])], skippable=hosts)
         self.inspect(hosts)
         if known_hosts(self.local) != known_hosts(before):
             raise Failed("another command has just changed the nodes; check the result, and run this one again")
+        self._check_skipped(hosts[0])
         if self.leaver and not self.leaver_failure:
             self._inspect_leaver(self.leaver)
         return hosts
+
+    def _check_skipped(self, local: Host) -> None:
+        """Reject a mistyped name. A rerun may name a node that only the backups of the interrupted run still list."""
+        backups = [replace(state, files=state.previous_files) for state in self.states.values()]
+        known = {host.name for state in (self.local, *backups) for host in known_hosts(state)} - {local.name}
+        for name in self._skipped:
+            if name not in known:
+                others = listed(host.name for host in self.local.hosts())
+                raise Failed(f"cannot skip {name}: expected another node, such as {others}; omit a node that is already removed")
 
     def lock(self, hosts: Collection[Host], *, skippable: Collection[Host] = ()) -> None:
         """Take the cluster lock on these hosts, and on the leaver if it is reachable. A dry run takes none."""

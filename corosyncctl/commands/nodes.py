@@ -149,6 +149,7 @@ def _add(options: argparse.Namespace) -> int:
         joiner, addresses = _identify(rollout, local, new, options.id)
         if joiner.id == local.node:
             raise Failed(f"{new.name} is this node; run the command on another node")
+        _require_one_ring(rollout, joiner)
         if device := Clients.configured(rollout):
             device.admit(hosts, joiner)
             if _has_joined(local, joiner):
@@ -185,6 +186,15 @@ def _add(options: argparse.Namespace) -> int:
         if device:
             device.follow([*hosts, joiner], options.algorithm)
     return conclude(options, f"{new.name} is {'a member' if running else 'configured'}, with node id {joiner.id}.")
+
+
+def _require_one_ring(rollout: Rollout, joiner: Host) -> None:
+    """A node that reaches both sides of a partition could join either, and its start would disturb both."""
+    views = {host: view for host, view in rollout.views.items() if host.id != joiner.id}
+    for host, view in views.items():
+        members = {node.id for node in view.nodes if node.member}
+        if apart := [other.name for other in views if other.id not in members]:
+            raise Failed(f"{host.name} and {apart[0]} are running but are not in one ring; restore the connection first")
 
 
 def _enter(file: Editor, joiner: Host, addresses: dict[int, str], two_node: bool) -> None:

@@ -33,6 +33,7 @@ class Cluster:
 
     def __init__(self):
         self.form(1, 2, 3)
+        self.cut_off = set()
         self.links_up, self.extra, self.failing, self.calls = {0, 1}, {}, set(), []
         self.previous, self.keys, self.users, self.checked, self.written = {}, {}, {}, {}, {}
 
@@ -60,10 +61,11 @@ class Cluster:
 
     def view(self, node, voting):
         votes, two_node = weights(voting), "quorum.two_node" in voting or ("stand-alone", node) in self.calls
-        links = {id: tuple(Link(link, "", link in self.links_up and id in self.members) for link in (0, 1)) for id in votes}
-        nodes = tuple(Node(id, f"n{id}", id in self.members, 1, links[id], 1, 7) for id in votes)
-        expected = max(sum(votes.values()), len(self.members))
-        count = Votes(len(self.members), 1 if two_node else expected // 2 + 1, expected, None, 0, ("two_node",) * two_node)
+        ring = self.cut_off if node in self.cut_off else self.members - self.cut_off
+        links = {id: tuple(Link(link, "", link in self.links_up and id in ring) for link in (0, 1)) for id in votes}
+        nodes = tuple(Node(id, f"n{id}", id in ring, 1, links[id], 1, 7) for id in votes)
+        expected = max(sum(votes.values()), len(ring))
+        count = Votes(len(ring), 1 if two_node else expected // 2 + 1, expected, None, 0, ("two_node",) * two_node)
         return Snapshot("test", node, count.total >= count.needed, 1, 4, count, nodes, 1, 0, 0)
 
     def inspect(self, node, _request):
@@ -170,6 +172,7 @@ def test_a_rerun_accepts_the_name_of_the_node_that_it_has_removed(cluster, capsy
         ({"members": {1}}, "node remove n3", "has no quorum"),
         ({"failing": {("inspect", 3)}}, "node remove n3", "is running but cannot be reached"),
         ({}, "node remove n1", "is this node"),
+        ({"cut_off": {3}}, "node add n4=192.0.2.4,198.51.100.4", "n1 and n3 are running but are not in one ring"),
         ({}, "node add n4=192.0.2.4", "one address on each"),
         ({}, "node add n3=192.0.2.9,198.51.100.9", "already configured"),
         ({}, "node add n4=192.0.2.4,198.51.100.4 --id 2", "in use"),
@@ -207,6 +210,13 @@ def test_a_command_stops_when_its_lock_is_lost(cluster, monkeypatch, capsys):
     assert main(["link", "remove", "1"]) == 1
     assert cluster.changes() == [("write", 1)]
     assert "lock was lost on n2.\nThe change is incomplete" in capsys.readouterr().err
+
+
+def test_a_rerun_of_config_sync_accepts_the_name_of_a_node_that_was_deleted_by_hand(cluster):
+    cluster.members, cluster.files = {1, 2}, {1: file_of(1, 2), 2: FILE}
+    assert main(["config", "sync", "--assume-down", "n3"]) == 0
+    del cluster.previous[1]  # The administrator's edit left no backup.
+    assert main(["config", "sync", "--assume-down", "n3"]) == 0
 
 
 def test_assume_down_recovers_from_the_loss_of_most_nodes(cluster):
