@@ -180,6 +180,23 @@ def test_a_key_rotation_reloads_every_partition():
         cluster.lab.wait_ring({1, 2})
 
 
+def test_disaster_recovery_as_documented():
+    with operated(3) as cluster:
+        cluster.stand_in_for_ssh()
+        cluster.lab.start()
+        for number in (2, 3):
+            cluster[number].kill()
+            (cluster[number].folder / "off").touch()
+        cluster[1].wait_members({1})
+        del cluster.lab.nodelist[1:]
+        cluster.lab.configure(cluster[1])
+        status, output = cluster.ctl(1, "config sync")
+        assert (status, "--assume-down" in output) == (1, True), output
+        run(cluster, "config sync --assume-down node2 --assume-down node3")
+        with cluster[1].quorum() as quorum:
+            assert quorum.getquorate()
+
+
 def test_mixed_cluster_keeps_each_format(tmp_path):
     with operated(2, upstream=[2], totem={"config_version": 1, "token": 5000}) as cluster:
         cluster.stand_in_for_ssh()
