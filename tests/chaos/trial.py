@@ -128,6 +128,14 @@ class Watcher:
         return beliefs(self.node.number, self._lines, origin, now)
 
 
+def _lists_statistics(node: Node) -> bool:
+    """A node that hangs is a violation like any other: an exception would lose the round's logs and its other violations."""
+    try:
+        return "stats.ipcs.service" in node.run("corosync-cmapctl", "-m", "stats", check=False).stdout
+    except subprocess.TimeoutExpired:
+        return False
+
+
 class Trial:
     """One lab, from its building to its end."""
 
@@ -153,7 +161,7 @@ class Trial:
         with ExitStack() as stack:
             stack.callback(lambda: self.outcome.violations.extend(lab.close()))
             for node in lab:
-                self._prepare(node)
+                self._prepare(lab, node)
                 if plan.transport == "knet":
                     self._cycles[node.number] = stack.enter_context(closing(CycleCounter(node)))
             lab.start()
@@ -177,11 +185,14 @@ class Trial:
         small_frames = self._plan.transport == "knet" and self._plan.seed % 2 == 0
         return TOTEM[self._plan.transport] | ({"netmtu": SMALL_NETMTU} if small_frames else {})
 
-    def _prepare(self, node: Node) -> None:
+    def _prepare(self, lab: Lab, node: Node) -> None:
         # Otherwise veth passes a whole GSO batch as one packet, and loss never hits a single fragment.
         node.run("ip", "link", "set", "eth0", "gso_max_segs", "1")
         (node.state / f"ringid_{node.number}").write_bytes(AGED_RING_SEQUENCE.to_bytes(8, sys.byteorder))
-        if not node.upstream and self._plan.packages == PACKAGES:
+        if node.upstream:
+            # Corosync busy-waits during a synchronisation. In real time, a few of them would take all CPUs from the other nodes.
+            lab.configure(node, system={"sched_rr": "no"})
+        elif self._plan.packages == PACKAGES:
             command = [sys.executable, "-m", "tests.chaos.aged_daemon", "-c", str(node.file)]
             node.command = lambda *options: [*command, *options]  # type: ignore[method-assign]
 
@@ -327,7 +338,7 @@ class Trial:
                     # An engine that was stopped too reads the executive's last frames late.
                     if paused == node.number and paused not in injector.struck:
                         found += checks.stale_replies(paused, replies, stopped - self._origin, continued - self._origin)
-                if "stats.ipcs.service" not in node.run("corosync-cmapctl", "-m", "stats", check=False).stdout:
+                if not _lists_statistics(node):
                     found.append(f"the statistics of node {node.number} cannot be listed")
                 if node.number not in self._struck and node.logged("has died"):
                     found.append(f"an engine of node {node.number} died without an injected fault")
