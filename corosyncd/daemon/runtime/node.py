@@ -241,8 +241,7 @@ class Node:
     def ring_event(self, output: Output, now: float) -> None:
         if isinstance(output, Configuration):
             self._network_monitor.configuration(output, now)
-            if output.left:
-                self._parts.priority.member_left(now)
+            self._parts.priority.configuration_changed(now, member_left=bool(output.left))
         elif isinstance(output, PacketLoss):
             self._transport.packet_loss(output.persistent, now)
         elif isinstance(output, StoreRingSequence):

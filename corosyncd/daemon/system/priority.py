@@ -8,6 +8,9 @@ for a while after the node is ready.
 
 When a member leaves, the engines join the executive in real time. Pacemaker sleeps for a second, twice, before it decides to
 fence, unless its updates come round the ring faster than an ordinary process can be scheduled.
+
+Real-time engines run one step below the executive, except during a synchronisation. The whole ring waits for them then, so they
+inherit the executive's priority: below it, other tasks of that priority could starve them while the token keeps the node a member.
 """
 
 from __future__ import annotations
@@ -43,6 +46,9 @@ class Priority:
         self._log = log
         self._until = 0.0
         self._starting = False
+        self._realtime = False
+        self._failover = False
+        self._synchronising = False
         self._engines_raised = False
         self.engine_pids: Callable[[], Sequence[int]] = tuple
         """The processes that take part in a failover; set by the node."""
@@ -69,17 +75,18 @@ class Priority:
         if self._starting:
             self._starting = False
             self._until = max(self._until, now + START_SECONDS)
+        self._synchronising = False
+        self._schedule_engines()
 
-    def member_left(self, now: float) -> None:
-        """Run the failover in real time, where that is permitted."""
-        if self._mode != "auto":
-            return
-        with contextlib.suppress(OSError):
-            self._set_realtime()
-            self._until = max(self._until, now + FAILOVER_SECONDS)
-            self._engines_raised = True
-            for pid in self.engine_pids():
-                process.set_realtime(pid, below_maximum=1)
+    def configuration_changed(self, now: float, *, member_left: bool) -> None:
+        """A synchronisation begins. A failover runs in real time, where that is permitted."""
+        if member_left and self._mode == "auto":
+            with contextlib.suppress(OSError):
+                self._set_realtime()
+                self._until = max(self._until, now + FAILOVER_SECONDS)
+                self._failover = True
+        self._synchronising = True
+        self._schedule_engines()
 
     def timer_came(self, late: float, now: float) -> None:
         """A timer that should have fired ``late`` seconds ago."""
@@ -88,13 +95,25 @@ class Priority:
         if late > self.token_timeout * LATE_FRACTION:
             if not self._starting and now >= self._until and self._raise("real-time priority while the host is overloaded"):
                 self._log.warning("realtime_enabled", delay_ms=late * 1000, seconds=URGENT_SECONDS)
+                self._schedule_engines()
             self._until = now + URGENT_SECONDS
         elif self._until and not self._starting and now >= self._until:
             self._until = 0.0
-            pids, self._engines_raised = self.engine_pids() if self._engines_raised else (), False
-            for pid in (*pids, 0):
+            self._realtime = self._failover = False
+            self._schedule_engines()
+            _set_ordinary(0)
+
+    def _schedule_engines(self) -> None:
+        raised = self._realtime and (self._synchronising or self._failover or self._mode == "yes")
+        if not (raised or self._engines_raised):
+            return
+        self._engines_raised = raised
+        for pid in self.engine_pids():
+            if raised:
                 with contextlib.suppress(OSError):  # An engine may just have died.
-                    os.sched_setscheduler(pid, os.SCHED_OTHER, os.sched_param(0))
+                    process.set_realtime(pid, below_maximum=0 if self._synchronising else 1)
+            else:
+                _set_ordinary(pid)
 
     def _set_realtime(self) -> None:
         try:
@@ -105,6 +124,7 @@ class Priority:
             self._may_move = False
             process.move_to_root_cgroup()
             process.set_realtime(0, 0)
+        self._realtime = True
 
     def _raise(self, what: str) -> bool:
         try:
@@ -115,6 +135,11 @@ class Priority:
             self._log.warning("realtime_denied", wanted=what, reason=error.strerror)
             return False
         return True
+
+
+def _set_ordinary(pid: int) -> None:
+    with contextlib.suppress(OSError):
+        os.sched_setscheduler(pid, os.SCHED_OTHER, os.sched_param(0))
 
 
 def lock_memory(log: Logger) -> None:

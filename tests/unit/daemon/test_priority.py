@@ -17,7 +17,8 @@ class Scheduler:
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch, *, permitted: bool = True) -> None:
         self.real_time = False
-        self.engines = set()
+        self.engines = {}
+        """Real-time engines, and how far each is below the executive."""
         self.log: list[str] = []
         self.permitted = permitted
         monkeypatch.setattr(process, "set_realtime", self._raise)
@@ -27,13 +28,13 @@ class Scheduler:
         if not self.permitted:
             raise PermissionError(1, "Operation not permitted")
         if pid:
-            self.engines.add(pid)
+            self.engines[pid] = below_maximum
         else:
             self.real_time = True
 
     def _lower(self, pid: int, policy: int, parameters: os.sched_param) -> None:
         assert policy == os.SCHED_OTHER
-        self.engines.discard(pid)
+        self.engines.pop(pid, None)
         self.real_time = self.real_time and pid != 0
 
     def priority(self, move_to_root_cgroup: str = "no") -> Priority:
@@ -63,19 +64,45 @@ def test_the_executive_and_the_engines_run_in_real_time_for_a_while_after_a_memb
     priority.engine_pids = lambda: [41, 42]
     priority.node_ready(0.0)
     priority.timer_came(0.0, 100.0)
-    priority.member_left(100.0)
+    priority.configuration_changed(100.0, member_left=True)
+    priority.node_ready(100.1)
     priority.timer_came(0.0, 99.0 + FAILOVER_SECONDS)
-    assert (scheduler.real_time, scheduler.engines) == (True, {41, 42})
+    assert (scheduler.real_time, scheduler.engines) == (True, {41: 1, 42: 1})
     priority.timer_came(0.0, 100.0 + FAILOVER_SECONDS)
-    assert (scheduler.real_time, scheduler.engines, scheduler.log) == (False, set(), [])
+    assert (scheduler.real_time, scheduler.engines, scheduler.log) == (False, {}, [])
 
 
 def test_a_departure_changes_nothing_if_real_time_is_turned_off(monkeypatch):
     scheduler = Scheduler(monkeypatch)
     priority = Priority("no", None, "no", 1.0, make_logger(scheduler.log.append))
     priority.engine_pids = lambda: [41]
-    priority.member_left(100.0)
-    assert (scheduler.real_time, scheduler.engines) == (False, set())
+    priority.configuration_changed(100.0, member_left=True)
+    assert (scheduler.real_time, scheduler.engines) == (False, {})
+
+
+@pytest.mark.parametrize(
+    ("mode", "member_left", "afterwards"), [("yes", False, {41: 1}), ("auto", True, {41: 1}), ("auto", False, {})]
+)
+def test_engines_inherit_the_executives_priority_during_a_synchronisation(monkeypatch, mode, member_left, afterwards):
+    scheduler = Scheduler(monkeypatch)
+    priority = Priority(mode, None, "no", 1.0, make_logger(scheduler.log.append))
+    priority.engine_pids = lambda: [41]
+    priority.configuration_changed(1.0, member_left=member_left)
+    assert scheduler.engines == {41: 0}
+    priority.node_ready(2.0)
+    assert scheduler.engines == afterwards
+
+
+def test_an_overload_that_begins_during_a_synchronisation_raises_the_engines_too(monkeypatch):
+    scheduler = Scheduler(monkeypatch)
+    priority = scheduler.priority()
+    priority.engine_pids = lambda: [41]
+    priority.node_ready(0.0)
+    priority.timer_came(0.0, 100.0)
+    priority.configuration_changed(100.0, member_left=False)
+    assert (scheduler.real_time, scheduler.engines) == (False, {})
+    priority.timer_came(0.06, 101.0)
+    assert (scheduler.real_time, scheduler.engines) == (True, {41: 0})
 
 
 def test_a_delay_during_the_start_counts_as_any_other(monkeypatch: pytest.MonkeyPatch) -> None:
