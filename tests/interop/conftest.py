@@ -16,7 +16,7 @@ from tests.interop.transcripts import compile_participant
 
 DAEMONS = ("upstream", "corosyncd")
 """Tests that use ``lab`` run against both."""
-SLOWEST = ("package", "votequorum", "mixed_rings", "pacemaker", "knet", "reconfiguration", "migration", "tools", "bench")
+SLOWEST = ("votequorum", "mixed_rings", "pacemaker", "knet", "reconfiguration", "migration", "tools")
 
 
 def pytest_collection_modifyitems(items):

@@ -27,7 +27,7 @@ from corosynclab.node import PACKAGES
 from corosynclab.waiting import execute
 from tests.interop.clients import Clients, joined, persist
 
-pytestmark = [pytest.mark.interop, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.interop, pytest.mark.extensive, pytest.mark.timeout(600)]
 
 
 def bench(*arguments: str, **environment: str) -> subprocess.CompletedProcess[str]:

@@ -1,6 +1,6 @@
 """The package for Debian, in place of the distribution's: installed, booted, upgraded and removed on machines with systemd.
 
-This builds the pure package for Debian 13. `make release-check` repeats the tests with the compiled one, on Debian 12 too.
+This builds the pure package for Debian 13. tests/release/test_debian.py repeats the tests with the compiled one.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from corosynclab import wait_until
 from tests.interop.machine import NAME, Machine, debian, missing_programs
 from tests.interop.pacemaker import SEED
 
-pytestmark = [pytest.mark.interop, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.interop, pytest.mark.extensive, pytest.mark.timeout(900)]
 
 DEBIAN = ("systemd-sysv", "dbus", "procps", "python3-venv", "corosync", "pacemaker", "pacemaker-cli-utils")
 CHECKOUT = Path(__file__).parents[2]

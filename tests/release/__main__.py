@@ -10,49 +10,9 @@ import shutil
 import subprocess
 import sys
 import time
-from typing import NamedTuple
 
 from tests.release.cache import CHECKOUT
-
-PYTEST = "pytest --timeout 7200 --tb short tests/release/"
-LAB = ("corosync", "iproute2", "nftables")
-MACHINES = ("mmdebstrap", "systemd-container")
-EMULATOR = ("mmdebstrap", "cpio", "kmod", "python3-pip")
-COMPILER = ("gcc", "libc6-dev", "make")
-CLUSTER_STACK = ("systemd", "pacemaker", "pacemaker-cli-utils", "resource-agents", "corosync-qdevice", "corosync-qnetd")
-NOT_IN_DEBIAN = {
-    "herd7": "install herdtools7, for example with `opam install herdtools7`",
-    "micromamba": "install it from conda-forge",
-}
-
-
-class Step(NamedTuple):
-    module: str
-    """What ``python -m`` runs."""
-    needs: tuple[str, ...]
-    """Debian packages, and programs of NOT_IN_DEBIAN."""
-
-
-STEPS = {
-    "barriers": Step(f"{PYTEST}test_barriers.py", ("herd7",)),
-    "upgrade": Step(f"{PYTEST}test_upgrade.py", LAB),
-    "debian12": Step(f"{PYTEST}test_debian.py -k bookworm", MACHINES),
-    "debian13": Step(f"{PYTEST}test_debian.py -k trixie", MACHINES),
-    "install": Step(f"{PYTEST}test_install.py", (*COMPILER, *MACHINES, "python3-venv", "micromamba")),
-    "python3.14": Step(f"{PYTEST}test_pythons.py -k conda", (*COMPILER, "micromamba")),
-    "oldest": Step(f"{PYTEST}test_pythons.py -k oldest", (*COMPILER, "micromamba")),
-    "musl": Step(
-        f"{PYTEST}test_pythons.py -k musl",
-        (*COMPILER, "mmdebstrap", "musl-tools", "patchelf", "automake", "libtool", "libltdl-dev"),
-    ),
-    "aarch64": Step(f"{PYTEST}test_emulated.py -k aarch64", (*EMULATOR, "qemu-system-arm")),
-    "watchdog": Step(f"{PYTEST}test_emulated.py -k watchdog", (*EMULATOR, "qemu-system-x86")),
-    "failover": Step("pytest tests/interop/test_systemd.py -k failover_time", (*LAB, "systemd")),
-    "fencing": Step(f"{PYTEST}test_fencing.py", (*LAB, *CLUSTER_STACK)),
-    "reload": Step("tests.reconfigure.differential --steps 20 --seed 1", LAB),
-    "changes": Step("tests.changes --steps 30 --seed 1", (*LAB, "openssh-server", "corosync-qdevice", "corosync-qnetd")),
-    "soak": Step("tests.chaos.soak --minutes 1 --seed 1", (*LAB, *COMPILER, "libcpg-dev")),
-}
+from tests.release.steps import NOT_IN_DEBIAN, STEPS
 
 
 def is_present(name):
@@ -76,7 +36,11 @@ def run(name):
     """Run a step, and return whether it passed and its line of the summary."""
     print(f"\n== {name}", flush=True)
     start = time.monotonic()
-    passed = subprocess.run([sys.executable, "-m", *shlex.split(STEPS[name].module)], cwd=CHECKOUT, check=False).returncode == 0
+    program, *arguments = shlex.split(STEPS[name].command)
+    passed = (
+        subprocess.run([sys.executable if program == "python" else program, *arguments], cwd=CHECKOUT, check=False).returncode
+        == 0
+    )
     return passed, f"{name:12}{'passed' if passed else 'FAILED'}{time.monotonic() - start:6.0f} s"
 
 

@@ -10,7 +10,7 @@ When a member leaves, the engines join the executive in real time. Pacemaker sle
 fence, unless its updates come round the ring faster than an ordinary process can be scheduled.
 
 Real-time engines run one step below the executive, except during a synchronisation. The whole ring waits for them then, so they
-inherit the executive's priority: below it, other tasks of that priority could starve them while the token keeps the node a member.
+inherit the executive's priority: otherwise tasks of that priority could starve them while the node stays a member.
 """
 
 from __future__ import annotations

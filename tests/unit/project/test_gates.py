@@ -1,0 +1,78 @@
+"""Every test runs in CI or in a step of ``make release-check``, according to the commands that they execute."""
+
+import json
+import os
+import re
+import shlex
+import subprocess
+import sys
+from collections import defaultdict
+from itertools import pairwise
+from pathlib import Path
+
+import pytest
+
+from tests.release.steps import STEPS
+
+pytestmark = pytest.mark.extensive
+
+ROOT = Path(__file__).parents[3]
+NOT_TESTS = {"tests.release", "tests.mutation"}
+"""The gate itself, and a tool whose output needs judgement."""
+COLLECT = """
+import json, sys, pytest
+
+class Listing:
+    def pytest_collection_finish(self, session):
+        with open(sys.argv[1], "w") as file:
+            json.dump({item.nodeid: [mark.name for mark in item.iter_markers()] for item in session.items}, file)
+
+sys.exit(pytest.main(["--collect-only", "-qq", "--assert=plain", "tests"], plugins=[Listing()]))
+"""
+
+
+def python_commands(script):
+    """The words after each ``python -m`` that a shell script runs, directly or through make and the scripts in .ci."""
+    commands = []
+    for line in script.replace("\\\n", " ").splitlines():
+        line = line.partition(" #")[0].strip()
+        if line.startswith("make "):
+            environment = {"PATH": os.environ["PATH"]}  # The variables of an outer make would change the recipes.
+            command = [*shlex.split(line.removesuffix("&")), "--dry-run"]
+            commands += python_commands(subprocess.check_output(command, cwd=ROOT, env=environment, text=True))
+        elif line.startswith(".ci/"):
+            commands += python_commands((ROOT / line.split()[0]).read_text())
+        elif (found := re.search(r'python"? -m (.*)', line)) and not line.startswith("#"):
+            commands.append(shlex.split(found[1]))
+    return commands
+
+
+def selects(arguments, test, marks):
+    """Whether pytest with these arguments runs a test. Paths with shell expansions select nothing."""
+    options = dict(pairwise(arguments))
+    paths = [word for word in arguments if word.startswith("tests/")]
+    marked = defaultdict(bool, dict.fromkeys(marks, True))
+    return (
+        any(test.startswith((f"{path}/", f"{path}::")) for path in paths)
+        and options.get("-k", "") in test
+        and eval(options.get("-m", "True"), {}, marked)  # A marker expression is valid Python.
+    )
+
+
+@pytest.fixture(scope="module")
+def gates():
+    return python_commands("\n".join([(ROOT / ".ci/run").read_text(), *(step.command for step in STEPS.values())]))
+
+
+def test_every_pytest_test_is_in_a_gate(gates, tmp_path):
+    subprocess.run([sys.executable, "-c", COLLECT, tmp_path / "tests"], cwd=ROOT, check=True)
+    tests = json.loads((tmp_path / "tests").read_text())
+    assert {test.split("/")[1] for test in tests} >= {"unit", "simulation", "cluster", "fuzz", "interop", "release"}
+    runs = [arguments for module, *arguments in gates if module == "pytest"]
+    assert [test for test, marks in tests.items() if not any(selects(arguments, test, marks) for arguments in runs)] == []
+
+
+def test_every_long_run_is_in_a_gate(gates):
+    runs = set(re.findall(r"python -m (tests\.[\w.]+)", (ROOT / "Makefile").read_text()))
+    runs |= {f"tests.{path.parent.name}" for path in ROOT.glob("tests/*/__main__.py")}
+    assert runs - NOT_TESTS - {module for module, *_ in gates} == set()
