@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import sys
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, Final
 
@@ -75,6 +76,16 @@ class State:
             address = next(iter(addresses_of(node).values()), "")
             found.append(Host(name_of(node), int(node["nodeid"]), address, int(node["nodeid"]) == self.node))
         return found
+
+
+def known_hosts(state: State) -> list[Host]:
+    """Return the nodes of a host's file, and those that only its daemon still lists."""
+    hosts = []
+    with suppress(Failed):  # It has no usable file.
+        hosts = state.hosts()
+    ids = {host.id for host in hosts}
+    running = (node for node in (state.snapshot.nodes if state.snapshot else ()) if node.id not in ids)
+    return hosts + [Host(node.name, node.id, node.links[0].address if node.links else "") for node in running]
 
 
 class Agents:

@@ -8,9 +8,11 @@ from collections.abc import Collection, Iterable, Mapping
 from typing import Final
 
 from corosyncctl import terminal
+from corosyncctl.change.agent import Json
 from corosyncctl.change.edits import redacted, settings_of, shared_settings
 from corosyncctl.change.hosts import Host, State
-from corosyncctl.tool import listed
+from corosyncctl.tool import listed, printable
+from corosyncd.config.load import USERS_DIRECTORY
 
 _COMMENT: Final = re.compile(r"(?:^|[ \t])#[# \t]*(\S[^\r\n]*?)[ \t\r]*$", re.MULTILINE)
 
@@ -35,7 +37,22 @@ def show_diffs(states: Mapping[Host, State], files: Mapping[Host, Mapping[str, s
             screen.print(terminal.text(line.expandtabs(4), {"+": "green", "-": "red"}.get(line[0], "dim")), soft_wrap=True)
 
 
-def show_grouped(prefix: str, lines: Mapping[Host, Iterable[str]]) -> None:
+def show_effects(users: Mapping[Host, Collection[str]], replies: Mapping[Host, Json]) -> None:
+    """Print the new files in uidgid.d, and the consequences and warnings in the replies to ``check``."""
+    for host, names in users.items():
+        print(printable(f"{USERS_DIRECTORY} on {host.name} gets {listed(names, len(names))}"))
+    running = {host: reply for host, reply in replies.items() if "consequences" in reply}
+    effects = {
+        host: [f"{name}: {old} → {new}" for name, (old, new) in each["consequences"].items()] for host, each in running.items()
+    }
+    _show_grouped("", effects)
+    restart = {host: each.get("needs_restart", []) for host, each in running.items()}
+    _show_grouped("Takes effect only after a restart of every node: ", restart)
+    _show_grouped("Warning: ", {host: reply.get("warnings", []) for host, reply in replies.items()})
+    print(flush=True)
+
+
+def _show_grouped(prefix: str, lines: Mapping[Host, Iterable[str]]) -> None:
     """Print each distinct line once, with its hosts unless it comes from all."""
     hosts: dict[str, list[str]] = {}
     for host, each in lines.items():

@@ -9,28 +9,24 @@ from __future__ import annotations
 
 import argparse
 import base64
-import hashlib
-import os
-import signal
 import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
-from contextlib import contextmanager, suppress
 from dataclasses import replace
-from ipaddress import ip_address
-from typing import Final, NoReturn
+from typing import Final
 
 from corosyncctl import terminal
 from corosyncctl.change import quorum_guard, review
-from corosyncctl.change.agent import PROXMOX_FILE, Json
+from corosyncctl.change.agent import Json
 from corosyncctl.change.editor import Editor, editor
-from corosyncctl.change.edits import TOTEM, redacted, settings_of, shared_settings, version_of
-from corosyncctl.change.hosts import Agents, Host, State
+from corosyncctl.change.edits import TOTEM, settings_of, shared_settings, version_of
+from corosyncctl.change.hosts import Agents, Host, State, known_hosts
 from corosyncctl.change.quorum_guard import Participant, Plan, keys_of
+from corosyncctl.change.refusals import refuse_bystanders, refuse_loopback, refuse_proxmox
+from corosyncctl.change.uploads import uploads
 from corosyncctl.cluster.prediction import keys_from
 from corosyncctl.cluster.snapshot import Snapshot
-from corosyncctl.tool import Failed, listed, printable
+from corosyncctl.tool import Failed, listed
 from corosyncd.config.differences import differences
-from corosyncd.config.load import USERS_DIRECTORY
 
 SETTLE_SECONDS: Final = 90.0
 """How long nodes may take to join, links to come up, or a reload to take effect."""
@@ -226,9 +222,10 @@ class Rollout:
             for host, files in self.files.items()
         }
         replies = self.step("validate", "check", requests, lambda _: "valid")
-        self._show(replies)
-        self._refuse_loopback(replies)
-        self._refuse_bystanders(replies)
+        review.show_diffs(self.states, self.files)
+        review.show_effects(self.users, replies)
+        refuse_loopback(replies)
+        refuse_bystanders(self.views, replies, self._assumed_down, self.leaver, self.leaver_failure)
         self.check_quorum(device_stopped=device_stopped)
         replaced = [host for host in self.files if host not in self._edited and not self.force]
         if lost := review.discarded(self.states, self.files, replaced, self.running_version):
@@ -259,53 +256,6 @@ class Rollout:
             device_stopped=device_stopped,
         )
         self._stand_alone = quorum_guard.check(plan)
-
-    def _show(self, replies: Mapping[Host, Json]) -> None:
-        review.show_diffs(self.states, self.files)
-        for host, users in self.users.items():
-            print(printable(f"{USERS_DIRECTORY} on {host.name} gets {listed(users, len(users))}"))
-        running = {host: reply for host, reply in replies.items() if "consequences" in reply}
-        effects = {
-            host: [f"{name}: {old} → {new}" for name, (old, new) in each["consequences"].items()]
-            for host, each in running.items()
-        }
-        review.show_grouped("", effects)
-        restart = {host: each.get("needs_restart", []) for host, each in running.items()}
-        review.show_grouped("Takes effect only after a restart of every node: ", restart)
-        review.show_grouped("Warning: ", {host: reply.get("warnings", []) for host, reply in replies.items()})
-        print(flush=True)
-
-    def _refuse_loopback(self, replies: Mapping[Host, Json]) -> None:
-        """Loopback addresses work only if all nodes have them and share one network stack."""
-        one_host = len({reply.get("network") for reply in replies.values()}) == 1
-        for host, reply in replies.items():
-            addresses = [address for node in reply.get("addresses", {}).values() for address in node]
-            loopback = [address for address in addresses if ip_address(address.partition("%")[0]).is_loopback]
-            if loopback and len(reply["addresses"]) > 1 and (loopback != addresses or not one_host):
-                raise Failed(
-                    f"on {host.name}, a node's address is or resolves to {loopback[0]}, a loopback address that other hosts "
-                    "cannot reach; give the node's real address as NAME=ADDRESS, or correct /etc/hosts there"
-                )
-
-    def _refuse_bystanders(self, replies: Mapping[Host, Json]) -> None:
-        """Every member takes part in a reload, and must keep a link to every other."""
-        taking_part = {host.id for host in self.files}
-        for host, view in self.views.items():
-            links = {int(node): numbers for node, numbers in replies[host]["links"].items()}
-            for node in (node for node in view.nodes if node.id != view.node):
-                if node.name in self._assumed_down and (node.member or node.reachable):
-                    raise Failed(f"{node.name} is not down: it answers {host.name}")
-                if self.leaver and node.id == self.leaver.id:
-                    if self.leaver_failure and (node.member or node.reachable):
-                        raise Failed(
-                            f"{node.name} is running but cannot be reached ({self.leaver_failure}); stop its daemon first"
-                        )
-                elif node.member and node.id not in links:
-                    raise Failed(f"{node.name} is a member but not in the new nodelist; use corosyncctl node remove")
-                elif node.member and node.id not in taking_part:
-                    raise Failed(f"cannot skip {node.name}: expected a node that is not a member")
-                elif node.member and not any(link.connected and link.number in links[node.id] for link in node.links):
-                    raise Failed(f"{host.name} would have no working link to {node.name}; bring another link up first")
 
     def apply(self) -> None:
         """Make the validated change. A dry run does nothing."""
@@ -340,18 +290,7 @@ class Rollout:
         """Install what has changed. The lowest node id goes first: there, a command of a version without the lock fails."""
         requests: dict[Host, Json] = {}
         for host in sorted(hosts):
-            state, files = self.states[host], {}
-            for name, text in self.users.get(host, {}).items():
-                path = os.path.join(os.path.dirname(next(iter(self.files[host]))), USERS_DIRECTORY, name)
-                files[path] = _upload(text.encode(errors="surrogateescape"), _digest(state.users.get(name)))
-            if host in self.keys:
-                files[state.key_file] = _upload(self.keys[host], state.key_digest) | {"mode": 0o400}
-            for path, text in self.files[host].items():
-                if text != (old := state.files.get(path)):
-                    files[path] = _upload(text.encode(errors="surrogateescape"), _digest(old))
-                    if old is None and redacted(path, text) != text:
-                        files[path]["mode"] = 0o600
-            if files:
+            if files := uploads(self.states[host], self.files[host], self.keys.get(host), self.users.get(host, {})):
                 requests[host] = {"files": files, "superseded": self.superseded.get(host, []), "backup": self._backup}
         self.begun |= bool(requests)
         order = sorted(requests, key=lambda host: host.id)
@@ -440,62 +379,3 @@ def _needs_partner(state: State) -> str:
 
 def _cluster_name(files: Mapping[str, str]) -> str | None:
     return next((settings_of(*file).get("totem.cluster_name") for file in files.items()), None)
-
-
-def known_hosts(state: State) -> list[Host]:
-    """Return the nodes of a host's file, and those that only its daemon still lists."""
-    hosts = []
-    with suppress(Failed):  # It has no usable file.
-        hosts = state.hosts()
-    ids = {host.id for host in hosts}
-    running = (node for node in (state.snapshot.nodes if state.snapshot else ()) if node.id not in ids)
-    return hosts + [Host(node.name, node.id, node.links[0].address if node.links else "") for node in running]
-
-
-def _digest(text: str | None) -> str | None:
-    return None if text is None else hashlib.sha256(text.encode(errors="surrogateescape")).hexdigest()
-
-
-def _upload(data: bytes, previous: str | None) -> Json:
-    return {"data": base64.b64encode(data).decode(), "previous": previous}
-
-
-def refuse_proxmox(state: State, name: str) -> None:
-    """Raise Failed on a host where pmxcfs would overwrite the file."""
-    if state.proxmox:
-        raise Failed(
-            f"Proxmox VE manages the configuration of {name}: use pvecm (create, add, delnode), or edit {PROXMOX_FILE} as its "
-            "manual describes"
-        )
-
-
-@contextmanager
-def rolling_out(options: argparse.Namespace) -> Iterator[Rollout]:
-    """Yield a rollout, and release its lock at the end. A failure or an interrupt says whether anything was changed."""
-
-    def interrupt(number: int, _frame: object) -> NoReturn:
-        raise Failed(f"interrupted by {signal.Signals(number).name}")
-
-    rollout = Rollout(options)
-    before = {number: signal.signal(number, interrupt) for number in (signal.SIGINT, signal.SIGTERM)}
-    try:
-        yield rollout
-    except Failed as error:
-        outcome = "The change is incomplete. Rerun the same command to finish it." if rollout.begun else "Nothing was changed."
-        raise Failed(f"{error}.\n{outcome}") from None
-    finally:
-        for number, handler in before.items():
-            signal.signal(number, handler)
-        rollout.agents.lock.release()
-
-
-def conclude(options: argparse.Namespace, message: str) -> int:
-    """Print the outcome of a command, and return its exit status."""
-    print(printable("Dry run: nothing was changed." if options.dry_run else message))
-    if getattr(options, "skip", None) and not options.dry_run:
-        print(printable(f"Run corosyncctl config sync before {listed(options.skip)} starts again."))
-    if getattr(options, "assume_down", None) and not options.dry_run:
-        print(
-            printable(f"{listed(options.assume_down)} must never start with the old configuration: replace or delete it first.")
-        )
-    return 0

@@ -7,12 +7,13 @@ import re
 from collections.abc import Collection
 from contextlib import suppress
 
+from corosyncctl.change.command import conclude, rolling_out
 from corosyncctl.change.editor import editor
 from corosyncctl.change.edits import DEVICE, NET, NODES, QUORUM, TOTEM, addresses_of, is_on, name_of
 from corosyncctl.change.hosts import Host
 from corosyncctl.change.options import add_common_arguments
 from corosyncctl.change.quorum_guard import LosesQuorum
-from corosyncctl.change.rollout import Rollout, conclude, rolling_out
+from corosyncctl.change.rollout import Rollout
 from corosyncctl.device import clients, settings
 from corosyncctl.device.clients import Clients
 from corosyncctl.device.server import Server, ServerState

@@ -9,12 +9,13 @@ from collections.abc import Iterable
 from dataclasses import replace
 
 from corosyncctl.change import edits
+from corosyncctl.change.command import conclude, rolling_out
 from corosyncctl.change.editor import Editor, editor
 from corosyncctl.change.edits import NODES, QUORUM, TOTEM, addresses_of, copy_for, name_of, settings_of, shared_settings
-from corosyncctl.change.hosts import Host, State
+from corosyncctl.change.hosts import Host, State, known_hosts
 from corosyncctl.change.options import add_common_arguments
 from corosyncctl.change.quorum_guard import TWO_NODE, LosesQuorum
-from corosyncctl.change.rollout import Rollout, conclude, known_hosts, rolling_out
+from corosyncctl.change.rollout import Rollout
 from corosyncctl.cluster.new_key import KEY_BYTES
 from corosyncctl.commands import new_cluster
 from corosyncctl.commands.device import add_algorithm_argument

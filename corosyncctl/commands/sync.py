@@ -5,9 +5,10 @@ from __future__ import annotations
 import argparse
 from contextlib import suppress
 
+from corosyncctl.change.command import conclude, rolling_out
 from corosyncctl.change.edits import copy_for, settings_of, version_of
 from corosyncctl.change.hosts import Host, State
-from corosyncctl.change.rollout import Rollout, conclude, rolling_out
+from corosyncctl.change.rollout import Rollout
 from corosyncctl.tool import Failed, listed
 from corosyncd.config import source
 

@@ -1,0 +1,44 @@
+"""The frame of a command that changes the cluster: its interruption, the release of its lock, and its final report."""
+
+from __future__ import annotations
+
+import argparse
+import signal
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import NoReturn
+
+from corosyncctl.change.rollout import Rollout
+from corosyncctl.tool import Failed, listed, printable
+
+
+@contextmanager
+def rolling_out(options: argparse.Namespace) -> Iterator[Rollout]:
+    """Yield a rollout, and release its lock at the end. A failure or an interrupt says whether anything was changed."""
+
+    def interrupt(number: int, _frame: object) -> NoReturn:
+        raise Failed(f"interrupted by {signal.Signals(number).name}")
+
+    rollout = Rollout(options)
+    before = {number: signal.signal(number, interrupt) for number in (signal.SIGINT, signal.SIGTERM)}
+    try:
+        yield rollout
+    except Failed as error:
+        outcome = "The change is incomplete. Rerun the same command to finish it." if rollout.begun else "Nothing was changed."
+        raise Failed(f"{error}.\n{outcome}") from None
+    finally:
+        for number, handler in before.items():
+            signal.signal(number, handler)
+        rollout.agents.lock.release()
+
+
+def conclude(options: argparse.Namespace, message: str) -> int:
+    """Print the outcome of a command, and return its exit status."""
+    print(printable("Dry run: nothing was changed." if options.dry_run else message))
+    if getattr(options, "skip", None) and not options.dry_run:
+        print(printable(f"Run corosyncctl config sync before {listed(options.skip)} starts again."))
+    if getattr(options, "assume_down", None) and not options.dry_run:
+        print(
+            printable(f"{listed(options.assume_down)} must never start with the old configuration: replace or delete it first.")
+        )
+    return 0

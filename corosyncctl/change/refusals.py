@@ -1,0 +1,58 @@
+"""Refusals of a change that do not concern votes. ``replies`` are those of every participant to ``check``."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from ipaddress import ip_address
+
+from corosyncctl.change.agent import PROXMOX_FILE, Json
+from corosyncctl.change.hosts import Host, State
+from corosyncctl.cluster.snapshot import Snapshot
+from corosyncctl.tool import Failed
+
+
+def refuse_proxmox(state: State, name: str) -> None:
+    """Raise Failed on a host where pmxcfs would overwrite the file."""
+    if state.proxmox:
+        raise Failed(
+            f"Proxmox VE manages the configuration of {name}: use pvecm (create, add, delnode), or edit {PROXMOX_FILE} as its "
+            "manual describes"
+        )
+
+
+def refuse_loopback(replies: Mapping[Host, Json]) -> None:
+    """Loopback addresses work only if all nodes have them and share one network stack."""
+    one_host = len({reply.get("network") for reply in replies.values()}) == 1
+    for host, reply in replies.items():
+        addresses = [address for node in reply.get("addresses", {}).values() for address in node]
+        loopback = [address for address in addresses if ip_address(address.partition("%")[0]).is_loopback]
+        if loopback and len(reply["addresses"]) > 1 and (loopback != addresses or not one_host):
+            raise Failed(
+                f"on {host.name}, a node's address is or resolves to {loopback[0]}, a loopback address that other hosts "
+                "cannot reach; give the node's real address as NAME=ADDRESS, or correct /etc/hosts there"
+            )
+
+
+def refuse_bystanders(
+    views: Mapping[Host, Snapshot],
+    replies: Mapping[Host, Json],
+    assumed_down: Collection[str],
+    leaver: Host | None,
+    leaver_failure: str,
+) -> None:
+    """Every member takes part in a reload, and must keep a link to every other."""
+    taking_part = {host.id for host in replies}
+    for host, view in views.items():
+        links = {int(node): numbers for node, numbers in replies[host]["links"].items()}
+        for node in (node for node in view.nodes if node.id != view.node):
+            if node.name in assumed_down and (node.member or node.reachable):
+                raise Failed(f"{node.name} is not down: it answers {host.name}")
+            if leaver and node.id == leaver.id:
+                if leaver_failure and (node.member or node.reachable):
+                    raise Failed(f"{node.name} is running but cannot be reached ({leaver_failure}); stop its daemon first")
+            elif node.member and node.id not in links:
+                raise Failed(f"{node.name} is a member but not in the new nodelist; use corosyncctl node remove")
+            elif node.member and node.id not in taking_part:
+                raise Failed(f"cannot skip {node.name}: expected a node that is not a member")
+            elif node.member and not any(link.connected and link.number in links[node.id] for link in node.links):
+                raise Failed(f"{host.name} would have no working link to {node.name}; bring another link up first")

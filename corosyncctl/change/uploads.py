@@ -1,0 +1,37 @@
+"""The files of an agent's ``write`` request, each with the digest of the content that it may replace."""
+
+from __future__ import annotations
+
+import base64
+import hashlib
+import os
+from collections.abc import Mapping
+
+from corosyncctl.change.agent import Json
+from corosyncctl.change.edits import redacted
+from corosyncctl.change.hosts import State
+from corosyncd.config.load import USERS_DIRECTORY
+
+
+def uploads(state: State, planned: Mapping[str, str], key: bytes | None, users: Mapping[str, str]) -> Json:
+    """Return what a host needs, by path, in the order of installation: uidgid.d, the key, and then the changed configuration."""
+    files = {}
+    for name, text in users.items():
+        path = os.path.join(os.path.dirname(next(iter(planned))), USERS_DIRECTORY, name)
+        files[path] = _upload(text.encode(errors="surrogateescape"), _digest(state.users.get(name)))
+    if key is not None:
+        files[state.key_file] = _upload(key, state.key_digest) | {"mode": 0o400}
+    for path, text in planned.items():
+        if text != (old := state.files.get(path)):
+            files[path] = _upload(text.encode(errors="surrogateescape"), _digest(old))
+            if old is None and redacted(path, text) != text:
+                files[path]["mode"] = 0o600
+    return files
+
+
+def _digest(text: str | None) -> str | None:
+    return None if text is None else hashlib.sha256(text.encode(errors="surrogateescape")).hexdigest()
+
+
+def _upload(data: bytes, previous: str | None) -> Json:
+    return {"data": base64.b64encode(data).decode(), "previous": previous}
