@@ -65,6 +65,7 @@ def check(plan: Plan) -> bool:
         guard.require_quorum()
         bridged = [guard.keep_quorum(each) for each in guard.partitions()]
         guard.prevent_split()
+        guard.require_recovery()
     except Conflict as conflict:
         raise Failed(str(conflict)) from None
     return any(bridged)
@@ -236,6 +237,25 @@ class _Guard:
                             f"the change could split the cluster into two partitions with quorum, ({self._named(split[0])}) and "
                             f"({self._named(split[1])}); {advice}{self._override(absent)}"
                         )
+
+    def require_recovery(self) -> None:
+        """Refuse a configuration that keeps quorum now but can never regain it, unless the cluster is in that state already."""
+        nodes = self._nodes.values()
+        for before, after in (
+            (self._in_force, _distinct(node.reloaded for node in nodes)),
+            (_distinct(node.file for node in nodes), _distinct(node.new_file for node in nodes)),
+        ):
+            stuck = next((each for each in after if not each.can_gain_quorum()), None)
+            if stuck and (not before or any(each.can_gain_quorum() for each in before)):
+                present = counted(sum(stuck.votes.values()) + stuck.device_votes, "vote")
+                advice = "lower expected_votes"
+                if stuck.rules.expected_votes_tracking:
+                    advice = "with expected_votes_tracking or allow_downscale, a reload does not lower the expected votes"
+                waits = ", which wait_for_all or two_node waits for" * stuck.rules.wait_for_all
+                raise Failed(
+                    f"after a restart or a loss of quorum the cluster could never become quorate: it has {present} in all, but "
+                    f"expects {stuck.expected_votes}{waits}; {advice}"
+                )
 
     def _phases(self) -> Iterator[tuple[Holdings, bool]]:
         """What each node may be running with, and whether the device may vote: after the change, and during it."""

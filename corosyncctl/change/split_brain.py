@@ -60,13 +60,21 @@ class Electorate:
         """Return those of the nodes that are listed, with their votes."""
         return tuple((node, self.votes[node]) for node in nodes if node in self.votes)
 
-    def is_quorate(self, members: Claims, *, device: bool) -> bool:
-        """Whether these nodes have quorum when they split from the rest, with or without the ``device``'s vote."""
+    def can_gain_quorum(self) -> bool:
+        """Whether a cluster without quorum gains it once all nodes and the device are present."""
+        return self.is_quorate(self.nodes, device=True, waiting=True)
+
+    def is_quorate(self, members: Claims, *, device: bool, waiting: bool = False) -> bool:
+        """Whether these nodes have quorum when they split from the rest, with or without the ``device``'s vote.
+
+        Nodes that are ``waiting`` have had no quorum so far, so wait_for_all applies to them.
+        """
         if not members:
             return False
         if self.ffsplit and 2 * sum(max(claim, 1) for _, claim in members) < len(self.nodes):
             device = False
         flags = NodeFlag.DEVICE_CASTS_VOTE if device and self.device_votes else 0
+        flags |= NodeFlag.WAITING if waiting else 0
         votes = Votes(
             own_id=members[0][0],
             nodes={node: Node(node, claim, self.expected_votes, flags, NodeState.MEMBER) for node, claim in members},

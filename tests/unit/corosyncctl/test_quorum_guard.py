@@ -156,6 +156,14 @@ def test_a_whole_cluster_may_grow_and_shrink_by_one_node(count, options):
         (keys(3, {3: 3}), keys(2), {"leaver": 3}, "would lose quorum when node 3 stops"),
         (keys(2, {2: 2}), keys(1), {"leaver": 2}, "would lose quorum when node 2 stops"),
         (keys(3), keys(3, expected_votes=7), {}, "would lose quorum"),
+        (keys(2, wait_for_all=1), keys(2, wait_for_all=1, expected_votes=3), {}, "never become quorate: it has 2 votes"),
+        (keys(3, expected_votes=4), keys(3, wait_for_all=1, expected_votes=4), {}, "never become quorate"),
+        (keys(2, two_node=1), keys(2, two_node=1, expected_votes=3), {}, "never become quorate"),
+        (keys(3, wait_for_all=1), keys(3, expected_votes=4), {}, "never become quorate"),  # A reload leaves wait_for_all on.
+        (keys(3), keys(3, expected_votes=4), {}, ""),
+        (keys(2, wait_for_all=1), keys(2, wait_for_all=1, expected_votes=3, **FFSPLIT), {}, ""),
+        (keys(3, wait_for_all=1, expected_votes=4), keys(3, wait_for_all=1, expected_votes=4), {}, ""),
+        (keys(3, wait_for_all=1, expected_votes=4), keys(3, wait_for_all=1), {}, ""),
         (keys(3, {1: 5}), keys(3), {}, "for a moment during the reload"),
         (keys(3), keys(3, {1: 3}), {}, "could split"),
         (keys(4), keys(4, expected_votes=2), {}, "correct expected_votes"),
@@ -190,6 +198,14 @@ def test_a_change_is_judged_by_all_its_intermediate_states(old, new, circumstanc
     refusal = judge(old, new, **circumstances)
     assert reason in refusal
     assert bool(refusal) is bool(reason)
+
+
+@pytest.mark.parametrize("options", OPTIONS, ids=str)
+@pytest.mark.parametrize(("count", "expected"), [(2, 2), (2, 3), (2, 4), (3, 4)])
+def test_whether_a_cluster_can_gain_quorum_is_predicted_as_the_engines_decide_it(options, count, expected):
+    file = keys(count, **options | {"expected_votes": expected})
+    predicted = Electorate.of(file, read(StaticKeys(file), 1, 0).settings).can_gain_quorum()
+    assert QuorumCluster(range(1, count + 1), file).quorate() == [predicted] * count
 
 
 def test_a_refusal_tells_a_partition_from_a_stopped_node():
