@@ -182,8 +182,23 @@ class _Guard:
             partition = partition.without_device()
             self._refuse_loss(partition, " when the quorum device stops")
         files = {each.id: each.planned for each in self._plan.participants if each.id in partition.votes.members}
-        self._refuse_loss(partition.reloaded(files), "")
+        partition = partition.reloaded(files)
+        self._refuse_loss(partition, "")
+        self._refuse_withheld_vote(partition)
         return bridged
+
+    def _refuse_withheld_vote(self, partition: Partition) -> None:
+        """With ffsplit, the server votes for nobody while its clients list different nodes, and an absent node may be a client."""
+        node = self._nodes[partition.votes.own_id]
+        before, after = node.in_force, node.reloaded
+        assert before is not None
+        assert after is not None
+        if after.ffsplit and before.device_votes and before.votes.keys() != after.votes.keys():
+            if (absent := self._absent(before)) and not partition.without_device().quorate:
+                raise LosesQuorum(
+                    f"the cluster would lose quorum if {self._named(absent)} can still reach the quorum device, which does not "
+                    f"vote while the nodelists differ; restore the connection first{self._override(absent)}"
+                )
 
     def _may_bridge(self, partition: Partition, leaver: int) -> bool:
         """two_node on one of two nodes is harmless as long as the other cannot be quorate alone."""

@@ -150,6 +150,12 @@ class Rollout:
             if state.daemon == "hung":
                 raise Failed(f"the daemon on {host.name} does not respond; see corosyncctl explain --ssh")
 
+    @property
+    def unaccounted(self) -> list[str]:
+        """The nodes that the command has not reached, and that may be running with an old configuration."""
+        names = [*self._skipped, *([self.leaver.name] if self.leaver and self.leaver_failure else [])]
+        return [name for name in dict.fromkeys(names) if name not in self._assumed_down]
+
     def plan_again(self, hosts: Iterable[Host]) -> None:
         """Begin a further change under the same lock. Each FILE.bak keeps what the file was before the command."""
         self.files, self.keys, self.users, self.superseded, self.joiners = {}, {}, {}, {}, set()

@@ -63,6 +63,7 @@ def _add(options: argparse.Namespace) -> int:
         nodes.inspect(hosts)
         nodes.require_port(hosts, listening=found.port is not None)
         _refuse_namesake(rollout, nodes, found, host)
+        _refuse_mixed_algorithms(rollout, found, algorithm)
         rollout.edit(hosts, lambda file: settings.add(file, host.address, nodes.port, algorithm))
         restart = nodes.must_restart(found.authority)
         rollout.validate(device_stopped=restart)
@@ -116,6 +117,16 @@ def _refuse_namesake(rollout: Rollout, nodes: Clients, server: ServerState, host
         raise Failed(f"{host.name} already serves another cluster named '{nodes.cluster}'; rename this one, or use another host")
     if server.signed_before and not certified:
         print(printable(f"Warning: {host.name} has served a cluster named '{nodes.cluster}' before. No two may share a name."))
+
+
+def _refuse_mixed_algorithms(rollout: Rollout, server: ServerState, algorithm: str) -> None:
+    """qnetd would reject the restarted clients for as long as a skipped node is connected with the old algorithm."""
+    connected = [host.name for host in rollout.local.hosts() if host.id in server.clients and host not in rollout.states]
+    if connected and algorithm != (current := settings.algorithm_of(rollout.local.file())):
+        raise Failed(
+            f"{listed(connected)} is still connected to the quorum device with {current}, and all nodes need the same algorithm; "
+            f"restore the connection first, or add --algorithm {current}"
+        )
 
 
 def _remove(options: argparse.Namespace) -> int:

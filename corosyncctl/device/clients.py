@@ -102,14 +102,20 @@ class Clients:
     def _ask(self, operation: str, host: Host, request: Json, result: str) -> Json:
         return self._rollout.step("certify", f"device-{operation}", {host: request}, lambda _: result)[host]
 
-    def start(self, hosts: Collection[Host]) -> None:
-        """Enable corosync-qdevice, start it where the daemon runs, and wait for its vote there."""
+    def start(self, hosts: Collection[Host], outdated: Collection[str] = ()) -> None:
+        """Enable corosync-qdevice, start it where the daemon runs, and wait for its vote there.
+
+        ``outdated`` names nodes that may be connected to the server with another nodelist.
+        """
         rollout = self._rollout
         rollout.begun = True
         running = [host for host in hosts if host in rollout.views]
         rollout.step("start", "device-start", {host: {"now": host in running} for host in hosts}, lambda _: "corosync-qdevice")
         if not self._reach_server(hosts):
             print(printable(f"Warning: the quorum device {self.address} is unreachable, so its vote was not verified."))
+            return
+        if outdated and settings.algorithm_of(rollout.local.file()) == "ffsplit":
+            print(printable(f"Warning: the quorum device does not vote while {listed(outdated)} runs with the old nodelist."))
             return
         # The server votes for one partition only.
         quorate = [host for host in running if rollout.views[host].quorate]
@@ -132,15 +138,16 @@ class Clients:
             if wanted != current:
                 print(f"The quorum device would then change from {current} to {wanted}, for {counted(count, 'node')}.")
             return
+        outdated = rollout.unaccounted  # Includes a leaver that was not stopped, which plan_again forgets.
         rollout.plan_again(hosts)
         self.inspect(hosts)
         if donor := next(iter(self.holders()), None):  # Without one, the cluster does not use client certificates.
             self.certify(hosts, self.reports[donor]["authority"])
-        obstacle = "some nodes are left out" if len(hosts) < count else self._retune(hosts, wanted)
+        obstacle = "some nodes are left out" if outdated or len(hosts) < count else self._retune(hosts, wanted)
         if obstacle and wanted != current:
             print(printable(f"The quorum device keeps {current}, since {obstacle}."))
             print(printable(f"To change it later, run corosyncctl device add {self.address} --algorithm {wanted}"))
-        self.start(hosts)
+        self.start(hosts, outdated)
         if count == 1 and current == "ffsplit":
             print("The only node now needs the quorum device's vote, until another node is added.")
 

@@ -25,7 +25,7 @@ class DeviceCluster(Cluster):
         self.form(1, 2)
         self.running, self.certified, self.reported = {}, set(), {}
         self.server = ServerState("ca", 5403, frozenset(), False)
-        self.signed = 0
+        self.signed, self.withheld = 0, False
 
     def algorithm(self):
         file = editor(PATH, self.in_force)
@@ -36,7 +36,7 @@ class DeviceCluster(Cluster):
         if not self.algorithm():
             return view
         votes = 1 if self.algorithm() == "ffsplit" else len(view.nodes) - 1
-        cast, expected = votes * (node in self.running), len(view.nodes) + votes
+        cast, expected = votes * (node in self.running and not self.withheld), len(view.nodes) + votes
         count = view.votes._replace(total=len(self.members) + cast, needed=expected // 2 + 1, expected=expected)
         count = count._replace(device="Qdevice" if cast else None, device_votes=cast)
         return view._replace(votes=count, quorate=count.total >= count.needed)
@@ -168,6 +168,40 @@ def test_the_algorithm_stays_while_a_node_is_down(cluster, capsys):
     assert run("node remove n5 --skip n4") == 0
     assert cluster.running[1] == "lms"
     assert "keeps lms, since some nodes are left out" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("option", ["--skip n2", ""])
+def test_a_node_that_may_still_reach_the_server_is_not_removed_if_quorum_needs_the_device(cluster, capsys, option):
+    assert run(ADD) == 0
+    cluster.members, cluster.failing, cluster.calls = {1}, {("lock", 2)}, []
+    assert run(f"node remove n2 {option}") == 1
+    assert "does not vote while the nodelists differ" in capsys.readouterr().err
+    assert cluster.changes() == []
+    assert run("node remove n2 --assume-down n2") == 0
+
+
+def test_a_rerun_leaves_the_device_alone_while_the_removed_node_may_be_running(cluster, capsys):
+    cluster.form(1, 2, 3, 4)
+    assert run(ADD) == 0
+    cluster.members.remove(4)
+    cluster.device_stop(4, {"forget": False})
+    cluster.failing = {("device-inspect", 1)}
+    assert run("node remove n4 --assume-down n4") == 1
+    cluster.failing, cluster.calls, cluster.withheld = set(), [], True
+    assert run("node remove n4 --skip n4") == 0
+    assert "does not vote while n4 runs with the old nodelist" in capsys.readouterr().out
+    assert cluster.running == dict.fromkeys((1, 2, 3), "ffsplit")
+    assert ("device-stop", 1) not in cluster.calls
+
+
+def test_the_algorithm_is_not_changed_while_a_skipped_node_is_connected_to_the_server(cluster, capsys):
+    cluster.form(1, 2, 3, 4)
+    assert run(ADD) == 0
+    cluster.members, cluster.calls = {1, 2, 3}, []
+    cluster.server = cluster.server._replace(clients=frozenset((1, 2, 3, 4)))
+    assert run(f"{ADD} --algorithm lms --assume-down n4") == 1
+    assert ("n4 is still connected" in capsys.readouterr().err, cluster.changes()) == (True, [])
+    assert run(f"{ADD} --skip n4") == 0
 
 
 @pytest.mark.parametrize("line", [ADD, "device remove", node_add(3), "node remove n2"])
