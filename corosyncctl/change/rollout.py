@@ -68,10 +68,11 @@ class Rollout:
         self._stand_alone = False
         self._backup = True
 
-    def begin(self, *, joiner: Host | None = None, leaver: str = "") -> list[Host]:
+    def begin(self, *, joiner: Host | None = None, leaver: str = "", check_names: bool = True) -> list[Host]:
         """Lock and inspect this node's cluster. Return the nodes that stay in it and are not skipped, this node first.
 
         A ``joiner``, and the ``leaver`` with this name or id, are locked as well, but are not returned.
+        Without ``check_names``, the caller must ``refuse_unknown`` itself.
         """
         before = self.agents.local_state()
         refuse_proxmox(before, "this host")
@@ -87,15 +88,17 @@ class Rollout:
         self.inspect(hosts)
         if known_hosts(self.local) != known_hosts(before):
             raise Failed("another command has just changed the nodes; check the result, and run this one again")
-        self._check_skipped(hosts[0])
+        if check_names:
+            self.refuse_unknown()
         if self.leaver and not self.leaver_failure:
             self._inspect_leaver(self.leaver)
         return hosts
 
-    def _check_skipped(self, local: Host) -> None:
-        """Reject a mistyped name. A rerun may name a node that only the backups of the interrupted run still list."""
+    def refuse_unknown(self, *, but: Collection[str] = ()) -> None:
+        """Reject a skipped node's mistyped name. A rerun may name one that only the backups of the first run still list."""
         backups = [replace(state, files=state.previous_files) for state in self.states.values()]
-        known = {host.name for state in (self.local, *backups) for host in known_hosts(state)} - {local.name}
+        known = {host.name for state in (self.local, *backups) for host in known_hosts(state)}.union(but)
+        known -= {host.name for host in self.states if host.local}
         for name in self._skipped:
             if name not in known:
                 others = listed(host.name for host in self.local.hosts())

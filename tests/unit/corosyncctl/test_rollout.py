@@ -156,6 +156,8 @@ def test_a_rerun_accepts_the_name_of_the_node_that_it_has_removed(cluster, capsy
         ({"failing": {("lock", 3)}}, "link remove 1", "add --skip n3"),
         ({}, "node remove nod3", "unknown node nod3; the nodes are n1, n2 and n3"),
         ({}, "link remove 1 --skip nod3", "cannot skip nod3"),
+        ({}, "config sync --skip nod3", "cannot skip nod3"),
+        ({}, "config sync --assume-down n1", "cannot skip n1"),
         ({}, "link remove 1 --assume-down n3", "n3 is not down"),
         ({"members": {1}}, "link remove 1 --skip n2 --skip n3", "has no quorum of its own"),
         ({"members": {1}, "files": {1: file_of(1)}}, "config sync", "n2 and n3 are powered off, see --assume-down"),
@@ -217,6 +219,18 @@ def test_a_rerun_of_config_sync_accepts_the_name_of_a_node_that_was_deleted_by_h
     assert main(["config", "sync", "--assume-down", "n3"]) == 0
     del cluster.previous[1]  # The administrator's edit left no backup.
     assert main(["config", "sync", "--assume-down", "n3"]) == 0
+
+
+def test_a_lone_survivor_may_repeat_a_finished_recovery(cluster, capsys):
+    cluster.members, cluster.files = {1}, {1: file_of(1)}
+    line = ["config", "sync", "--assume-down", "n2", "--assume-down", "n3"]
+    assert main([*line, "--assume-down", "nod4"]) == 1
+    assert "cannot skip nod4" in capsys.readouterr().err
+    assert main(line) == 0
+    assert "Nothing was left to do" not in capsys.readouterr().out
+    cluster.calls.clear()
+    assert main(line) == 0
+    assert ("Nothing was left to do" in capsys.readouterr().out, cluster.changes()) == (True, [])
 
 
 def test_assume_down_recovers_from_the_loss_of_most_nodes(cluster):
