@@ -12,7 +12,7 @@ from functools import cached_property
 
 from corosyncctl.cluster.prediction import Keys, weights
 from corosyncd.engines.votequorum.configuration import Settings
-from corosyncd.engines.votequorum.votes import Node, NodeFlag, NodeState, Rules, TieBreaker, Votes, recalculate
+from corosyncd.engines.votequorum.votes import UNKNOWN_NODE, Node, NodeFlag, NodeState, Rules, TieBreaker, Votes, recalculate
 from corosyncd.icmap.values import text_of
 
 Claims = tuple[tuple[int, int], ...]
@@ -67,7 +67,7 @@ class Electorate:
     def is_quorate(self, members: Claims, *, device: bool, waiting: bool = False) -> bool:
         """Whether these nodes have quorum when they split from the rest, with or without the ``device``'s vote.
 
-        Nodes that are ``waiting`` have had no quorum so far, so wait_for_all applies to them.
+        Nodes that are ``waiting`` have had no quorum so far, so wait_for_all applies and they know no lowest or highest node.
         """
         if not members:
             return False
@@ -82,8 +82,8 @@ class Electorate:
             device_votes=self.device_votes,
             members=tuple(node for node, _ in members),
             previous_members=tuple(self.votes),
-            lowest_id=min(self.votes, default=0),
-            highest_id=max(self.votes, default=0),
+            lowest_id=UNKNOWN_NODE if waiting else min(self.votes, default=0),
+            highest_id=UNKNOWN_NODE if waiting else max(self.votes, default=0),
         )
         return recalculate(votes, allow_decrease=True).votes.quorate
 
