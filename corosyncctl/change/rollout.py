@@ -176,6 +176,12 @@ class Rollout:
         if state.node not in (None, leaver.id) or len(cluster) > 1:
             raise Failed(f"the host that ssh reaches as {leaver.name} is another node, or belongs to another cluster")
 
+    def recall_leaver(self, leaver: Host) -> None:
+        """Find out whether a node that an earlier run has removed was also stopped."""
+        state = "it is skipped" if leaver.name in self._skipped else self.agents.states([leaver], compare=False)[leaver]
+        self.leaver = leaver
+        self.leaver_failure = state if isinstance(state, str) else "" if state.daemon == "stopped" else "it is running"
+
     @property
     def views(self) -> dict[Host, Snapshot]:
         """The snapshots of the running nodes."""

@@ -267,8 +267,9 @@ def _remove(options: argparse.Namespace) -> int:
             # After an interruption only other nodes may still list it. It was stopped before the first file was written.
             rollout.leaver, rollout.leaver_failure = _find(options.node, rollout.states.values()), "this node no longer lists it"
         if (leaver := rollout.leaver) is None:
-            if _find(options.node, (replace(each, files=each.previous_files) for each in rollout.states.values())):
+            if former := _find(options.node, (replace(each, files=each.previous_files) for each in rollout.states.values())):
                 if device:
+                    rollout.recall_leaver(former)
                     device.follow(hosts, options.algorithm)
                 return conclude(options, f"{options.node} has already been removed.")
             names = [host.name for host in rollout.local.hosts()]

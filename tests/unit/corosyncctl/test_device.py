@@ -25,7 +25,7 @@ class DeviceCluster(Cluster):
         self.form(1, 2)
         self.running, self.certified, self.reported = {}, set(), {}
         self.server = ServerState("ca", 5403, frozenset(), False)
-        self.signed, self.withheld = 0, False
+        self.signed = 0
 
     def algorithm(self):
         file = editor(PATH, self.in_force)
@@ -36,7 +36,7 @@ class DeviceCluster(Cluster):
         if not self.algorithm():
             return view
         votes = 1 if self.algorithm() == "ffsplit" else len(view.nodes) - 1
-        cast, expected = votes * (node in self.running and not self.withheld), len(view.nodes) + votes
+        cast, expected = votes * (node in self.running), len(view.nodes) + votes
         count = view.votes._replace(total=len(self.members) + cast, needed=expected // 2 + 1, expected=expected)
         count = count._replace(device="Qdevice" if cast else None, device_votes=cast)
         return view._replace(votes=count, quorate=count.total >= count.needed)
@@ -180,17 +180,20 @@ def test_a_node_that_may_still_reach_the_server_is_not_removed_if_quorum_needs_t
     assert run("node remove n2 --assume-down n2") == 0
 
 
-def test_a_rerun_leaves_the_device_alone_while_the_removed_node_may_be_running(cluster, capsys):
+@pytest.mark.parametrize("option", ["--skip n4", ""])
+def test_the_algorithm_stays_while_the_removed_node_may_be_running(cluster, capsys, option):
     cluster.form(1, 2, 3, 4)
+    cluster.in_force = cluster.in_force.replace("quorum:", "quorum:\n  expected_votes: 4")
+    cluster.files = dict.fromkeys(cluster.files, cluster.in_force)
     assert run(ADD) == 0
-    cluster.members.remove(4)
-    cluster.device_stop(4, {"forget": False})
-    cluster.failing = {("device-inspect", 1)}
-    assert run("node remove n4 --assume-down n4") == 1
-    cluster.failing, cluster.calls, cluster.withheld = set(), [], True
-    assert run("node remove n4 --skip n4") == 0
-    assert "does not vote while n4 runs with the old nodelist" in capsys.readouterr().out
-    assert cluster.running == dict.fromkeys((1, 2, 3), "ffsplit")
+    cluster.members, cluster.failing, cluster.calls = {1, 2, 3}, {("lock", 4), ("inspect", 4)}, []
+    capsys.readouterr()
+    for _ in range(2):
+        assert run(f"node remove n4 {option}") == 0
+        output = capsys.readouterr().out
+        assert "keeps ffsplit" in output
+        assert "does not vote while n4 runs with the old nodelist" in output
+        assert "has the quorum device's vote" not in output
     assert ("device-stop", 1) not in cluster.calls
 
 

@@ -13,6 +13,7 @@ from corosyncctl.cluster.snapshot import Node, Snapshot, Votes, _votes
 from corosyncctl.tool import Failed
 from corosyncd.engines.votequorum.configuration import StaticKeys, read
 from tests.support.quorum_cluster import QuorumCluster, configuration
+from tests.unit.engines.test_votequorum_device import poll, register
 
 OPTIONS = [
     {},
@@ -209,6 +210,29 @@ def test_whether_a_cluster_can_gain_quorum_is_predicted_as_the_engines_decide_it
     file = keys(count, **options | {"expected_votes": expected})
     predicted = Electorate.of(file, read(StaticKeys(file), 1, 0).settings).can_gain_quorum()
     assert QuorumCluster(range(1, count + 1), file).quorate() == [predicted] * count
+
+
+@pytest.mark.parametrize(("count", "device", "left", "right"), [(4, FFSPLIT, [2, 4], [1, 3, 5]), (3, LMS, [1, 2, 3], [4])])
+def test_adding_a_node_while_another_is_skipped_could_split_engines_that_have_a_device(count, device, left, right):
+    old, new = keys(count, **device), keys(count + 1, **device)
+    assert "could split" in judge(old, new, skipped=[count])
+    cluster = QuorumCluster(range(1, count + 2), new, form=False)
+    cluster.keys[count] = old
+    for _ in range(2):  # The others adopt the skipped node's votes the first time, and no longer correct them the second.
+        cluster.start(count)
+        cluster.form([count])
+        register(cluster, node=count)
+        poll(cluster, node=count)
+        ring = cluster.install(left)
+        cluster.steps(ring)
+        poll(cluster, node=count)
+        cluster.finish(ring)
+    cluster.form(right)
+    if device is LMS:  # The device's vote moves to the other side.
+        poll(cluster, vote=False, node=count)
+        register(cluster, node=right[0])
+        poll(cluster, node=right[0])
+    assert cluster.quorate(count, right[0]) == [True, True]
 
 
 def test_a_refusal_tells_a_partition_from_a_stopped_node():
