@@ -8,6 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from random import Random
 
+from corosyncctl.tool import UNREACHABLE
 from corosynclab import wait_until
 from tests.changes import files
 from tests.changes.commands import HOSTS, LINKS, SERVER, Chooser, first_configuration
@@ -21,12 +22,12 @@ KILL_POINTS = ("inspect", "validate", "validate|prepare|stop|1 ", "stop|write|2 
 """Patterns for the line of output after which a command is killed, with a random delay."""
 
 
-def run(seed, steps, say, *, sshd=True):
+def run(seed, steps, say):
     """Yield the outcome of each step. Raises AssertionError or LabError at the first violation."""
     with operated(SERVER, links=LINKS) as cluster, Observer([cluster[host] for host in HOSTS]) as observer:
         try:
             lab = Run(cluster, observer, say)
-            lab.start(seed, sshd=sshd)
+            lab.start(seed)
             for step in range(1, steps + 1):
                 say(f"== step {step}")
                 yield lab.step(Random(f"{seed}/{step}"))
@@ -47,8 +48,9 @@ class Run:
         self.say = say
         self.addresses = cluster.lab.network.addresses
         self.members = []
+        self.leavers = set()
 
-    def start(self, seed, *, sshd):
+    def start(self, seed):
         random = Random(seed)
         sections = first_configuration(random, seed, self.addresses)
         self.members = files.numbers(sections)
@@ -61,12 +63,9 @@ class Run:
                 files.write(node.file.with_name(name), sections)
             else:
                 node.key_file.unlink()
-        if not sshd:
-            self.cluster.stand_in_for_ssh()
-        else:
-            self.cluster.start_sshd()
-            with (self.cluster.lab.folder / "ssh_config").open("a") as file:
-                file.write("Host *\nKexAlgorithms curve25519-sha256\n")  # The default costs several times the CPU.
+        self.cluster.start_sshd()
+        with (self.cluster.lab.folder / "ssh_config").open("a") as file:
+            file.write("Host *\nKexAlgorithms curve25519-sha256\n")  # The default costs several times the CPU.
         self.start_members()
 
     def step(self, random):
@@ -88,7 +87,8 @@ class Run:
         self.say(f"members {self.members}; fault: {fault} {absent}")
         self.inject(fault, present, absent)
 
-        self.observer.protect(set(self.members) - {each.leaver for each in commands})
+        self.leavers = {each.leaver for each in commands}
+        self.observer.protect(set(self.members) - self.leavers)
         self.observer.two_node |= any("--two-node" in each.line for each in commands)
         with self.edited(commands[0], random):
             untouched = self.stored()
@@ -138,7 +138,9 @@ class Run:
             limit.cancel()
         self.say(f"node{command.host}# corosyncctl {command.line}{skip}\n{command.output}[exit status {command.status}]")
         assert "Traceback" not in command.output, "a command has crashed"
-        assert killed or command.status in (0, 1), "a command has hung, or its arguments were rejected"
+        # The other command may have stopped this host's daemon, for which the status is 3.
+        has_left = command.host in self.leavers and command.status == UNREACHABLE and "no cluster daemon" in command.output
+        assert killed or has_left or command.status in (0, 1), "a command has hung, or its arguments were rejected"
         if killed and command.status:
             command.status = -kill[2]
 
