@@ -1,11 +1,18 @@
-"""One step of ``python -m tests.changes``, with a stand-in for ssh."""
+"""Three steps of ``python -m tests.changes``, with real daemons and sshd."""
 
 import pytest
 
 from tests.changes.run import run
 
-pytestmark = [pytest.mark.interop, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.interop, pytest.mark.timeout(900)]
+
+SEED = 8569
+"""It removes a node that is cut off, syncs an edit, and runs two commands at once. Each step interrupts a command."""
 
 
-def test_a_killed_removal_is_safe_and_its_rerun_finishes_it():
-    assert list(run(51, 1, print, sshd=False)) == [[("node remove", "rerun")]]
+def test_interrupted_and_concurrent_changes_are_safe_and_reruns_finish_them():
+    removal, sync, both = map(dict, run(SEED, 3, print))
+    # Timing decides whether a signal arrives before the command ends, and whether the loser of the lock gives up.
+    assert removal["node remove"] != "refused"
+    assert sync["config sync"] != "refused"
+    assert {both["link add"], both["key rotate"]} != {"refused"}
