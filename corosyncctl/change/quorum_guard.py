@@ -188,17 +188,17 @@ class _Guard:
         return bridged
 
     def _refuse_withheld_vote(self, partition: Partition) -> None:
-        """With ffsplit, the server votes for nobody while its clients list different nodes, and an absent node may be a client."""
+        """With ffsplit, qnetd votes for nobody while its clients list different nodes, and an absent node may be a client."""
         node = self._nodes[partition.votes.own_id]
         before, after = node.in_force, node.reloaded
         assert before is not None
         assert after is not None
-        if after.ffsplit and before.device_votes and before.votes.keys() != after.votes.keys():
-            if (absent := self._absent(before)) and not partition.without_device().quorate:
-                raise LosesQuorum(
-                    f"the cluster would lose quorum if {self._named(absent)} can still reach the quorum device, which does not "
-                    f"vote while the nodelists differ; restore the connection first{self._override(absent)}"
-                )
+        is_withheld = after.ffsplit and before.device_votes and before.votes.keys() != after.votes.keys()
+        if is_withheld and (absent := self._absent(before)) and not partition.without_device().quorate:
+            raise LosesQuorum(
+                f"the cluster would lose quorum if {self._named(absent)} can still reach the quorum device, which does not "
+                f"vote while the nodelists differ; restore the connection first{self._override(absent)}"
+            )
 
     def _may_bridge(self, partition: Partition, leaver: int) -> bool:
         """two_node on one of two nodes is harmless as long as the other cannot be quorate alone."""
