@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from corosyncd.config.problems import Outcome
+from corosyncd.config.rules import FLAGS
 from corosyncd.engines.votequorum.configuration import Reading, StaticKeys, conflict, read
 from corosyncd.log.settings import from_keys
 from corosyncd.totem.config import derive
@@ -27,11 +28,12 @@ def in_force(loaded: Outcome) -> dict[str, tuple[str, str | None]]:
     found = dict(written)
     found |= {f"totem.{name}": settings[name] for name in ("transport", "ip_version")}
     found |= {f"totem.{name}": str(value) for name, value in derive(settings["totem"], settings["node_count"]).published.items()}
-    for name in ("block_unlisted_ips", "cancel_token_hold_on_retransmit", "fast_failover"):
+    for name in FLAGS:
         found[f"totem.{name}"] = "yes" if settings["totem"][name] else "no"
     knet = settings["knet"]
     if knet is not None:
         found |= {"totem.link_mode": knet["mode"], "totem.crypto_cipher": knet["cipher"], "totem.crypto_hash": knet["hash"]}
+        found["totem.knet_fast_ping"] = "yes" if knet["fast_ping"] else "no"
         found["totem.knet_pmtud_interval"] = str(knet["pmtud_interval"])
         found |= {key: str(knet[name]) for name in ("mtu", "compression_level") if (key := f"totem.knet_{name}") in written}
         for link, values in knet["links"].items():

@@ -18,7 +18,7 @@ from corosyncd.config.resolver import is_numeric
 from corosyncd.totem import config
 
 SETTINGS = (*config.DEFAULTS, "token_retransmit", "hold", "consensus")
-FLAGS = {"block_unlisted_ips": "yes", "cancel_token_hold_on_retransmit": "no", "fast_failover": "yes"}
+FLAGS = {"block_unlisted_ips": "yes", "cancel_token_hold_on_retransmit": "no", **dict.fromkeys(config.EXTENSIONS, "yes")}
 """Flags that are words in the file and numbers in force, with their defaults."""
 
 # What the messages of ``config.derive`` begin with where a setting is too small or too large; others are about the token timeout.

@@ -131,6 +131,14 @@ class Totem(Section):
     block_unlisted_ips = live(YesElseNo)
     cancel_token_hold_on_retransmit = live(YesElseNo)
     fast_failover = live(YesNo)
+    early_gather_wait = live(YesNo)
+    node_exclusion = live(YesNo)
+    stall_recovery = live(YesNo)
+    pause_grace = live(YesNo)
+    adaptive_window = live(YesNo)
+    loss_adaptation = live(YesNo)
+    token_pacing = live(YesNo)
+    knet_fast_ping = live(YesNo, "knet")
     segment_offload = live(YesNo)
 
 

@@ -28,6 +28,7 @@ class KnetSettings(TypedDict):
     compression: str
     compression_threshold: int
     compression_level: int
+    fast_ping: bool
     cipher: NotRequired[str]
     hash: NotRequired[str]
 

@@ -48,3 +48,5 @@ class KnetConfig:
     compression_level: int = 0
     names: Mapping[int, str] = field(default_factory=dict)
     """Of the nodes, for the log."""
+    fast_ping: bool = True
+    """Whether to ping on every tick after an unanswered ping or the loss of a host's last link."""

@@ -360,7 +360,7 @@ class Knet:
             link.count("rx_pong", [packet])
             if seconds < 0:
                 link.quality.unanswered -= int(seconds == self._survey.stamp and link.quality.unanswered > 0)
-            elif link.pong(seconds + nanoseconds / 1e9, now) or (host.reconnects(link, now) and link.fast_up()):
+            elif link.pong(seconds + nanoseconds / 1e9, now) or (self._reconnects(host, link, now) and link.fast_up()):
                 self._up(host, link, now)
         elif kind == PacketType.PMTUD and len(packet) >= PMTUD.size:
             link.count("rx_pmtu", [packet])
@@ -373,6 +373,9 @@ class Knet:
             self._measure()
         else:  # To a node without a key, a heartbeat with a digest but no cipher is just too long.
             self._keyring.keep([packet], address, now)
+
+    def _reconnects(self, host: Host, link: Link, now: float) -> bool:
+        return self.config.fast_ping and host.reconnects(link, now)
 
     def _answer(self, link: Link, kind: PacketType, packet: bytes, what: str) -> None:
         """The packet itself goes back, with another type and host."""
@@ -404,7 +407,7 @@ class Knet:
                         link.seen_at = min(now, link.seen_at + late)
                     if link.silent(now):
                         self._down(host, link, now)
-                    if now >= link.ping_at or link.in_doubt or host.reconnects(link, now):
+                    if now >= link.ping_at or (self.config.fast_ping and link.in_doubt) or self._reconnects(host, link, now):
                         link.ping_at = now + link.config.ping_interval
                         link.pinged_at = now
                         self._ping(link, now, timed=True)

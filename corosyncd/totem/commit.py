@@ -20,7 +20,9 @@ def enter_commit(state: RingState, token: CommitToken, now: float) -> None:
     queue, timers = state.queue, state.timers
     received = int(queue.aru == queue.high_seq)
     token = fill_entry(token, wire.CommitEntry(*queue.ring_id, queue.aru, queue.high_delivered, received))
-    token = count_member(token)._replace(retrans_flg=(token.retrans_flg + 1) & MASK)
+    if state.config.early_gather_wait:
+        token = count_member(token)
+    token = token._replace(retrans_flg=(token.retrans_flg + 1) & MASK)
     state.new_members = token.addresses
     state.target = token.addresses[token.memb_index % len(token.addresses)]
     state.ring_id = wire.ring_id(token)

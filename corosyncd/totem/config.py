@@ -26,6 +26,18 @@ LARGEST: Final = 0xFFFFFFFF
 FRAME_OVERHEAD: Final = 2 * 45
 """Room that every frame leaves for two mcast headers, so that recovery can encapsulate it (§2.2)."""
 
+EXTENSIONS: Final = (
+    "adaptive_window",
+    "early_gather_wait",
+    "fast_failover",
+    "loss_adaptation",
+    "node_exclusion",
+    "pause_grace",
+    "stall_recovery",
+    "token_pacing",
+)
+"""Flags for behaviour that Corosync lacks; all are on by default. See docs/reference/differences.md."""
+
 DEFAULTS: Final[Mapping[str, int]] = MappingProxyType(
     {
         "token": 3000,
@@ -44,15 +56,15 @@ DEFAULTS: Final[Mapping[str, int]] = MappingProxyType(
         "heartbeat_failures_allowed": 0,
         "max_network_delay": 50,
         "cancel_token_hold_on_retransmit": 0,
-        "fast_failover": 1,
         "netmtu": 1500,
+        **dict.fromkeys(EXTENSIONS, 1),
     }
 )
 """Values in milliseconds, counts, or per cent, by their names in the totem section."""
 DEVICE_KEY: Final = "quorum.device.model"
 """If set, ``fast_failover`` is off by default. corosync-qdevice.service restarts a crashed daemon, which then rejoins before the
 timeouts expire; an exit notice would have the node fenced instead."""
-ZERO_IS_A_VALUE: Final = ("token_warning", "token_coefficient", "fast_failover")
+ZERO_IS_A_VALUE: Final = ("token_warning", "token_coefficient", *EXTENSIONS)
 """For all other keys 0 asks for the default, which may be 0 itself."""
 
 
@@ -84,6 +96,13 @@ class TotemConfig:
     """Whether a late token is retransmitted before ``token_retransmit``; off where that timer is configured."""
     first_sequence: int = 0
     """Where each ring's frame and token numbers start. The protocol requires 0; only the simulator starts near the wrap."""
+    adaptive_window: bool = True
+    early_gather_wait: bool = True
+    loss_adaptation: bool = True
+    node_exclusion: bool = True
+    pause_grace: bool = True
+    stall_recovery: bool = True
+    token_pacing: bool = True
 
 
 def derive(settings: Mapping[str, int], node_count: int) -> TotemConfig:
@@ -99,7 +118,7 @@ def derive(settings: Mapping[str, int], node_count: int) -> TotemConfig:
     values["hold"] = settings.get("hold", 0) or int(values["token_retransmit"] * 0.8 - 10)
     values["consensus"] = settings.get("consensus", 0) or int(1.2 * token)
     _check(values, bool(retransmit))
-    return replace(_parameters(values | _usable(values)), adaptive_retransmit=not retransmit)
+    return replace(_parameters(values | _usable(values)), adaptive_retransmit=bool(values["loss_adaptation"]) and not retransmit)
 
 
 def _usable(values: Mapping[str, int]) -> dict[str, int]:
@@ -176,9 +195,16 @@ def _parameters(values: Mapping[str, int]) -> TotemConfig:
         window_size=values["window_size"],
         max_messages=values["max_messages"],
         cancel_token_hold_on_retransmit=bool(values["cancel_token_hold_on_retransmit"]),
+        adaptive_window=bool(values["adaptive_window"]),
+        early_gather_wait=bool(values["early_gather_wait"]),
         fast_failover=bool(values["fast_failover"]),
+        loss_adaptation=bool(values["loss_adaptation"]),
+        node_exclusion=bool(values["node_exclusion"]),
+        pause_grace=bool(values["pause_grace"]),
+        stall_recovery=bool(values["stall_recovery"]),
+        token_pacing=bool(values["token_pacing"]),
         net_mtu=values["netmtu"] - FRAME_OVERHEAD,
         published=MappingProxyType(
-            {name: value for name, value in values.items() if name not in ("token_coefficient", "netmtu", "fast_failover")}
+            {name: value for name, value in values.items() if name not in ("token_coefficient", "netmtu", *EXTENSIONS)}
         ),
     )

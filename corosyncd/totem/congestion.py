@@ -11,6 +11,7 @@ from typing import Final
 
 from corosyncd.totem.config import TotemConfig
 from corosyncd.totem.loss import SMALLEST_FRAME
+from corosyncd.totem.packing import UNLIMITED
 from corosyncd.totem.wire import MCAST
 
 SMALL_BURST: Final = 64 << 10
@@ -59,6 +60,9 @@ class SendBudget:
 
     def token_returned(self, config: TotemConfig, peers: int, now: float) -> int:
         """Update the budget from the rotation that ends now, and return the bytes that this visit may send."""
+        if not config.adaptive_window:
+            self._sent_at = -inf
+            return UNLIMITED
         copies = max(peers, 1)
         upstream = config.max_messages * (config.net_mtu + MCAST.size)
         idle = now - self._measured_at

@@ -39,6 +39,8 @@ def _ignores(state: RingState, node: int, now: float) -> bool:
 
 def observe(state: RingState, join: MembJoin, now: float) -> bool:
     """Learn from a join how others reach each other; False if its sender is ignored."""
+    if not state.config.node_exclusion:
+        return True
     pairs, sender, node = state.broken_pairs, join.system_from, state.node_id
     suspected = state.suspicions.observe(join, state.config, now)
     if suspected:
@@ -72,6 +74,8 @@ def fail_unreachable(state: RingState, now: float, join: MembJoin | None = None)
     Also add nodes that ``join`` reports as failed and this node has never heard, even if the sender is not a member: this node's
     own consensus timeout would fail them anyway.
     """
+    if not state.config.node_exclusion:
+        return False
     membership, suspected = state.membership, state.broken_pairs.ignored(now)
     suspected.update(state.node_list.lacks(membership.proc))
     if join is not None and join.nodeid and state.node_id not in join.failed and join.system_from not in membership.failed:
@@ -81,6 +85,8 @@ def fail_unreachable(state: RingState, now: float, join: MembJoin | None = None)
 
 def report_silent(state: RingState, silent: Sequence[int], now: float) -> None:
     """This node has waited in vain for these nodes to agree."""
+    if not state.config.node_exclusion:
+        return
     pairs, suspicions = state.broken_pairs, state.suspicions
     outsiders = [node for node in silent if node not in state.membership.members]
     # Of the pairs with those that only others hear, this node is an end.

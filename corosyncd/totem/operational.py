@@ -123,7 +123,8 @@ def _drop_originator(state: RingState, node: int, seq: int, frame: bytes, now: f
     own = node == state.node_id
     state.statistics.drop(Reason.DUPLICATE_OR_OUTSIDE_WINDOW if own else Reason.ORIGINATOR)
     if own and seq in state.queue.frames:
-        state.frame_sizer.lost(len(frame), now)  # Another member served the request before the token came here.
+        if state.config.loss_adaptation:
+            state.frame_sizer.lost(len(frame), now)  # Another member served the request before the token came here.
     elif own and precedes(state.queue.released, seq):
         state.diagnostics.forged(frame, now)
 
@@ -230,7 +231,7 @@ def token(state: RingState, frame: bytes, swapped: bool, now: float) -> None:
     if ordering.failed_to_receive:
         _fail_to_receive(state, now)
         return
-    if ordering.standstill and _stands_still(state, arrived, queue, now):
+    if ordering.standstill and state.config.stall_recovery and _stands_still(state, arrived, queue, now):
         return
     if recovery is not None:
         visitor = recovery.visit(visitor)
@@ -259,11 +260,16 @@ def _can_wait(state: RingState, token: OrfToken, frame: bytes) -> bool:
     """Whether to hold the token for more messages: not twice, not if a retransmit is due, and not if the visit is full."""
     packer = state.packer
     has_room = packer.backlog_bytes() < FULL_BATCH and packer.backlog() < state.config.window_size
-    return has_room and not token.rtr and frame is not state.paced_token
+    return state.config.token_pacing and has_room and not token.rtr and frame is not state.paced_token
 
 
 def _adapt_to_loss(state: RingState, requested: bool, frames: list[bytes], now: float) -> None:
     ordering, loss = state.ordering, state.frame_loss
+    if requested:
+        state.send_budget.frames_requested(now)
+    if not state.config.loss_adaptation:
+        ordering.sends_copies = False
+        return
     loss.visit(frames[0] if ordering.retransmits else b"")
     for frame in frames[: ordering.retransmits]:
         if originator(frame) == state.node_id:
@@ -271,8 +277,6 @@ def _adapt_to_loss(state: RingState, requested: bool, frames: list[bytes], now: 
     ordering.sends_copies = loss.persistent
     if loss.persistent:
         state.frame_sizer.retransmits_lost(now)
-    if requested:
-        state.send_budget.frames_requested(now)
     if requested and not ordering.standstill:
         ordering.seq_unchanged, ordering.held = 0, False  # Retransmits are getting through: this ring is not idle.
     if requested and loss.should_report(now):

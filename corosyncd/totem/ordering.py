@@ -279,7 +279,7 @@ class Ordering:
         # Below zero, as a sum that was false may be, it counts as zero.
         fcc = token.fcc if token.fcc < _HALF else 0
         others = (token.backlog - self.backlog_reported) & MASK
-        if operational and not others:
+        if operational and not others and config.adaptive_window:
             free = window_size - fcc + self._sent_last - window_size // LONE_SENDER_RESERVE
             if free > config.max_messages:
                 return free

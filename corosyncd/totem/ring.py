@@ -13,7 +13,7 @@ from typing import Final
 from corosyncd.log.api import Logger
 from corosyncd.totem import commit, gather, odd_node, operational
 from corosyncd.totem.config import TotemConfig
-from corosyncd.totem.connectivity import PairStatus
+from corosyncd.totem.connectivity import BrokenPairs, PairStatus
 from corosyncd.totem.events import Group, Output, Queue, RingId
 from corosyncd.totem.membership import GatherReason
 from corosyncd.totem.sequence import precedes
@@ -91,7 +91,7 @@ _HANDLERS: Final[tuple[dict[bytes, tuple[Handler, bool]], ...]] = tuple(
 class Ring:
     """The protocol core of one node. Nothing that came from the network makes a method raise."""
 
-    __slots__ = ("_deliver_later", "_now", "_silent", "_state")
+    __slots__ = ("_deliver_later", "_nodes", "_now", "_silent", "_state")
 
     def __init__(self, node_id: int, config: TotemConfig, stored_sequence: int, now: float, *, fragmenting: bool = False) -> None:
         """``stored_sequence``: the last ``StoreRingSequence`` of an earlier life, 0 for a node without one.
@@ -101,6 +101,7 @@ class Ring:
         self._state = RingState(node_id, config, stored_sequence)
         self._state.diagnostics.may_blame_mtu = not fragmenting
         self._now = now
+        self._nodes: Mapping[int, str] = {}
         self._silent = False
         self._deliver_later = False
         """A token waits to be sent: the deliveries of the step that made it come out behind it, at the next ``outputs``."""
@@ -201,7 +202,7 @@ class Ring:
         self._now = now
         state = self._state
         timers = state.timers
-        grace = now + state.config.token_retransmit
+        grace = now + state.config.token_retransmit if state.config.pause_grace else 0.0
         # Timers that are stopped stay so: STOPPED is later than any time.
         timers.token = max(timers.token, grace)
         timers.heartbeat = max(timers.heartbeat, grace)
@@ -269,12 +270,10 @@ class Ring:
     def set_nodes(self, addresses: Mapping[int, str], now: float) -> None:
         """The node list, this node in it: node id to address. Before the first call everybody may join."""
         self._now = now
-        if (
-            odd_node.replace_list(self._state, addresses, now)
-            and self._state.memb_state is State.OPERATIONAL
-            and not self._silent
-        ):
-            gather.enter_gather(self._state, GatherReason.INTERFACE_CHANGE, now)
+        state, self._nodes = self._state, dict(addresses)
+        needs_ring = odd_node.replace_list(state, addresses if state.config.node_exclusion else {}, now)
+        if needs_ring and state.memb_state is State.OPERATIONAL and not self._silent:
+            gather.enter_gather(state, GatherReason.INTERFACE_CHANGE, now)
 
     def set_parameters(self, config: TotemConfig) -> None:
         """Use other parameters from now on, but for the net MTU, which is that of the start.
@@ -282,7 +281,11 @@ class Ring:
         Timers that run keep their deadlines; those of a feature that is now off are stopped.
         """
         state = self._state
+        excluded = state.config.node_exclusion
         state.config = state.ordering.config = replace(config, net_mtu=state.config.net_mtu)
+        if config.node_exclusion != excluded:
+            state.broken_pairs = BrokenPairs(state.node_id)
+            self.set_nodes(self._nodes, self._now)
         if not config.heartbeat:
             state.timers.heartbeat = STOPPED
         if not config.token_warning:

@@ -86,6 +86,7 @@ def _config(outcome: Outcome, knet: KnetSettings) -> KnetConfig:
         hosts={node.node_id: node.links for node in outcome.nodes if node != outcome.local},
         mode=LinkMode(knet["mode"]),
         mtu=knet["mtu"],
+        fast_ping=knet["fast_ping"],
         pmtud_interval=float(knet["pmtud_interval"]),
         block_unlisted=bool(outcome.settings["totem"]["block_unlisted_ips"]),
         compression=knet["compression"],

@@ -8,6 +8,7 @@ import pytest
 
 from corosyncd.config.problems import RingNode
 from corosyncd.icmap.values import text, uint32
+from corosyncd.totem.config import EXTENSIONS
 from tests.support.config_files import MINIMAL, QUORUM, FakeResolver, errors, load_text, warnings, with_section, with_totem
 
 HEAD = "totem: {version: 2, transport: udpu}\n"
@@ -352,7 +353,7 @@ def test_settings_hold_the_defaults(tmp_path: Path) -> None:
         "port": 5405,
         "ip_dscp": 0,
         "ip_version": "ipv6-4",
-        "totem": {"block_unlisted_ips": 1, "cancel_token_hold_on_retransmit": 0, "fast_failover": 1},
+        "totem": {"block_unlisted_ips": 1, "cancel_token_hold_on_retransmit": 0} | dict.fromkeys(EXTENSIONS, 1),
         "node_count": 2,
         "engines": [],
         "knet": None,
@@ -376,7 +377,12 @@ def test_settings_hold_what_the_file_says(tmp_path: Path) -> None:
         with_totem("token: 1000\n  block_unlisted_ips: no\n  cancel_token_hold_on_retransmit: yes\n  fast_failover: no") + section
     )
     settings = load_text(tmp_path, file).settings
-    assert settings["totem"] == {"token": 1000, "block_unlisted_ips": 0, "cancel_token_hold_on_retransmit": 1, "fast_failover": 0}
+    assert settings["totem"] == dict.fromkeys(EXTENSIONS, 1) | {
+        "token": 1000,
+        "block_unlisted_ips": 0,
+        "cancel_token_hold_on_retransmit": 1,
+        "fast_failover": 0,
+    }
     chosen = {
         name: settings[name]
         for name in ("instance", "run_dir", "log_dir", "link_semaphores", "sched_rr", "priority", "socket_dir")

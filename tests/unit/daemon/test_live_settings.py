@@ -83,6 +83,7 @@ def declared(on_reload):
 
 
 def test_every_live_setting_has_a_test():
+    import_module("tests.unit.daemon.test_live_extensions")
     import_module("tests.interop.test_live_settings")
     import_module("tests.interop.test_segment_offload")
     assert declared(OnReload.LIVE) == OBSERVED

@@ -1,0 +1,126 @@
+"""A reload turns each difference from Corosync off, and on again."""
+
+from itertools import pairwise
+
+import pytest
+
+from corosyncd.totem.config import EXTENSIONS
+from corosyncd.totem.pacing import PERIOD
+from corosyncd.totem.ring import State
+from corosyncd.totem.wire import FrameType
+from tests.support import knet_network
+from tests.support.live_settings import observes
+from tests.support.totem_cluster import formed, inject, last_token
+from tests.unit.daemon.test_live_settings import File, link, reload_knet, sent, time_to_go_down
+
+TIMERS = {"token": 500, "token_coefficient": 0}
+
+
+def exceeds_max_messages(cluster):
+    cluster[1].send(*[bytes(1300)] * 200)
+    cluster.run_until(lambda: len(cluster[2].messages) == 200)
+    times = sent(cluster, FrameType.MCAST)
+    return max(map(times.count, times)) > cluster.parameters.max_messages
+
+
+def prepares_an_exit_notice_on_the_next_ring(cluster):
+    cluster[1].ring.force_gather(cluster.now)
+    cluster[1].act()
+    cluster.run(0.3)
+    return bool(cluster[2].ring.exit_notice())
+
+
+def retransmits_a_token_early(cluster):
+    cluster[1].send(b"busy")
+    cluster.run_until(lambda: cluster[3].messages)
+    cluster.run(0.001)
+    cluster.kill(2)
+    cluster[1].sent.clear()
+    cluster.run(0.05)
+    return len(sent(cluster, FrameType.ORF_TOKEN)) > 1
+
+
+def excludes_an_end_of_a_broken_pair(cluster):
+    cluster.passes = lambda sender, receiver, _frame: {sender, receiver} != {1, 3}
+    cluster.run(8.0)
+    return bool(cluster[2].ring.broken_pairs(cluster.now))
+
+
+def keeps_the_ring_after_a_pause(cluster):
+    cluster.now += 1.0
+    cluster[1].ring.resume_after_pause(1.0, cluster.now, lambda: None)
+    return cluster[1].ring.state is State.OPERATIONAL
+
+
+def recovers_from_a_false_sequence_number(cluster):
+    cluster.run(0.3)
+    token = last_token(cluster, 1)
+    inject(cluster, 1, token._replace(nodeid=2, seq=token.seq + 1, token_seq=token.token_seq + 100))
+    cluster.run(0.01)
+    cluster[3].send(b"after")
+    cluster.run(1.0)
+    return (3, b"after") in cluster[1].messages
+
+
+def holds_the_token_for_a_stream(cluster):
+    for _ in range(400):
+        cluster[2].send(b"one", b"two")
+        cluster.run(0.00005)
+    return max(later - earlier for earlier, later in pairwise(sent(cluster, FrameType.ORF_TOKEN, 2))) > 0.9 * PERIOD
+
+
+EFFECTS = {
+    "adaptive_window": exceeds_max_messages,
+    "early_gather_wait": prepares_an_exit_notice_on_the_next_ring,
+    "fast_failover": prepares_an_exit_notice_on_the_next_ring,
+    "loss_adaptation": retransmits_a_token_early,
+    "node_exclusion": excludes_an_end_of_a_broken_pair,
+    "pause_grace": keeps_the_ring_after_a_pause,
+    "stall_recovery": recovers_from_a_false_sequence_number,
+    "token_pacing": holds_the_token_for_a_stream,
+}
+
+
+def reload(cluster, file, **totem):
+    parameters = file.reload(totem=TIMERS | totem)
+    for node in cluster.nodes.values():
+        node.ring.set_parameters(parameters)
+        node.act()
+        node.sent.clear()
+
+
+@observes("totem", *EXTENSIONS)
+@pytest.mark.parametrize("values", [["no"], ["no", "yes"]], ids=["off", "on again"])
+@pytest.mark.parametrize("setting", EXTENSIONS)
+def test_ring(tmp_path, setting, values):
+    cluster, file = formed(3, TIMERS), File(tmp_path)
+    for value in values:
+        reload(cluster, file, **{setting: value})
+    assert EFFECTS[setting](cluster) == (values[-1] == "yes")
+
+
+def test_turning_exclusion_off_releases_an_excluded_node(tmp_path):
+    cluster = formed(3, TIMERS)
+    assert excludes_an_end_of_a_broken_pair(cluster)
+    cluster.passes = lambda *_: True
+    reload(cluster, File(tmp_path), node_exclusion="no")
+    assert cluster[2].ring.broken_pairs(cluster.now) == []
+    cluster.run_until(lambda: cluster.formed((1, 2, 3)), 2.0)
+
+
+@observes("totem", "knet_fast_ping")
+@pytest.mark.parametrize(("value", "pings", "pongs"), [("yes", range(6, 12), 1), ("no", range(1, 4), 3)])
+def test_knet_fast_ping(tmp_path, value, pings, pongs):
+    network = knet_network.Network(2, links=2)
+    network.run(12)
+    reload_knet(File(tmp_path), network, {"knet_fast_ping": value})
+    link(network).clear()
+    time_to_go_down(network)
+    assert link(network).counters["tx_ping_packets"] in pings
+    network.run(1.0)
+    network.lose = lambda number, *_: number != 0
+    link(network).clear()
+    for _ in range(500):
+        if not link(network).connected:
+            network.run(0.01)
+    assert (link(network).connected, link(network).counters["rx_pong_packets"]) == (True, pongs)
