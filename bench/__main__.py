@@ -81,7 +81,7 @@ def _options() -> argparse.Namespace:
         nargs="+",
         choices=[window.name for window in WINDOWS],
         default=[window.name for window in USUAL],
-        help="settings of the ring to measure (all but wide, a larger window)",
+        help="settings of the ring to measure (all but wide, a larger window, and unpaced)",
     )
     parser.add_argument("--seconds", type=_positive, help="of each load (3; quick: 1)")
     parser.add_argument(

@@ -31,7 +31,8 @@ ENCRYPTED: Final = Window(
 WIDE: Final = Window(
     "wide", "udpu, window_size 300, max_messages 150", {"transport": "udpu", "window_size": 300, "max_messages": 150}
 )
-WINDOWS: Final = (UDPU, KNET, ENCRYPTED, WIDE)
+UNPACED: Final = Window("unpaced", "encrypted knet without token pacing", {**ENCRYPTED.totem, "token_pacing": "no"})
+WINDOWS: Final = (UDPU, KNET, ENCRYPTED, WIDE, UNPACED)
 USUAL: Final = (UDPU, KNET, ENCRYPTED)
 """What is measured unless others are asked for."""
 AT_REST: Final = (UDPU, ENCRYPTED)
