@@ -2,6 +2,7 @@
 
 import os
 import signal
+import sys
 
 import pytest
 
@@ -42,3 +43,13 @@ def test_command_announces_a_daemon_only_after_all_its_processes_are_gone(pair):
     node.run(*node.command("--announce-exit"))
     pair[1].wait_members([1], quorate=False)
     pair[1].wait_logged(EXITED)
+
+
+def test_the_notice_is_sealed_with_the_key_in_force(pair):
+    pair.write_key(os.urandom(256))
+    pair[1].run(sys.executable, "-m", "corosyncctl", "reload")
+    for node in pair:
+        node.wait_logged("the ring now uses the new key")
+    pair[2].signal(signal.SIGKILL)
+    pair[1].wait_members([1], quorate=False)
+    pair[2].wait_end()

@@ -5,7 +5,8 @@ from itertools import pairwise
 import pytest
 
 from corosyncd.totem.pacing import PERIOD, Pacing
-from tests.support.totem_cluster import formed
+from corosyncd.totem.wire import RetransmitRequest
+from tests.support.totem_cluster import formed, inject, last_token
 
 ROTATION = 0.0005
 SECONDS = 60.0
@@ -55,3 +56,15 @@ def test_the_ring_holds_the_token_for_one_period_and_keeps_the_order():
     assert max(rotations) == pytest.approx(PERIOD, abs=0.0002)
     cluster.run(0.01)
     assert cluster[1].messages == [(2, body) for body in bodies]
+
+
+@pytest.mark.parametrize(("requests", "held"), [(0, True), (1, False)])
+def test_a_token_with_a_retransmit_request_is_not_held(requests, held):
+    cluster = formed(3)
+    cluster.run(0.3)
+    token = last_token(cluster, 2)
+    request = RetransmitRequest(*cluster[2].ring.ring_id, token.seq + 1)
+    cluster[2].ring._state.pacing.until = cluster.now + PERIOD
+    cluster[2].sent.clear()
+    inject(cluster, 2, token._replace(token_seq=token.token_seq + 100, rtr=(request,) * requests))
+    assert (not cluster[2].sent) is held

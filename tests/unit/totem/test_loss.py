@@ -1,0 +1,68 @@
+"""The timer for a late token, and the detection of retransmits that are lost too."""
+
+from itertools import pairwise
+from math import inf
+
+import pytest
+
+from corosyncd.totem.loss import FrameLoss, RotationTimer
+from corosyncd.totem.wire import FrameType
+from tests.support.totem_cluster import formed
+
+
+def rotate(timer, now, seconds):
+    timer.sent(now)
+    timer.returned(now + seconds)
+
+
+def test_the_timeout_is_two_mean_rotations_and_four_milliseconds():
+    timer = RotationTimer()
+    timer.returned(5.0)
+    assert timer.timeout() == inf
+    rotate(timer, 10.0, 0.010)
+    assert timer.timeout() == pytest.approx(0.024)
+    rotate(timer, 11.0, 0.018)
+    assert timer.timeout() == pytest.approx(0.026)
+    timer.returned(20.0)  # After a hold, which is not a sample.
+    assert timer.timeout() == pytest.approx(0.026)
+
+
+def test_one_slow_rotation_counts_as_two_timeouts():
+    timer = RotationTimer()
+    rotate(timer, 0.0, 0.010)
+    timer.retries, timer.cancelling = 5, True
+    rotate(timer, 1.0, 3.0)
+    assert timer.timeout() == pytest.approx(2 * (0.010 + (0.048 - 0.010) / 8) + 0.004)
+    assert not timer.cancelling
+
+
+def test_a_late_token_is_retransmitted_at_doubling_intervals_up_to_the_regular_timer():
+    cluster = formed(3)
+    cluster[1].send(b"busy")
+    cluster.run_until(lambda: cluster[3].messages)
+    cluster.kill(2)
+    cluster.run(0.002)
+    cluster[1].sent.clear()
+    cluster.run(2.5)
+    times = [at for at, _receiver, frame in cluster[1].sent if frame[3] == FrameType.ORF_TOKEN]
+    gaps = [later - earlier for earlier, later in pairwise(times)]
+    assert [later / earlier for earlier, later in pairwise(gaps[:5])] == pytest.approx([2] * 4)
+    assert len(times) < 12
+
+
+def test_loss_is_persistent_from_the_third_retransmit_of_one_frame():
+    loss, frame, other = FrameLoss(), b"frame", b"other"
+    assert not loss.retransmitting
+    seen = []
+    for retransmitted in (frame, frame, other, other, other, b"", other):
+        loss.visit(retransmitted)
+        seen.append((loss.retransmitting, loss.persistent))
+    assert seen == [(True, False)] * 4 + [(True, True), (False, False), (True, False)]
+
+
+def test_each_kind_of_loss_is_reported_ten_times_a_second_at_most():
+    loss = FrameLoss()
+    assert [loss.should_report(now) for now in (1.0, 1.09, 1.11)] == [True, False, True]
+    for _ in range(3):
+        loss.visit(b"frame")
+    assert [loss.should_report(now) for now in (1.12, 1.13)] == [True, False]
