@@ -26,7 +26,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from types import CodeType, FunctionType
@@ -42,6 +42,29 @@ PACKAGES = {
     "coroipc/server": "coroipc/test_*.py",
 }
 """Where code is changed, and the unit tests that are about it."""
+DIFFERENCES: dict[str, tuple[str, ...]] = {
+    **{f"corosyncd/totem/{name}.py": () for name in ("congestion", "early_gather", "loss", "pacing")},
+    **{f"corosyncd/totem/{name}.py": () for name in ("connectivity", "exclusion", "node_list", "odd_node")},
+    "corosyncd/totem/gather.py": ("_accept_exit_notice",),
+    "corosyncd/totem/operational.py": (
+        "request_gather",
+        "_can_wait",
+        "_adapt_to_loss",
+        "_expect_token",
+        "token_late",
+        "_stands_still",
+    ),
+    "corosyncd/totem/ring.py": ("Ring.exit_notice", "Ring.resume_after_pause"),
+    "corosyncd/knet/host.py": ("Host.reconnects", "Host.choose_carriers"),
+    "corosyncd/knet/knet.py": ("Knet.packet_loss", "Knet._compare_links", "Knet.exit_packets"),
+    "corosyncd/knet/quality.py": (),
+    "corosyncd/knet/survey.py": (),
+}
+"""The ring's mechanisms in docs/reference/differences.md: modules, and their functions unless all belong to one."""
+DIFFERENCES_TESTS = (
+    *("-m", "not extensive", "tests/unit/totem", "tests/unit/knet", "tests/unit/daemon/test_live_extensions.py"),
+    *(f"tests/simulation/test_{name}.py" for name in ("failover", "node_lists", "outages", "packet_loss", "slow_links")),
+)
 REPORTING = {"statistics", "log", "notice", "drop"}
 """Calls and counters that only tell an operator something; statements about them are not changed."""
 PROCESSOR_FACTOR, PROCESSOR_MARGIN = 10, 3
@@ -241,12 +264,12 @@ class Mutation:
                 self._functions.setdefault(_identity(each.__code__), []).append(each)
         gc.freeze()  # or the first collection of every fork would copy all that is here
         recorded = _processor_time()
-        scores: dict[str, Counter[str]] = {package: Counter() for package in PACKAGES}
+        scores: dict[str, Counter[str]] = defaultdict(Counter)
         for mutant in self._chosen:
             if _processor_time() - recorded > self._seconds:
                 break
             outcome = self._try(session, mutant)
-            scores[next(package for package in PACKAGES if mutant.path.startswith(package))][outcome] += 1
+            scores[os.path.dirname(mutant.path)][outcome] += 1
             if outcome != INVALID:
                 print(f"{outcome:11} {mutant.path}:{mutant.line} {mutant.function.name}: {mutant.change}", flush=True)
         print(f"\n{'package':20} {'mutants':>8} " + " ".join(f"{outcome:>11}" for outcome in OUTCOMES))
@@ -397,16 +420,22 @@ def main() -> int:
     parser.add_argument("--seconds", type=float, default=1800, help="of processor time for the mutants' tests (1800)")
     parser.add_argument("--seed", type=int, default=1, help="equal seeds draw equal mutants in equal order (1)")
     parser.add_argument("--tests", nargs="*", help="what pytest collects (the unit tests of the packages that are changed)")
+    parser.add_argument("--differences", action="store_true", help="change only the mechanisms that Corosync lacks")
+    parser.add_argument("--count", type=int, help="stop after this many mutants (no limit)")
     options = parser.parse_args()
     prefix, _, line = options.module.partition(":")
-    paths = sorted(str(path) for package in PACKAGES for path in Path(package).glob("*.py") if str(path).startswith(prefix))
-    chosen = [mutant for path in paths for mutant in mutants(path) if not line or mutant.line == int(line)]
+    scope = DIFFERENCES if options.differences else {str(path): () for package in PACKAGES for path in Path(package).glob("*.py")}
+    paths = sorted(path for path in scope if path.startswith(prefix))
+    chosen = [mutant for path in paths for mutant in mutants(path) if not scope[path] or mutant.function.name in scope[path]]
+    chosen = [mutant for mutant in chosen if not line or mutant.line == int(line)]
     if not chosen:
         parser.error(f"--module {options.module}: there is nothing to change; it begins with one of {', '.join(PACKAGES)}")
     changed = {package for package in PACKAGES for path in paths if path.startswith(package)}
-    tests = options.tests or [str(path) for package in sorted(changed) for path in Path("tests/unit").glob(PACKAGES[package])]
+    unit_tests = [str(path) for package in sorted(changed) for path in Path("tests/unit").glob(PACKAGES[package])]
+    tests = options.tests or (DIFFERENCES_TESTS if options.differences else unit_tests)
     random.Random(options.seed).shuffle(chosen)
     print(f"{len(chosen)} mutants of {len(paths)} modules, seed {options.seed}", flush=True)
+    chosen = chosen[: options.count]
     with tempfile.TemporaryDirectory(prefix="corosyncd-mutation-") as scratch:
         arguments = ["-s", "-p", "no:cacheprovider", "-p", "no:xdist", "--timeout=0", f"--basetemp={scratch}/tests"]
         return int(pytest.main([*arguments, *tests], plugins=[Mutation(chosen, options.seconds, Path(scratch, "changed.py"))]))
