@@ -37,9 +37,9 @@ def sync(options: argparse.Namespace) -> int:
         rollout.set_version(version, bool(version))
         if local.key_digest and (odd := [host.name for host in hosts if rollout.states[host].key_digest != local.key_digest]):
             raise Failed(f"the key file on {listed(odd)} is missing or differs from this node's; copy the one in force first")
-        # A node that was deleted by hand leaves no trace once the change is in force, so a rerun cannot recognise its name.
+        # On a lone survivor, a node that was deleted by hand leaves no trace, so a rerun cannot recognise its name.
         is_done = all(rollout.files[host] == state.files and not state.pending for host, state in rollout.states.items())
-        rollout.refuse_unknown(but=options.assume_down if is_done else ())
+        rollout.refuse_unknown(but=options.assume_down if is_done and len(hosts) == 1 else ())
         rollout.validate()
         rollout.apply()
     if is_done and options.assume_down:

@@ -157,6 +157,7 @@ def test_a_rerun_accepts_the_name_of_the_node_that_it_has_removed(cluster, capsy
         ({}, "node remove nod3", "unknown node nod3; the nodes are n1, n2 and n3"),
         ({}, "link remove 1 --skip nod3", "cannot skip nod3"),
         ({}, "config sync --skip nod3", "cannot skip nod3"),
+        ({}, "config sync --assume-down nod3", "cannot skip nod3"),
         ({}, "config sync --assume-down n1", "cannot skip n1"),
         ({}, "link remove 1 --assume-down n3", "n3 is not down"),
         ({"members": {1}}, "link remove 1 --skip n2 --skip n3", "has no quorum of its own"),
