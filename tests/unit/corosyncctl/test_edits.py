@@ -143,6 +143,14 @@ def test_two_node_is_not_set_against_another_arrangement(setting):
     assert file.get(edits.QUORUM, "two_node") != "1"
 
 
+@pytest.mark.parametrize(("device", "votes"), [("", 0), ("\n  device: {model: net, votes: 1}", 1)])
+def test_a_new_node_takes_a_vote_that_was_already_expected(device, votes):
+    file = editor("a.yaml", BLOCK.replace("two_node: 1", f"expected_votes: {4 + votes}{device}"))
+    for node, expected in ((3, 4), (4, 4), (5, 5)):
+        edits.add_node(file, f"n{node}", node, {0: f"10.0.0.{node}"})
+        assert file.get(edits.QUORUM, "expected_votes") == str(expected + votes)
+
+
 def test_a_copy_has_the_format_and_the_identity_of_its_node():
     text = edits.copy_for("b", "a.yaml", BLOCK + "system: {local_node: a}\n", "b.conf")
     assert edits.shared_settings("b.conf", text) == edits.shared_settings("a.yaml", BLOCK)
