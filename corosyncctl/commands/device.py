@@ -60,6 +60,7 @@ def _add(options: argparse.Namespace) -> int:
         server = Server(rollout.agents.ssh, host, file.get(TOTEM, "cluster_name") or "")
         found = server.inspect()
         nodes = Clients(rollout, host.address, found.port or settings.port_of(file))
+        nodes.require_name()
         nodes.inspect(hosts)
         nodes.require_port(hosts, listening=found.port is not None)
         _refuse_namesake(rollout, nodes, found, host)
@@ -114,7 +115,10 @@ def _refuse_namesake(rollout: Rollout, nodes: Clients, server: ServerState, host
     ours = {each.id for each, report in nodes.reports.items() if report["running"]}
     certified = nodes.holders(server.authority)
     if server.clients - ours - (absent if certified else set()):
-        raise Failed(f"{host.name} already serves another cluster named '{nodes.cluster}'; rename this one, or use another host")
+        raise Failed(
+            f"{host.name} already serves another cluster named '{nodes.cluster}'. Use another host, or change "
+            "totem.cluster_name, run corosyncctl config sync, and restart the nodes one at a time"
+        )
     if server.signed_before and not certified:
         print(printable(f"Warning: {host.name} has served a cluster named '{nodes.cluster}' before. No two may share a name."))
 

@@ -52,6 +52,14 @@ class Clients:
             if missing := self.reports[host]["missing"]:
                 raise Failed(f"{host.name} lacks {listed(missing)}; install the package corosync-qdevice there")
 
+    def require_name(self) -> None:
+        """Verify that the daemons run with the file's cluster name. qnetd rejects a client whose certificate has another."""
+        if stale := [host.name for host, state in self._rollout.states.items() if "totem.cluster_name" in state.needs_restart]:
+            raise Failed(
+                f"the new totem.cluster_name is not yet in force on {listed(stale)}, and the quorum device knows the cluster by "
+                "its name; run corosyncctl config sync, and restart the nodes one at a time"
+            )
+
     def require_port(self, hosts: Iterable[Host], *, listening: bool = True) -> None:
         """Verify that these inspected hosts reach the server's port. Unless it is ``listening``, a refusal is good enough."""
         for host in hosts:
@@ -124,6 +132,7 @@ class Clients:
 
     def admit(self, hosts: Collection[Host], joiner: Host) -> None:
         """Verify, before anything changes, that a new node can use the device."""
+        self.require_name()
         self.inspect([*hosts, joiner])
         if self._reach_server(hosts):
             self.require_port([joiner])

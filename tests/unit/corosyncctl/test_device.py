@@ -221,6 +221,7 @@ def test_a_dry_run_changes_nothing(cluster, line):
         ({"reported": {2: {"missing": ["pk12util"]}}}, ADD, "n2 lacks pk12util; install the package corosync-qdevice"),
         ({"reported": {2: {"unreachable_because": "timed out"}}}, ADD, "n2 cannot reach 203.0.113.9 on TCP port 5403"),
         ({"server": ServerState("ca", 5403, frozenset([1]), True)}, ADD, "already serves another cluster named 'test'"),
+        ({"extra": {"needs_restart": ["totem.cluster_name"]}}, ADD, "cluster_name is not yet in force on n1 and n2"),
         ({}, "device add n2", "is the node n2"),
         ({}, "device add q=198.51.100.1", "is the node n1"),
         ({"quorum": "last_man_standing: true"}, ADD, "cannot be combined with last_man_standing"),
@@ -240,11 +241,18 @@ def test_a_refused_device_changes_nothing(cluster, capsys, state, line, reason):
     assert cluster.changes() == []
 
 
-def test_a_node_without_the_package_is_not_added(cluster, capsys):
+@pytest.mark.parametrize(
+    ("state", "reason"),
+    [
+        ({"reported": {3: {"missing": ["corosync-qdevice"]}}}, "n3 lacks corosync-qdevice"),
+        ({"extra": {"needs_restart": ["totem.cluster_name"]}}, "cluster_name is not yet in force"),
+    ],
+)
+def test_a_node_that_could_not_use_the_device_is_not_added(cluster, capsys, state, reason):
     assert run(ADD) == 0
-    cluster.calls, cluster.reported = [], {3: {"missing": ["corosync-qdevice"]}}
+    vars(cluster).update(state, calls=[])
     assert run(node_add(3)) == 1
-    assert ("n3 lacks corosync-qdevice" in capsys.readouterr().err, cluster.changes()) == (True, [])
+    assert (reason in capsys.readouterr().err, cluster.changes()) == (True, [])
 
 
 @pytest.mark.parametrize("option", ["", "--two-node"])
