@@ -243,14 +243,9 @@ class _Guard:
                 for first in (agreed.get(each, each) for each in (*new, *old)):
                     if split := find_split(first, second, held, device=device):
                         absent = [node for side in split for node in side if node not in self._nodes]
-                        advice = (
-                            "correct expected_votes and two_node"
-                            if first == second and splits_by_itself(first)
-                            else "change one node or vote at a time, with all nodes reachable"
-                        )
                         raise Failed(
                             f"the change could split the cluster into two partitions with quorum, ({self._named(split[0])}) and "
-                            f"({self._named(split[1])}); {advice}{self._override(absent)}"
+                            f"({self._named(split[1])}); {_against_split(first, second)}{self._override(absent)}"
                         )
 
     def require_recovery(self) -> None:
@@ -282,6 +277,19 @@ class _Guard:
         if self._in_force:  # A stopped cluster may be changed in any way.
             device = not self._plan.device_stopped and any(each.device_votes for each in self._in_force)
             yield absent | {id: node.old + node.new for id, node in self._nodes.items() if not node.joining}, device
+
+
+def _against_split(first: Electorate, second: Electorate) -> str:
+    """What to do about a split between an old or new configuration and a new one."""
+    total = sum(second.votes.values()) + second.device_votes
+    if second.rules.expected_votes_tracking and second.expected_votes < total and splits_by_itself(second.without_two_node()):
+        return (
+            "with expected_votes_tracking or allow_downscale, a reload does not raise the expected votes, so run "
+            f"corosyncctl quorum expect {total} first"
+        )
+    if first == second and splits_by_itself(first):
+        return "correct expected_votes and two_node"
+    return "change one node or vote at a time, with all nodes reachable"
 
 
 def _distinct(electorates: Iterable[Electorate | None]) -> list[Electorate]:

@@ -3,6 +3,7 @@
 import itertools
 import random
 import time
+from contextlib import nullcontext
 
 import pytest
 
@@ -11,6 +12,7 @@ from corosyncctl.change.split_brain import Electorate, find_split
 from corosyncctl.cluster.prediction import Partition, weights
 from corosyncctl.cluster.snapshot import Node, Snapshot, Votes, _votes
 from corosyncctl.tool import Failed
+from corosyncd.engines.votequorum import wire
 from corosyncd.engines.votequorum.configuration import StaticKeys, read
 from tests.support.quorum_cluster import QuorumCluster, configuration
 from tests.unit.engines.test_votequorum_device import poll, register
@@ -233,6 +235,28 @@ def test_adding_a_node_while_another_is_skipped_could_split_engines_that_have_a_
         register(cluster, node=right[0])
         poll(cluster, node=right[0])
     assert cluster.quorate(count, right[0]) == [True, True]
+
+
+@pytest.mark.parametrize("option", ["expected_votes_tracking", "allow_downscale"])
+@pytest.mark.parametrize("advice_followed", [False, True])
+def test_tracked_expected_votes_must_be_raised_before_a_fourth_node_is_added(option, advice_followed):
+    old, new = (keys(count, **{option: 1}) for count in (3, 4))
+    cluster = QuorumCluster([1, 2, 3, 4], old, form=False)
+    cluster.keys[4] = new
+    cluster.start(4)
+    cluster.form([4])
+    cluster.form([1, 2, 3])
+    if advice_followed:
+        cluster.vote_count(1).send(wire.Reconfigure(1, 4, wire.Parameter.EXPECTED_VOTES))
+        cluster.run()
+    running = [Participant(node, view_of(cluster, node), dict(cluster[node].host.keys("")), old, new) for node in (1, 2, 3)]
+    with nullcontext() if advice_followed else pytest.raises(Failed, match="run corosyncctl quorum expect 4 first"):
+        check(Plan([*running, Participant(4, None, {}, None, new)], {}))
+    for node in (1, 2, 3):
+        cluster.change(node, new)
+    cluster.form([2, 3])
+    cluster.form([1, 4])
+    assert cluster.quorate(2, 4) == [not advice_followed] * 2
 
 
 def test_a_refusal_tells_a_partition_from_a_stopped_node():
