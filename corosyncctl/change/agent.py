@@ -30,7 +30,7 @@ from corosyncctl.cluster.in_force import quorum_contradiction
 from corosyncctl.cluster.prediction import voting_values
 from corosyncctl.cluster.reload import reload_cluster
 from corosyncctl.cluster.snapshot import ANSWER_SECONDS, Hung, Snapshot, take, take_probed, time_limit
-from corosyncctl.commands.dry_run import predict
+from corosyncctl.commands.dry_run import PREDICT_SECONDS, predict
 from corosyncctl.device import node as device
 from corosyncctl.tool import Failed, patiently
 from corosyncd.config import source
@@ -42,8 +42,6 @@ from libcmap import Cmap, ValueType
 PROTOCOL: Final = 1
 LARGEST_REQUEST: Final = 64 << 20
 """Bytes; two configurations of the largest size fit, with every character escaped."""
-PREDICT_SECONDS: Final = 30.0
-"""For reading the whole map, which takes a thousand requests."""
 BOOT_ID: Final = Path("/proc/sys/kernel/random/boot_id")
 PROXMOX_FILE: Final = "/etc/pve/corosync.conf"
 READ_ONLY: Final = frozenset(("inspect", "check", "key", "report", "device-inspect", "device-export"))

@@ -36,6 +36,8 @@ SECRET: Final = "totem.key"
 """Corosync has the key in its map, where the file has it."""
 DETECTION_TIME: Final = "a lost host is found"
 """Name of a ``Change``, which scripts match in the JSON output."""
+PREDICT_SECONDS: Final = 30.0
+"""For reading the whole map, which takes a thousand requests."""
 _NODE: Final = "nodelist.node."
 
 

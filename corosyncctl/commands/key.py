@@ -15,7 +15,7 @@ from coroipc.errors import NotExist
 from corosyncctl.cluster.new_key import KEY_BYTES, write_key
 from corosyncctl.cluster.node_list import configured_nodes
 from corosyncctl.cluster.snapshot import ANSWER_SECONDS, time_limit
-from corosyncctl.commands.dry_run import KEY, predict
+from corosyncctl.commands.dry_run import KEY, PREDICT_SECONDS, predict
 from corosyncctl.ssh import Host
 from corosyncctl.tool import Failed, printable
 from corosyncd.config.load import load
@@ -98,7 +98,7 @@ def _rotatable(config: str) -> tuple[str, Outcome, list[str]]:
         if _text(cmap, "totem.key"):
             raise Failed("the key is set in the configuration itself, as totem.key; change it there, on every node, and reload")
     loaded = load(config, hint=str(own))
-    with time_limit(ANSWER_SECONDS):
+    with time_limit(PREDICT_SECONDS):
         pending = predict(loaded)
     if pending.refused:
         raise Failed("\n".join((*pending.refused, "Nothing was changed: a reload would be refused.")))

@@ -13,6 +13,9 @@ from pathlib import Path
 
 import pytest
 
+from corosyncctl.cluster.snapshot import ANSWER_SECONDS
+from corosyncctl.commands import key as key_command
+from corosyncctl.commands.dry_run import DryRun
 from corosyncd.knet.crypto import Encryption
 from corosynclab import DEADLINE, Lab
 from corosynclab.waiting import wait_until
@@ -227,3 +230,11 @@ def test_a_node_with_another_key_file_is_named_before_anything_changes(cluster: 
     assert status == 1
     assert "Nothing was changed: the key file on node3 differs from this node's." in text
     assert cluster.keys() == [*old[:2], bytes(128)]
+
+
+def test_reading_the_whole_map_may_take_longer_than_one_answer(cluster, monkeypatch):
+    limits = []
+    monkeypatch.setenv("COROSYNC_INSTANCE", cluster.lab[1].instance)
+    monkeypatch.setattr(key_command, "predict", lambda _: limits.append(signal.getitimer(signal.ITIMER_REAL)[0]) or DryRun())
+    key_command._rotatable(str(cluster.lab[1].file))
+    assert limits[0] > ANSWER_SECONDS
