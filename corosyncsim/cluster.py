@@ -4,19 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection
 from dataclasses import replace
-from functools import partial
 from typing import Final
 
 from corosyncd.knet.knet import Knet
 from corosyncd.totem.config import TotemConfig, derive
 from corosyncd.totem.events import RingId
 from corosyncd.totem.ring import PAUSE_FRACTION, Ring
-from corosyncd.totem.state import State
-from corosyncsim.checkers.ring_rules import Progress
 from corosyncsim.injection import ageing
-from corosyncsim.injection.defects import Mutated
 from corosyncsim.injection.faults import Plan
 from corosyncsim.injection.odd_nodes import OddNodes, listing_at_start
+from corosyncsim.model.inspector import Inspector
 from corosyncsim.model.kernel import Kernel
 from corosyncsim.model.knet import NETMTU, KnetLinks, config, damaged_in_clear, damaged_when_sealed, encryption, salts
 from corosyncsim.model.load import Programs
@@ -26,7 +23,6 @@ from corosyncsim.network import Network
 from corosyncsim.record.history import Process
 from corosyncsim.record.recorder import Recorder
 from corosyncsim.record.trace import Trace
-from corosyncsim.record.wiretap import since
 from corosyncsim.services.member import Member
 from corosyncsim.services.population import Population
 from libcpg.session import Event
@@ -82,7 +78,7 @@ class Cluster:
                 make_core,
                 make_upper,
                 self._make_links,
-                progress,
+                Inspector(recorder),
                 self.parameters.token * PAUSE_FRACTION,
                 listing_at_start(self, host),
             )
@@ -135,21 +131,18 @@ class Cluster:
 
     def _network(self, link: int) -> Network:
         plan, knet = self.plan, self.plan.knet
-        arrive, refused = self._arrive, self._refused
-        damaged = None
-        if knet is not None:
-            arrive, refused = partial(arrive, link=link), partial(refused, link=link)
-            damaged = damaged_when_sealed if knet.encrypted else damaged_in_clear
-        return Network(self.kernel, self.hosts, plan.conditions, arrive, self._port_closed, refused, damaged)
+        damaged = None if knet is None else damaged_when_sealed if knet.encrypted else damaged_in_clear
 
-    def _arrive(self, node_id: int, buffer: bytes, segment_size: int, sender: int, link: int = 0) -> None:
-        self._machines[node_id].arrive(buffer, segment_size, sender, link)
+        def arrive(node_id: int, buffer: bytes, segment_size: int, sender: int) -> None:
+            self._machines[node_id].arrive(buffer, segment_size, sender, link)
+
+        def refused(sender: int, receiver: int, offender: int) -> None:
+            self._machines[sender].refused(receiver, offender, link)
+
+        return Network(self.kernel, self.hosts, plan.conditions, arrive, self._port_closed, refused, damaged)
 
     def _port_closed(self, node_id: int) -> bool:
         return self._machines[node_id].port_closed()
-
-    def _refused(self, sender: int, receiver: int, offender: int, link: int = 0) -> None:
-        self._machines[sender].refused(receiver, offender, link)
 
     def _make_links(self, node: SimulatedNode) -> KnetLinks | None:
         options = self.plan.knet
@@ -210,25 +203,3 @@ def wait(cluster: Cluster, end: float, reached: Callable[[], bool]) -> float | N
             return None
         cluster.kernel.run_until(min(end, cluster.kernel.now + PROBE_INTERVAL))
     return cluster.kernel.now
-
-
-def progress(core: RingCore) -> tuple[RingId, Progress] | None:
-    """How far a ring is in its receive queue: the simulator looks inside the core here, and nowhere else."""
-    while isinstance(core, Mutated):
-        core = core.core
-    if not isinstance(core, Ring):
-        return None
-    inside = core._state
-    recovery = inside.recovery
-    queue = recovery.queue if recovery else inside.queue
-    members = recovery.members if recovery else inside.membership.members
-    operational = inside.memb_state is State.OPERATIONAL
-    first = inside.config.first_sequence
-    return queue.ring_id, Progress(
-        operational,
-        len(members) == 1,
-        since(first, queue.aru),
-        since(first, queue.high_seq),
-        since(first, queue.high_delivered),
-        since(first, queue.released),
-    )

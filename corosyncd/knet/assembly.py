@@ -115,12 +115,21 @@ class Assembly:
             self.forget()
             self._latest = sequence
         elif 0 < ahead < WINDOW:
-            for passed in range(self._latest + 1, self._latest + ahead + 1):
-                self._seen[passed % WINDOW] = 0
+            self._clear(self._latest + 1, ahead)
             self._latest = sequence
             if self._partial:
                 self._drop_overtaken()
         return not self._seen[sequence % WINDOW]
+
+    def _clear(self, first: int, count: int) -> None:
+        """Mark ``count`` sequence numbers as not seen."""
+        start = first % WINDOW
+        if count == 1:
+            self._seen[start] = 0
+            return
+        wrapped = max(0, start + count - WINDOW)
+        self._seen[start : start + count - wrapped] = bytes(count - wrapped)
+        self._seen[:wrapped] = bytes(wrapped)
 
     def _drop_overtaken(self) -> None:
         for sequence in list(self._partial):

@@ -130,6 +130,8 @@ class RingRules:
             self._broken(node_id, time, f"the token of ring {ring} should stand at frame {state.highest}, not {token.seq}")
         if token.aru != NEVER and token.aru > token.seq:
             self._broken(node_id, time, f"the token's aru {token.aru} should not be above its seq {token.seq}")
+        if not token.requests:
+            return
         if len(token.requests) > REQUESTS_LIMIT:
             self._broken(node_id, time, f"a token should ask for at most {REQUESTS_LIMIT} frames, not {len(token.requests)}")
         if len(set(token.requests)) != len(token.requests):

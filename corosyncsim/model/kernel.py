@@ -7,8 +7,8 @@ run in the order in which they were scheduled.
 
 from __future__ import annotations
 
-import heapq
 from collections.abc import Callable
+from heapq import heappop, heappush
 from random import Random
 from typing import Any
 
@@ -38,19 +38,19 @@ class Kernel:
         There is no cancelling: an action looks whether it still applies.
         """
         self._scheduled += 1
-        heapq.heappush(self._agenda, (max(time, self.now), self._scheduled, action, arguments))
+        heappush(self._agenda, (time if time > self.now else self.now, self._scheduled, action, arguments))
 
     def after(self, delay: float, action: Callable[..., None], *arguments: Any) -> None:
         """Run ``action(*arguments)`` ``delay`` seconds from now."""
-        self.at(self.now + delay, action, *arguments)
+        self._scheduled += 1
+        heappush(self._agenda, (self.now + delay if delay > 0 else self.now, self._scheduled, action, arguments))
 
     def run_until(self, end: float) -> None:
         """Run everything that is due up to and including ``end``, and leave the clock there; raises Stuck."""
         agenda = self._agenda
-        pop = heapq.heappop
         at_this_instant = 0
         while agenda and agenda[0][0] <= end:
-            time, _, action, arguments = pop(agenda)
+            time, _, action, arguments = heappop(agenda)
             if time > self.now:
                 self.now = time
                 at_this_instant = 0

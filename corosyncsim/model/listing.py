@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass
+from functools import cached_property
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Listing:
     """A node list: node ids to hosts, which are known by the node ids that they ought to have."""
 
@@ -14,8 +15,14 @@ class Listing:
 
     def owner(self, host: int) -> int | None:
         """The node at a host's address; 0 where several share it, None where the list lacks it."""
-        nodes = [node for node, where in self.hosts.items() if where == host]
-        return None if not nodes else nodes[0] if len(nodes) == 1 else 0
+        return self._owners.get(host)
+
+    @cached_property
+    def _owners(self) -> dict[int, int]:
+        owners: dict[int, int] = {}
+        for node, host in self.hosts.items():
+            owners[host] = 0 if host in owners else node
+        return owners
 
     def addresses(self) -> dict[int, str]:
         """As the ring takes it."""

@@ -19,19 +19,18 @@ from corosyncd.totem.events import (
     Multicast,
     Output,
     PacketLoss,
-    RingId,
     StoreRingSequence,
     Unicast,
     Withheld,
 )
 from corosyncd.totem.node_list import contradictions
 from corosyncd.transport.datagrams import RECEIVE_BATCH, ends_with_token
-from corosyncsim.checkers.ring_rules import Progress
 from corosyncsim.injection.node_lists import Listing
+from corosyncsim.model.inspector import Inspector
 from corosyncsim.model.kernel import Kernel
 from corosyncsim.model.knet import KnetLinks
 from corosyncsim.model.ring_user import RingCore, RingUser
-from corosyncsim.model.socket_buffer import Datagram, SocketBuffer
+from corosyncsim.model.socket_buffer import SocketBuffer
 from corosyncsim.network import Network
 from corosyncsim.record.history import Process
 from corosyncsim.record.recorder import Recorder
@@ -69,7 +68,7 @@ class SimulatedNode:
         make_core: MakeCore,
         make_upper: MakeRingUser,
         make_links: MakeLinks,
-        progress: Callable[[RingCore], tuple[RingId, Progress] | None],
+        inspector: Inspector,
         pause_limit: float,
         listing: Listing,
     ) -> None:
@@ -80,7 +79,8 @@ class SimulatedNode:
         self._file = listing
         """What was read last."""
         self.power = Power.DOWN
-        self.incarnation = 0
+        self.process = Process(node_id, 0)
+        """The present life, or the last one."""
         self.storage_losses = 0
         self.stored_sequence = 0
         self.step_cost = 0.0
@@ -94,7 +94,7 @@ class SimulatedNode:
         self._make_core = make_core
         self._make_upper = make_upper
         self._make_links = make_links
-        self._progress = progress
+        self._inspector = inspector
         self._pause_limit = pause_limit
         self._driver: Driver | None = None
         self._announce_exit: Callable[[], None] | None = None
@@ -113,9 +113,9 @@ class SimulatedNode:
         self._crash_after: int | None = None
 
     @property
-    def process(self) -> Process:
-        """The present life, or the last one."""
-        return Process(self.node_id, self.incarnation)
+    def incarnation(self) -> int:
+        """How often the node has started."""
+        return self.process.incarnation
 
     # Faults.
 
@@ -123,7 +123,7 @@ class SimulatedNode:
         """Begin a new life with whatever is on the disk; nothing happens if one is under way."""
         if self.power is not Power.DOWN:
             return
-        self.incarnation += 1
+        self.process = Process(self.node_id, self.incarnation + 1)
         self.power = Power.UP
         self._host_up = True
         self._busy_until = 0.0
@@ -275,7 +275,7 @@ class SimulatedNode:
     @property
     def has_unread_datagrams(self) -> bool:
         """Whether anything waits in the sockets."""
-        return bool(self._sockets)
+        return self._sockets.waiting > 0
 
     def port_closed(self) -> bool:
         """Whether this node's host answers that nobody listens."""
@@ -297,14 +297,16 @@ class SimulatedNode:
     def arrive(self, buffer: bytes, segment_size: int, sender: int, link: int = 0) -> None:
         """A datagram, or a train of equal ones, reaches this node's socket from the address of a host."""
         source = self.listing.owner(sender)
-        if self.power is Power.DOWN or source is None:
+        driver, now, with_knet = self._driver, self._kernel.now, self.links is not None
+        if driver is None or source is None:
             return
-        if self.links is not None:
-            source = sender
-        idle = self.power is Power.UP and self._kernel.now >= self._busy_until and not self._sockets
-        if self._sockets.add(Datagram(buffer, segment_size, source, link), with_knet=self.links is not None) and self._listening:
+        idle = self.power is Power.UP and now >= self._busy_until and not self._sockets.waiting
+        if (
+            self._sockets.add((buffer, segment_size, sender if with_knet else source, link), with_knet=with_knet)
+            and driver.started
+        ):
             if idle:
-                self._drive(Driver.datagrams_ready, self.now())
+                self._drive(Driver.datagrams_ready, now + self.clock_ahead)
             else:
                 self.wake()
 
@@ -321,7 +323,7 @@ class SimulatedNode:
             if self._kernel.now < self._busy_until:
                 self.wake()
                 return
-            if self._sockets and self._listening:
+            if self._sockets.waiting and self._listening:
                 self._drive(Driver.datagrams_ready, self.now())
             elif self.upper.has_work():
                 self._busy_until = self._kernel.now + self.step_cost
@@ -336,7 +338,7 @@ class SimulatedNode:
         if self.power is not Power.UP or self.core is None or self.upper is None:
             return
         now = self._kernel.now
-        if now < self._busy_until or (self._sockets and self._listening) or self.upper.has_work():
+        if now < self._busy_until or (self._sockets.waiting and self._listening) or self.upper.has_work():
             self.wake()
             return
         # Compared as they were armed: a sum of two times may round to just below what it was made from.
@@ -354,7 +356,7 @@ class SimulatedNode:
 
     def _schedule(self) -> None:
         """Look at the timers no later than they want; that they have moved on is noticed when they come due."""
-        due = min(self._ring_due, self._other_due) - self.clock_ahead
+        due = (self._ring_due if self._ring_due < self._other_due else self._other_due) - self.clock_ahead
         if due < (inf if self._armed is None else self._armed):
             self._armed = max(due, self._kernel.now)
             self._kernel.at(self._armed, self._timer, self.incarnation, self._armed)
@@ -380,9 +382,9 @@ class SimulatedNode:
 
     def _record(self, output: Output) -> None:
         """Frames count as sent from here on; to the others, a crash before they leave looks like their loss."""
-        if isinstance(output, Unicast):
+        if type(output) is Unicast:
             self._recorder.unicast(self.process, output.node_id, output.frame)
-        elif isinstance(output, Multicast | Withheld) and self.upper is not None:
+        elif isinstance(output, (Multicast, Withheld)) and self.upper is not None:
             self._recorder.multicast(self.process, output.frames, self.upper.synchronising)
         else:
             self._crash_point()
@@ -391,14 +393,17 @@ class SimulatedNode:
 
     def receive(self) -> list[tuple[bytes, int, int]]:
         received: list[tuple[bytes, int, int]] = []
-        for _ in range(min(RECEIVE_BATCH, len(self._sockets))):
-            buffer, segment_size, source, link = self._sockets.take()
-            self._busy_until = max(self._busy_until, self._kernel.now) + self.step_cost
+        sockets = self._sockets
+        for _ in range(RECEIVE_BATCH if sockets.waiting > RECEIVE_BATCH else sockets.waiting):
+            buffer, segment_size, source, link = sockets.take()
+            if self.step_cost:
+                self._busy_until = max(self._busy_until, self._kernel.now) + self.step_cost
             if self.links is None:
                 received.append((buffer, segment_size, source))
             else:
-                received += [(frame, 0, node) for frame, node in self.links.receive(link, buffer, segment_size, source)]
-            if received and ends_with_token(*received[-1][:2]):
+                for frame, node in self.links.receive(link, buffer, segment_size, source):
+                    received.append((frame, 0, node))
+            if sockets.waiting and received and ends_with_token(*received[-1][:2]):
                 break
         for buffer, segment_size, _source in received:
             self._recorder.read(self.process, buffer, segment_size or len(buffer))
@@ -458,9 +463,12 @@ class SimulatedNode:
             self._announce_exit = self.links.prepare_exit_notice(frame)
 
     def arm(self, ring_due: float, due: float, now: float) -> None:
-        if self.core is not None and (progress := self._progress(self.core)) is not None:
-            self._recorder.stepped(self.process, *progress)
+        if self.core is not None:
+            self._inspector.stepped(self.process, self.core)
         if self.links is not None and self.links.knet.notices:
             self._recorder.links_changed(self.process, self.links)
-        self._ring_due, self._other_due = (ring_due, due) if ring_due <= now else (inf, min(ring_due, due))
+        if ring_due <= now:
+            self._ring_due, self._other_due = ring_due, due
+        else:
+            self._ring_due, self._other_due = inf, ring_due if ring_due < due else due
         self._schedule()

@@ -132,6 +132,8 @@ class Recorder:
         """A process reads a train of datagrams, or one."""
         if len(buffer) >= wiretap.SMALLEST and buffer.startswith(wiretap.HEADER_MAGIC):
             self.suspicions.heard(process.node_id, wiretap.sender(buffer))
+        if len(buffer) > wiretap.TYPE_OFFSET and segment_size >= len(buffer) and buffer[wiretap.TYPE_OFFSET] != wiretap.JOIN:
+            return
         for start in range(0, len(buffer), segment_size):
             if buffer[start + wiretap.TYPE_OFFSET : start + wiretap.TYPE_OFFSET + 1] == _JOIN:
                 with suppress(BadFrame):

@@ -16,7 +16,6 @@ from corosyncsim.record.history import Message
 
 TOKEN, MCAST, MERGE_DETECT, JOIN, COMMIT, HOLD_CANCEL = range(6)
 TYPE_NAMES: Final = ("token", "mcast", "merge", "join", "commit", "cancel")
-MAGIC: Final = 0xC070
 NEVER: Final = 0xFFFFFFFF
 """The aru of a ring's first token: below every sequence number."""
 
@@ -80,10 +79,10 @@ def frame_type(frame: bytes) -> int:
     """The frame's type; raises BadFrame for anything but a complete header of upstream's format."""
     if len(frame) < _HEADER.size:
         raise BadFrame(f"{len(frame)} bytes are no frame")
-    magic, version, kind, *_ = _HEADER.unpack_from(frame)
-    if magic != MAGIC or version != 3 or kind > HOLD_CANCEL:
+    if not frame.startswith(HEADER_MAGIC) or frame[TYPE_OFFSET] > HOLD_CANCEL:
+        magic, version, kind, *_ = _HEADER.unpack_from(frame)
         raise BadFrame(f"magic {magic:#x}, version {version}, type {kind}")
-    return int(kind)
+    return frame[TYPE_OFFSET]
 
 
 def token(frame: bytes, first: int = 0) -> Token:
