@@ -1,7 +1,7 @@
-"""The simulator's command: ``corosyncsim run`` over many seeds, ``corosyncsim replay`` to read one, or a scenario.
+"""The simulator's command: ``run`` and ``campaign`` over many seeds, ``replay`` to read one, or a scenario.
 
-Exit status: 0 when every property held in every run, 1 when one was violated or a run could not be judged, 2 for a wrong command
-line, 130 when it was interrupted.
+Exit status: 0 when every property held in every run, 1 when one was violated, a run could not be judged or a campaign missed a
+mechanism, 2 for a wrong command line, 130 when it was interrupted.
 """
 
 from __future__ import annotations
@@ -21,6 +21,8 @@ with needs("daemon"):
     from corosyncsim.injection.link_faults import draw_with_links
     from corosyncsim.injection.mutations import NAMES, Mutant, changes, needs_links, needs_services
     from corosyncsim.injection.node_lists import with_mistakes
+    from corosyncsim.injection.quorum_plans import with_quorum
+    from corosyncsim.injection.traffic import with_traffic
     from corosyncsim.model.knet import LINKS_LIMIT
     from corosyncsim.record import timeline
     from corosyncsim.record.history import History
@@ -30,13 +32,18 @@ with needs("daemon"):
     from corosyncsim.scenarios.shrink import shrink
     from corosyncsim.services.service_faults import with_services
     from corosyncsim.spread import Done, each
-    from corosyncsim.summary import Spent, summary
+    from corosyncsim.summary import Spent, summary, unreached
 
 SEEDS_LIMIT = 1_000_000
 NODES_LIMIT = 16
 JOBS_LIMIT = 256
 SHRUNK_LIMIT = 3
 """Failing seeds of one command that are shrunk."""
+CAMPAIGN = ("--level", "cluster", "--links", "1-2", "--encrypted", "--nodes", "2-5", "--minutes", "0.5")
+"""The options of ``run`` and ``replay`` that give a campaign's runs."""
+CAMPAIGN_SEEDS = (1, 1000)
+PROGRESS_SEEDS = 50
+"""A campaign prints a line after so many seeds, so that its log shows where to resume."""
 EXIT_WRONG = 2
 EXIT_INTERRUPTED = 128 + 2
 EXIT_READER_GONE = 128 + 13
@@ -62,9 +69,11 @@ def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(prog="corosyncsim", description="The real protocol core under simulated faults.")
     commands = parser.add_subparsers(dest="command", required=True)
     run = commands.add_parser("run", help="run seeds and check their properties")
-    run.add_argument("--seeds", type=_range(1, SEEDS_LIMIT), default=(1, 100), metavar="FIRST-LAST")
-    run.add_argument("--jobs", type=_jobs, default=1, metavar="N", help="number of worker processes")
-    run.add_argument("--no-shrink", action="store_true", help="do not shrink a failing seed to a short scenario")
+    campaign = commands.add_parser("campaign", help=f"run {' '.join(CAMPAIGN)}, and fail if no seed reaches a mechanism")
+    for command, seeds in ((run, (1, 100)), (campaign, CAMPAIGN_SEEDS)):
+        command.add_argument("--seeds", type=_range(1, SEEDS_LIMIT), default=seeds, metavar="FIRST-LAST")
+        command.add_argument("--jobs", type=_jobs, default=1, metavar="N", help="number of worker processes")
+        command.add_argument("--no-shrink", action="store_true", help="do not shrink a failing seed to a short scenario")
     run.add_argument("--digest", action="store_true", help="trace every run and print a digest, to compare builds (slower)")
     replay = commands.add_parser("replay", help="print the trace of one seed, or play a scenario")
     replay.add_argument("seed", metavar="SEED|FILE", help="a seed, or a file with a scenario")
@@ -90,6 +99,7 @@ def _parser() -> argparse.ArgumentParser:
             default="ring",
             help="simulate the ring only (fast), or whole nodes with executive, engines and clients",
         )
+    campaign.set_defaults(**{**vars(run.parse_args(CAMPAIGN)), "seeds": CAMPAIGN_SEEDS})
     return parser
 
 
@@ -103,7 +113,7 @@ def _plan(options: argparse.Namespace, seed: int) -> Plan:
     if options.node_lists:
         return with_mistakes(plan)
     whole_nodes = options.level == "cluster" or (options.defect and needs_services(options.defect))
-    return with_services(plan, options.distance) if whole_nodes else plan
+    return with_traffic(with_quorum(with_services(plan, options.distance)) if whole_nodes else plan)
 
 
 def _range(least: int, most: int) -> Callable[[str], tuple[int, int]]:
@@ -132,17 +142,19 @@ def _run(options: argparse.Namespace) -> int:
     first, last = options.seeds
     began = perf_counter()
     runs: list[Done[int, Report]] = []
-    interrupted = False
+    interrupted, campaign = False, options.command == "campaign"
     try:
         with _progress(last + 1 - first) as advance, closing(_judged(options, range(first, last + 1))) as judged:
             for run in judged:
                 runs.append(run)
                 for line in _complaints(run):
                     print(line, flush=True)
+                if campaign and run.of % PROGRESS_SEEDS == 0:
+                    print(f"seeds {first}-{run.of} done", flush=True)
                 advance()
     except KeyboardInterrupt:
         interrupted = True
-        print(f"interrupted after {len(runs)} of {last + 1 - first} seeds")
+        print(f"interrupted after {len(runs)} of {last + 1 - first} seeds; resume with --seeds {first + len(runs)}-{last}")
     elapsed = perf_counter() - began
     reports = [run.result for run in runs if run.result is not None]
     if not (options.no_shrink or options.node_lists or interrupted):
@@ -154,7 +166,13 @@ def _run(options: argparse.Namespace) -> int:
         print(f"NOT JUDGED: seed {', '.join(failed)}")
     if interrupted:
         return EXIT_INTERRUPTED
-    return 1 if failed or any(report.violations for report in reports) else 0
+    missed = unreached(reports) if campaign else []
+    if missed:
+        print(f"NOT REACHED: {', '.join(mechanism.value for mechanism in missed)}")
+    violated = [report.seed for report in reports if report.violations]
+    if campaign and violated:
+        print(f"to see the first: corosyncsim replay {violated[0]} {' '.join(CAMPAIGN)}")
+    return 1 if failed or missed or violated else 0
 
 
 def _judged(options: argparse.Namespace, seeds: range) -> Generator[Done[int, Report], None, None]:
@@ -230,6 +248,7 @@ def _replay(options: argparse.Namespace) -> int:
         if plan.knet:
             print(plan.knet)
         report, _ = execute(plan, print, adapt, frames=options.frames, prepare=prepare)
+        print(f"reached: {', '.join(sorted(mechanism.value for mechanism in report.mechanisms)) or 'nothing'}")
         print(f"trace digest {report.trace_digest}")
     for violation in report.violations:
         print(f"seed {plan.seed}: {violation}")

@@ -25,6 +25,7 @@ from corosyncsim.record.recorder import Recorder
 from corosyncsim.record.trace import Trace
 from corosyncsim.services.member import Member
 from corosyncsim.services.population import Population
+from corosyncsim.timing import ample, timing_of
 from libcpg.session import Event
 
 PROBE_INTERVAL: Final = 0.02
@@ -50,7 +51,8 @@ class Cluster:
         self._cuts: list[tuple[int, int]] = []
         self.trace = Trace(self.kernel, sink, frames=frames)
         self.recorder = Recorder(self.kernel, self.trace, self.parameters, names_messages=plan.services is None)
-        if plan.knet is not None and plan.conditions == plan.conditions.calm():
+        self.timing = self.recorder.history.timing = timing_of(plan, self.parameters)
+        if plan.knet is not None and plan.conditions == plan.conditions.calm() and ample(plan):
             self.recorder.history.reliable_links = plan.knet.links
         self.hosts: tuple[int, ...] = (
             *plan.node_ids,

@@ -4,8 +4,8 @@ Every ordered pair of nodes is a way of its own with its own base delay. A way i
 datagrams that chance sends by a detour. Consecutive frames of one multicast that fare alike travel as one train of equal
 segments, cut by the transport's own rule, as generic receive offload hands them to a daemon.
 
-There is one network below the rings of a run, or one for each link of knet. Its bandwidth is unlimited, unless a host's
-interface is given a ``Bottleneck``.
+There is one network below the rings of a run, or one for each link of knet. With ``Conditions.rate``, each host sends
+through a ``Bottleneck``, and a train arrives when its last datagram does.
 
 Damage goes no deeper than a datagram checksum would let through: a damaged datagram either vanishes, or arrives so that its
 first bytes or its length give it away. A flipped bit inside an otherwise valid frame cannot be told from a valid frame by any
@@ -58,10 +58,20 @@ class Conditions:
     replay: float = 0.0
     """Somebody records the datagram and sends it again, seconds later."""
     trains: bool = True
+    rate: float = 0.0
+    """Bits per second that each host can send; 0 is unlimited. Like ``queue``, it is fixed when the network is made."""
+    queue: int = 1000
+    """Datagrams that can wait for a host's link."""
+
+    def __post_init__(self) -> None:
+        if self.rate < 0 or self.queue < 1:
+            raise ValueError("rate must not be negative, and queue must be at least 1")
 
     def __str__(self) -> str:
         shares = {name: getattr(self, name) for name in ("tail_probability", "loss", "duplication", "detour", "damage", "replay")}
         said = [f"{name.replace('_', ' ')} {share:.1%}" for name, share in shares.items() if share]
+        if self.rate:
+            said.append(f"{self.rate / 1e6:g} Mbit/s, queue of {self.queue}")
         return ", ".join([f"delay {self.delay * 1000:.2f} ms", *said, "in trains" if self.trains else "frame by frame"])
 
     def calm(self) -> Conditions:
@@ -93,15 +103,17 @@ class Bottleneck:
         self._packets = packets
         self._departures: deque[float] = deque()
 
-    def enqueue(self, size: int, now: float) -> float | None:
-        """When a datagram of ``size`` bytes will have been transmitted; None if the queue is full."""
+    def enqueue(self, size: int, segment_size: int, now: float) -> tuple[int, float]:
+        """Queue a train of ``size`` bytes. Returns how many of them fit, and when those will have been transmitted."""
         departures = self._departures
         while departures and departures[0] <= now:
             departures.popleft()
-        if len(departures) >= self._packets:
-            return None
-        departures.append((departures[-1] if departures else now) + 8 * (size + PACKET_OVERHEAD) / self._rate)
-        return departures[-1]
+        departure = departures[-1] if departures else now
+        size = min(size, segment_size * (self._packets - len(departures)))
+        for start in range(0, size, segment_size):
+            departure += 8 * (min(segment_size, size - start) + PACKET_OVERHEAD) / self._rate
+            departures.append(departure)
+        return size, departure
 
 
 @dataclass(slots=True)
@@ -138,11 +150,15 @@ class Network:
         port_closed: Callable[[int], bool] = lambda _: False,
         refused: Callable[[int, int, int], None] = lambda *_: None,
         damaged: Callable[[Random, bytes], bytes] | None = None,
+        spread: tuple[float, float] = (0.6, 1.6),
     ) -> None:
-        """``damaged`` damages a packet of knet; without it the network carries the frames themselves."""
+        """``damaged`` damages a packet of knet; without it the network carries the frames themselves.
+
+        Each way's delay is that of ``conditions`` times a factor within ``spread``.
+        """
         self.conditions = conditions
         self.counters = Counters()
-        self.egress: dict[int, Bottleneck] = {}
+        self.egress = {host: Bottleneck(conditions.rate, conditions.queue) for host in node_ids if conditions.rate}
         """By host: what all its outgoing datagrams pass through."""
         self.ingress: dict[int, Bottleneck] = {}
         """By host: the same for incoming datagrams."""
@@ -154,7 +170,7 @@ class Network:
         self._port_closed = port_closed
         self._refused = refused
         self._ways = {
-            (source, destination): _Way(source, destination, factor=kernel.random.uniform(0.6, 1.6))
+            (source, destination): _Way(source, destination, factor=kernel.random.uniform(*spread))
             for source in node_ids
             for destination in node_ids
             if source != destination
@@ -268,7 +284,7 @@ class Network:
             straight.append(frame)
         if not straight:
             return
-        if len(straight) == 1 or not conditions.trains or source in self.egress or destination in self.ingress:
+        if len(straight) == 1 or not conditions.trains or destination in self.ingress:
             for frame in straight:
                 self._send(way, destination, frame, len(frame), detour=False)
         else:
@@ -276,10 +292,13 @@ class Network:
                 self._send(way, destination, b"".join(train), segment_size, detour=False)
 
     def _send(self, way: _Way, destination: int, buffer: bytes, segment_size: int, *, detour: bool) -> None:
-        departure: float | None = self._kernel.now
+        departure = self._kernel.now
+        segment_size = segment_size or max(1, len(buffer))
         if way.source in self.egress:
-            departure = self.egress[way.source].enqueue(len(buffer), self._kernel.now)
-        if departure is None or way.in_flight >= WAY_DATAGRAMS_LIMIT:
+            buffer, departure = self._pass(self.egress[way.source], buffer, segment_size)
+            if not buffer:
+                return
+        if way.in_flight >= WAY_DATAGRAMS_LIMIT:
             self.counters.overflowed += 1
             return
         conditions = self.conditions
@@ -295,16 +314,22 @@ class Network:
             way.last_arrival = arrival
         way.in_flight += 1
         arrive = self._enqueue_at_receiver if destination in self.ingress else self._arrived
-        self._kernel.at(arrival, arrive, way, way.epoch, buffer, segment_size or max(1, len(buffer)))
+        self._kernel.at(arrival, arrive, way, way.epoch, buffer, segment_size)
+
+    def _pass(self, bottleneck: Bottleneck, buffer: bytes, segment_size: int) -> tuple[bytes, float]:
+        """The part of a train that the queue takes, and when it has passed."""
+        size, time = bottleneck.enqueue(len(buffer), segment_size, self._kernel.now)
+        self.counters.overflowed += -((size - len(buffer)) // segment_size)
+        return buffer[:size], time
 
     def _enqueue_at_receiver(self, way: _Way, epoch: int, buffer: bytes, segment_size: int) -> None:
-        bottleneck, now = self.ingress.get(way.destination), self._kernel.now
-        arrival = now if bottleneck is None else bottleneck.enqueue(len(buffer), now)
-        if arrival is None:
-            way.in_flight -= 1
-            self.counters.overflowed += 1
-        else:
+        arrival = self._kernel.now
+        if way.destination in self.ingress:
+            buffer, arrival = self._pass(self.ingress[way.destination], buffer, segment_size)
+        if buffer:
             self._kernel.at(arrival, self._arrived, way, epoch, buffer, segment_size)
+        else:
+            way.in_flight -= 1
 
     def _arrived(self, way: _Way, epoch: int, buffer: bytes, segment_size: int) -> None:
         way.in_flight -= 1

@@ -21,6 +21,7 @@ from corosyncsim.injection.injector import Injector
 from corosyncsim.model.node import MakeCore
 from corosyncsim.network import Counters
 from corosyncsim.record.history import History, Quiet
+from corosyncsim.record.mechanisms import Mechanism
 from corosyncsim.record.overlap import quorum_overlap
 
 MEMBERSHIP_ROUNDS: Final = 3
@@ -56,17 +57,20 @@ class Report:
     trace_digest: str
     properties: frozenset[int] = ON_BARE_RINGS
     """Those that were judged."""
+    mechanisms: frozenset[Mechanism] = frozenset()
+    """Those that were reached."""
 
 
 def merge_bound(cluster: Cluster) -> float:
     """Seconds after the last fault by which all nodes must be one configuration (property 14).
 
     Each round of membership may take a token timeout to be noticed and a consensus timeout to be agreed on; an idle ring shows
-    itself to others once a hold and merge interval. Links of knet come up first.
+    itself to others once a hold and merge interval. Links of knet come up first, and a quorum device may hold up the
+    synchronisation.
     """
     parameters = cluster.parameters
     round_time = parameters.token + parameters.consensus + parameters.hold + parameters.merge + 2 * parameters.join
-    return MEMBERSHIP_ROUNDS * round_time + (LINK_UP * parameters.token if cluster.plan.knet else 0.0)
+    return MEMBERSHIP_ROUNDS * round_time + (LINK_UP * parameters.token if cluster.plan.knet else 0.0) + cluster.timing.device
 
 
 def starts(plan: Plan) -> dict[int, float]:
@@ -134,6 +138,7 @@ def judge(cluster: Cluster, injector: Injector, raised: tuple[Violation, ...] = 
         quorum_overlap=quorum_overlap(history, len(cluster.nodes), cluster.kernel.now),
         trace_digest=cluster.trace.digest(),
         properties=ON_BARE_RINGS if cluster.plan.services is None else ON_WHOLE_NODES,
+        mechanisms=frozenset(history.mechanisms),
     )
 
 

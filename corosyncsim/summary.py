@@ -9,6 +9,7 @@ from hashlib import sha256
 from typing import Final
 
 from corosyncsim.checkers import PROPERTIES
+from corosyncsim.record.mechanisms import Mechanism
 from corosyncsim.run import Report
 
 _DATAGRAMS: Final = ("sent", "lost", "cut", "duplicated", "detoured", "damaged", "replayed", "overflowed")
@@ -40,12 +41,21 @@ def summary(reports: Sequence[Report], spent: Spent, *, digest: bool = False) ->
     yield "datagrams: " + ", ".join(f"{count:,} {name}" for name, count in lost.items())
     faults: Counter[str] = sum((report.faults for report in reports), Counter())
     yield f"{faults.total():,} faults: " + ", ".join(f"{count:,} × {kind}" for kind, count in sorted(faults.items()))
+    reached = Counter(mechanism for report in reports for mechanism in report.mechanisms)
+    yield "runs that reached: " + (
+        ", ".join(f"{reached[each]:,} × {each.value}" for each in Mechanism if reached[each]) or "nothing"
+    )
     yield from _longest(reports)
     if digest:
         yield f"trace digest {_digest(reports)}"
     judged = frozenset[int]().union(*(report.properties for report in reports))
     yield f"properties checked: {', '.join(f'{number} {PROPERTIES[number]}' for number in sorted(judged))}"
     yield _verdict(reports)
+
+
+def unreached(reports: Sequence[Report]) -> list[Mechanism]:
+    """The mechanisms that no run has reached."""
+    return [mechanism for mechanism in Mechanism if not any(mechanism in report.mechanisms for report in reports)]
 
 
 def _digest(reports: Sequence[Report]) -> str:

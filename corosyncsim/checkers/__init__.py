@@ -26,7 +26,9 @@ from corosyncsim.checkers import (
     node_lists,
     process_groups,
     quorum,
+    quorum_overlap,
     requests,
+    responsiveness,
     ring_rules,
     safe_delivery,
     self_delivery,
@@ -76,6 +78,8 @@ HISTORY_CHECKERS: dict[int, Checker] = {
     24: node_lists.check,
     25: link_loss.check,
     26: stale_replies.check,
+    27: quorum_overlap.check,
+    28: responsiveness.check,
 }
 """Checkers by the number of their property."""
 
@@ -109,10 +113,12 @@ PROPERTIES: dict[int, str] = {
         node_lists.PROPERTY,
         link_loss.PROPERTY,
         stale_replies.PROPERTY,
+        quorum_overlap.PROPERTY,
+        responsiveness.PROPERTY,
     )
 }
 """The names of all properties that are watched, by their numbers."""
-ABOVE_THE_RING: Final = (*range(sync_barrier.PROPERTY.number, engine_death.PROPERTY.number + 1), stale_replies.PROPERTY.number)
+ABOVE_THE_RING: Final = (16, 17, 18, 19, 20, 21, 26, 27, 28)
 """Properties of whole nodes: judged from what programs are told."""
 ON_BARE_RINGS: Final = frozenset(PROPERTIES).difference(ABOVE_THE_RING)
 ON_WHOLE_NODES: Final = frozenset(PROPERTIES) - frozenset((1, 2, 7, 8, 9, 10, 11, 12))

@@ -1,8 +1,8 @@
 """Property 18, quorum: no two parts of the cluster may act at the same time.
 
-By majority rule a part that is told that it has quorum holds more than half of the votes, so two such parts share a node. Whoever
-was told of quorum believes in it until the next word: while one part has not yet noticed that another took over, both act; that
-time is no breach, it is reported (``corosyncsim.record.overlap``). Source: votequorum(5); docs/protocol/services.md §4.
+Each decision must follow from the members' votes and the quorum options (``corosyncsim.record.electorate``). A node keeps its
+decision until the next one; property 27 limits how long it may conflict with a later one elsewhere.
+Source: votequorum(5); docs/protocol/services.md §4.
 """
 
 from __future__ import annotations
@@ -46,26 +46,30 @@ def check(beliefs: Sequence[Belief], votes: int) -> Iterator[Violation]:
 
 
 def check_decisions(history: History) -> Iterator[Violation]:
-    """The same for the decisions of a run's nodes; and all nodes of a ring decide alike, and their programs are told.
-
-    ``check`` compares every two decisions; the rest is linear in them.
-    """
+    """Each decision fits the votes, all nodes of a ring name the same members, and their programs are told; linear."""
     journal = history.services
     if journal is None:
         return
-    votes = len(journal.electorate)
-    yield from check(beliefs_of(history), votes)
+    electorate = journal.electorate
     members: dict[Ring, frozenset[int]] = {}
     for process, decided in _decisions(journal):
-        if 2 * len(decided.members) > votes and not decided.quorate and not journal.wait_for_all:
-            expected = f"{list(decided.members)} on ring {decided.ring_id} should have quorum with {votes} votes"
+        wrong = not electorate.may_be_quorate(decided.members) if decided.quorate else electorate.must_be_quorate(decided.members)
+        if wrong:
+            should = "should not" if decided.quorate else "should"
+            expected = f"{list(decided.members)} on ring {decided.ring_id} {should} have quorum with {electorate.total} votes"
             yield PROPERTY.broken(process.node_id, decided.time, expected)
+        if decided.quorate and process.node_id not in decided.members:
+            yield PROPERTY.broken(process.node_id, decided.time, f"it should be among the members {list(decided.members)}")
         known = members.setdefault(history.ring_named(process, decided.ring_id, decided.time), frozenset(decided.members))
         if known != frozenset(decided.members):
             expected = f"ring {decided.ring_id} should have the members {sorted(known)}, not {list(decided.members)}"
             yield PROPERTY.broken(process.node_id, decided.time, expected)
     if history.quiet is not None and history.quiet.drained_at is not None:
         yield from _told_last(journal)
+        last = dict(_decisions(journal))
+        for process in history.incarnations():
+            if process in last and not last[process].quorate:
+                yield PROPERTY.broken(process.node_id, history.quiet.drained_at, "the whole cluster should have quorum")
 
 
 def beliefs_of(history: History) -> list[Belief]:

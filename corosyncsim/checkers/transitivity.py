@@ -12,7 +12,6 @@ from collections import Counter
 from collections.abc import Iterator
 from typing import Final
 
-from corosyncd.totem.connectivity import FIRST_BACKOFF
 from corosyncd.totem.events import ConfigurationKind
 from corosyncsim.checkers.violation import Property, Violation
 from corosyncsim.injection import faults
@@ -22,6 +21,8 @@ PROPERTY = Property(22, "one ring over links that are not transitive")
 SETTLING: Final = 4.0
 """Of the bound in which a cluster without faults becomes one: two suspicions in a row, and a ring after each."""
 CONFIGURATIONS_A_TRIAL: Final = 2
+FIRST_BACKOFF: Final = 30.0
+"""Seconds, as docs/internals/membership.md promises."""
 
 
 def check(history: History) -> Iterator[Violation]:

@@ -47,6 +47,12 @@ KINDS: Final = (
 )  # fmt: skip
 KNET_CYCLES: Final = "reuse knet sequences"
 """Only in runs with links."""
+KILL_ENGINE, STALL, PROGRAM_STALL, MACHINE_PAUSE = "kill an engine", "stall an engine", "stall programs", "pause a machine"
+"""Only on whole nodes."""
+DEVICE_CUT: Final = "cut off qnetd"
+"""Only in runs with a quorum device."""
+STALLS: Final = frozenset((PAUSE, SLOW, STALL, PROGRAM_STALL, MACHINE_PAUSE))
+"""They keep a process from running."""
 YOUNG_EVERY: Final = 8
 """One seed in so many starts its sequence numbers at zero, as a real ring does."""
 OF_LIVES: Final = frozenset((CRASH, CRASH_IN_STEP, LEAVE, PAUSE, GATHER))

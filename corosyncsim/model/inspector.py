@@ -1,11 +1,15 @@
-"""Reads a node's progress from inside its ring, where the wire does not show it."""
+"""Reads from inside a node what the wire does not show: its progress, and the mechanisms at work."""
 
 from __future__ import annotations
 
+from math import inf
+
+from corosyncd.knet.knet import Knet
 from corosyncd.totem.ring import Ring
-from corosyncd.totem.state import State
+from corosyncd.totem.state import RingState, State
 from corosyncsim.checkers.ring_rules import Progress
 from corosyncsim.model.ring_user import RingCore
+from corosyncsim.record.mechanisms import Mechanism
 from corosyncsim.record.process import Process
 from corosyncsim.record.recorder import Recorder
 from corosyncsim.record.wiretap import since
@@ -30,10 +34,32 @@ class Inspector:
         queue = recovery.queue if recovery else state.queue
         alone = len(recovery.members if recovery else state.membership.members) == 1
         operational = state.memb_state is State.OPERATIONAL
+        if state.rotation.retries:
+            self._recorder.reached(Mechanism.FAST_RETRANSMIT if state.rotation.retries == 1 else Mechanism.RETRANSMIT_BACKOFF)
+        if state.paced_token:
+            self._recorder.reached(Mechanism.PACING)
+        if not operational and state.timers.consensus == state.early_gather.deadline:
+            self._recorder.reached(Mechanism.EARLY_GATHER_WAIT)
         standing = (process, queue.ring_id, operational, queue.aru, queue.high_seq, queue.high_delivered, queue.released)
         if standing == self._last and not alone:
             return
         self._last = standing
+        self._inspect_sending(state)
         first = state.config.first_sequence
         numbers = since(first, queue.aru), since(first, queue.high_seq), since(first, queue.high_delivered)
         self._recorder.stepped(process, queue.ring_id, Progress(operational, alone, *numbers, since(first, queue.released)))
+
+    def _inspect_sending(self, state: RingState) -> None:
+        if state.ordering.sends_copies:
+            self._recorder.reached(Mechanism.DOUBLE_RETRANSMIT)
+        if state.frame_sizer._shrunk_at > -inf and state.config.net_mtu > 2 * state.frame_sizer._shrunk_to:
+            self._recorder.reached(Mechanism.FRAME_SHRINKING)
+        if 0 < state.send_budget._budget < state.config.max_messages * state.config.net_mtu and state.packer.backlog_bytes():
+            self._recorder.reached(Mechanism.SEND_BUDGET)
+
+    def knet_changed(self, knet: Knet) -> None:
+        """Called after a report of packet loss, and whenever the exit notice is sealed again."""
+        if knet.key:
+            self._recorder.reached(Mechanism.KEY_CHANGE)
+        if any(link.path._verify_timeout for link in knet._links):
+            self._recorder.reached(Mechanism.MTU_CHECK)

@@ -448,11 +448,12 @@ class SimulatedNode:
                     self.configuration = output
             case PacketLoss(persistent=persistent) if self.links is not None:
                 self.links.knet.packet_loss(persistent, now)
+                self._inspector.knet_changed(self.links.knet)
             case StoreRingSequence(sequence=sequence):
                 self.stored_sequence = sequence
                 self._recorder.note(self.process, f"stores ring sequence {sequence:x}")
-            case LogEvent(level=level, text=text):
-                self._recorder.note(self.process, f"{level}: {text}")
+            case LogEvent():
+                self._recorder.logged(self.process, output)
 
     def prepare_exit_notice(self, frame: bytes) -> None:
         if not frame:
@@ -461,6 +462,7 @@ class SimulatedNode:
             self._announce_exit = partial(self._network.multicast, self.node_id, [frame], self.listing.hosts.values())
         else:
             self._announce_exit = self.links.prepare_exit_notice(frame)
+            self._inspector.knet_changed(self.links.knet)
 
     def arm(self, ring_due: float, due: float, now: float) -> None:
         if self.core is not None:

@@ -20,6 +20,7 @@ from typing import NamedTuple
 
 from corosyncd.totem.events import ConfigurationKind, RingId
 from corosyncsim.record.journal import Journal
+from corosyncsim.record.mechanisms import Mechanism
 from corosyncsim.record.process import Process as Process
 
 
@@ -189,6 +190,22 @@ class Quiet(NamedTuple):
     """Who was on the way from its last configuration to another when the run ended."""
 
 
+class Timing(NamedTuple):
+    """What a run's settings and network allow the protocol, in seconds."""
+
+    round: float
+    """The token timeout plus the consensus timeout."""
+    hold: float
+    """For which an idle ring holds the token."""
+    forming: float
+    """From agreement on a membership until its quorum decision, if nothing is lost."""
+    device: float
+    """For which a quorum device can hold up a synchronisation; 0 without one."""
+    lossless: bool
+    """Whether datagrams are lost only to faults."""
+    links: int
+
+
 @dataclass
 class History:
     """Everything that the checkers of the specification need; complete when the run has ended."""
@@ -206,6 +223,9 @@ class History:
     links: list[LinkChange] = field(default_factory=list)
     reliable_links: int = 0
     """How many links of knet the nodes have, on which chance loses nothing; 0 where it does."""
+    timing: Timing | None = None
+    mechanisms: set[Mechanism] = field(default_factory=set)
+    """Those that the run has reached."""
     services: Journal | None = None
     """What happened above the rings; None on bare ones."""
     node_lists: NodeLists | None = None

@@ -12,8 +12,10 @@ from zlib import crc32
 from coroipc.messages import status_of
 from corosyncd.totem.events import RingId
 from corosyncsim.model.kernel import Kernel
+from corosyncsim.record.electorate import Electorate
 from corosyncsim.record.process import Process
 from corosyncsim.record.trace import Trace
+from corosyncsim.services.options import Options
 from libcmap.session import KeyChange
 from libcpg.messages import ConfigurationChange, Deliver, TotemConfiguration
 from libquorum.messages import NodeListNotification, QuorumNotification
@@ -301,6 +303,14 @@ class Reloaded(NamedTuple):
 NodeEvent = Synchronised | Departed | Death | GivenUp | Decided | Keyed | Reloaded
 
 
+class Poll(NamedTuple):
+    """corosync-qdevice has cast or withheld its vote."""
+
+    time: float
+    cast: bool
+    accepted_at: float | None = None
+
+
 class Early(NamedTuple):
     """A message of a group that the ring delivered while the node's round was open."""
 
@@ -334,10 +344,9 @@ class Journal:
     stale: list[Stale] = field(default_factory=list)
     longest_silences: dict[tuple[int, str], tuple[float, float]] = field(default_factory=dict)
     """By node and engine: the longest time from the executive's last frame to a reply, and when that reply was sent."""
-    electorate: tuple[int, ...] = ()
-    """Every node with a vote."""
-    wait_for_all: bool = False
-    """Whether quorum waits until all nodes were seen together once."""
+    electorate: Electorate = field(default_factory=lambda: Electorate((), Options()))
+    polls: dict[int, list[Poll]] = field(default_factory=dict)
+    """Of the quorum device, by node."""
     stops: list[tuple[float, int]] = field(default_factory=list)
     """Nodes that began an orderly stop: (when, node)."""
     exits: list[tuple[float, int, str]] = field(default_factory=list)

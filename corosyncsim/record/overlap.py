@@ -1,9 +1,4 @@
-"""How long two sides of a cluster both believed in their quorum: reported, not forbidden.
-
-A node keeps what it was told until its next word, so a side that lost a node and that node itself may both hold a majority for a
-while: as long as the one needs to notice. Fast failover can lengthen that where it suspects a node that lives, behind a firewall
-that rejects; the report shows by how much.
-"""
+"""How long two sides of a cluster both believed in their quorum, for the summary. Property 27 sets the bounds."""
 
 from __future__ import annotations
 

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from zlib import crc32
 
+from corosyncd.log.event import LogEvent
 from corosyncd.totem.config import TotemConfig
 from corosyncd.totem.events import Configuration, ConfigurationKind, RingId
 from corosyncsim.checkers.early_suspicion import EarlySuspicions
@@ -30,6 +31,7 @@ from corosyncsim.record.history import (
     Strike,
     Submitted,
 )
+from corosyncsim.record.mechanisms import LOGGED, Mechanism
 from corosyncsim.record.trace import Trace
 from corosyncsim.record.wiretap import BadFrame
 
@@ -96,10 +98,20 @@ class Recorder:
         self.history.notes.append(Note(self._kernel.now, str(process), what))
         self.trace.write(str(process), what)
 
+    def logged(self, process: Process, event: LogEvent) -> None:
+        """The ring or knet writes to the log."""
+        self.note(process, f"{event.level}: {event.text}")
+        if event.name in LOGGED:
+            self.reached(LOGGED[event.name])
+
+    def reached(self, mechanism: Mechanism) -> None:
+        """A mechanism takes effect."""
+        self.history.mechanisms.add(mechanism)
+
     def links_changed(self, process: Process, links: KnetLinks) -> None:
         """knet has something for the log, and perhaps other links than before."""
         for notice in links.notices():
-            self.note(process, f"{notice.level}: {notice.text}")
+            self.logged(process, notice)
         connected = links.connected()
         before = self._connected.get(process, frozenset())
         for up in (False, True):

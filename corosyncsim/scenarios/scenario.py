@@ -29,7 +29,15 @@ from corosyncsim.services.options import Options
 
 SEPARATOR: Final = "----"
 KIND_OF_VERB: Final[Mapping[str, str]] = {
-    kind.replace(" ", "-"): kind for kind in (*faults.KINDS, faults.KNET_CYCLES, *service_faults.KINDS, service_faults.ROTATE_KEY)
+    kind.replace(" ", "-"): kind
+    for kind in (
+        *faults.KINDS,
+        faults.KNET_CYCLES,
+        faults.DEVICE_CUT,
+        *service_faults.KINDS,
+        service_faults.ROTATE_KEY,
+        service_faults.STREAM,
+    )
 }
 _NUMBERS: Final = {
     faults.CRASH_IN_STEP: "outputs",
@@ -39,9 +47,9 @@ _NUMBERS: Final = {
     faults.REJECT: "on_the_way",
 }
 """What the number of a fault is called, by its kind."""
-_TIMES: Final = frozenset({"delay", "pause", "wake_delay", "start_delay", "restart_delay"})
+_TIMES: Final = frozenset({"delay", "pause", "wake_delay", "start_delay", "restart_delay", "last_man_standing", "device_timeout"})
 _TIMEOUTS: Final = ("token", "join", "consensus", "merge")
-_COUNTS: Final = ("fail_recv_const", "window_size", "max_messages")
+_COUNTS: Final = ("fail_recv_const", "window_size", "max_messages", "seqno_unchanged_const", "fast_failover")
 """Keys of the configuration's totem section that a cluster command takes, too."""
 _USUAL: Final = {"token": 1.0, "join": 0.05, "merge": 0.2}
 CONSENSUS_FACTOR: Final = 1.2
@@ -132,6 +140,13 @@ def _yes(text: str) -> bool:
     return text == "yes"
 
 
+def _numbers(text: str) -> tuple[int, ...]:
+    return tuple(int(word) for word in text.split(","))
+
+
+_READERS: Final[Mapping[type, Callable[[str], Any]]] = {bool: _yes, tuple: _numbers}
+
+
 # Layouts as options: every field of a dataclass is one, written only where it differs from the usual value.
 
 
@@ -149,7 +164,9 @@ def _text(name: str, value: Any) -> str:
         return "yes" if value else "no"
     if isinstance(value, Enum):
         return str(value.value)
-    return duration(value) if name in _TIMES else repr(value)
+    if isinstance(value, tuple):
+        return ",".join(map(str, value))
+    return duration(value) if name in _TIMES else str(value)
 
 
 def _values(given: Command, usual: Any) -> Any:
@@ -157,9 +174,12 @@ def _values(given: Command, usual: Any) -> Any:
     values = {}
     for each in fields(usual):
         value = getattr(usual, each.name)
-        read = _yes if isinstance(value, bool) else seconds if each.name in _TIMES else type(value)
+        read = seconds if each.name in _TIMES else _READERS.get(type(value), type(value))
         values[each.name] = given.option(each.name, read, value)
-    return type(usual)(**values)
+    try:
+        return type(usual)(**values)
+    except ValueError as error:
+        raise BadScenario(f"{given}: {error}") from error
 
 
 def _names(layout: Any) -> list[str]:
@@ -198,7 +218,7 @@ def plan_of(given: Command) -> tuple[Plan, tuple[str, int] | None]:
     given.allow(
         ["nodes", "seed", "aged", "barrier", "services", "defect", "struck", *_TIMEOUTS, *_COUNTS, *_names(Conditions), *optional]
     )
-    node_ids = given.option("nodes", _node_ids, (1, 2, 3))
+    node_ids = given.option("nodes", _numbers, (1, 2, 3))
     timeouts = {"token_coefficient": 1}
     for name in _TIMEOUTS:
         usual = _USUAL.get(name) or CONSENSUS_FACTOR * timeouts["token"] / 1000
@@ -221,10 +241,6 @@ def _knet(given: Command) -> KnetOptions | None:
     if not 1 <= knet.links <= LINKS_LIMIT or not 0 <= knet.preferred < knet.links:
         raise BadScenario(f"{given}: there are 1 to {LINKS_LIMIT} links, and the preferred one is among them; they count from 0")
     return knet
-
-
-def _node_ids(text: str) -> tuple[int, ...]:
-    return tuple(int(word) for word in text.split(","))
 
 
 def load_of(load: Load) -> Command:
@@ -265,6 +281,10 @@ def fault_of(given: Command, time: float, plan: Plan) -> Fault:
     lasting = given.option("for", seconds, math.inf)
     if kind == service_faults.ROTATE_KEY and not (plan.services and plan.knet and plan.knet.encrypted):
         raise BadScenario(f"{given}: key rotation needs a cluster with services=yes, links and encrypted=yes")
+    if kind == faults.DEVICE_CUT and not (plan.services and plan.services.device):
+        raise BadScenario(f"{given}: this needs a cluster with services=yes and device=ffsplit or device=lms")
+    if kind == service_faults.STREAM and not plan.services:
+        raise BadScenario(f"{given}: this needs a cluster with services=yes")
     if kind in service_faults.KINDS:
         given.allow(["for", "engine", "words"])
         if plan.services is None:
@@ -274,7 +294,7 @@ def fault_of(given: Command, time: float, plan: Plan) -> Fault:
     number_name = _NUMBERS.get(kind)
     links = plan.knet.links if plan.knet and kind in OF_NETWORKS else 0
     allowed = ["for", *(["link"] if links else []), *([number_name] if number_name else [])]
-    given.allow([*allowed, *(_names(Conditions) if kind == faults.STORM else [])])
+    given.allow([*allowed, *({*_names(Conditions)} - {"rate", "queue"} if kind == faults.STORM else [])])
     if number_name and number_name not in given.options and kind != faults.REJECT:
         raise BadScenario(f"{given}: {given.verb} needs {number_name}=")
     number = given.option(number_name, TYPE_NAMES.index if kind == faults.MUTE else int, 0) if number_name else 0

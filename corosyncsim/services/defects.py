@@ -6,10 +6,11 @@ tests apply them, by name.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass, replace
 from typing import Any, Final
 
+from coroipc.layouts import decode, encode
 from corosyncd.engines.cmap.engine import CmapEngine
 from corosyncd.engines.cpg.engine import CpgEngine
 from corosyncd.engines.cpg.wire import Function
@@ -20,10 +21,14 @@ from corosyncd.executive.actions import SpawnEngine
 from corosyncd.executive.router import Router
 from corosyncd.executive.supervision import Supervision
 from corosyncd.icmap.values import Value
+from corosyncd.totem.early_gather import EarlyGather
 from corosyncd.totem.events import Group, Queue, RingId
+from corosyncd.totem.ring import Ring
+from corosyncd.totem.state import State
 from corosyncsim.cluster import Cluster
 from corosyncsim.services.population import Population
 from corosyncsim.services.stack import SETTINGS_PREFIX, Port, Stack
+from libvotequorum.messages import QdevicePollRequest, Request
 
 PATIENCE: Final = 5
 """Occasions that a defect lets pass before it strikes, and then again between two strikes."""
@@ -88,6 +93,13 @@ class _ClaimsQuorum(_Behind):
 class _AlwaysQuorate(VoteQuorumEngine):
     def __init__(self, host: Any, saved_state: bytes | None = None) -> None:
         super().__init__(_ClaimsQuorum(host), saved_state)
+
+
+class _CountsEveryPoll(VoteQuorumEngine):
+    def request(self, client: Client, request_id: int, body: bytes) -> None:
+        if request_id == Request.QDEVICE_POLL:
+            body = encode(decode(QdevicePollRequest, body)._replace(cast_vote=True))
+        super().request(client, request_id, body)
 
 
 class _AnswersTwice(_Behind):
@@ -179,16 +191,45 @@ def _shared_fate(stack: Stack) -> None:
     stack.executive.engine_died = engine_died  # type: ignore[method-assign]
 
 
-def _answer_alone(stack: Stack) -> None:
-    """The engines never wait for the executive."""
+def _answer_if(stack: Stack, rule: Callable[[bool], bool]) -> None:
+    """Let ``rule`` overrule each engine's verdict on whether it may answer."""
     spawn = stack._spawn
 
-    def spawn_unguarded(action: SpawnEngine) -> None:
+    def spawn_overruled(action: SpawnEngine) -> None:
         spawn(action)
         if action.name in stack.links:
-            stack.links[action.name].process.host.may_answer = lambda: True  # type: ignore[method-assign]
+            host = stack.links[action.name].process.host
+            may_answer = host.may_answer
+            host.may_answer = lambda: rule(may_answer())  # type: ignore[method-assign]
 
-    stack._spawn = spawn_unguarded  # type: ignore[method-assign]
+    stack._spawn = spawn_overruled  # type: ignore[method-assign]
+
+
+def _answer_alone(stack: Stack) -> None:
+    _answer_if(stack, lambda _executive_runs: True)
+
+
+def _answer_only_on_a_ring(stack: Stack) -> None:
+    _answer_if(stack, lambda executive_runs: executive_runs and _ring(stack).state is State.OPERATIONAL)
+
+
+def _ring(stack: Stack) -> Ring:
+    assert isinstance(stack.core, Ring)
+    return stack.core
+
+
+class _NeverWaits(EarlyGather):
+    def delays_consensus(self, silent: Iterable[int], members: tuple[int, ...], now: float) -> bool:
+        return False
+
+
+def _exclude_early(stack: Stack) -> None:
+    _ring(stack)._state.early_gather = _NeverWaits()
+
+
+def _give_up_late(stack: Stack) -> None:
+    ring = _ring(stack)
+    ring.set_parameters(replace(ring.config, consensus=10 * ring.config.consensus))
 
 
 class _IgnoresOwnPause(Supervision):
@@ -252,6 +293,10 @@ DEFECTS: Final[dict[str, Defect]] = {
         Defect("time out engines after its own pause", 21, meddle=_ignore_own_pause),
         Defect("let the programs of another engine share its fate", 21, meddle=_shared_fate),
         Defect("answer without the executive", 26, meddle=_answer_alone),
+        Defect("exclude a silent member early", 27, meddle=_exclude_early),
+        Defect("give up a lost ring late", 27, meddle=_give_up_late),
+        Defect("count a device that withholds its vote", 27, (_CountsEveryPoll,)),
+        Defect("withhold replies while the ring re-forms", 28, meddle=_answer_only_on_a_ring),
     )
 }
 """Every defect above the ring by its name."""

@@ -36,6 +36,9 @@ class Executive(Protocol):
     def replied(self, engine: str, silence: float) -> None:
         """A client was answered so many seconds after the executive's last frame was read."""
 
+    def withheld(self) -> None:
+        """A client waits for a sign of life from the executive."""
+
     def note(self, who: str, what: str) -> None:
         """Something for the trace."""
 
@@ -130,6 +133,8 @@ class EngineProcess:
             if not self._take(decode(self._inbox.popleft(), TO_ENGINE)):
                 return
         more = self.connections.serve()
+        if self.host._liveness._clients_wait:
+            self._executive.withheld()
         due = self.host.next_timer()
         if due is not None and due - self._executive.clock_ahead() <= self._kernel.now:
             self.host.at(max(due, self._executive.clock()))

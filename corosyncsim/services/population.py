@@ -14,6 +14,7 @@ from typing import Any, Final
 from coroipc.errors import Interrupted, NotExist, TryAgain
 from coroipc.library import Sleep, call
 from coroipc.map_values import ValueType
+from corosyncsim.device.qdevice import QuorumDevice
 from corosyncsim.model.node import Power, SimulatedNode
 from corosyncsim.model.ring_user import RingCore
 from corosyncsim.model.world import World
@@ -44,6 +45,7 @@ _PATTERN: Final = Random(0).randbytes(2 << 20)
 """Each message takes its own stretch, so that bytes of another message change its checksum."""
 TEND_PERIOD: Final = 0.3
 """Mean seconds between two looks at a node's programs: those that have ended are replaced."""
+POLL_PERIOD: Final = 1.0
 
 
 class Population:
@@ -52,7 +54,8 @@ class Population:
     def __init__(self, cluster: World, options: Options) -> None:
         """Nothing happens before ``start``."""
         self.services = Services(cluster, options)
-        self.strikes = ServiceFaultInjector(self.services).by_kind
+        self._device = QuorumDevice(self.services) if options.device else None
+        self.strikes = ServiceFaultInjector(self.services, self._device).by_kind
         """What the faults above the ring do."""
         self._cluster = cluster
         self._kernel = cluster.kernel
@@ -91,8 +94,7 @@ class Population:
                 present.append(program)
                 if self._kernel.random.random() < 0.5:
                     self._kernel.after(self._kernel.random.expovariate(0.3), self._die, program)
-            if self._options.watchers:
-                self._watch(node_id)
+            self._watch(node_id)
         self._kernel.after(self._kernel.random.expovariate(1.0 / TEND_PERIOD), self._tend, node_id)
 
     def _die(self, program: Program) -> None:
@@ -100,13 +102,15 @@ class Population:
             program.die()
 
     def _watch(self, node_id: int) -> None:
-        for role, service, script in (
-            ("quorum", "quorum", self._quorum_watcher),
-            ("tracker", "cmap", self._key_tracker),
-            ("setter", "cmap", self._key_setter),
+        options = self._options
+        for wanted, role, service, script in (
+            (options.watchers, "quorum", "quorum", self._quorum_watcher),
+            (options.watchers, "tracker", "cmap", self._key_tracker),
+            (options.watchers, "setter", "cmap", self._key_setter),
+            (options.pollers, "poller", "votequorum", self._poller),
         ):
             program = self._watchers.get((node_id, role))
-            if program is None or program.over:
+            if wanted and (program is None or program.over):
                 self._watchers[node_id, role] = self.services.program(node_id, service, script)
 
     # Lives.
@@ -163,6 +167,14 @@ class Population:
             yield Park()
 
         return quorum.decode_event, incarnation()
+
+    def _poller(self, journal: ClientJournal) -> tuple[ReadEvent, Script]:
+        def incarnation() -> Script:
+            while True:
+                yield from call(votequorum.GetinfoRequest(0), votequorum.Info)
+                yield Sleep(POLL_PERIOD)
+
+        return votequorum.decode_event, incarnation()
 
     def _key_tracker(self, journal: ClientJournal) -> tuple[ReadEvent, Script]:
         session = MapSession(cmap.Map.ICMAP)
@@ -228,8 +240,8 @@ class Population:
         for number, witness in enumerate(witnesses):
             witness.mcast(b"last word of %d" % number)
         words = {group: {witness.last_word for witness in witnesses if witness.group == group} for group in groups}
-        wait(lambda: not self._unheard(words))
-        journal.unsettled = self._unheard(words)
+        wait(lambda: not self._unheard(words) and not self._without_vote())
+        journal.unsettled = self._unheard(words) + self._without_vote()
         journal.examined.clear()
         for node_id in self._cluster.nodes:
             self._examine(node_id, groups)
@@ -246,6 +258,9 @@ class Population:
             if isinstance(connection.peer, Program) and connection.peer.over
         ]
         return drained_at, []
+
+    def _without_vote(self) -> list[str]:
+        return self._device.without_vote() if self._device else []
 
     def _examine(self, node_id: int, groups: tuple[bytes, ...]) -> None:
         """Ask a node what all nodes should answer alike."""

@@ -13,24 +13,22 @@ from random import Random
 from typing import Final
 
 from corosyncd.icmap.values import uint32
-from corosyncsim.injection.faults import DISTANCES, Fault, Plan
+from corosyncsim.device.qdevice import QuorumDevice
+from corosyncsim.injection.faults import DEVICE_CUT, DISTANCES, KILL_ENGINE, MACHINE_PAUSE, PROGRAM_STALL, STALL, Fault, Plan
 from corosyncsim.model.node import Power
+from corosyncsim.services.member import Member
 from corosyncsim.services.options import BATCHES, Options
 from corosyncsim.services.services import Services
 from corosyncsim.services.stack import ENGINES, SETTINGS_PREFIX
 
-KILL, KILL_IN_FRAME, KILL_BETWEEN, STALL, PROGRAM_STALL, MACHINE_PAUSE, RELOAD = (
-    "kill an engine",
-    "kill an engine in a frame",
-    "kill an engine after its events",
-    "stall an engine",
-    "stall programs",
-    "pause a machine",
-    "reload",
-)
-KINDS: Final = (KILL, KILL_IN_FRAME, KILL_BETWEEN, STALL, PROGRAM_STALL, MACHINE_PAUSE, RELOAD)
+KILL_IN_FRAME, KILL_BETWEEN, RELOAD = "kill an engine in a frame", "kill an engine after its events", "reload"
+KINDS: Final = (KILL_ENGINE, KILL_IN_FRAME, KILL_BETWEEN, STALL, PROGRAM_STALL, MACHINE_PAUSE, RELOAD)
 ROTATE_KEY: Final = "rotate the key"
 """Only in runs with encrypted links."""
+STREAM: Final = "stream"
+"""A new client sends small messages at ``STREAM_RATE`` per second."""
+STREAM_RATE: Final = 10_000
+STREAM_BATCH: Final = 5
 OF_LIVES: Final = frozenset(KINDS) - {RELOAD}
 """See ``corosyncsim.injection.faults``."""
 NAMES: Final = tuple(engine.description.name for engine in ENGINES)
@@ -89,12 +87,13 @@ def _draw(random: Random, kind: str, time: float, node_ids: tuple[int, ...]) -> 
 class ServiceFaultInjector:
     """What the faults of these kinds do to a run's services."""
 
-    def __init__(self, services: Services) -> None:
+    def __init__(self, services: Services, device: QuorumDevice | None) -> None:
         """``by_kind`` is for ``corosyncsim.injection.injector``."""
+        self._routes = device.routes if device else {}
         self._services = services
         self._reloads = 0
         self.by_kind: dict[str, Callable[[Fault], Callable[[], None] | None]] = {
-            KILL: self._kill,
+            KILL_ENGINE: self._kill,
             KILL_IN_FRAME: self._kill_in_frame,
             KILL_BETWEEN: self._kill_between,
             STALL: self._stall,
@@ -102,7 +101,38 @@ class ServiceFaultInjector:
             MACHINE_PAUSE: self._pause_machine,
             RELOAD: self._reload,
             ROTATE_KEY: lambda _fault: services.rotate_key(),
+            STREAM: self._stream,
+            DEVICE_CUT: self._cut_off_qnetd,
         }
+
+    def _stream(self, fault: Fault) -> Callable[[], None]:
+        member = Member(self._services, fault.nodes[0])
+        member.join("stream")
+        name, sending = f"{member.place} at {self._services.kernel.now}", True
+
+        def send(first: int) -> None:
+            if sending:
+                for number in range(first, first + STREAM_BATCH):
+                    member.mcast(f"{name}: {number}".encode())
+                self._services.kernel.after(STREAM_BATCH / STREAM_RATE, send, first + STREAM_BATCH)
+
+        def stop() -> None:
+            nonlocal sending
+            sending = False
+
+        send(0)
+        return stop
+
+    def _cut_off_qnetd(self, fault: Fault) -> Callable[[], None]:
+        routes = [self._routes[node_id] for node_id in fault.nodes]
+        for route in routes:
+            route.cut()
+
+        def mend() -> None:
+            for route in routes:
+                route.mend()
+
+        return mend
 
     def _kill(self, fault: Fault) -> None:
         stack = self._services.stacks.get(fault.nodes[0])

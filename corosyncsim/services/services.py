@@ -18,10 +18,11 @@ from corosyncsim.model.knet import encryption
 from corosyncsim.model.node import Power, SimulatedNode
 from corosyncsim.model.ring_user import RingCore
 from corosyncsim.model.world import World
+from corosyncsim.record.electorate import Electorate
 from corosyncsim.record.history import Process
 from corosyncsim.record.journal import ClientJournal, Journal, NodeEvent
 from corosyncsim.services.connections import Peer
-from corosyncsim.services.options import Options
+from corosyncsim.services.options import SYNC_TIMEOUT, Options
 from corosyncsim.services.program import Program, ReadEvent, Script
 from corosyncsim.services.round_watch import RoundWatch
 from corosyncsim.services.stack import Stack
@@ -42,8 +43,8 @@ class Services:
         self.options = options
         self._cluster = cluster
         self._rotations = 0
-        self.journal = cluster.recorder.history.services = Journal()
-        self.journal.electorate, self.journal.wait_for_all = cluster.plan.node_ids, options.wait_for_all
+        self.journal = cluster.recorder.history.services = Journal(electorate=Electorate(cluster.plan.node_ids, options))
+        self.mechanisms = cluster.recorder.history.mechanisms
         self.rounds = RoundWatch(self.journal)
         self.stacks: dict[int, Stack] = {}
         self.programs: dict[int, list[Program]] = {node_id: [] for node_id in cluster.plan.node_ids}
@@ -71,12 +72,37 @@ class Services:
         for position, (member, address) in enumerate(self.addresses.items()):
             keys[f"nodelist.node.{position}.nodeid"] = uint32(member)
             keys[f"nodelist.node.{position}.ring0_addr"] = text(address)
+            if self.options.votes:
+                keys[f"nodelist.node.{position}.quorum_votes"] = uint32(self.journal.electorate.votes[member])
             if member == node_id:
                 keys["nodelist.local_node_pos"] = uint32(position)
-        if self.options.wait_for_all:
-            keys["quorum.wait_for_all"] = uint8(1)
+        keys |= {f"quorum.{name}": value for name, value in self._quorum_section().items()}
         published = {"block_unlisted_ips": 1, **self.parameters.published}
         return [*keys.items(), *self.settings.items(), *runtime_keys.totem_parameters(published)]
+
+    def _quorum_section(self) -> dict[str, Value]:
+        options = self.options
+        flags = {
+            "wait_for_all": options.wait_for_all,
+            "two_node": options.two_node,
+            "auto_tie_breaker": options.tie_breaker,
+            "last_man_standing": options.last_man_standing,
+            "allow_downscale": options.allow_downscale,
+        }
+        section = {name: uint8(1) for name, on in flags.items() if on}
+        if options.tie_breaker:
+            section["auto_tie_breaker_node"] = text(options.tie_breaker)
+        if options.last_man_standing:
+            section["last_man_standing_window"] = uint32(round(1000 * options.last_man_standing))
+        if options.expected_votes:
+            section["expected_votes"] = uint32(options.expected_votes)
+        if options.device:
+            section["device.model"] = text("net")
+            section["device.timeout"] = uint32(round(1000 * options.device_timeout))
+            section["device.sync_timeout"] = uint32(round(1000 * SYNC_TIMEOUT * options.device_timeout))
+        if options.device == "ffsplit":
+            section["device.votes"] = uint32(1)
+        return section
 
     def key_file(self) -> Encryption | None:
         """The key that a node reads now; None in a run without encryption."""

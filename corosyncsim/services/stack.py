@@ -49,6 +49,7 @@ from corosyncsim.model.node import Power, SimulatedNode
 from corosyncsim.model.ring_user import RingCore
 from corosyncsim.record.history import Process
 from corosyncsim.record.journal import Death, Decided, Departed, GivenUp, Journal, Keyed, NodeEvent, Reloaded, Synchronised
+from corosyncsim.record.mechanisms import Mechanism
 from corosyncsim.record.trace import Trace
 from corosyncsim.services.connections import Peer
 from corosyncsim.services.engine_process import EngineProcess
@@ -107,6 +108,8 @@ class Port:
     def submit(self, group: Group, messages: Sequence[bytes], queue: Queue = Queue.NORMAL, tag: int = 0) -> None:
         stack = self._stack
         stack.services.rounds.sent(stack.node.node_id, stack.executive.ring_id, queue, messages)
+        if queue is Queue.SAFE:
+            stack.services.mechanisms.add(Mechanism.SAFE_DELIVERY)
         self._core.submit(group, messages, queue, tag)
 
     def withdraw(self, tag: int) -> int:
@@ -133,6 +136,7 @@ class StackOwner(Protocol):
     parameters: TotemConfig
     options: Options
     journal: Journal
+    mechanisms: set[Mechanism]
     rounds: RoundWatch
     addresses: Mapping[int, str]
     engine: Callable[[int, type[Engine]], type[Engine]]
@@ -289,6 +293,11 @@ class Stack:
         longest, key = self.services.journal.longest_silences, (self.node.node_id, engine)
         longest[key] = max(longest.get(key, (0.0, 0.0)), (silence, self.services.kernel.now))
 
+    def withheld(self) -> None:
+        """An engine makes a client wait for a sign of life from the executive."""
+        if self.node.power is Power.PAUSED:
+            self.services.mechanisms.add(Mechanism.EXECUTIVE_LIVENESS)
+
     def note(self, who: str, what: str) -> None:
         """A line of the trace."""
         self.services.trace.write(f"{self.process}/{who}", what)
@@ -336,6 +345,8 @@ class Stack:
                 services.journal.stops.append((now, self.node.node_id))
             case QuorumChanged(quorate, members) if engine == "quorum":
                 services.happened(self.process, Decided(now, quorate, ring_id, members))
+                if option := services.journal.electorate.deciding_option(members, quorate=quorate):
+                    services.mechanisms.add(option)
             case KeysChanged(_, changes) if engine == "cmap" and self.executive.engines[engine].running:
                 for _, name, new, old in changes:
                     if name.startswith(PROGRAM_KEYS):
@@ -368,6 +379,7 @@ class Stack:
         link = self.links.get(name)
         if link is not None:
             self.services.happened(self.process, GivenUp(self.services.kernel.now, name, link.process.ran_at, reason))
+            self.services.mechanisms.add(Mechanism.ENGINE_TIMEOUT)
             self.kill(name, reason)
 
     def _spawn(self, action: SpawnEngine) -> None:
@@ -375,6 +387,8 @@ class Stack:
             return
         services = self.services
         self._serials += 1
+        if self._serials > len(ENGINES):
+            services.mechanisms.add(Mechanism.ENGINE_RESTART)
         engine = next(engine for engine in ENGINES if engine.description.name == action.name)
         process = EngineProcess(
             services.kernel,

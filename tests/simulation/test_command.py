@@ -8,6 +8,7 @@ import signal
 import subprocess
 import sys
 from collections.abc import Sequence
+from dataclasses import replace
 from importlib.metadata import entry_points
 from pathlib import Path
 
@@ -16,6 +17,7 @@ import pytest
 from corosyncsim.__main__ import EXIT_INTERRUPTED, main
 from corosyncsim.injection.faults import Plan, draw
 from corosyncsim.record.history import History
+from corosyncsim.record.mechanisms import Mechanism
 from corosyncsim.run import Report, execute
 from corosyncsim.summary import Spent, summary
 from tests.support.series import series
@@ -50,6 +52,25 @@ def test_the_summary_says_what_was_run(level: str, capsys: pytest.CaptureFixture
         assert any(all(word in line for word in words) for line in lines), words
     assert ("18 quorum" in "".join(lines)) == (level == "cluster")
     assert lines[-1] == "no violation"
+
+
+def test_a_campaign_fails_unless_some_seed_reaches_each_mechanism(
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    report, history = execute(draw(1, (2, 2), 0.1))
+    reached = {1: frozenset(Mechanism) - {Mechanism.PACING}, 2: frozenset({Mechanism.PACING})}
+
+    def judge(plan: Plan, **_: object) -> tuple[Report, History]:
+        assert plan.services
+        assert plan.knet
+        assert plan.duration == 30
+        return replace(report, mechanisms=reached[plan.seed]), history
+
+    monkeypatch.setattr("corosyncsim.__main__.execute", judge)
+    assert main(["campaign", "--seeds", "1"]) == 1
+    assert capsys.readouterr().out.endswith("no violation\nNOT REACHED: pacing\n")
+    assert main(["campaign", "--seeds", "1-2"]) == 0
+    assert "1 × pacing" in capsys.readouterr().out
 
 
 def test_a_configuration_counts_once_and_a_fault_only_where_it_finds_somebody() -> None:

@@ -40,11 +40,19 @@ def network(conditions: Conditions, seed: int = 1) -> tuple[Kernel, Network, lis
 
 @pytest.mark.parametrize(("side", "host"), [("egress", 1), ("ingress", 2)])
 def test_bottleneck_spaces_datagrams_and_drops_those_beyond_its_queue(side: str, host: int) -> None:
-    kernel, net, arrivals = network(Conditions(delay=0.0))
+    kernel, net, arrivals = network(Conditions(delay=0.0, trains=False))
     getattr(net, side)[host] = Bottleneck(rate=8000, packets=3)
     net.send(1, 2, [bytes(958)] * 5)
     kernel.run_until(10.0)
     assert [arrival[0] for arrival in arrivals] == [1.0, 2.0, 3.0]
+    assert net.counters.overflowed == 2
+
+
+def test_a_train_on_a_limited_link_loses_its_tail_and_arrives_with_its_last_datagram() -> None:
+    kernel, net, arrivals = network(Conditions(delay=0.0, rate=8000, queue=3))
+    net.send(1, 2, [bytes(958)] * 5)
+    kernel.run_until(10.0)
+    assert arrivals == [(3.0, 2, bytes(3 * 958), 958)]
     assert net.counters.overflowed == 2
 
 

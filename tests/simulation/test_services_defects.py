@@ -9,10 +9,12 @@ import pytest
 
 from corosyncsim.__main__ import main
 from corosyncsim.checkers import ABOVE_THE_RING, PROPERTIES
-from corosyncsim.injection.faults import Fault, Plan, draw
+from corosyncsim.injection.faults import CRASH, DEVICE_CUT, MACHINE_PAUSE, PARTITION, STALL, Fault, Plan, draw
 from corosyncsim.run import execute
 from corosyncsim.services.defects import DEFECTS
-from corosyncsim.services.service_faults import MACHINE_PAUSE, NAMES, STALL, with_services
+from corosyncsim.services.service_faults import NAMES, with_services
+from tests.simulation import quorum_scenarios
+from tests.simulation.quorum_scenarios import outage
 from tests.support.series import series
 
 SEEDS = {
@@ -29,6 +31,10 @@ SEEDS = {
     "time out engines after its own pause": 1,
     "let the programs of another engine share its fate": 1,
     "answer without the executive": 2,
+    "exclude a silent member early": 1,
+    "give up a lost ring late": 1,
+    "count a device that withholds its vote": 1,
+    "withhold replies while the ring re-forms": 1,
 }
 """The first seed that shows each."""
 
@@ -51,7 +57,29 @@ def standstill(seed: int) -> Plan:
     )
 
 
-SCENARIOS = {"time out engines after its own pause": standstill}
+def early_gather(seed: int) -> Plan:
+    """One node is cut off, and another crashes before the token is lost."""
+    return quorum_scenarios.plan(5, outage(PARTITION, 5, length=4.0), outage(CRASH, 4, after=0.05), seed=seed)
+
+
+def isolation(seed: int) -> Plan:
+    """The partition comes too soon after the start to count as clean."""
+    return quorum_scenarios.plan(3, outage(PARTITION, 2, after=-3.0, length=10.0), seed=seed, pollers=True)
+
+
+def isolation_from_the_device(seed: int) -> Plan:
+    """ffsplit and lms differ in whether two quorums are a violation; the missing vote is one under both."""
+    events = outage(PARTITION, 2, length=15.0), outage(DEVICE_CUT, 2, length=15.0)
+    return quorum_scenarios.plan(2, *events, seed=seed, device="lms", device_timeout=1.25)
+
+
+SCENARIOS = {
+    "time out engines after its own pause": standstill,
+    "exclude a silent member early": early_gather,
+    "give up a lost ring late": isolation,
+    "count a device that withholds its vote": isolation_from_the_device,
+    "withhold replies while the ring re-forms": isolation,
+}
 """Of the defects that the common scenario has no occasion for."""
 
 

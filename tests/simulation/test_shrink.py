@@ -16,7 +16,6 @@ from corosyncsim.scenarios.scenario import blocks
 from corosyncsim.scenarios.scenario_programs import steps_of
 from corosyncsim.scenarios.scenario_runner import perform
 from corosyncsim.scenarios.shrink import shrink
-from corosyncsim.services import service_faults
 from corosyncsim.services.options import Options
 from corosyncsim.services.service_faults import with_services
 from tests.support.series import series
@@ -81,7 +80,7 @@ def test_a_run_that_holds_does_not_shrink() -> None:
 
 @pytest.mark.extensive
 def test_a_run_of_whole_nodes_shrinks_to_its_faults_and_its_load() -> None:
-    plan = replace(PLAN, services=Options(members=1), faults=(*PLAN.faults, Fault(0.9, service_faults.KILL, 0.0, (3,))))
+    plan = replace(PLAN, services=Options(members=1), faults=(*PLAN.faults, Fault(0.9, faults.KILL_ENGINE, 0.0, (3,))))
     text = shrink(plan, 5, ("leave oneself out of the members", STRUCK), runs_limit=40)
     assert text
     assert "services=yes" in text
@@ -96,7 +95,7 @@ def test_a_defect_above_the_ring_shrinks_too() -> None:
         services=Options(members=1),
         faults=(
             *PLAN.faults,
-            Fault(0.9, service_faults.KILL, 0.0, (STRUCK,), number=3),
+            Fault(0.9, faults.KILL_ENGINE, 0.0, (STRUCK,), number=3),
             Fault(2.5, faults.ISOLATE, 1.0, (STRUCK,)),
         ),
         duration=4.0,

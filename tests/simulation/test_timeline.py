@@ -68,7 +68,7 @@ def test_a_page_shows_where_a_property_was_violated() -> None:
 
 
 def test_a_page_of_whole_nodes_shows_quorum_the_deaths_of_engines_and_the_messages_of_groups() -> None:
-    kill = Fault(1.5, service_faults.KILL, 0.0, (1,), number=service_faults.NAMES.index("cpg"))
+    kill = Fault(1.5, faults.KILL_ENGINE, 0.0, (1,), number=service_faults.NAMES.index("cpg"))
     report, history = execute(replace(PLAN, faults=(*PLAN.faults, kill), services=Options(members=1)))
     drawn = data(timeline.draw("a run", "", history, report.violations, report.simulated))
     one, two, _ = drawn["nodes"]

@@ -1,0 +1,139 @@
+"""Property 27: conflicting quorum notifications overlap only for a bounded time.
+
+Two quorate nodes conflict if the membership of one lacks the other. The bounds follow from the timers (``Timing``):
+
+- After a clean partition of a settled ring, both sides run the same timers, whatever fails on the winning side. They differ by
+  the time that an idle ring holds the token, and by the time to form a ring.
+- Otherwise Totem may need one membership round that fails on old knowledge, and one more. Each fault restarts this clock, and it
+  stands still under faults for which Totem promises no progress, such as a one-way cut or a stalled process.
+
+The second bound also applies to a quorum that needs a device which no longer votes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from itertools import combinations
+from math import inf
+from typing import Final
+
+from corosyncsim.checkers.quorum import Belief, beliefs_of
+from corosyncsim.checkers.violation import Property, Violation
+from corosyncsim.injection import faults
+from corosyncsim.record.history import Failed, History, Strike, Timing
+from corosyncsim.record.journal import Death, Journal, Poll
+
+PROPERTY = Property(27, "quorum overlap")
+ROUNDS: Final = 2
+PARTITIONS: Final = frozenset((faults.PARTITION, faults.ISOLATE))
+ENDINGS: Final = frozenset((faults.CRASH, faults.LEAVE, faults.HOST_DOWN, faults.GATHER, faults.KILL_ENGINE))
+"""Faults that end a process or a ring, and leave the rest working."""
+
+Span = tuple[float, float]
+
+
+def clean_bound(timing: Timing) -> float:
+    """Seconds of overlap after a clean partition."""
+    return timing.hold + timing.forming
+
+
+def general_bound(timing: Timing) -> float:
+    """Seconds of overlap without a disturbance."""
+    return ROUNDS * timing.round + timing.forming + timing.device
+
+
+def check(history: History) -> Iterator[Violation]:
+    """Judge a finished run, whose faults are all on record; quadratic in decisions."""
+    journal, timing, quiet = history.services, history.timing, history.quiet
+    if journal is None or timing is None or quiet is None:
+        return
+    end = quiet.drained_at or (quiet.drained_by if quiet.one_configuration_at else quiet.one_configuration_by)
+    quorate = [belief._replace(ends=min(belief.ends, end)) for belief in beliefs_of(history) if belief.quorate]
+    quorate.sort(key=lambda belief: belief.begins)
+    disturbances = sorted(_disturbances(history, journal, timing, quiet.began))
+    bound = general_bound(timing)
+    for older, newer in combinations(quorate, 2):
+        begins, ends = newer.begins, min(older.ends, newer.ends)
+        if ends <= begins or (older.node_id in newer.members and newer.node_id in older.members):
+            continue
+        if journal.electorate.permits_two_quorums and older.members.isdisjoint(newer.members):
+            continue
+        conflict = f"{sorted(older.members)} and node {newer.node_id}'s {sorted(newer.members)} should not both have quorum"
+        clean = clean_bound(timing)
+        if ends - begins > clean and _parted_cleanly(history, timing, older, newer, quiet.began):
+            yield PROPERTY.broken(older.node_id, begins + clean, f"{conflict} for {ends - begins:.3f} s; {clean:.3f} s are due")
+        elif (due := _overdue((begins, ends), disturbances, bound)) is not None:
+            yield PROPERTY.broken(older.node_id, due, f"{conflict} after {bound:.3f} s without a fault")
+    for belief in quorate if journal.electorate.device_votes else ():
+        if not journal.electorate.has_majority(belief.members):
+            votes = _votes(journal.polls.get(belief.node_id, []), journal.electorate.options.device_timeout)
+            if (due := _overdue((belief.begins, belief.ends), sorted([*disturbances, *votes]), bound)) is not None:
+                expected = f"{sorted(belief.members)} should not have quorum after {bound:.3f} s without the device's vote"
+                yield PROPERTY.broken(belief.node_id, due, expected)
+
+
+def _is_partition(strike: Strike, timing: Timing) -> bool:
+    return strike.kind in PARTITIONS and (strike.link is None or timing.links == 1)
+
+
+def _disturbances(history: History, journal: Journal, timing: Timing, healed: float) -> Iterator[Span]:
+    for strike in history.strikes:
+        until = min(strike.until, healed)
+        if _is_partition(strike, timing) or strike.kind in (*ENDINGS, faults.DEVICE_CUT):
+            yield from ((strike.time, strike.time), (until, until))
+        else:
+            yield strike.time, until
+    yield from ((time, time) for time in history.started.values())
+    yield from ((time, time) for time, _ in _deaths(history, journal))
+
+
+def _deaths(history: History, journal: Journal) -> Iterator[tuple[float, int]]:
+    """When and on which node a daemon or an engine ended."""
+    for process, events in history.events.items():
+        for event in (*events, *journal.nodes[process]):
+            if isinstance(event, Failed | Death):
+                yield event.time, process.node_id
+
+
+def _votes(polls: list[Poll], timeout: float) -> Iterator[Span]:
+    """While the device's vote may count: from a poll that casts it, until it expires or an accepted poll withdraws it."""
+    withdrawn = inf
+    for poll in reversed(polls):
+        if poll.cast:
+            yield poll.time, min(poll.time + timeout, withdrawn)
+        elif poll.accepted_at is not None:
+            withdrawn = poll.accepted_at
+
+
+def _overdue(span: Span, excused: Iterable[Span], bound: float) -> float | None:
+    """The first moment in ``span`` that follows ``bound`` seconds outside the sorted ``excused`` spans."""
+    since, end = span
+    for begins, ends in excused:
+        if begins > since + bound:
+            break
+        since = max(since, ends)
+    return since + bound if since + bound < end else None
+
+
+def _parted_cleanly(history: History, timing: Timing, loser: Belief, winner: Belief, healed: float) -> bool:
+    """Whether one partition of a settled ring explains the conflict, with nothing else but endings on the winning side."""
+    assert history.services is not None
+    if not timing.lossless or timing.device or winner.node_id not in loser.members:
+        return False
+    until = winner.begins + clean_bound(timing)
+    for cut in history.strikes:
+        winning = {node_id for node_id in loser.members if (node_id in cut.nodes) == (winner.node_id in cut.nodes)}
+        lasts = cut.time < winner.begins and until <= min(cut.until, healed)
+        if not (_is_partition(cut, timing) and lasts and loser.node_id not in winning):
+            continue
+        since = cut.time - timing.round
+        others = [strike for strike in history.strikes if strike is not cut and strike.time <= until and strike.until >= since]
+        events = [(strike.time, strike.nodes[0]) for strike in others] + list(_deaths(history, history.services))
+        if (
+            loser.begins < since
+            and all(strike.kind in ENDINGS and strike.time >= cut.time for strike in others)
+            and all(time >= cut.time and node_id in winning for time, node_id in events if since <= time <= until)
+            and not any(since <= time <= until for time in history.started.values())
+        ):
+            return True
+    return False

@@ -1,0 +1,58 @@
+"""Draws a run's link rate and queue depth, and a load that those links can carry."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from random import Random
+from statistics import mean
+from typing import Final
+
+from corosyncsim.injection.faults import STORM, Fault, Plan
+from corosyncsim.services.options import BATCHES
+from corosyncsim.services.population import HUGE
+from corosyncsim.services.service_faults import STREAM
+
+RATES: Final = (0.0, 10e6, 100e6, 1e9, 1e9)
+"""Bits per second; 0 is unlimited."""
+QUEUES: Final = (100, 1000, 1000, 10_000)
+UTILISATION: Final = 0.3
+"""The mean load's share of a link. Bursts saturate it; a constant overload would only leave a backlog for the quiet phase."""
+HUGE_BYTES: Final = 150_000
+"""Bytes per second in huge messages at most, which is about a dozen messages in 30 s. More would dominate the CPU time."""
+MESSAGES: Final = 100
+"""Per second from all clients at most, apart from a stream."""
+IDLE_ROTATIONS: Final = (30, 6, 3)
+"""``seqno_unchanged_const``. With the default of 30, idle rotations take most of the CPU time, and the token is rarely held."""
+OVERHEAD: Final = 400
+"""Bytes of headers for a message."""
+STREAMING: Final = 0.1
+"""The share of runs in which a client sends fast enough for token pacing."""
+STREAM_SECONDS: Final = 0.15
+STREAM_DELAY: Final = 0.0001
+"""Seconds on the wire meanwhile: only a fast ring is paced."""
+
+
+def with_traffic(plan: Plan) -> Plan:
+    """The plan on links with a finite rate."""
+    random = Random(f"traffic of seed {plan.seed}")
+    rate, queue = random.choice(RATES), random.choice(QUEUES)
+    count = len(plan.node_ids)
+    capacity = UTILISATION * rate / 8 / (count - 1) or float("inf")
+    faults = [replace(f, conditions=replace(f.conditions, rate=rate, queue=queue)) if f.conditions else f for f in plan.faults]
+    conditions = replace(plan.conditions, rate=rate, queue=queue)
+    load, options = plan.load, plan.services
+    timeouts = {**plan.timeouts, "seqno_unchanged_const": random.choice(IDLE_ROTATIONS)}
+    if options is None:
+        burst = (1 + load.burst) / 2 * (load.large * load.largest / 2 + 2 * OVERHEAD)
+        load = replace(load, pause=max(load.pause, count * burst / capacity))
+    else:
+        messages = count * options.members * mean(BATCHES)
+        pause = max(options.pause, messages / MESSAGES, messages * (options.largest / 2 + OVERHEAD) / (capacity / 2))
+        huge = min(options.huge, min(capacity / 2, HUGE_BYTES) * pause / (messages * mean(HUGE)))
+        options = replace(options, pause=pause, huge=huge)
+        if random.random() < STREAMING:
+            time, fast = random.uniform(0.0, plan.duration), replace(conditions, delay=STREAM_DELAY)
+            faults.append(Fault(time, STORM, STREAM_SECONDS, plan.node_ids, conditions=fast))
+            faults.append(Fault(time, STREAM, STREAM_SECONDS, (random.choice(plan.node_ids),)))
+    faults.sort(key=lambda fault: fault.time)
+    return replace(plan, timeouts=timeouts, conditions=conditions, load=load, services=options, faults=tuple(faults))
