@@ -1,4 +1,4 @@
-"""How a ring behaves as it grows: real protocol cores on virtual time, each on a processor whose every packet has its price.
+"""How a ring behaves as it grows: the daemon's driver and ring on the simulated network, with a CPU cost for every packet.
 
 Unlike the swarm's nodes these are never unlucky; what they have is cost. A node works on one packet at a time; sending to n peers
 is n system calls, one behind the other, as over udpu; a token waits until the datagrams before it are read. ``Costs`` are
@@ -9,25 +9,26 @@ Programs and engines run on other processor cores than the executive; a message 
 
 from __future__ import annotations
 
-from collections import deque
 from collections.abc import Callable, Sequence
+from math import inf
 from struct import Struct
 from typing import Final, NamedTuple
 
+from corosyncd.executive.driver import Driver
 from corosyncd.totem.config import TotemConfig
-from corosyncd.totem.events import Configuration, ConfigurationKind, Deliver, Group, Multicast, Queue, RingId, Unicast
+from corosyncd.totem.events import Configuration, ConfigurationKind, Group, Output, Queue, RingId
 from corosyncd.totem.ring import Ring
-from corosyncd.transport.datagrams import ETHERNET_SEGMENT, trains
+from corosyncd.transport.datagrams import ETHERNET_SEGMENT, ends_with_token, trains
 from corosyncsim.model.kernel import Kernel
+from corosyncsim.model.socket_buffer import SocketBuffer
+from corosyncsim.network import Conditions, Network
 
 SYNCHRONISED_SERVICES: Final = 4
 """Rounds of barriers behind each configuration: votequorum, cmap, cpg and quorum's place in them."""
 EXIT_NOTICE_DELAY: Final = 0.05
 """Seconds assumed from the death of an executive until its engines are reaped."""
-WIRE_DELAY: Final = 50e-6
-"""Seconds from one host's socket to another's, beside the costs below: cards and a switch."""
-WIRE_RATE: Final = 10e9 / 8
-"""Bytes a second of each node's card."""
+WIRE: Final = Conditions(delay=50e-6, jitter=0.0, rate=10e9, queue=10_000)
+"""Cards and a switch, beside the costs below."""
 SMALL_BODY: Final = 512
 """Frames of messages below this size count as small: many messages share one."""
 MICROSECOND: Final = 1e-6
@@ -67,184 +68,160 @@ class Sample(NamedTuple):
 
 
 class Host:
-    """One node: a core, the processor it runs on, and the synchronisation that follows each configuration."""
+    """One node: the daemon's driver on a processor, and the synchronisation that follows each configuration.
 
-    __slots__ = (
-        "_armed",
-        "_barriers",
-        "_busy",
-        "_data",
-        "_owed",
-        "_refused",
-        "_step",
-        "_tokens",
-        "_world",
-        "alive",
-        "card_free_at",
-        "configuration",
-        "configurations",
-        "delivered",
-        "lost",
-        "node_id",
-        "on_delivery",
-        "refuses",
-        "ring",
-        "samples",
-        "synchronised_at",
-    )
+    It is both the driver's ``NodeIO`` and its ``RingUser``.
+    """
+
+    watches_ring = False
 
     def __init__(self, world: World, node_id: int, parameters: TotemConfig) -> None:
         self.node_id = node_id
         self.ring = Ring(node_id, parameters, 0, world.kernel.now)
         self.alive = False
         self.lost = False
-        self.configuration: Configuration | None = None
+        self.installed: Configuration | None = None
         self.configurations = 0
         """Regular ones, with members beside this node."""
-        self.synchronised_at = float("inf")
+        self.synchronised_at = inf
         self.delivered = 0
         self.samples: list[Sample] = []
         self.on_delivery: Callable[[Host], None] = lambda host: None
-        self.card_free_at = 0.0
         self._world = world
-        self._data: deque[tuple[bytes, int]] = deque()
-        self._tokens: deque[bytes] = deque()
+        self._driver = Driver(self.ring, self, self)
+        self._sockets = SocketBuffer()
+        self._exit_notice = b""
         self._busy = False
-        self._armed = float("inf")
-        self._owed = 0.0
+        self._due = self._armed = inf
+        self._spent = 0.0
+        """Microseconds that the present step has cost so far."""
         self._step = 0
         self._barriers: set[tuple[int, int]] = set()
 
     def start(self) -> None:
         """Begin to look for others."""
         self.alive = True
-        self.ring.start(self._world.kernel.now)
-        self._finish(0.0)
+        self._driver.start_ring(self._world.kernel.now)
+        self._run(self._driver.step)
 
     def submit(self, size: int, count: int = 1) -> None:
         """Programs' messages arrive; each carries its sender and its time."""
         self.enqueue(size, count)
         if not self._busy:
-            self._finish(0.0)
+            self._run(self._driver.step)
+        else:
+            self._due = -inf
 
     def enqueue(self, size: int, count: int) -> None:
         """The same while this node is at work already (``on_delivery``)."""
         now = self._world.kernel.now
         body = _NUMBER.pack(self.node_id, now) + bytes(size - _NUMBER.size)
         self.ring.submit(Group.ENGINES, [body] * count, Queue.NORMAL, 1)
-        self._owed += count * self._world.costs.hand_over
+        self._spent += count * self._world.costs.hand_over
 
     def fail(self, *, host_too: bool) -> None:
         """The process ends; its exit notice follows unless the host has failed too."""
         self.alive = False
         self.lost = True
-        if not host_too and (notice := self.ring.exit_notice()):
-            self._world.kernel.after(EXIT_NOTICE_DELAY, self._announce_exit, notice)
+        if not host_too and self._exit_notice:
+            self._world.kernel.after(EXIT_NOTICE_DELAY, self._world.network.multicast, self.node_id, [self._exit_notice])
 
-    def _announce_exit(self, notice: bytes) -> None:
-        self._send([notice], 0, b"", 0.0)
-
-    def arrive(self, buffer: bytes, segment_size: int, token: bool) -> None:
+    def arrive(self, buffer: bytes, segment_size: int, sender: int) -> None:
         """A datagram or a train is in the socket."""
-        if not self.alive:
-            return
-        if token:
-            self._tokens.append(buffer)
-        else:
-            self._data.append((buffer, segment_size))
-        self._wake()
-
-    def _wake(self) -> None:
-        if not self._busy:
+        if self.alive and self._sockets.add((buffer, segment_size, sender, 0), with_knet=False) and not self._busy:
             self._busy = True
             self._world.kernel.after(self._world.costs.wake_up * MICROSECOND, self._work)
 
+    # The event loop.
+
     def _work(self) -> None:
-        """The next thing to do: data before tokens, tokens before timers."""
-        now = self._world.kernel.now
-        costs = self._world.costs
+        kernel = self._world.kernel
         if not self.alive:
             return
-        if self._data:
-            buffer, segment_size = self._data.popleft()
-            frames = -(-len(buffer) // segment_size) if segment_size else 1
-            self.ring.receive(buffer, segment_size, now)
-            self._finish(costs.receive_call + frames * (costs.receive_frame + self._world.frame_in))
-        elif self._tokens:
-            self.ring.receive(self._tokens.popleft(), 0, now)
-            self._finish(costs.receive_call + costs.visit)
-        elif (due := self.ring.next_timer()) is not None and due <= now:
-            self.ring.handle_timer(now)
-            self._finish(costs.visit)
+        if self._sockets.waiting:
+            self._run(self._driver.datagrams_ready)
+        elif self._due <= kernel.now:
+            self._spent += self._world.costs.visit
+            self._run(self._driver.timer_expired)
         else:
             self._busy = False
-            if due is not None and due < self._armed:
-                self._armed = due
-                self._world.kernel.at(due, self._timer, due)
+            if self._due < self._armed:
+                self._armed = self._due
+                kernel.at(self._due, self._timer, self._due)
 
     def _timer(self, armed: float) -> None:
         if armed == self._armed:
-            self._armed = float("inf")
-            if not self._busy and self.alive:
-                self._busy = True
+            self._armed = inf
+            if not self._busy:
                 self._work()
 
-    def _finish(self, spent: float) -> None:
-        """Carry out what the core says; the processor is busy until that, too, is done."""
-        ring = self.ring
+    def _run(self, handle: Callable[[float], None]) -> None:
+        """Take one step; the processor is busy for as long as it costs."""
         self._busy = True
-        spent += self._owed
-        self._owed = 0.0
-        while outputs := ring.outputs():
-            frames: list[bytes] = []
-            complete = False
-            for output in outputs:
-                match output:
-                    case Multicast(frames=more):
-                        frames += more
-                    case Unicast(node_id=target, frame=token):
-                        spent = self._send(frames, target, token, spent)
-                        frames = []
-                    case Deliver(messages=messages):
-                        spent += len(messages) * self._world.costs.hand_over
-                        complete = self._deliver(messages) or complete
-                    case Configuration():
-                        self._install(output)
-            if frames:
-                spent = self._send(frames, 0, b"", spent)
-            if complete:
-                self.synchronised_at = self._world.kernel.now
-                ring.synchronization_complete()
-        self._world.kernel.after(spent * MICROSECOND, self._work)
+        handle(self._world.kernel.now)
+        self._world.kernel.after(self._spent * MICROSECOND, self._work)
+        self._spent = 0.0
 
-    def _send(self, frames: list[bytes], target: int, token: bytes, spent: float) -> float:
-        """As the udpu transport does: the token's target first, the token behind its last frame. Returns what is spent then."""
-        world = self._world
-        spent += len(frames) * world.frame_out
-        if token:
-            spent = self._send_to(target, frames, token, spent)
+    # The driver's NodeIO.
+
+    def receive(self) -> list[tuple[bytes, int, int]]:
+        if not self._sockets.waiting:
+            return []
+        buffer, segment_size, sender, _ = self._sockets.take()
+        costs, token = self._world.costs, ends_with_token(buffer, segment_size)
+        frames = -(-len(buffer) // segment_size) - token
+        self._spent += costs.receive_call + frames * (costs.receive_frame + self._world.frame_in) + token * costs.visit
+        return [(buffer, segment_size, sender)]
+
+    def send(self, frames: list[bytes], target: int, token: bytes | None) -> None:
+        """As the udpu transport does: the token's target first, and the token behind its last frame."""
+        self._spent += len(frames) * self._world.frame_out
+        if token is not None:
+            self._send_to([target], [*frames, token])
         if frames:
-            for peer in world.hosts:
-                if peer not in (self.node_id, target):
-                    spent = self._send_to(peer, frames, b"", spent)
-        return spent
+            self._send_to([peer for peer in self._world.hosts if peer not in (self.node_id, target)], frames)
 
-    def _send_to(self, peer: int, frames: list[bytes], token: bytes, spent: float) -> float:
+    def _send_to(self, peers: list[int], frames: list[bytes]) -> None:
         world, costs = self._world, self._world.costs
-        for segment, part in trains(frames, ETHERNET_SEGMENT):
-            pieces = [(b"".join(part), segment)] if segment else [(frame, 0) for frame in part]
-            for buffer, size in pieces:
-                spent += costs.send_call + (len(part) if segment else 1) * costs.send_frame
-                world.carry(self, peer, buffer, size, spent, token=False)
-        if token:
-            if not frames:
-                spent += costs.send_call
-            world.carry(self, peer, token, 0, spent, token=True)
-        return spent
+        parts = [part for _, part in trains(frames, ETHERNET_SEGMENT)]
+        for peer in peers:
+            for part in parts:
+                self._spent += costs.send_call + len(part) * costs.send_frame
+                if peer == self.node_id:
+                    world.network.unicast(peer, peer, part[-1])
+                else:
+                    world.kernel.after(self._spent * MICROSECOND, world.network.send, self.node_id, peer, part)
 
-    def _deliver(self, messages: Sequence[tuple[int, Group, bytes]]) -> bool:
+    def transport_timer(self) -> float:
+        return inf
+
+    def handle_transport_timer(self, now: float) -> None:
+        """udpu has no timers."""
+
+    def poll_engines(self, now: float) -> bool:
+        return False
+
+    def run_actions(self, now: float) -> None:
+        """There are no engines."""
+
+    def ring_event(self, output: Output, now: float) -> None:
+        """Nothing is stored or logged."""
+
+    def prepare_exit_notice(self, frame: bytes) -> None:
+        self._exit_notice = frame
+
+    def arm(self, ring_due: float, due: float, now: float) -> None:
+        self._due = ring_due
+
+    # The driver's RingUser.
+
+    @property
+    def synchronising(self) -> bool:
+        return self.synchronised_at == inf
+
+    def deliver(self, messages: Sequence[tuple[int, Group, bytes]], now: float) -> None:
+        self._spent += len(messages) * self._world.costs.hand_over
         complete = False
-        now = self._world.kernel.now
         for _, group, body in messages:
             if group is Group.SYNC:
                 complete = self._barrier(body) or complete
@@ -254,17 +231,28 @@ class Host:
             if sender == self.node_id:
                 self.samples.append(Sample(sent_at, now))
         self.on_delivery(self)
-        return complete
+        if complete:
+            self.synchronised_at = now
+            self.ring.synchronization_complete()
 
-    def _install(self, configuration: Configuration) -> None:
+    def configuration(self, configuration: Configuration, now: float) -> None:
         if configuration.kind is ConfigurationKind.TRANSITIONAL:
             return
-        self.configuration = configuration
+        self.installed = configuration
         self.configurations += len(configuration.members) > 1
-        self.synchronised_at = float("inf")
+        self.synchronised_at = inf
         self._step = 0
         self._barriers.clear()
         self._send_barrier(configuration.ring_id)
+
+    def ring_advanced(self, now: float) -> None:
+        """Nothing waits for it."""
+
+    def next_timer(self) -> float:
+        return inf
+
+    def handle_timer(self, now: float) -> None:
+        """There is none."""
 
     def _send_barrier(self, ring_id: RingId) -> None:
         body = _BARRIER.pack(*ring_id, self._step)
@@ -272,7 +260,7 @@ class Host:
 
     def _barrier(self, body: bytes) -> bool:
         """Whether the last service's barriers are all here."""
-        configuration = self.configuration
+        configuration = self.installed
         node_id = int.from_bytes(body[:4], "little")
         *ring_id, step = _BARRIER.unpack(body[4:])
         if configuration is None or tuple(ring_id) != configuration.ring_id:
@@ -298,15 +286,10 @@ class World:
         self.hosts: dict[int, Host] = {}
         for node_id in range(1, count + 1):
             self.hosts[node_id] = Host(self, node_id, parameters)
+        self.network = Network(self.kernel, tuple(self.hosts), WIRE, self._arrive, spread=(1.0, 1.0))
 
-    def carry(self, source: Host, peer: int, buffer: bytes, segment_size: int, spent: float, *, token: bool) -> None:
-        """A datagram leaves the processor after ``spent`` microseconds, then the card, and reaches the peer."""
-        if peer == source.node_id:
-            self.kernel.after(spent * MICROSECOND, source.arrive, buffer, segment_size, token)
-            return
-        source.card_free_at = max(source.card_free_at, self.kernel.now + spent * MICROSECOND) + len(buffer) / WIRE_RATE
-        arrival, host = source.card_free_at + WIRE_DELAY, self.hosts[peer]
-        self.kernel.at(arrival, host.arrive, buffer, segment_size, token)
+    def _arrive(self, node_id: int, buffer: bytes, segment_size: int, sender: int) -> None:
+        self.hosts[node_id].arrive(buffer, segment_size, sender)
 
     def power_on(self, within: float) -> None:
         """Every node starts at a moment of its own within so many seconds."""
@@ -321,9 +304,9 @@ class World:
         """Whether all nodes that are not lost have started and serve in one configuration that has them all."""
         living = [host for host in self.hosts.values() if not host.lost]
         members = tuple(host.node_id for host in living)
-        rings = {host.configuration.ring_id for host in living if host.configuration}
+        rings = {host.installed.ring_id for host in living if host.installed}
         return len(rings) == 1 and all(
-            host.configuration is not None and host.configuration.members == members and host.synchronised_at <= self.kernel.now
+            host.installed is not None and host.installed.members == members and host.synchronised_at <= self.kernel.now
             for host in living
         )
 
