@@ -54,7 +54,7 @@ class Inspector:
             self._recorder.reached(Mechanism.DOUBLE_RETRANSMIT)
         if state.frame_sizer._shrunk_at > -inf and state.config.net_mtu > 2 * state.frame_sizer._shrunk_to:
             self._recorder.reached(Mechanism.FRAME_SHRINKING)
-        if 0 < state.send_budget._budget < state.config.max_messages * state.config.net_mtu and state.packer.backlog_bytes():
+        if 0 < state.send_budget._budget < min(state.config.max_messages * state.config.net_mtu, state.packer.backlog_bytes()):
             self._recorder.reached(Mechanism.SEND_BUDGET)
 
     def knet_changed(self, knet: Knet) -> None:

@@ -82,7 +82,7 @@ def test_a_violation_makes_the_command_fail(capsys: pytest.CaptureFixture[str], 
 
 @pytest.mark.parametrize("seed", series(range(1, 4)))
 def test_paced_streams_survive_loss_and_crashes(seed, monkeypatch):
-    """Random plans never send fast enough for a node to hold the token."""
+    """Without its thresholds, pacing goes on through the faults."""
     holds = []
     original = operational._can_wait
     monkeypatch.setattr(operational, "_can_wait", lambda *arguments: holds.append(original(*arguments)) or holds[-1])

@@ -11,6 +11,7 @@ import pytest
 from corosyncsim.cluster import Cluster
 from corosyncsim.injection.faults import Load, Plan, draw
 from corosyncsim.network import Conditions
+from corosyncsim.record.mechanisms import Mechanism
 from corosyncsim.run import execute
 from corosyncsim.scenarios.scenario_runner import perform
 from corosyncsim.services.member import Member
@@ -119,6 +120,14 @@ def test_the_quiet_phase_waits_for_groups_of_any_name() -> None:
     assert "hears hello" in played
     assert runner.report
     assert runner.report.violations == ()
+
+
+@pytest.mark.extensive
+def test_a_stream_on_a_fast_ring_is_paced() -> None:
+    _, runner = perform("cluster nodes=1,2,3 services=yes delay=0.1ms\nform\nstream 2 for=150ms\nrun 200ms\ncheck\n")
+    assert runner.report
+    assert runner.report.violations == ()
+    assert Mechanism.PACING in runner.report.mechanisms
 
 
 def test_a_bare_ring_serves_no_programs() -> None:
