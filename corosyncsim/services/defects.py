@@ -191,8 +191,8 @@ def _shared_fate(stack: Stack) -> None:
     stack.executive.engine_died = engine_died  # type: ignore[method-assign]
 
 
-def _answer_if(stack: Stack, rule: Callable[[bool], bool]) -> None:
-    """Let ``rule`` overrule each engine's verdict on whether it may answer."""
+def _answer_if(stack: Stack, rule: Callable[[Callable[[], bool]], bool]) -> None:
+    """Let ``rule`` decide whether an engine may answer; it is given the engine's own check."""
     spawn = stack._spawn
 
     def spawn_overruled(action: SpawnEngine) -> None:
@@ -200,7 +200,7 @@ def _answer_if(stack: Stack, rule: Callable[[bool], bool]) -> None:
         if action.name in stack.links:
             host = stack.links[action.name].process.host
             may_answer = host.may_answer
-            host.may_answer = lambda: rule(may_answer())  # type: ignore[method-assign]
+            host.may_answer = lambda: rule(may_answer)  # type: ignore[method-assign]
 
     stack._spawn = spawn_overruled  # type: ignore[method-assign]
 
@@ -210,7 +210,7 @@ def _answer_alone(stack: Stack) -> None:
 
 
 def _answer_only_on_a_ring(stack: Stack) -> None:
-    _answer_if(stack, lambda executive_runs: executive_runs and _ring(stack).state is State.OPERATIONAL)
+    _answer_if(stack, lambda executive_runs: executive_runs() and _ring(stack).state is State.OPERATIONAL)
 
 
 def _ring(stack: Stack) -> Ring:
