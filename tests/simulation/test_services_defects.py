@@ -110,6 +110,6 @@ def test_every_property_above_the_ring_has_a_defect() -> None:
 
 @pytest.mark.extensive
 def test_the_command_spoils_a_node_above_the_ring(capsys: pytest.CaptureFixture[str]) -> None:
-    arguments = ["run", "--seeds", "1", "--nodes", "3", "--minutes", "0.1", "--defect", "claim quorum always"]
-    assert main(arguments) == 1
+    arguments = ["run", "--seeds", "2", "--nodes", "3", "--minutes", "0.1", "--defect", "claim quorum always"]
+    assert main([*arguments, "--no-shrink"]) == 1
     assert "property 18 (quorum)" in capsys.readouterr().out
