@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from math import inf
 from typing import Final, NamedTuple
+from zlib import crc32
 
 from corosyncd.knet.compression import Compression, CompressionCounters, decompress
 from corosyncd.knet.config import KnetConfig, LinkMode
@@ -211,6 +212,10 @@ class Knet:
         messages = self._seal(messages)
         if self._copy_ticks:
             messages = [packets * 2 if len(packets) >= COPIED_FROM else packets for packets in messages]
+            # A queue that a burst overflows drops the last hosts' copies, and would drop them from every retransmit too.
+            # The start is hashed: a regular step can lock onto the pattern of lost tokens and skip a host for good.
+            first = crc32(str(self._sequence).encode()) % len(reachable)
+            reachable = reachable[first:] + reachable[:first]
         if self._in_turn:
             for host in reachable:
                 self._carry_in_turn(host, messages if host is receiver or receiver is None else messages[:-1])

@@ -10,6 +10,7 @@ from corosyncsim.model.knet import KnetOptions
 from corosyncsim.network import Bottleneck, Conditions
 from corosyncsim.run import violations_of
 from tests.simulation.failover_scenarios import formed, plan
+from tests.support.series import series
 
 SHORT_TIMERS = {"token": 1700, "token_coefficient": 0}
 """Slightly shorter than those of ``corosyncctl config new``."""
@@ -131,6 +132,13 @@ def test_retransmits_fit_a_slow_link():
     deliver(cluster, submit(cluster, 3))
     assert total(cluster, "mcast_retx") > retransmits
     assert total(cluster, "operational_token_lost") == tokens_lost
+
+
+@pytest.mark.parametrize("sender", series((1, 5)))
+def test_every_node_gets_a_frame_whose_copies_overflow_the_queue(sender):
+    cluster = ring(5, **SHORT_TIMERS)
+    slow_down(cluster, 10 * MBIT, packets=100)  # A frame has 47 packets, so only two of the four copies fit.
+    assert deliver(cluster, submit(cluster, 1, 64_000, senders=(sender,))) < 10.0
 
 
 def test_delay_is_not_mistaken_for_congestion():
