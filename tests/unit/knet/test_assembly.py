@@ -76,3 +76,12 @@ def test_second_copy_of_a_counter_ping_keeps_the_duplicate_filter():
     assembly.ping(8191, timed=False)
     assembly.ping(8191, timed=False)
     assert feed(assembly, 8192, b"x") == []
+
+
+def test_a_jump_across_the_end_of_the_window_clears_exactly_the_skipped_numbers():
+    assembly, latest = Assembly(), 2 * WINDOW - 3
+    for sequence in range(latest - WINDOW + 1, latest + 1):
+        assert feed(assembly, sequence, b"x") == [b"x"]
+    assert feed(assembly, latest + 6, b"x") == [b"x"]
+    assert all(feed(assembly, latest + skipped, b"x") for skipped in range(1, 6))
+    assert feed(assembly, latest, b"x") == feed(assembly, latest + 7 - WINDOW, b"x") == []
