@@ -49,7 +49,7 @@ def test_the_loss_of_one_link_changes_no_configuration() -> None:
 
 @pytest.mark.extensive
 def test_random_runs_find_fragments_that_outlive_a_sequence_cycle() -> None:
-    plans = (draw_with_links(seed, (3, 4), 12.0, "site", (1, 1), encrypted=False) for seed in range(1, 60))
+    plans = (draw_with_links(seed, (3, 4), 12.0, "site", (1, 1), encrypted=False) for seed in range(90, 150))
     plan = next(plan for plan in plans if 1 in found(execute(plan, prepare=spoil("keep stale fragments", plan.node_ids[1]))[0]))
     assert execute(plan)[0].violations == ()
 
