@@ -30,8 +30,8 @@ class Faults:
     def block(self, *sources: int, reject: bool = False) -> None:
         """Refuse everything from these nodes silently or, with ``reject``, their datagrams as a firewall that answers."""
         what = "meta l4proto udp reject" if reject else "drop"
-        for source in sources:
-            self._rule(f"ip saddr {{ {', '.join(self._network.addresses(source))} }} {what}")
+        if addresses := [address for source in sources for address in self._network.addresses(source)]:
+            self._rule(f"ip saddr {{ {', '.join(addresses)} }} {what}")
 
     def mute(self) -> None:
         """Drop every UDP datagram that the node sends to other hosts."""

@@ -56,6 +56,9 @@ class Namespaces:
         self._numbers = tuple(numbers)
         self._links = range(links)
         self._holders: dict[int, subprocess.Popen[str]] = {}
+        self._switch_programs: list[subprocess.Popen[str]] = []
+        self.ports = {number: self.cable(number) for number in self._numbers}
+        """The device through which each node's traffic enters the switch: its cable, or the end of a delay line."""
         try:
             self._remove()  # Of a test run that was killed: the lock on the number says that nobody uses it.
             execute("ip", "netns", "add", self.switch)
@@ -68,7 +71,8 @@ class Namespaces:
             self.close()
             raise
 
-    def _namespace(self, number: int) -> str:
+    def namespace(self, number: int) -> str:
+        """The name of a node's network namespace."""
         return f"{self._prefix}n{number}"
 
     def cable(self, number: int) -> str:
@@ -76,7 +80,7 @@ class Namespaces:
         return f"{self._prefix}v{number}"
 
     def _build(self, number: int, folder: Path) -> None:
-        namespace, cable = self._namespace(number), self.cable(number)
+        namespace, cable = self.namespace(number), self.cable(number)
         execute("ip", "netns", "add", namespace)
         far_end = ("peer", "name", "eth0", "netns", namespace)
         execute("ip", "link", "add", cable, "netns", self.switch, "type", "veth", *far_end)
@@ -105,11 +109,20 @@ class Namespaces:
         if holder.stdout.readline() != "ready\n":
             raise LabError(f"node {number}: the mount namespace could not be made")
 
+    def run_at_switch(self, *command: str | Path) -> None:
+        """Start a program in the switch's namespace, and wait until it prints "ready". It ends with the lab. Raises LabError."""
+        words = ["ip", "netns", "exec", self.switch, *map(str, command)]
+        program = subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+        self._switch_programs.append(program)
+        assert program.stdout is not None
+        if (line := program.stdout.readline()) != "ready\n":
+            raise LabError(f"{command[0]} did not start: {line.strip()}")
+
     def close(self) -> None:
         """End every process in the namespaces, and delete them."""
-        for holder in self._holders.values():
-            holder.kill()
-            holder.communicate()
+        for process in (*self._holders.values(), *self._switch_programs):
+            process.kill()
+            process.communicate()
         self._remove()
         self._lock.close()
 
@@ -148,7 +161,7 @@ class Namespaces:
     @contextlib.contextmanager
     def inside(self, number: int) -> Iterator[None]:
         """Sockets that this thread makes inside the block belong to the node's network, and stay there afterwards."""
-        with open("/proc/thread-self/ns/net") as home, open(f"/run/netns/{self._namespace(number)}") as away:
+        with open("/proc/thread-self/ns/net") as home, open(f"/run/netns/{self.namespace(number)}") as away:
             _enter_network(away)
             try:
                 yield
@@ -164,7 +177,7 @@ class Namespaces:
         """Only nodes of one group can reach each other."""
         for bridge, group in enumerate(groups):
             for number in group:
-                execute("ip", "-n", self.switch, "link", "set", self.cable(number), "master", f"br{bridge}")
+                execute("ip", "-n", self.switch, "link", "set", self.ports[number], "master", f"br{bridge}")
 
     def plug(self, number: int, *, into_switch: bool) -> None:
         """Plug a node's cable in or out."""
