@@ -24,7 +24,7 @@ ONLY    ?=
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help setup demo lab test extensive pythons compiled lint types imports docs man check interop packages release-check incidents changes monitoring chaos soak replication reconfigure bounds fuzz mutate bench failover deb wheel format clean
+.PHONY: help setup demo lab test extensive pythons compiled lint types imports docs man check interop packages release-check incidents changes monitoring chaos soak replication compare reconfigure bounds fuzz mutate bench failover deb wheel format clean
 
 help:  ## this list
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /\t/' | expand -t 15
@@ -110,6 +110,9 @@ soak: $(STAMP)  ## five encrypted nodes under load, packet loss and kills: MINUT
 replication: $(STAMP)  ## the replicated dictionary: 2,000 simulated seeds, then a mixed ring under faults: MINUTES=10; needs what interop needs
 	$(BIN)/python -m tests.replication --seeds 2000
 	$(BIN)/python -m tests.replication.chaos --minutes $(or $(MINUTES),10)
+
+compare: $(STAMP)  ## the same generated scenarios on corosyncd, upstream and mixed rings; fails where corosyncd does worse: SCENARIOS=200 SEED=1 JOBS=3; needs what interop needs
+	$(BIN)/python -m tests.compare --scenarios $(or $(SCENARIOS),200) --seed $(or $(SEED),1) --jobs $(or $(JOBS),3)
 
 reconfigure: $(STAMP)  ## the same random reloads on corosyncd, upstream and mixed rings, compared: STEPS=300 SEED=1; needs what interop needs
 	$(BIN)/python -m pytest -m extensive tests/interop/test_reconfiguration.py

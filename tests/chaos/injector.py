@@ -29,8 +29,8 @@ RESTART_AFTER_END_SECONDS: Final = 1.0
 class Injector:
     """The faults of a round, and the daemons' lives under them. ``notes`` tells what happened when, for people."""
 
-    def __init__(self, lab: Lab, corosyncd: Sequence[int], workload: Workload, origin: float) -> None:
-        """``origin``: the time of the monotonic clock from which the plan counts."""
+    def __init__(self, lab: Lab, corosyncd: Sequence[int], workload: Workload | None, origin: float) -> None:
+        """``origin``: the time of the monotonic clock from which the plan counts. Only faults of programs need a workload."""
         self._lab, self._corosyncd, self._workload, self._origin = lab, frozenset(corosyncd), workload, origin
         self._due: list[tuple[float, int, Callable[[], None]]] = []
         self._count = itertools.count()
@@ -96,7 +96,7 @@ class Injector:
             self._plug(number)
         for number in list(self._paused):
             self._resume(number)
-        for member in self._workload.live():
+        for member in self._workload.live() if self._workload else ():
             member.signal(signal.SIGCONT)
         for pids in (self._engines_of(number) for number in self._corosyncd if self._runs(number)):
             for pid in pids:
@@ -105,6 +105,10 @@ class Injector:
             self._start(number)
         for number in self._stopping:  # Their start was among what is not due any more.
             self._await_end(number, 0.0)
+
+    def is_idle(self) -> bool:
+        """Whether every fault has struck and has been undone."""
+        return not self._due and self.all_run()
 
     def all_run(self) -> bool:
         """Whether every node's daemon runs, as far as can be seen from outside."""
@@ -279,6 +283,20 @@ class Injector:
             self._rule(deaf, fault.seconds, lambda deaf=deaf, unheard=unheard: self._lab[deaf].faults.block(unheard))  # type: ignore[misc]
         return True
 
+    def _split(self, fault: Fault) -> bool:
+        rest = [number for entry in self._lab.nodelist if (number := int(entry["nodeid"])) not in fault.nodes]
+        for side, others in ((fault.nodes, rest), (rest, fault.nodes)):
+            for number in side:
+                self._rule(number, fault.seconds, partial(self._lab[number].faults.block, *others))
+        return True
+
+    def _reload(self, fault: Fault) -> bool:
+        (number,) = fault.nodes
+        if not self._runs(number):
+            return False
+        self._lab[number].popen("corosync-cfgtool", "-R")  # It blocks while the ring is down.
+        return True
+
     def _reject(self, fault: Fault) -> bool:
         deaf, unheard = fault.nodes
         self._rule(deaf, fault.seconds, lambda: self._lab[deaf].faults.block(unheard, reject=True))
@@ -319,20 +337,25 @@ class Injector:
 
     # Programs
 
+    @property
+    def _programs(self) -> Workload:
+        assert self._workload is not None, "faults of programs need a workload"
+        return self._workload
+
     def _member(self, fault: Fault) -> Member | None:
-        member = self._workload.current.get((fault.nodes[0], str(fault.detail)))
+        member = self._programs.current.get((fault.nodes[0], str(fault.detail)))
         return member if member is not None and member.ended_at is None and not member.expected_end else None
 
     def _kill_program(self, fault: Fault) -> bool:
         member = self._member(fault)
         if member is not None:
-            self._workload.kill(member, orderly=False)
+            self._programs.kill(member, orderly=False)
         return member is not None
 
     def _end_program(self, fault: Fault) -> bool:
         member = self._member(fault)
         if member is not None:
-            self._workload.kill(member, orderly=True)
+            self._programs.kill(member, orderly=True)
         return member is not None
 
     def _pause_program(self, fault: Fault) -> bool:
@@ -353,6 +376,8 @@ class Injector:
         Kind.UNPLUG: _unplug,
         Kind.ONE_WAY: _one_way,
         Kind.NOT_TRANSITIVE: _not_transitive,
+        Kind.SPLIT: _split,
+        Kind.RELOAD: _reload,
         Kind.REJECT: _reject,
         Kind.REJECT_ALL: _isolate,
         Kind.CUT_INBOUND: _isolate,

@@ -36,6 +36,9 @@ class Kind(StrEnum):
     KILL_PROGRAM = "program killed"
     PAUSE_PROGRAM = "program paused"
     END_PROGRAM = "program ended in order"
+    SPLIT = "partition by firewalls"
+    """Unlike PARTITION, several can overlap, and both sides still reach hosts outside the node list."""
+    RELOAD = "reload"
 
 
 WEIGHTS: Final = {

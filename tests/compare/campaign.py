@@ -1,0 +1,74 @@
+"""Runs scenarios side by side, repeats those that show a difference, and reports on them."""
+
+from __future__ import annotations
+
+import json
+import multiprocessing
+import shutil
+import textwrap
+from collections.abc import Generator, Iterable, Sequence
+from concurrent.futures import Executor, ProcessPoolExecutor, ThreadPoolExecutor, as_completed
+from dataclasses import dataclass
+from pathlib import Path
+
+from tests.compare import ring, verdict
+from tests.compare.metrics import Metric
+from tests.compare.scenario import Ring, Scenario
+from tests.compare.verdict import Run
+
+
+@dataclass(frozen=True, slots=True)
+class Result:
+    """All runs of one scenario."""
+
+    scenario: Scenario
+    runs: Sequence[Run]
+
+    @property
+    def findings(self) -> list[str]:
+        return verdict.findings(self.runs)
+
+    def as_json(self) -> str:
+        """One line of the results file."""
+        runs = [{"figures": run.figures, "worse": sorted(map(str, verdict.differences(run)))} for run in self.runs]
+        return json.dumps({"seed": self.scenario.seed, "scenario": str(self.scenario), "findings": self.findings, "runs": runs})
+
+    def __str__(self) -> str:
+        """The scenario, a table in which an asterisk marks what is beyond the tolerance, and the verdict."""
+        lines = [textwrap.fill(str(self.scenario), 120), f"{'':31}" + "".join(f"{metric:>13} " for metric in Metric)]
+        for number, run in enumerate(self.runs, 1):
+            worse = {(difference.ring, difference.metric) for difference in verdict.differences(run)}
+            for name, figures in run.figures.items():
+                cells = (f"{round(figures[metric], 1):13g}{'*' if (name, metric) in worse else ' '}" for metric in Metric)
+                lines.append(f"run {number}  {name:24}{''.join(cells)}")
+        lines += [f"FAILED: {finding}" for finding in self.findings] or ["passed"]
+        return "\n".join(line.rstrip() for line in lines)
+
+
+def compare(scenarios: Iterable[Scenario], build: ring.Build, jobs: int, logs: Path) -> Generator[Result]:
+    """Run ``jobs`` scenarios at a time, and yield each result. Only runs with a difference or an error keep their logs."""
+    # Each ring has its own process, so that no ring delays the faults of another.
+    with ProcessPoolExecutor(jobs * len(Ring), multiprocessing.get_context("spawn")) as rings:
+        threads = ThreadPoolExecutor(jobs)
+        try:
+            for done in as_completed([threads.submit(_decide, scenario, build, rings, logs) for scenario in scenarios]):
+                yield done.result()
+        finally:
+            threads.shutdown(cancel_futures=True)
+
+
+def _decide(scenario: Scenario, build: ring.Build, rings: Executor, logs: Path) -> Result:
+    runs: list[Run] = []
+    while not verdict.is_decided(runs):
+        folder = logs / f"seed{scenario.seed}-run{len(runs) + 1}"
+        shutil.rmtree(folder, ignore_errors=True)
+        started = {name: rings.submit(ring.run, scenario, name, build, folder / name.name.lower()) for name in scenario.rings()}
+        outcomes = {name: future.result() for name, future in started.items()}
+        run = Run(
+            {name: figures for name, (figures, _errors) in outcomes.items() if figures is not None},
+            [error for _figures, errors in outcomes.values() for error in errors],
+        )
+        runs.append(run)
+        if not run.errors and not verdict.differences(run):
+            shutil.rmtree(folder)
+    return Result(scenario, runs)

@@ -1,0 +1,147 @@
+"""Draws a scenario from a seed. Durations and gaps cluster around the cluster's timers, where implementations differ."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from random import Random
+from typing import Final, TypeVar
+
+from corosynclab.shaping import Cable
+from tests.chaos.plan import ENGINES, Fault, Kind
+from tests.compare.scenario import ENDS_DAEMON, PROMISED_SECONDS, Cluster, Load, Network, Quorum, Scenario
+
+T = TypeVar("T")
+
+# Each table maps a choice to its weight.
+QUORUMS: Final = {
+    Quorum.MAJORITY: 5,
+    Quorum.WEIGHTS: 2,
+    Quorum.TWO_NODE: 2,
+    Quorum.TIE_BREAKER: 3,
+    Quorum.LAST_MAN_STANDING: 2,
+    Quorum.FFSPLIT: 3,
+    Quorum.LMS: 2,
+}
+SIZES: Final = {
+    Quorum.MAJORITY: {2: 1, 3: 8, 4: 2, 5: 5, 6: 1, 7: 1},
+    Quorum.WEIGHTS: {2: 1, 3: 3, 4: 3, 5: 1},
+    Quorum.TWO_NODE: {2: 1},
+    Quorum.TIE_BREAKER: {2: 3, 4: 5, 6: 1},
+    Quorum.LAST_MAN_STANDING: {3: 3, 4: 3, 5: 2},
+    Quorum.FFSPLIT: {2: 4, 4: 1},
+    Quorum.LMS: {2: 2, 3: 2},
+}
+KINDS: Final = {
+    Kind.SPLIT: 6,
+    Kind.UNPLUG: 5,
+    Kind.ONE_WAY: 1,
+    Kind.CUT_INBOUND: 1,
+    Kind.REJECT_ALL: 1,
+    Kind.KILL_NODE: 5,
+    Kind.PAUSE_NODE: 5,
+    Kind.KILL_ENGINE: 3,
+    Kind.RESTART_NODE: 2,
+    Kind.RELOAD: 2,
+    Kind.CUT_LINK: 4,
+}
+REPEATABLE: Final = frozenset({Kind.SPLIT, Kind.ONE_WAY, Kind.CUT_LINK})
+"""The other kinds need a node that no such fault has struck, so that they apply on every ring."""
+FLAPPING: Final = frozenset({Kind.SPLIT, Kind.UNPLUG, Kind.CUT_LINK})
+MEASURED_SECONDS: Final = 6.0
+"""The load runs this long before the first fault."""
+WIRE_BYTES_PER_SECOND: Final = 12e6
+"""The most that a load offers, summed over its receivers: it should saturate slow links, not the host's CPUs."""
+MESSAGES_PER_SECOND: Final = 60
+DEVICE_SECONDS: Final = 12.0
+"""What corosync-qnetd needs to give up a silent client."""
+
+
+def draw(seed: int) -> Scenario:
+    """Each part has its own stream of random numbers, so a change to one table leaves the other parts as they were."""
+    cluster = _cluster(Random(f"{seed}/cluster"))
+    network = _network(Random(f"{seed}/network"), cluster)
+    load = _load(Random(f"{seed}/load"), cluster, network)
+    faults = _faults(Random(f"{seed}/faults"), cluster, MEASURED_SECONDS if load.senders else 1.0)
+    return Scenario(seed, cluster, network, load, tuple(sorted(faults, key=lambda fault: fault.at)))
+
+
+def _pick(random: Random, weights: Mapping[T, int]) -> T:
+    return random.choices(list(weights), list(weights.values()))[0]
+
+
+def _some(random: Random, nodes: range, most: int) -> tuple[int, ...]:
+    return tuple(sorted(random.sample(nodes, random.randint(1, most))))
+
+
+def _cluster(random: Random) -> Cluster:
+    quorum = _pick(random, QUORUMS)
+    size = _pick(random, SIZES[quorum])
+    votes = tuple(random.randint(1, 3) if quorum is Quorum.WEIGHTS else 1 for _ in range(size))
+    upstream = _some(random, range(1, size + 1), size - 1)
+    return Cluster(votes, upstream, quorum, links=_pick(random, {1: 2, 2: 1}), new_timers=random.random() < 0.5)
+
+
+def _network(random: Random, cluster: Cluster) -> Network:
+    mbit = _pick(random, {10: 2, 20: 1, 100: 2, 1000: 6})
+    queue = _pick(random, {256: 1, 1000: 2, 10_000: 3})
+    mtu = _pick(random, {1280: 1, 1500: 6, 9000: 1})
+    if random.random() < 0.6:
+        return Network(Cable(mbit, queue, mtu))
+    delay = _pick(random, {1: 1, 5: 1, 10: 2, 25: 1})
+    jitter = delay * _pick(random, {0.0: 2, 0.2: 1, 0.8: 1})
+    loss = _pick(random, {0.0: 2, 0.1: 3, 0.3: 1, 1.0: 1})
+    return Network(Cable(mbit, queue, mtu, delay, jitter, loss), _some(random, cluster.nodes, len(cluster.nodes) // 2))
+
+
+def _load(random: Random, cluster: Cluster, network: Network) -> Load:
+    probe_seconds = _pick(random, {0.5: 2, 1.0: 1})
+    # A load tells most where the network limits it.
+    if random.random() > (0.8 if network.distant or network.cable.mbit < 100 else 0.25):
+        return Load(probe_seconds)
+    senders = (random.choice(cluster.nodes),) if random.random() < 0.7 else tuple(cluster.nodes)
+    size = _pick(random, {200: 1, 8000: 1, 100_000: 2, 1_000_000: 3})
+    rate = min(MESSAGES_PER_SECOND, WIRE_BYTES_PER_SECOND / (len(cluster.nodes) - 1) / size) / len(senders)
+    window = min(100, 8_000_000 // size // len(senders))
+    return Load(probe_seconds, senders, size, rate, window, MEASURED_SECONDS + random.choice((0, 2)))
+
+
+def _faults(random: Random, cluster: Cluster, at: float) -> Iterator[Fault]:
+    unstruck = random.sample(cluster.nodes, len(cluster.nodes))
+    for _ in range(_pick(random, {1: 3, 2: 5, 3: 2})):
+        possible = {
+            kind: weight
+            for kind, weight in KINDS.items()
+            if (unstruck or kind in REPEATABLE) and (cluster.links > 1 or kind is not Kind.CUT_LINK)
+        }
+        kind = _pick(random, possible)
+        nodes = _targets(random, cluster, kind) if kind in REPEATABLE else (unstruck.pop(),)
+        detail: int | str = random.choice(ENGINES) if kind is Kind.KILL_ENGINE else 1000 if kind is Kind.CUT_LINK else 0
+        link = _pick(random, {0: 3, 1: 1}) if kind is Kind.CUT_LINK else None
+        if kind in FLAPPING and random.random() < 0.12:
+            down, up = (random.uniform(0.3, 0.6 * cluster.token_seconds) for _ in range(2))
+            yield from (Fault(at + turn * (down + up + 0.5), kind, nodes, down, detail, link) for turn in range(3))
+        else:
+            yield Fault(at, kind, nodes, _duration(random, cluster, kind), detail, link)
+        close = random.random() < 0.75
+        at += cluster.token_seconds * random.random() ** 2 if close else random.uniform(1, 1.5) * cluster.eviction_seconds
+
+
+def _targets(random: Random, cluster: Cluster, kind: Kind) -> tuple[int, ...]:
+    if kind is Kind.ONE_WAY:
+        return tuple(random.sample(cluster.nodes, 2))
+    if kind is Kind.CUT_LINK and random.random() < 0.5:
+        return tuple(cluster.nodes)
+    half = len(cluster.nodes) // 2
+    return tuple(sorted(random.sample(cluster.nodes, random.choice((1, half)))))
+
+
+def _duration(random: Random, cluster: Cluster, kind: Kind) -> float:
+    """Long enough for the cluster to decide without the node, or just short of a limit."""
+    if kind is Kind.RELOAD:
+        return 0.0
+    if random.random() < (0.4 if kind is Kind.UNPLUG else 0.65):
+        return cluster.eviction_seconds + cluster.token_seconds + random.uniform(1, 2) + DEVICE_SECONDS * cluster.has_device
+    if kind in ENDS_DAEMON:
+        return random.uniform(0.2, cluster.token_seconds)
+    limit = _pick(random, {0.7: 1, PROMISED_SECONDS: 4, cluster.token_seconds: 1, cluster.eviction_seconds: 2})
+    return limit * (1 - 0.5 * random.random() ** 2)

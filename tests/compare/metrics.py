@@ -1,0 +1,144 @@
+"""Turns what the observers saw into the figures that are compared. No daemon code takes part."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from enum import StrEnum
+from itertools import pairwise, permutations
+from typing import Final, NamedTuple
+
+from tests.chaos.plan import Fault, Kind
+from tests.compare.record import Event, NodeRecord, Record
+from tests.compare.scenario import INTERRUPTS, Ring, Scenario, separates
+
+PROBE_SIZE: Final = 16
+"""As in observer.c."""
+START_SECONDS: Final = 8.0
+"""A daemon's start takes CPU time, so it measures the host's load. Up to this much of it is left out."""
+
+
+class Metric(StrEnum):
+    """The values are the keys in the results file."""
+
+    TWO_QUORUMS = "two quorums"
+    NO_QUORUM = "no quorum"
+    STALL = "stall"
+    BLOCKED_CALL = "blocked call"
+    RECOVERY = "recovery"
+    EVICTIONS = "evictions"
+    THROUGHPUT = "throughput"
+
+
+Figures = Mapping[Metric, float]
+
+
+class View(NamedTuple):
+    """A period in which a node's clients believe that these members have quorum."""
+
+    node: int
+    begins: float
+    ends: float
+    members: tuple[int, ...]
+
+
+def measure(scenario: Scenario, ring: Ring, record: Record) -> Figures:
+    """All figures of one run."""
+    views = [view for number, node in record.nodes.items() for view in _quorate_views(number, node, record.end)]
+    faults = scenario.faults_on(ring)
+    two = none = 0.0
+    moments = {0.0, record.end, *(moment for view in views for moment in (view.begins, view.ends))}
+    moments |= {moment for fault in faults for moment in (fault.at, fault.at + fault.seconds)}
+    hangs = {number: list(_silent_periods(node)) for number, node in record.nodes.items()}
+    starts = list(_starts(faults, record))
+    moments |= {moment for periods in (starts, *hangs.values()) for period in periods for moment in period}
+    for begins, ends in pairwise(sorted(moment for moment in moments if 0 <= moment <= record.end)):
+        now = (begins + ends) / 2
+        held = [view for view in views if view.begins <= now < view.ends and not _overlap(hangs[view.node], begins, ends)]
+        two += (ends - begins) * any(other.node not in one.members for one, other in permutations(held, 2))
+        none += (ends - begins) * (all(_is_stale(view, faults, now) for view in held) and not _overlap(starts, begins, ends))
+    nodes = record.nodes.values()
+    figures = {
+        Metric.TWO_QUORUMS: two,
+        Metric.NO_QUORUM: none,
+        Metric.STALL: max(_longest(node, _stalls(number, node.traffic, record.end)) for number, node in record.nodes.items()),
+        Metric.BLOCKED_CALL: max(_longest(node, _calls(node.poll, record.end)) for node in nodes),
+        Metric.RECOVERY: max(0.0, record.end - max([scenario.faults_end, *(ends for _begins, ends in starts)])),
+        Metric.EVICTIONS: len(_evicted(scenario, views)),
+        Metric.THROUGHPUT: min(_load_delivered(node.traffic, scenario.faults_begin) for node in nodes),
+    }
+    return {metric: round(value, 2) for metric, value in figures.items()}
+
+
+def _quorate_views(number: int, node: NodeRecord, end: float) -> Iterator[View]:
+    for event, following in pairwise([*node.quorum, Event(end, "lost")]):
+        if event.name == "view" and event.values[0] and following.at > 0:
+            yield View(number, event.at, following.at, event.values[1:])
+
+
+def _silent_periods(node: NodeRecord) -> Iterator[tuple[float, float]]:
+    """A hung node claims quorum for as long as it answers, because until then sbd keeps it from being reset."""
+    for stopped, continued in node.pauses:
+        answers = [event.at for event in node.poll if event.name == "answered" and stopped < event.at < continued]
+        yield max(answers, default=stopped), continued
+
+
+def _starts(faults: Sequence[Fault], record: Record) -> Iterator[tuple[float, float]]:
+    """The periods from a daemon's restart until it first serves a client."""
+    for fault in faults:
+        if fault.kind in (Kind.KILL_NODE, Kind.RESTART_NODE):
+            begins = fault.at + fault.seconds
+            events = pairwise(record.nodes[fault.nodes[0]].quorum)
+            served = next((event.at for last, event in events if last.name == "lost" and event.at > begins), record.end)
+            yield begins, min(served, begins + START_SECONDS)
+
+
+def _is_stale(view: View, faults: Sequence[Fault], now: float) -> bool:
+    """A quorum that counts an absent member cannot work. Otherwise the ring that is slower to notice would look better."""
+    for fault in faults:
+        if fault.at <= now and any(separates(fault, view.node, member) for member in view.members if member != view.node):
+            if fault.kind in INTERRUPTS and now < fault.at + fault.seconds:
+                return True
+            if fault.kind is Kind.KILL_NODE and view.begins < fault.at:
+                return True
+    return False
+
+
+def _evicted(scenario: Scenario, views: Sequence[View]) -> set[int]:
+    """The nodes that a quorate node has dropped, and would fence, although no fault kept the two apart."""
+    reasons = [fault for fault in scenario.faults if scenario.keeps_away(fault)]
+    return {
+        node
+        for view in views
+        for node in scenario.cluster.nodes
+        if node not in view.members
+        and not any(fault.at <= view.begins and separates(fault, view.node, node) for fault in reasons)
+    }
+
+
+def _stalls(number: int, traffic: Sequence[Event], end: float) -> Iterator[tuple[float, float]]:
+    """The periods in which the node's probe was outstanding and nothing was delivered."""
+    since = None
+    for event in [*traffic, Event(end, "lost")]:
+        if event.name == "waiting":
+            since = event.at
+        elif since is not None and event.name in ("got", "lost"):
+            yield since, event.at
+            is_over = event.name == "lost" or (event.values[0], event.values[3]) == (number, PROBE_SIZE)
+            since = None if is_over else event.at
+
+
+def _calls(poll: Sequence[Event], end: float) -> Iterator[tuple[float, float]]:
+    return ((event.at, following.at) for event, following in pairwise([*poll, Event(end, "lost")]) if event.name == "asked")
+
+
+def _longest(node: NodeRecord, waits: Iterator[tuple[float, float]]) -> float:
+    """The longest wait since the load began, less the time for which the node's own daemon was stopped."""
+    return max([0.0, *(ends - max(begins, 0) - _overlap(node.pauses, begins, ends) for begins, ends in waits)])
+
+
+def _overlap(periods: Sequence[tuple[float, float]], begins: float, ends: float) -> float:
+    return sum(max(0.0, min(ends, last) - max(begins, first)) for first, last in periods)
+
+
+def _load_delivered(traffic: Sequence[Event], until: float) -> int:
+    return sum(event.name == "got" and event.values[3] != PROBE_SIZE and event.at < until for event in traffic)

@@ -1,0 +1,180 @@
+"""What a scenario is: a cluster, its network, a load and faults. Times are seconds from the start of the load."""
+
+from __future__ import annotations
+
+import math
+from dataclasses import dataclass, field, replace
+from enum import StrEnum
+from typing import Any, Final
+
+from corosynclab.shaping import Cable
+from tests.chaos.plan import Fault, Kind
+
+PROMISED_SECONDS: Final = 2.5
+"""The manual promises that the timers of ``config new`` survive an interruption of this length..."""
+PROMISED_MBIT: Final = 100
+"""...and advises against them on slower links."""
+ENDS_DAEMON: Final = frozenset({Kind.KILL_NODE, Kind.RESTART_NODE, Kind.KILL_ENGINE})
+INTERRUPTS: Final = frozenset({Kind.PAUSE_NODE, Kind.UNPLUG, Kind.SPLIT, Kind.ONE_WAY, Kind.CUT_INBOUND, Kind.REJECT_ALL})
+
+
+class Ring(StrEnum):
+    """The rings that run a scenario."""
+
+    UPSTREAM = "upstream"
+    COROSYNCD = "corosyncd"
+    MIXED = "mixed"
+    DEFAULTS = "upstream, default timers"
+
+
+class Quorum(StrEnum):
+    """How the cluster decides on quorum."""
+
+    MAJORITY = "a plain majority"
+    WEIGHTS = "weighted votes"
+    TWO_NODE = "two_node"
+    TIE_BREAKER = "auto_tie_breaker"
+    LAST_MAN_STANDING = "last_man_standing"
+    FFSPLIT = "a quorum device (ffsplit)"
+    LMS = "a quorum device (lms)"
+
+
+@dataclass(frozen=True, slots=True)
+class Cluster:
+    """``votes`` has one entry per node. ``upstream`` lists the nodes that run Corosync in the mixed ring."""
+
+    votes: tuple[int, ...]
+    upstream: tuple[int, ...]
+    quorum: Quorum = Quorum.MAJORITY
+    links: int = 1
+    new_timers: bool = False
+
+    @property
+    def nodes(self) -> range:
+        return range(1, len(self.votes) + 1)
+
+    @property
+    def has_device(self) -> bool:
+        return self.quorum in (Quorum.FFSPLIT, Quorum.LMS)
+
+    @property
+    def token_seconds(self) -> float:
+        """Nominal, so that a seed draws the same scenario for every build."""
+        return 1.8 if self.new_timers else 3 + 0.65 * (len(self.votes) - 2)
+
+    @property
+    def eviction_seconds(self) -> float:
+        """The token timeout plus the consensus timeout."""
+        return 2.2 * self.token_seconds
+
+    def quorum_section(self, device_host: str) -> dict[str, Any]:
+        """The settings under ``quorum``."""
+        net = {"host": device_host, "tls": "off"}
+        sections: dict[Quorum, dict[str, Any]] = {
+            Quorum.TWO_NODE: {"two_node": 1},
+            Quorum.TIE_BREAKER: {"auto_tie_breaker": 1},
+            Quorum.LAST_MAN_STANDING: {"last_man_standing": 1, "last_man_standing_window": round(self.token_seconds * 1100)},
+            Quorum.FFSPLIT: {"device": {"model": "net", "votes": 1, "net": net | {"algorithm": "ffsplit"}}},
+            Quorum.LMS: {"device": {"model": "net", "net": net | {"algorithm": "lms"}}},
+        }
+        return sections.get(self.quorum, {})
+
+    def __str__(self) -> str:
+        weights = f" {_listed(self.votes)}" if self.quorum is Quorum.WEIGHTS else ""
+        return (
+            f"{len(self.votes)} nodes with {self.quorum}{weights}, {'one link' if self.links == 1 else 'two links'} and "
+            f"{'the timers of config new' if self.new_timers else 'default timers'}; "
+            f"in the mixed ring, Corosync runs on {_listed(self.upstream)}."
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class Network:
+    """Every node has the cable's rate, queue and MTU. Only the ``distant`` ones have its delay, jitter and loss."""
+
+    cable: Cable = field(default_factory=Cable)
+    distant: tuple[int, ...] = ()
+
+    def cable_of(self, node: int) -> Cable:
+        return self.cable if node in self.distant else replace(self.cable, delay_ms=0, jitter_ms=0, loss_percent=0)
+
+    def __str__(self) -> str:
+        cable = self.cable
+        path = f"{cable.delay_ms:g}±{cable.jitter_ms:g} ms and {cable.loss_percent:g} % loss each way at {_listed(self.distant)}"
+        return f"{cable.mbit:g} Mbit/s, queues of {cable.queue_packets} packets, MTU {cable.mtu}" + (
+            f"; {path}." if self.distant else "."
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class Load:
+    """Every node sends a probe each ``probe_seconds``. Each sender adds ``rate`` messages a second for ``seconds``."""
+
+    probe_seconds: float = 0.5
+    senders: tuple[int, ...] = ()
+    size: int = 0
+    rate: float = 0
+    window: int = 0
+    seconds: float = 0
+
+    def __str__(self) -> str:
+        load = f", and up to {self.rate:.3g} messages of {self.size} bytes a second from {_listed(self.senders)}"
+        return f"Probes every {self.probe_seconds:g} s" + (f"{load} for {self.seconds:g} s." if self.senders else ".")
+
+
+@dataclass(frozen=True, slots=True)
+class Scenario:
+    """Everything that one seed draws."""
+
+    seed: int
+    cluster: Cluster
+    network: Network
+    load: Load
+    faults: tuple[Fault, ...]
+
+    @property
+    def faults_begin(self) -> float:
+        return min(fault.at for fault in self.faults)
+
+    @property
+    def faults_end(self) -> float:
+        return max(fault.at + fault.seconds for fault in self.faults)
+
+    def rings(self) -> list[Ring]:
+        """With the timers of ``config new``, upstream's defaults are a second reference wherever the manual's promise applies."""
+        brief = [fault for fault in self.faults if fault.kind in INTERRUPTS and not self.keeps_away(fault)]
+        span = max(fault.at + fault.seconds for fault in brief) - min(fault.at for fault in brief) if brief else math.inf
+        promised = self.cluster.new_timers and span <= PROMISED_SECONDS and self.network.cable.mbit >= PROMISED_MBIT
+        return [ring for ring in Ring if promised or ring is not Ring.DEFAULTS]
+
+    def upstream_nodes(self, ring: Ring) -> tuple[int, ...]:
+        return {Ring.COROSYNCD: (), Ring.MIXED: self.cluster.upstream}.get(ring, tuple(self.cluster.nodes))
+
+    def faults_on(self, ring: Ring) -> list[Fault]:
+        """Corosync's engines are part of its daemon, so there an engine's crash is the daemon's."""
+        upstream = self.upstream_nodes(ring)
+        return [
+            replace(fault, kind=Kind.KILL_NODE, detail=0)
+            if fault.kind is Kind.KILL_ENGINE and fault.nodes[0] in upstream
+            else fault
+            for fault in self.faults
+        ]
+
+    def keeps_away(self, fault: Fault) -> bool:
+        """Whether the fault justifies an eviction."""
+        return fault.kind in ENDS_DAEMON or (fault.kind in INTERRUPTS and fault.seconds >= self.cluster.eviction_seconds)
+
+    def __str__(self) -> str:
+        faults = "; ".join(f"at {fault.at:.2f} s, {fault}" for fault in self.faults)
+        return f"Seed {self.seed}: {self.cluster} {self.network} {self.load} Faults: {faults}."
+
+
+def separates(fault: Fault, one: int, other: int) -> bool:
+    """Whether the fault can keep these two nodes out of one ring while it lasts."""
+    if fault.kind is Kind.SPLIT:
+        return (one in fault.nodes) != (other in fault.nodes)
+    return fault.kind in ENDS_DAEMON | INTERRUPTS and (one in fault.nodes or other in fault.nodes)
+
+
+def _listed(numbers: tuple[int, ...]) -> str:
+    return ", ".join(map(str, numbers))

@@ -1,0 +1,86 @@
+"""Decides whether corosyncd did worse than upstream. The manual repeats the tolerances, and a test compares the two."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Final, NamedTuple
+
+from tests.compare.metrics import Figures, Metric
+from tests.compare.scenario import Ring
+
+RUNS: Final = 3
+"""A difference is a finding if it shows in this many runs out of as many. Timers race, so one run proves little."""
+
+
+class Tolerance(NamedTuple):
+    """A figure may be worse than upstream's by ``absolute`` units plus ``percent`` of upstream's figure."""
+
+    absolute: float
+    unit: str
+    percent: int
+
+
+TOLERANCES: Final = {
+    Metric.TWO_QUORUMS: Tolerance(1, "s", 10),
+    Metric.NO_QUORUM: Tolerance(2, "s", 10),
+    Metric.STALL: Tolerance(1.5, "s", 15),
+    Metric.BLOCKED_CALL: Tolerance(1, "s", 10),
+    Metric.RECOVERY: Tolerance(3, "s", 25),
+    Metric.EVICTIONS: Tolerance(0, "nodes", 0),
+    Metric.THROUGHPUT: Tolerance(2, "messages", 30),
+}
+
+
+class Difference(NamedTuple):
+    """A ring did worse than a reference ring."""
+
+    ring: Ring
+    metric: Metric
+    reference: Ring = Ring.UPSTREAM
+
+    def __str__(self) -> str:
+        return f"{self.metric} ({self.ring} against {self.reference})"
+
+
+@dataclass(frozen=True, slots=True)
+class Run:
+    """One run of a scenario on all of its rings. ``errors`` need no confirmation: wrong messages, crashes, a ring that failed."""
+
+    figures: Mapping[Ring, Figures]
+    errors: Sequence[str] = field(default_factory=tuple)
+
+
+def is_worse(metric: Metric, value: float, reference: float) -> bool:
+    """Whether the value is beyond the tolerance."""
+    absolute, _unit, percent = TOLERANCES[metric]
+    excess = reference - value if metric is Metric.THROUGHPUT else value - reference
+    return excess > absolute + reference * percent / 100
+
+
+def differences(run: Run) -> set[Difference]:
+    """Where this run's corosyncd and mixed rings did worse."""
+    compared = [Difference(ring, metric) for ring in (Ring.COROSYNCD, Ring.MIXED) for metric in Metric]
+    compared.append(Difference(Ring.COROSYNCD, Metric.EVICTIONS, Ring.DEFAULTS))
+    figures = run.figures
+    return {
+        Difference(ring, metric, reference)
+        for ring, metric, reference in compared
+        if ring in figures and reference in figures and is_worse(metric, figures[ring][metric], figures[reference][metric])
+    }
+
+
+def persistent(runs: Sequence[Run]) -> set[Difference]:
+    """The differences that every run has shown."""
+    return set.intersection(*map(differences, runs))
+
+
+def is_decided(runs: Sequence[Run]) -> bool:
+    """Whether another run could not change the verdict."""
+    return bool(runs) and (len(runs) >= RUNS or bool(runs[-1].errors) or not persistent(runs))
+
+
+def findings(runs: Sequence[Run]) -> list[str]:
+    """Why the scenario fails; empty if it passes."""
+    confirmed = persistent(runs) if len(runs) >= RUNS else set()
+    return [*(error for run in runs for error in run.errors), *sorted(map(str, confirmed))]
