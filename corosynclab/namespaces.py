@@ -111,7 +111,7 @@ class Namespaces:
 
     def run_at_switch(self, *command: str | Path) -> None:
         """Start a program in the switch's namespace, and wait until it prints "ready". It ends with the lab. Raises LabError."""
-        words = ["ip", "netns", "exec", self.switch, *map(str, command)]
+        words = ["ip", "netns", "exec", self.switch, "setsid", *map(str, command)]
         program = subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
         self._switch_programs.append(program)
         assert program.stdout is not None

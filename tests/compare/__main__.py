@@ -54,7 +54,7 @@ def campaign(seeds: list[int], options: argparse.Namespace) -> int:
     with TemporaryDirectory(prefix="corosyncd-compare-") as folder, file.open("a") as lines:
         known = read_results(file) if options.resume else {}
         build = Build.prepare(packages, Path(folder))
-        scenarios = [draw(seed) for seed in seeds if seed not in known]
+        scenarios = [draw(seed) for seed in seeds if seed not in known or known[seed]["doubtful"]]
         with closing(compare(scenarios, build, options.jobs, options.output.resolve())) as results:
             for result in results:
                 print(result.as_json(), file=lines, flush=True)
@@ -65,8 +65,10 @@ def campaign(seeds: list[int], options: argparse.Namespace) -> int:
     print(f"{len(seeds) - len(failed)} of {len(seeds)} scenarios passed. Results and logs are in {options.output}.")
     if unconfirmed:
         print(f"Differences that did not repeat: seeds {' '.join(map(str, unconfirmed))}")
+    if doubtful := [seed for seed in seeds if known[seed]["doubtful"]]:
+        print(f"Passed on an overloaded host, and run again by --resume: seeds {' '.join(map(str, doubtful))}")
     for seed in failed:
-        print(f"Seed {seed} failed: {'; '.join(finding.splitlines()[0] for finding in known[seed]['findings'])}")
+        print(f"Seed {seed} failed: {'; '.join(known[seed]['findings'])}")
     return 1 if failed else 0
 
 

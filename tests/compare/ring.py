@@ -9,8 +9,10 @@ import sys
 import time
 from collections.abc import Mapping
 from dataclasses import dataclass
+from datetime import datetime
+from itertools import islice
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import yaml
 
@@ -25,8 +27,9 @@ from tests.compare.metrics import PROBE_SIZE, Figures, measure
 from tests.compare.record import Event, NodeRecord, Record
 from tests.compare.scenario import Ring, Scenario
 
-STEP_SECONDS: Final = 0.02
-LOOK_SECONDS: Final = 0.2
+STEP_SECONDS: Final = 0.04
+STEPS_PER_LOOK: Final = 5
+VIOLATIONS_LIMIT: Final = 5
 WARM_UP_SECONDS: Final = 2.0
 """For path MTU discovery and the second link."""
 SETTLED_SECONDS: Final = 1.5
@@ -36,6 +39,16 @@ TOTEM: Final = {"seqno_unchanged_const": 3}
 """The default of 30 idle rotations after each message would take most of the host's CPU time."""
 RELOADED: Final = {"join": 60}
 """What a reload or a restart finds changed."""
+OWN_SESSION: Final = "setsid"
+"""Linux shares the CPUs between sessions, and each daemon has its own. Programs that shared one would be the first to starve."""
+
+
+class Outcome(NamedTuple):
+    """``figures`` is None if the ring could not run. ``lag`` is the longest that the host has delayed a step of the run."""
+
+    figures: Figures | None
+    errors: list[str]
+    lag: float
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,7 +106,7 @@ class Host:
         path = self._node.output.with_name(role)
         with path.open("w") as output:
             self._transcripts[role], self._events[role] = Transcript(path), []
-            return self._node.popen(observer, role, *map(str, arguments), stdout=output, stderr=subprocess.DEVNULL)
+            return self._node.popen(OWN_SESSION, observer, role, *map(str, arguments), stdout=output, stderr=subprocess.DEVNULL)
 
     def start_load(self) -> None:
         assert self._sender.stdin is not None
@@ -112,7 +125,7 @@ class Host:
         if self._cluster.has_device and self._answer() and (self._device is None or self._device.poll() is not None):
             self._node.run("mkdir", "-p", "/run/corosync-qdevice")
             with self._node.output.with_name("qdevice").open("a") as output:
-                self._device = self._node.popen("corosync-qdevice", "-f", stdout=output)
+                self._device = self._node.popen(OWN_SESSION, "corosync-qdevice", "-f", stdout=output)
 
     def _answer(self) -> tuple[int, ...]:
         """The poller's latest answer on its present connection."""
@@ -136,106 +149,115 @@ class Host:
         return NodeRecord(**events, pauses=[(stopped - origin, continued - origin) for stopped, continued in pauses])
 
 
-def run(scenario: Scenario, ring: Ring, build: Build, logs: Path) -> tuple[Figures | None, list[str]]:
-    """Return the ring's figures, or None if it could not run, and its errors. The logs are copied to ``logs``."""
-    figures, errors = None, []
-    upstream = scenario.upstream_nodes(ring)
+class Stage:
+    """A lab on which one scenario is played."""
+
+    def __init__(self, lab: Lab, scenario: Scenario, ring: Ring) -> None:
+        self._lab, self._scenario, self._ring = lab, scenario, ring
+        self._hosts: dict[int, Host] = {}
+        self._corosyncd = [number for number in scenario.cluster.nodes if not lab[number].upstream]
+        self.injector = Injector(lab, self._corosyncd, None, time.monotonic())
+        """Until the play begins, it only restarts daemons: Corosync with a quorum device can crash while the ring forms."""
+        self.lag = 0.0
+
+    def start(self, build: Build) -> None:
+        """Shape the network, start everything, and wait for the ring. Raises LabError."""
+        lab, cluster = self._lab, self._scenario.cluster
+        assert isinstance(lab.network, Namespaces)
+        for node in lab:
+            shape(lab.network, node.number, self._scenario.network.cable_of(node.number), build.delay_line)
+        arbiter = lab[len(lab.nodes)]
+        if cluster.has_device:
+            files = "local_socket_file=/run/qnetd.sock,lock_file=/run/qnetd.pid"
+            with arbiter.output.open("a") as output:
+                arbiter.popen(OWN_SESSION, "corosync-qnetd", "-f", "-d", "-s", "off", "-S", files, stdout=output)
+        lab.nodelist = [entry | {"quorum_votes": votes} for entry, votes in zip(lab.nodelist, cluster.votes, strict=False)]
+        quorum = cluster.quorum_section(arbiter.address)
+        for number in cluster.nodes:
+            lab.configure(lab[number], quorum=quorum)
+            lab[number].start()
+        self._hosts = {number: Host(lab[number], self._scenario, build.observer) for number in cluster.nodes}
+        if self._settle(DEADLINE, WARM_UP_SECONDS) is None:
+            raise LabError("the ring did not form")
+        for number in cluster.nodes:
+            lab.configure(lab[number], quorum=quorum, totem=RELOADED)
+
+    def play(self) -> Record:
+        """Run the load and the faults, and wait until the ring has recovered."""
+        origin, self.lag = time.monotonic(), 0.0
+        complaints = self.injector.complaints
+        injector = self.injector = Injector(self._lab, self._corosyncd, None, origin)
+        injector.complaints += complaints
+        injector.note(f"the load starts at {origin:.3f} in the transcripts, {datetime.now():%T.%f} in the logs")
+        injector.schedule(self._scenario.faults_on(self._ring))
+        for host in self._hosts.values():
+            host.start_load()
+        while injector.now < self._scenario.faults_end:
+            self._wait()
+        end = self._settle(RECOVERY_LIMIT_SECONDS, SETTLED_SECONDS) or time.monotonic()
+        injector.complaints += [f"the fault '{kind}' could not be applied" for kind in injector.left_out]
+        nodes = {
+            number: host.record(origin, [(stopped, continued) for node, stopped, continued in injector.pauses if node == number])
+            for number, host in self._hosts.items()
+        }
+        return Record(nodes, end - origin)
+
+    def _settle(self, limit: float, seconds: float) -> float | None:
+        """Wait until the ring has been whole for ``seconds``. Return when it began to deliver, or None at the limit."""
+        hosts = self._hosts.values()
+        deadline = time.monotonic() + limit
+        whole = delivering = None
+        while (now := time.monotonic()) < deadline or delivering is not None:
+            if self.injector.is_idle() and all(host.is_whole() for host in hosts):
+                whole = whole or now
+                if all(host.has_delivered(whole) for host in hosts):
+                    delivering = delivering or now
+                    if now >= whole + seconds:
+                        return delivering
+            else:
+                whole = delivering = None
+            self._wait()
+        return None
+
+    def _wait(self) -> None:
+        for _ in range(STEPS_PER_LOOK):
+            self.injector.step()
+            due = time.monotonic() + STEP_SECONDS
+            time.sleep(STEP_SECONDS)
+            self.lag = max(self.lag, time.monotonic() - due)
+        for host in self._hosts.values():
+            host.attend()
+
+
+def run(scenario: Scenario, ring: Ring, build: Build, logs: Path) -> Outcome:
+    """Play the scenario on one ring, and copy the logs and transcripts to ``logs``."""
+    cluster, upstream = scenario.cluster, scenario.upstream_nodes(ring)
+    timers = build.new_timers(cluster.links) if cluster.new_timers and ring is not Ring.DEFAULTS else {}
+    figures, errors, lag = None, [], 0.0
+    logs.mkdir(parents=True)
     try:
-        with _lab(scenario, ring, build) as lab:
+        with Lab(
+            len(cluster.nodes) + cluster.has_device,
+            namespaces=True,
+            links=cluster.links,
+            upstream=upstream,
+            packages=build.packages,
+            totem=TOTEM | timers,
+            system={"sched_rr": "no"},  # Real-time daemons would starve the other rings.
+        ) as lab:
+            stage = Stage(lab, scenario, ring)
             try:
-                record, injector = _play(lab, scenario, ring, build)
+                stage.start(build)
+                record = stage.play()
             finally:
                 for node in lab:
-                    shutil.copytree(node.output.parent, logs / f"node{node.number}", dirs_exist_ok=True)
-            (logs / "faults").write_text("\n".join([*injector.notes, *injector.complaints, ""]))
-            figures = measure(scenario, ring, record)
-            errors += list(deliveries.violations(record, upstream))[:5]
+                    shutil.copytree(node.output.parent, logs / f"node{node.number}")
+                (logs / "faults").write_text("\n".join([*stage.injector.notes, *stage.injector.complaints, ""]))
+            figures, lag = measure(scenario, ring, record), stage.lag
+            errors += islice(deliveries.violations(record, upstream), VIOLATIONS_LIMIT)
             # A crash of Corosync is no error of ours, but its effects count in the figures.
             excused = tuple(f"node {number} " for number in upstream)
-            errors += [complaint for complaint in injector.complaints if not complaint.startswith(excused)]
+            errors += [complaint for complaint in stage.injector.complaints if not complaint.startswith(excused)]
     except (LabError, subprocess.TimeoutExpired) as error:
-        errors.append(str(error))
-    return figures, [f"{ring}: {error}" for error in errors]
-
-
-def _lab(scenario: Scenario, ring: Ring, build: Build) -> Lab:
-    cluster = scenario.cluster
-    timers = build.new_timers(cluster.links) if cluster.new_timers and ring is not Ring.DEFAULTS else {}
-    return Lab(
-        len(cluster.nodes) + cluster.has_device,
-        namespaces=True,
-        links=cluster.links,
-        upstream=scenario.upstream_nodes(ring),
-        packages=build.packages,
-        totem=TOTEM | timers,
-        system={"sched_rr": "no"},  # Real-time daemons would starve the other rings.
-    )
-
-
-def _start(lab: Lab, scenario: Scenario, build: Build) -> dict[int, Host]:
-    cluster = scenario.cluster
-    assert isinstance(lab.network, Namespaces)
-    for node in lab:
-        shape(lab.network, node.number, scenario.network.cable_of(node.number), build.delay_line)
-    arbiter = lab[len(lab.nodes)]
-    if cluster.has_device:
-        files = "local_socket_file=/run/qnetd.sock,lock_file=/run/qnetd.pid"
-        with arbiter.output.open("a") as output:
-            arbiter.popen("corosync-qnetd", "-f", "-d", "-s", "off", "-S", files, stdout=output)
-    lab.nodelist = [entry | {"quorum_votes": votes} for entry, votes in zip(lab.nodelist, cluster.votes, strict=False)]
-    quorum = cluster.quorum_section(arbiter.address)
-    for number in cluster.nodes:
-        lab.configure(lab[number], quorum=quorum)
-        lab[number].start()
-    hosts = {number: Host(lab[number], scenario, build.observer) for number in cluster.nodes}
-    if _settle(hosts, None, DEADLINE, WARM_UP_SECONDS) is None:
-        raise LabError(f"the ring did not form\n{lab.logs()}")
-    for number in cluster.nodes:
-        lab.configure(lab[number], quorum=quorum, totem=RELOADED)
-    return hosts
-
-
-def _play(lab: Lab, scenario: Scenario, ring: Ring, build: Build) -> tuple[Record, Injector]:
-    hosts = _start(lab, scenario, build)
-    origin = time.monotonic()
-    injector = Injector(lab, [number for number in hosts if not lab[number].upstream], None, origin)
-    injector.note(f"the load starts at {origin:.3f} on the observers' clock, {time.strftime('%T')} in the logs")
-    injector.schedule(scenario.faults_on(ring))
-    for host in hosts.values():
-        host.start_load()
-    while injector.now < scenario.faults_end:
-        _wait(hosts, injector)
-    end = _settle(hosts, injector, RECOVERY_LIMIT_SECONDS, SETTLED_SECONDS) or time.monotonic()
-    injector.complaints += [f"the fault '{kind}' could not be applied" for kind in injector.left_out]
-    nodes = {
-        number: host.record(origin, [(stopped, continued) for node, stopped, continued in injector.pauses if node == number])
-        for number, host in hosts.items()
-    }
-    return Record(nodes, end - origin), injector
-
-
-def _settle(hosts: Mapping[int, Host], injector: Injector | None, limit: float, seconds: float) -> float | None:
-    """Wait until the ring has been whole for ``seconds`` and delivers. Return when it began to deliver, or None at the limit."""
-    deadline = time.monotonic() + limit
-    whole = delivering = None
-    while (now := time.monotonic()) < deadline or delivering is not None:
-        if all(host.is_whole() for host in hosts.values()) and (injector is None or injector.is_idle()):
-            whole = whole or now
-            if all(host.has_delivered(whole) for host in hosts.values()):
-                delivering = delivering or now
-                if now >= whole + seconds:
-                    return delivering
-        else:
-            whole = delivering = None
-        _wait(hosts, injector)
-    return None
-
-
-def _wait(hosts: Mapping[int, Host], injector: Injector | None) -> None:
-    until = time.monotonic() + LOOK_SECONDS
-    while time.monotonic() < until:
-        if injector is not None:
-            injector.step()
-        time.sleep(STEP_SECONDS)
-    for host in hosts.values():
-        host.attend()
+        errors.append(str(error).splitlines()[0])
+    return Outcome(figures, [f"{ring}: {error}" for error in errors], lag)

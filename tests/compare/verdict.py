@@ -11,6 +11,8 @@ from tests.compare.scenario import Ring
 
 RUNS: Final = 3
 """A difference is a finding if it shows in this many runs out of as many. Timers race, so one run proves little."""
+LAG_LIMIT: Final = 0.5
+"""A host that delays a process for longer than this can hide a difference."""
 
 
 class Tolerance(NamedTuple):
@@ -48,26 +50,27 @@ class Run:
     """One run of a scenario on all of its rings. ``errors`` need no confirmation: wrong messages, crashes, a ring that failed."""
 
     figures: Mapping[Ring, Figures]
-    errors: Sequence[str] = field(default_factory=tuple)
+    errors: Sequence[str] = ()
+    tolerances: Mapping[Metric, Tolerance] = field(default_factory=TOLERANCES.copy)
+    """Only these metrics are compared."""
+    lag: float = 0.0
+    """The longest that the host has kept a ring's controller waiting for a CPU, in seconds."""
 
-
-def is_worse(metric: Metric, value: float, reference: float) -> bool:
-    """Whether the value is beyond the tolerance."""
-    absolute, _unit, percent = TOLERANCES[metric]
-    excess = reference - value if metric is Metric.THROUGHPUT else value - reference
-    return excess > absolute + reference * percent / 100
+    def shows(self, difference: Difference) -> bool:
+        """Whether both rings ran, and the figure is beyond the tolerance."""
+        ring, metric, reference = difference
+        if ring not in self.figures or reference not in self.figures or metric not in self.tolerances:
+            return False
+        ours, theirs = self.figures[ring][metric], self.figures[reference][metric]
+        absolute, _unit, percent = self.tolerances[metric]
+        return (theirs - ours if metric is Metric.THROUGHPUT else ours - theirs) > absolute + theirs * percent / 100
 
 
 def differences(run: Run) -> set[Difference]:
     """Where this run's corosyncd and mixed rings did worse."""
     compared = [Difference(ring, metric) for ring in (Ring.COROSYNCD, Ring.MIXED) for metric in Metric]
     compared.append(Difference(Ring.COROSYNCD, Metric.EVICTIONS, Ring.DEFAULTS))
-    figures = run.figures
-    return {
-        Difference(ring, metric, reference)
-        for ring, metric, reference in compared
-        if ring in figures and reference in figures and is_worse(metric, figures[ring][metric], figures[reference][metric])
-    }
+    return set(filter(run.shows, compared))
 
 
 def persistent(runs: Sequence[Run]) -> set[Difference]:
@@ -78,6 +81,11 @@ def persistent(runs: Sequence[Run]) -> set[Difference]:
 def is_decided(runs: Sequence[Run]) -> bool:
     """Whether another run could not change the verdict."""
     return bool(runs) and (len(runs) >= RUNS or bool(runs[-1].errors) or not persistent(runs))
+
+
+def is_doubtful(runs: Sequence[Run]) -> bool:
+    """Whether the scenario has passed by a run on an overloaded host."""
+    return not findings(runs) and runs[-1].lag > LAG_LIMIT
 
 
 def findings(runs: Sequence[Run]) -> list[str]:

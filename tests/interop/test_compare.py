@@ -1,0 +1,105 @@
+"""Three fixed scenarios of ``make compare``, run at once. Version 0.1.0 fails the first two.
+
+A busy host moves most figures by seconds. So only those are compared that these scenarios change by a whole timeout, and the
+other assertions are bounds that a slow host cannot cross.
+"""
+
+import select
+import socket
+import time
+from contextlib import ExitStack
+
+import pytest
+
+from corosynclab import DEADLINE, Lab, wait_until
+from corosynclab.node import PACKAGES
+from corosynclab.shaping import DELAY_LINE, Cable, compile_program, shape
+from tests.chaos.plan import Fault, Kind
+from tests.compare.campaign import compare
+from tests.compare.metrics import Metric
+from tests.compare.ring import Build
+from tests.compare.scenario import Cluster, Load, Network, Quorum, Ring, Scenario
+from tests.compare.verdict import Tolerance
+
+pytestmark = [pytest.mark.interop, pytest.mark.timeout(600)]
+
+TOLERANCES = {Metric.TWO_QUORUMS: Tolerance(2.5, "s", 0), Metric.BLOCKED_CALL: Tolerance(4, "s", 0)}
+CUT_AND_CRASH = Scenario(
+    1,
+    Cluster((3, 1, 1), upstream=(3,), quorum=Quorum.WEIGHTS),
+    Network(),
+    Load(),
+    (Fault(0.5, Kind.SPLIT, (3,), 10), Fault(0.7, Kind.KILL_NODE, (2,), 9)),
+)
+EVEN_SPLIT = Scenario(
+    2, Cluster((1, 1, 1, 1), upstream=(2, 4), quorum=Quorum.TIE_BREAKER), Network(), Load(), (Fault(0.5, Kind.SPLIT, (3, 4), 11),)
+)
+SLOW_LINK = Scenario(
+    3,
+    Cluster((1, 1), upstream=(2,), quorum=Quorum.FFSPLIT),
+    Network(Cable(mbit=10, queue_packets=10_000, delay_ms=10, jitter_ms=2, loss_percent=0.1), distant=(2,)),
+    Load(senders=(1,), size=100_000, rate=50, window=10, seconds=4),
+    (Fault(4, Kind.PAUSE_NODE, (2,), 2),),
+)
+
+
+@pytest.fixture(scope="module")
+def results(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("compare")
+    scenarios = (CUT_AND_CRASH, EVEN_SPLIT, SLOW_LINK)
+    done = compare(scenarios, Build.prepare(PACKAGES, folder), len(scenarios), folder, TOLERANCES)
+    return {result.scenario: result for result in done}
+
+
+def figures(result, ring):
+    """Of a scenario that has passed on all three rings."""
+    assert not result.findings, str(result)
+    assert set(result.runs[-1].figures) == {Ring.UPSTREAM, Ring.COROSYNCD, Ring.MIXED}
+    return result.runs[-1].figures[ring]
+
+
+def test_a_crash_during_a_cut_opens_no_second_quorum(results):
+    assert figures(results[CUT_AND_CRASH], Ring.UPSTREAM)[Metric.STALL] > CUT_AND_CRASH.cluster.token_seconds
+
+
+def test_the_winner_of_a_tie_keeps_answering(results):
+    assert figures(results[EVEN_SPLIT], Ring.COROSYNCD)[Metric.STALL] > EVEN_SPLIT.cluster.token_seconds
+
+
+@pytest.mark.parametrize("ring", [Ring.UPSTREAM, Ring.COROSYNCD, Ring.MIXED])
+def test_a_slow_lossy_link_delivers_intact_messages_at_no_more_than_its_rate(results, ring):
+    capacity = SLOW_LINK.network.cable.mbit * 1e6 / 8 * SLOW_LINK.faults_begin / SLOW_LINK.load.size
+    assert figures(results[SLOW_LINK], ring)[Metric.THROUGHPUT] <= capacity
+
+
+def test_a_cable_delays_and_loses_packets_and_can_still_be_cut(tmp_path):
+    with Lab(2, namespaces=True) as lab, ExitStack() as stack:
+        shape(lab.network, 2, Cable(delay_ms=20, jitter_ms=5, loss_percent=20), compile_program(DELAY_LINE, tmp_path))
+        sockets = []
+        for node in lab:
+            with node.network():
+                sockets.append(stack.enter_context(socket.socket(type=socket.SOCK_DGRAM)))
+            sockets[-1].bind((node.address, 7))
+        near, far = sockets
+
+        def arrives(data):
+            near.sendto(data, far.getsockname())
+            return select.select([far], [], [], 0.1)[0] and far.recv(64) == data
+
+        wait_until(lambda: arrives(b"address resolved"), "a first packet")
+        began = time.monotonic()
+        for number in range(100):
+            near.sendto(bytes([number]), far.getsockname())
+        far.settimeout(DEADLINE)
+        while len(first := far.recv(64)) > 1:
+            pass
+        assert time.monotonic() - began >= 0.015
+        for _ in range(20):
+            near.sendto(b"end", far.getsockname())
+        numbers = [first, *iter(lambda: far.recv(64), b"end")]
+        assert numbers == sorted(numbers)
+        assert 50 < len(numbers) < 100
+        lab.cut(2)
+        assert not any(arrives(b"cut") for _ in range(25))
+        lab.heal()
+        wait_until(lambda: arrives(b"healed"), "a packet after the repair")

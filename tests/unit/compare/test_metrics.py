@@ -1,0 +1,132 @@
+"""The figures that the comparison derives from the observers' transcripts."""
+
+import pytest
+
+from tests.chaos.plan import Fault, Kind
+from tests.compare.deliveries import violations
+from tests.compare.metrics import Metric, measure
+from tests.compare.record import Event, NodeRecord, Record
+from tests.compare.scenario import Cluster, Load, Network, Ring, Scenario
+
+RELOAD = Fault(1, Kind.RELOAD, (1,), 0)
+CUT = Fault(1, Kind.SPLIT, (3,), 15)
+CRASH = Fault(1, Kind.KILL_NODE, (3,), 10)
+
+
+def events(text):
+    return [Event.parse(line.split(), 0) for line in text.split(";") if line]
+
+
+def node(quorum="", poll="", traffic="", pauses=()):
+    return NodeRecord(events(f"-1 view 1 1 2 3;{quorum}"), events(poll), events(traffic), list(pauses))
+
+
+def record(*nodes):
+    return Record(dict(enumerate([*nodes, node(), node(), node()][:3], 1)), 20)
+
+
+def figure(metric, fault, *nodes, ring=Ring.COROSYNCD):
+    return measure(Scenario(1, Cluster((1, 1, 1), (1,)), Network(), Load(), (fault,)), ring, record(*nodes))[metric]
+
+
+def majority(at):
+    return [node(f"{at} view 1 1 2; 17 view 1 1 2 3") for _ in range(2)]
+
+
+@pytest.mark.parametrize(("gives_up", "seconds"), [("9 view 0 3", 4), ("4 view 0 3", 0), ("7 lost", 2), ("9 view 1 3", 12)])
+def test_two_quorums_last_until_the_excluded_node_gives_up(gives_up, seconds):
+    assert figure(Metric.TWO_QUORUMS, CUT, *majority(5), node(f"{gives_up}; 17 view 1 1 2 3")) == seconds
+
+
+@pytest.mark.parametrize(("poll", "seconds"), [("0.9 answered 1 0", 1), ("0.9 answered 1 0; 8 answered 1 0", 4)])
+def test_a_hung_node_holds_quorum_while_it_answers_and_after_it_resumes(poll, seconds):
+    hung = node("17 view 1 1 2 3", poll, pauses=[(1, 16)])
+    assert figure(Metric.TWO_QUORUMS, Fault(1, Kind.PAUSE_NODE, (3,), 15), *majority(5), hung) == seconds
+
+
+@pytest.mark.parametrize("noticed", [2, 9])
+def test_a_quorum_that_counts_an_absent_node_is_none(noticed):
+    assert figure(Metric.NO_QUORUM, CUT, *majority(noticed), node("9 view 0 3")) == noticed - 1
+    assert figure(Metric.NO_QUORUM, CRASH, *majority(noticed), node("1 lost; 12 view 0 3")) == noticed - 1
+
+
+def test_an_engine_crash_costs_quorum_only_where_it_is_a_daemon_crash():
+    fault = Fault(1, Kind.KILL_ENGINE, (3,), 10, "cpg")
+    assert figure(Metric.NO_QUORUM, fault) == 0
+    assert figure(Metric.NO_QUORUM, fault, *majority(9), node("1 lost; 12 view 0 3"), ring=Ring.UPSTREAM) == 8
+
+
+@pytest.mark.parametrize(("serves", "none", "recovery"), [(12, 18, 8), (14, 16, 6), (19.9, 11, 1)])
+def test_the_start_of_a_daemon_is_left_out_up_to_a_limit(serves, none, recovery):
+    nodes = node("1 view 0 1"), node("1 view 0 2"), node(f"1 lost; {serves} view 0 3")
+    assert figure(Metric.NO_QUORUM, CRASH, *nodes) == none
+    assert figure(Metric.RECOVERY, CRASH, *nodes) == recovery
+
+
+@pytest.mark.parametrize(
+    ("fault", "evictions"),
+    [
+        (RELOAD, 1),
+        (Fault(1, Kind.UNPLUG, (3,), 2.5), 1),
+        (Fault(1, Kind.CUT_LINK, (3,), 15, 1000, 0), 1),
+        (Fault(1, Kind.KILL_NODE, (2,), 1), 1),
+        (Fault(6, Kind.KILL_NODE, (3,), 1), 1),
+        (Fault(1, Kind.SPLIT, (2,), 15), 1),
+        (CUT, 0),
+        (CRASH, 0),
+    ],
+)
+def test_an_eviction_counts_unless_a_fault_kept_that_node_away(fault, evictions):
+    assert figure(Metric.EVICTIONS, fault, *majority(5), node("5 view 0 3")) == evictions
+
+
+@pytest.mark.parametrize(
+    ("traffic", "seconds"),
+    [
+        ("1 waiting; 4 got 1 1 0 16; 9 got 2 1 0 16", 3),
+        ("1 waiting; 3 got 2 1 0 16; 4 got 1 1 0 200; 9 got 1 1 1 16", 5),
+        ("1 waiting; 2 lost", 1),
+        ("1 waiting", 19),
+        ("-9 waiting; -1 got 1 1 0 16", 0),
+    ],
+)
+def test_a_stall_is_a_time_without_deliveries_while_a_probe_is_outstanding(traffic, seconds):
+    assert figure(Metric.STALL, RELOAD, node(traffic=traffic)) == seconds
+
+
+@pytest.mark.parametrize(
+    ("poll", "pauses", "seconds"),
+    [("1 asked; 7 answered 1 0", [], 6), ("1 asked; 7 answered 1 0", [(0.5, 6)], 1), ("1 answered 1 0; 15 asked", [], 5)],
+)
+def test_a_call_is_blocked_unless_its_daemon_is_stopped(poll, pauses, seconds):
+    assert figure(Metric.BLOCKED_CALL, RELOAD, node(poll=poll, pauses=pauses)) == seconds
+
+
+def test_throughput_is_the_load_that_the_slowest_node_delivers_before_the_faults():
+    fast, slow = (node(traffic=f"0.1 got 1 1 0 200; 0.2 got 1 1 1 16; {at} got 1 1 2 200") for at in (0.5, 1.5))
+    assert figure(Metric.THROUGHPUT, RELOAD, fast, fast, fast) == 2
+    assert figure(Metric.THROUGHPUT, RELOAD, fast, slow, fast) == 1
+
+
+@pytest.mark.parametrize(
+    ("traffic", "problem"),
+    [
+        ("1 damaged 2 200", "a damaged message of node 2"),
+        ("1 got 2 1 0 16; 2 got 2 1 2 16", "message 2 of node 2 after message 0"),
+        ("1 got 2 1 0 16; 2 group 2; 3 got 2 1 0 16", "message 0 of node 2 after message 0"),
+    ],
+)
+def test_a_wrong_delivery_on_a_corosyncd_node_is_a_violation(traffic, problem):
+    (violation,) = violations(record(node(traffic=traffic)), upstream=[2])
+    assert violation.startswith(f"node 1 delivered {problem}")
+    assert not list(violations(record(node(traffic=traffic)), upstream=[1]))
+
+
+def test_a_group_change_or_a_new_connection_explains_a_gap():
+    assert not list(violations(record(node(traffic="1 got 2 1 0 16; 2 group 2; 3 got 2 1 9 16; 4 got 2 2 0 16")), upstream=[]))
+
+
+def test_a_corosyncd_node_must_agree_with_every_node_on_the_order():
+    seen = record(node(traffic="1 got 1 1 0 16; 2 got 2 1 0 16"), node(traffic="1 got 2 1 0 16; 2 got 1 1 0 16"))
+    assert list(violations(seen, upstream=[2])) == ["nodes 1 and 2 delivered the same messages in different orders"]
+    assert not list(violations(seen, upstream=[1, 2]))

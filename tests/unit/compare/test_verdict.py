@@ -1,0 +1,123 @@
+"""When the comparison fails a scenario, and what its generator draws."""
+
+import json
+from pathlib import Path
+
+import pytest
+
+from corosynclab import LabError
+from corosynclab.shaping import Cable
+from tests.chaos.plan import Fault, Kind
+from tests.compare import generator
+from tests.compare.__main__ import read_results
+from tests.compare.campaign import Result
+from tests.compare.metrics import Metric
+from tests.compare.scenario import Cluster, Load, Network, Quorum, Ring, Scenario
+from tests.compare.verdict import TOLERANCES, Difference, Run, differences, findings, is_decided, is_doubtful
+
+EVEN = dict.fromkeys(Metric, 10.0)
+
+
+def run(metric=Metric.STALL, value=10.0, ring=Ring.COROSYNCD):
+    return Run(dict.fromkeys(Ring, EVEN) | {ring: EVEN | {metric: value}})
+
+
+@pytest.mark.parametrize("ring", [Ring.COROSYNCD, Ring.MIXED])
+@pytest.mark.parametrize(("metric", "better", "tolerated", "worse"), [(Metric.STALL, 0, 13, 13.1), (Metric.THROUGHPUT, 99, 5, 4)])
+def test_only_a_figure_beyond_the_tolerance_is_a_difference(ring, metric, better, tolerated, worse):
+    assert not differences(run(metric, better, ring))
+    assert not differences(run(metric, tolerated, ring))
+    assert differences(run(metric, worse, ring)) == {Difference(ring, metric)}
+
+
+def test_the_default_timers_are_a_reference_for_evictions_alone():
+    assert differences(run(Metric.EVICTIONS, 9, Ring.DEFAULTS)) == {Difference(Ring.COROSYNCD, Metric.EVICTIONS, Ring.DEFAULTS)}
+    assert not differences(run(Metric.STALL, 0, Ring.DEFAULTS))
+
+
+def test_a_difference_fails_a_scenario_when_three_runs_show_it():
+    worse = run(value=20)
+    assert [is_decided([worse] * count) for count in range(4)] == [False, False, False, True]
+    assert findings([worse] * 3) == ["stall (corosyncd against upstream)"]
+
+
+@pytest.mark.parametrize("other", [run(), run(Metric.NO_QUORUM, 20), run(value=20, ring=Ring.MIXED)])
+def test_a_difference_that_does_not_repeat_passes(other):
+    for runs in ([run(value=20), other], [run(value=20), run(value=20), other]):
+        assert is_decided(runs)
+        assert not findings(runs)
+
+
+def test_an_error_fails_at_once():
+    runs = [Run(run(value=20).figures, ["damaged"])]
+    assert is_decided(runs)
+    assert findings(runs) == ["damaged"]
+
+
+def test_a_pass_on_an_overloaded_host_is_doubtful():
+    overloaded = Run(run().figures, lag=0.6)
+    assert is_doubtful([run(value=20), overloaded])
+    assert not is_doubtful([overloaded, run()])
+
+
+def test_the_manual_states_every_tolerance():
+    rows = (Path(__file__).parents[3] / "docs/internals/comparison.md").read_text().splitlines()
+    for metric in Metric:
+        absolute, unit, percent = TOLERANCES[metric]
+        (row,) = (row for row in rows if row.startswith(f"| {metric} |"))
+        assert row.endswith(f"| {absolute:g} {unit} + {percent} % |" if absolute else "| none |")
+
+
+@pytest.mark.parametrize(
+    ("new_timers", "mbit", "outages", "expected"),
+    [
+        (True, 100, [(1, 2.5)], True),
+        (True, 100, [(1, 2), (1, 9)], True),
+        (True, 100, [(1, 2.6)], False),
+        (True, 100, [(1, 2), (4, 2)], False),
+        (True, 100, [(1, 9)], False),
+        (True, 20, [(1, 2)], False),
+        (False, 100, [(1, 2)], False),
+    ],
+)
+def test_the_default_timers_run_where_the_manual_promises_no_eviction(new_timers, mbit, outages, expected):
+    faults = tuple(Fault(at, Kind.UNPLUG, (1,), seconds) for at, seconds in outages)
+    scenario = Scenario(1, Cluster((1, 1, 1), (1,), new_timers=new_timers), Network(Cable(mbit)), Load(), faults)
+    assert (Ring.DEFAULTS in scenario.rings()) == expected
+
+
+def test_two_hundred_seeds_cover_every_dimension():
+    scenarios = list(map(generator.draw, range(1, 201)))
+    assert scenarios[6] == generator.draw(7)
+    assert {len(each.cluster.nodes) for each in scenarios} == set(range(2, 8))
+    assert {each.cluster.quorum for each in scenarios} == set(Quorum)
+    assert len({(each.cluster.links, each.cluster.new_timers) for each in scenarios}) == 4
+    assert {fault.kind for each in scenarios for fault in each.faults} == set(generator.KINDS)
+    for name in Cable.__slots__:
+        assert len({getattr(each.network.cable, name) for each in scenarios}) >= 3, name
+
+
+def test_every_drawn_scenario_can_run_on_every_ring():
+    for scenario in map(generator.draw, range(2000)):
+        assert set() < set(scenario.cluster.upstream) < set(scenario.cluster.nodes)
+        struck = [fault.nodes for fault in scenario.faults if fault.kind not in generator.REPEATABLE | generator.FLAPPING]
+        assert len(struck) == len(set(struck))
+        assert not any(fault.kind is Kind.KILL_ENGINE for fault in scenario.faults_on(Ring.UPSTREAM))
+        assert scenario.load.window or not scenario.load.senders
+
+
+def test_a_campaign_resumes_from_results_whose_scenario_is_unchanged(tmp_path):
+    file = tmp_path / "results.jsonl"
+    failed = Result(generator.draw(1), [run(value=20)] * 3)
+    outdated = json.loads(Result(generator.draw(2), [run()]).as_json()) | {"scenario": "another"}
+    file.write_text(f"{failed.as_json()}\n{json.dumps(outdated)}\n")
+    assert {seed: result["findings"] for seed, result in read_results(file).items()} == {1: failed.findings}
+    file.write_text("{")
+    with pytest.raises(LabError, match="damaged"):
+        read_results(file)
+
+
+@pytest.mark.parametrize("wrong", [{"mbit": 0}, {"queue_packets": 0}, {"jitter_ms": 1}, {"loss_percent": 101}])
+def test_an_impossible_cable_is_refused(wrong):
+    with pytest.raises(ValueError, match=r"must|needs"):
+        Cable(**wrong)
