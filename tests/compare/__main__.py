@@ -13,7 +13,7 @@ from typing import Any
 
 from corosynclab import LabError
 from corosynclab.node import PACKAGES
-from tests.compare.campaign import compare
+from tests.compare.campaign import compare, stop_on_sigterm
 from tests.compare.generator import draw
 from tests.compare.ring import Build
 
@@ -78,6 +78,7 @@ def main() -> int:
     if options.list:
         print(*map(draw, seeds), sep="\n")
         return 0
+    stop_on_sigterm()
     try:
         return campaign(seeds, options)
     except (LabError, OSError) as error:

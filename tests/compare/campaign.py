@@ -56,8 +56,7 @@ def compare(
     scenarios: Iterable[Scenario], build: ring.Build, jobs: int, logs: Path, tolerances: Mapping[Metric, Tolerance] = TOLERANCES
 ) -> Generator[Result]:
     """Run ``jobs`` scenarios at a time, and yield each result. Only runs with a difference or an error keep their logs."""
-    # Each ring has its own process and session, so that no ring delays the faults of another.
-    with ProcessPoolExecutor(jobs * len(Ring), multiprocessing.get_context("spawn"), os.setsid) as rings:
+    with ProcessPoolExecutor(jobs * len(Ring), multiprocessing.get_context("spawn"), _prepare_worker) as rings:
         threads = ThreadPoolExecutor(jobs)
         try:
             for done in as_completed(
@@ -66,11 +65,21 @@ def compare(
                 yield done.result()
         except KeyboardInterrupt:
             for process in multiprocessing.active_children():
-                assert process.pid is not None
-                os.kill(process.pid, signal.SIGINT)
+                process.terminate()
             raise
         finally:
             threads.shutdown(cancel_futures=True)
+
+
+def stop_on_sigterm() -> None:
+    """Treat SIGTERM as Ctrl-C, so that the labs are removed."""
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+
+
+def _prepare_worker() -> None:
+    """Each ring has its own process and session, so that no ring delays the faults of another."""
+    os.setsid()
+    stop_on_sigterm()
 
 
 def _decide(scenario: Scenario, build: ring.Build, rings: Executor, logs: Path, tolerances: Mapping[Metric, Tolerance]) -> Result:

@@ -122,7 +122,9 @@ class Host:
                     self._probe_delivered = event.at
                 elif role == "traffic" and event.name in ("group", "lost"):
                     self._group_size = event.values[0] if event.values else 0
-        if self._cluster.has_device and self._answer() and (self._device is None or self._device.poll() is not None):
+        # Corosync can fail an assertion if the device registers while the ring forms, so the first start waits for that.
+        is_due = self._group_size == len(self._cluster.nodes) if self._device is None else self._device.poll() is not None
+        if self._cluster.has_device and is_due and self._answer():
             self._node.run("mkdir", "-p", "/run/corosync-qdevice")
             with self._node.output.with_name("qdevice").open("a") as output:
                 self._device = self._node.popen(OWN_SESSION, "corosync-qdevice", "-f", stdout=output)
@@ -157,7 +159,7 @@ class Stage:
         self._hosts: dict[int, Host] = {}
         self._corosyncd = [number for number in scenario.cluster.nodes if not lab[number].upstream]
         self.injector = Injector(lab, self._corosyncd, None, time.monotonic())
-        """Until the play begins, it only restarts daemons: Corosync with a quorum device can crash while the ring forms."""
+        """Until the play begins, it only restarts daemons that crash."""
         self.lag = 0.0
 
     def start(self, build: Build) -> None:
