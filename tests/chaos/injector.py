@@ -284,7 +284,8 @@ class Injector:
         return True
 
     def _split(self, fault: Fault) -> bool:
-        rest = [number for entry in self._lab.nodelist if (number := int(entry["nodeid"])) not in fault.nodes]
+        listed = [entry["nodeid"] for entry in self._lab.nodelist]
+        rest = [number for number in self._lab.nodes if number not in fault.nodes and number in listed]
         for side, others in ((fault.nodes, rest), (rest, fault.nodes)):
             for number in side:
                 self._rule(number, fault.seconds, partial(self._lab[number].faults.block, *others))

@@ -128,7 +128,10 @@ def _stalls(number: int, traffic: Sequence[Event], end: float) -> Iterator[tuple
 
 
 def _calls(poll: Sequence[Event], end: float) -> Iterator[tuple[float, float]]:
-    return ((event.at, following.at) for event, following in pairwise([*poll, Event(end, "lost")]) if event.name == "asked")
+    """A call to a killed daemon does not count: libqb takes up to 2 s to notice the death, which would hide real waits."""
+    for event, following in pairwise([*poll, Event(end, "answered")]):
+        if (event.name, following.name) == ("asked", "answered"):
+            yield event.at, following.at
 
 
 def _longest(node: NodeRecord, waits: Iterator[tuple[float, float]]) -> float:

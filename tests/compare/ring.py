@@ -235,7 +235,8 @@ def run(scenario: Scenario, ring: Ring, build: Build, logs: Path) -> Outcome:
     """Play the scenario on one ring, and copy the logs and transcripts to ``logs``."""
     cluster, upstream = scenario.cluster, scenario.upstream_nodes(ring)
     timers = build.new_timers(cluster.links) if cluster.new_timers and ring is not Ring.DEFAULTS else {}
-    figures, errors, lag = None, [], 0.0
+    figures, lag = None, 0.0
+    errors: list[str] = []
     logs.mkdir(parents=True)
     try:
         with Lab(

@@ -96,9 +96,14 @@ def test_a_stall_is_a_time_without_deliveries_while_a_probe_is_outstanding(traff
 
 @pytest.mark.parametrize(
     ("poll", "pauses", "seconds"),
-    [("1 asked; 7 answered 1 0", [], 6), ("1 asked; 7 answered 1 0", [(0.5, 6)], 1), ("1 answered 1 0; 15 asked", [], 5)],
+    [
+        ("1 asked; 7 answered 1 0", [], 6),
+        ("1 asked; 7 answered 1 0", [(0.5, 6)], 1),
+        ("1 answered 1 0; 15 asked", [], 5),
+        ("1 asked; 3 lost", [], 0),
+    ],
 )
-def test_a_call_is_blocked_unless_its_daemon_is_stopped(poll, pauses, seconds):
+def test_a_call_is_blocked_unless_its_daemon_is_stopped_or_dead(poll, pauses, seconds):
     assert figure(Metric.BLOCKED_CALL, RELOAD, node(poll=poll, pauses=pauses)) == seconds
 
 
