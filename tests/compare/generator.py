@@ -8,7 +8,7 @@ from typing import Final, TypeVar
 
 from corosynclab.shaping import Cable
 from tests.chaos.plan import ENGINES, Fault, Kind
-from tests.compare.scenario import ENDS_DAEMON, PROMISED_SECONDS, Cluster, Load, Network, Quorum, Scenario
+from tests.compare.scenario import ENDS_DAEMON, INTERRUPTS, PROMISED_SECONDS, Cluster, Load, Network, Quorum, Scenario
 
 T = TypeVar("T")
 
@@ -51,6 +51,8 @@ MEASURED_SECONDS: Final = 6.0
 """The load runs this long before the first fault."""
 WIRE_BYTES_PER_SECOND: Final = 12e6
 """The most that a load offers, summed over its receivers: it should saturate slow links, not the host's CPUs."""
+VISIT_MBIT: Final = 17 * 65536 * 8 / 1e6
+"""What Corosync may send to each peer in one token visit: ``max_messages`` full frames."""
 MESSAGES_PER_SECOND: Final = 60
 DEVICE_SECONDS: Final = 12.0
 """What corosync-qnetd needs to give up a silent client."""
@@ -82,7 +84,10 @@ def _cluster(random: Random) -> Cluster:
 
 
 def _network(random: Random, cluster: Cluster) -> Network:
-    mbit = _pick(random, {10: 2, 20: 1, 100: 2, 1000: 6})
+    # On a slow link, one token visit takes a good part of the token timeout. Any slower, and no implementation works.
+    visit_seconds = random.uniform(0.25, 0.55) * cluster.token_seconds
+    slow = max(5, round(VISIT_MBIT * (len(cluster.nodes) - 1) / visit_seconds))
+    mbit = _pick(random, {slow: 3, 100: 2, 1000: 6})
     queue = _pick(random, {256: 1, 1000: 2, 10_000: 3})
     mtu = _pick(random, {1280: 1, 1500: 6, 9000: 1})
     if random.random() < 0.6:
@@ -107,14 +112,18 @@ def _load(random: Random, cluster: Cluster, network: Network) -> Load:
 
 def _faults(random: Random, cluster: Cluster, at: float) -> Iterator[Fault]:
     unstruck = random.sample(cluster.nodes, len(cluster.nodes))
+    kind = None
     for _ in range(_pick(random, {1: 3, 2: 5, 3: 2})):
+        # Daemons handle an exit and a silence by different paths, so one of each interact more than two of a kind.
+        contrast = ENDS_DAEMON if kind in INTERRUPTS else INTERRUPTS if kind in ENDS_DAEMON else frozenset()
         possible = {
-            kind: weight
-            for kind, weight in KINDS.items()
-            if (unstruck or kind in REPEATABLE) and (cluster.links > 1 or kind is not Kind.CUT_LINK)
+            other: weight * (3 if other in contrast else 1)
+            for other, weight in KINDS.items()
+            if (unstruck or other in REPEATABLE) and (cluster.links > 1 or other is not Kind.CUT_LINK)
         }
         kind = _pick(random, possible)
         nodes = _targets(random, cluster, kind) if kind in REPEATABLE else (unstruck.pop(),)
+        unstruck.sort(key=lambda node: node not in nodes)  # The next fault prefers another node.
         detail: int | str = random.choice(ENGINES) if kind is Kind.KILL_ENGINE else 1000 if kind is Kind.CUT_LINK else 0
         link = _pick(random, {0: 3, 1: 1}) if kind is Kind.CUT_LINK else None
         if kind in FLAPPING and random.random() < 0.12:
