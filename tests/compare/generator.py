@@ -47,8 +47,6 @@ KINDS: Final = {
 REPEATABLE: Final = frozenset({Kind.SPLIT, Kind.ONE_WAY, Kind.CUT_LINK})
 """The other kinds need a node that no such fault has struck, so that they apply on every ring."""
 FLAPPING: Final = frozenset({Kind.SPLIT, Kind.UNPLUG, Kind.CUT_LINK})
-MEASURED_SECONDS: Final = 6.0
-"""The load runs this long before the first fault."""
 WIRE_BYTES_PER_SECOND: Final = 12e6
 """The most that a load offers, summed over its receivers: it should saturate slow links, not the host's CPUs."""
 VISIT_MBIT: Final = 17 * 65536 * 8 / 1e6
@@ -63,7 +61,7 @@ def draw(seed: int) -> Scenario:
     cluster = _cluster(Random(f"{seed}/cluster"))
     network = _network(Random(f"{seed}/network"), cluster)
     load = _load(Random(f"{seed}/load"), cluster, network)
-    faults = _faults(Random(f"{seed}/faults"), cluster, MEASURED_SECONDS if load.senders else 1.0)
+    faults = _faults(Random(f"{seed}/faults"), cluster, _measured_seconds(cluster, network) if load.senders else 1.0)
     return Scenario(seed, cluster, network, load, tuple(sorted(faults, key=lambda fault: fault.at)))
 
 
@@ -98,6 +96,11 @@ def _network(random: Random, cluster: Cluster) -> Network:
     return Network(Cable(mbit, queue, mtu, delay, jitter, loss), _some(random, cluster.nodes, len(cluster.nodes) // 2))
 
 
+def _measured_seconds(cluster: Cluster, network: Network) -> float:
+    """How long the load runs before the first fault. On a slow link, bursts need several long rotations to build up."""
+    return max(6, round(3.5 * cluster.token_seconds)) if network.cable.mbit < 100 else 6
+
+
 def _load(random: Random, cluster: Cluster, network: Network) -> Load:
     probe_seconds = _pick(random, {0.5: 2, 1.0: 1})
     # A load tells most where the network limits it.
@@ -107,7 +110,7 @@ def _load(random: Random, cluster: Cluster, network: Network) -> Load:
     size = _pick(random, {200: 1, 8000: 1, 100_000: 2, 1_000_000: 3})
     rate = min(MESSAGES_PER_SECOND, WIRE_BYTES_PER_SECOND / (len(cluster.nodes) - 1) / size) / len(senders)
     window = min(100, 8_000_000 // size // len(senders))
-    return Load(probe_seconds, senders, size, rate, window, MEASURED_SECONDS + random.choice((0, 2)))
+    return Load(probe_seconds, senders, size, rate, window, _measured_seconds(cluster, network) + random.choice((0, 2)))
 
 
 def _faults(random: Random, cluster: Cluster, at: float) -> Iterator[Fault]:
