@@ -110,7 +110,8 @@ def _load(random: Random, cluster: Cluster, network: Network) -> Load:
     size = _pick(random, {200: 1, 8000: 1, 100_000: 2, 1_000_000: 3})
     rate = min(MESSAGES_PER_SECOND, WIRE_BYTES_PER_SECOND / (len(cluster.nodes) - 1) / size) / len(senders)
     window = min(100, 8_000_000 // size // len(senders))
-    return Load(probe_seconds, senders, size, rate, window, _measured_seconds(cluster, network) + random.choice((0, 2)))
+    seconds = _measured_seconds(cluster, network) + random.choice((0, 2))
+    return Load(probe_seconds, senders, size, rate, window, seconds, alone=len(senders) == 1 and random.random() < 0.7)
 
 
 def _faults(random: Random, cluster: Cluster, at: float) -> Iterator[Fault]:

@@ -2,11 +2,11 @@
  *
  *     observer quorum      follows notifications, like Pacemaker:  view QUORATE MEMBER...
  *     observer poll        calls votequorum_getinfo, like sbd:     asked, then answered QUORATE DEVICE_VOTES
- *     observer traffic NODE PROBE_SECONDS SIZE RATE WINDOW SECONDS
+ *     observer traffic NODE PROBE_SECONDS QUIET_SECONDS SIZE RATE WINDOW SECONDS
  *                          sends and checks messages:              waiting, got NODE STREAM NUMBER SIZE, damaged ..., group MEMBERS
  *
- * All print "lost" when their connection ends. The traffic client always sends small probes, one at a time. After a byte on
- * stdin it also sends the load: RATE messages of SIZE bytes a second for SECONDS, with at most WINDOW undelivered. */
+ * All print "lost" when their connection ends. The traffic client sends small probes, one at a time. A byte on stdin suspends
+ * them for QUIET_SECONDS and starts the load: RATE messages of SIZE bytes a second for SECONDS, at most WINDOW undelivered. */
 #include <corosync/cpg.h>
 #include <corosync/quorum.h>
 #include <corosync/votequorum.h>
@@ -75,7 +75,7 @@ static void poll_votes(void) {
 enum { STREAM, NUMBER, SIZE, HEADER_WORDS };
 #define PROBE_SIZE (4 * (HEADER_WORDS + 1))
 static uint32_t node, stream, sent, load_size, load_window, load_pending, probe_pending, joined, *buffer;
-static double probe_seconds, load_rate, load_seconds, load_next, load_ends;
+static double probe_seconds, quiet_seconds, load_rate, load_seconds, load_next, load_ends;
 
 static uint32_t word(uint32_t sender, const uint32_t *header, uint32_t position) {
     return (sender * 7919 + header[STREAM]) * 104729 + header[NUMBER] * 2654435761u + position;
@@ -153,6 +153,7 @@ static void exchange_messages(void) {
             inputs[1].fd = -1;
             load_next = now();
             load_ends = load_next + load_seconds;
+            probe_next = load_next + quiet_seconds;
         }
         result = cpg_dispatch(handle, CS_DISPATCH_ALL);
     }
@@ -166,13 +167,13 @@ int main(int argc, char **argv) {
         observe = follow_quorum;
     } else if (argc == 2 && !strcmp(argv[1], "poll")) {
         observe = poll_votes;
-    } else if (argc == 8 && !strcmp(argv[1], "traffic")) {
+    } else if (argc == 9 && !strcmp(argv[1], "traffic")) {
         observe = exchange_messages;
-        node = atoi(argv[2]), probe_seconds = atof(argv[3]), load_size = atoi(argv[4]) / 4 * 4;
-        load_rate = atof(argv[5]), load_window = atoi(argv[6]), load_seconds = atof(argv[7]);
+        node = atoi(argv[2]), probe_seconds = atof(argv[3]), quiet_seconds = atof(argv[4]), load_size = atoi(argv[5]) / 4 * 4;
+        load_rate = atof(argv[6]), load_window = atoi(argv[7]), load_seconds = atof(argv[8]);
         buffer = malloc(load_size + PROBE_SIZE);
     } else {
-        fputs("usage: observer quorum | poll | traffic NODE PROBE_SECONDS SIZE RATE WINDOW SECONDS\n", stderr);
+        fputs("usage: observer quorum | poll | traffic NODE PROBE_SECONDS QUIET_SECONDS SIZE RATE WINDOW SECONDS\n", stderr);
         return 2;
     }
     signal(SIGPIPE, SIG_IGN);

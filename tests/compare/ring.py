@@ -96,10 +96,11 @@ class Host:
         self._group_size = 0
         load = scenario.load
         size = load.size if node.number in load.senders else 0
+        quiet = scenario.faults_begin if load.alone and not size else 0
         self._observe(observer, "quorum")
         self._observe(observer, "poll")
         self._sender = self._observe(
-            observer, "traffic", node.number, load.probe_seconds, size, load.rate, load.window, load.seconds
+            observer, "traffic", node.number, load.probe_seconds, quiet, size, load.rate, load.window, load.seconds
         )
 
     def _observe(self, observer: Path, role: str, *arguments: float) -> subprocess.Popen[str]:

@@ -116,9 +116,12 @@ class Load:
     rate: float = 0
     window: int = 0
     seconds: float = 0
+    alone: bool = False
+    """The other nodes do not probe before the first fault. Flow control treats a lone sender differently."""
 
     def __str__(self) -> str:
         load = f", and up to {self.rate:.3g} messages of {self.size} bytes a second from {_listed(self.senders)}"
+        load += " alone" * self.alone
         return f"Probes every {self.probe_seconds:g} s" + (f"{load} for {self.seconds:g} s." if self.senders else ".")
 
 
