@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import json
 import shlex
+import signal
 import sys
 from contextlib import closing
 from pathlib import Path
@@ -13,7 +14,7 @@ from typing import Any
 
 from corosynclab import LabError
 from corosynclab.node import PACKAGES
-from tests.compare.campaign import compare, stop_on_sigterm
+from tests.compare.campaign import compare
 from tests.compare.generator import draw
 from tests.compare.ring import Build
 
@@ -78,7 +79,7 @@ def main() -> int:
     if options.list:
         print(*map(draw, seeds), sep="\n")
         return 0
-    stop_on_sigterm()
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # Remove the labs, as after Ctrl-C.
     try:
         return campaign(seeds, options)
     except (LabError, OSError) as error:

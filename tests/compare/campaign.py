@@ -3,20 +3,18 @@
 from __future__ import annotations
 
 import json
-import multiprocessing
-import os
 import shutil
-import signal
 import textwrap
 from collections.abc import Generator, Iterable, Mapping, Sequence
-from concurrent.futures import Executor, ProcessPoolExecutor, ThreadPoolExecutor, as_completed
+from concurrent.futures import ThreadPoolExecutor, as_completed
 from dataclasses import dataclass
 from pathlib import Path
 
 from tests.compare import ring, verdict
 from tests.compare.metrics import Metric
-from tests.compare.scenario import Ring, Scenario
+from tests.compare.scenario import Scenario
 from tests.compare.verdict import TOLERANCES, Run, Tolerance
+from tests.compare.workers import Workers
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,39 +54,23 @@ def compare(
     scenarios: Iterable[Scenario], build: ring.Build, jobs: int, logs: Path, tolerances: Mapping[Metric, Tolerance] = TOLERANCES
 ) -> Generator[Result]:
     """Run ``jobs`` scenarios at a time, and yield each result. Only runs with a difference or an error keep their logs."""
-    with ProcessPoolExecutor(jobs * len(Ring), multiprocessing.get_context("spawn"), _prepare_worker) as rings:
-        threads = ThreadPoolExecutor(jobs)
-        try:
-            for done in as_completed(
-                [threads.submit(_decide, scenario, build, rings, logs, tolerances) for scenario in scenarios]
-            ):
-                yield done.result()
-        except KeyboardInterrupt:
-            for process in multiprocessing.active_children():
-                process.terminate()
-            raise
-        finally:
-            threads.shutdown(cancel_futures=True)
+    workers = Workers(build)
+    threads = ThreadPoolExecutor(jobs)
+    try:
+        for done in as_completed([threads.submit(_decide, scenario, workers, logs, tolerances) for scenario in scenarios]):
+            yield done.result()
+    finally:
+        threads.shutdown(wait=False, cancel_futures=True)
+        workers.stop()
+        threads.shutdown()
 
 
-def stop_on_sigterm() -> None:
-    """Treat SIGTERM as Ctrl-C, so that the labs are removed."""
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
-
-
-def _prepare_worker() -> None:
-    """Each ring has its own process and session, so that no ring delays the faults of another."""
-    os.setsid()
-    stop_on_sigterm()
-
-
-def _decide(scenario: Scenario, build: ring.Build, rings: Executor, logs: Path, tolerances: Mapping[Metric, Tolerance]) -> Result:
+def _decide(scenario: Scenario, workers: Workers, logs: Path, tolerances: Mapping[Metric, Tolerance]) -> Result:
     runs: list[Run] = []
     while not verdict.is_decided(runs):
         folder = logs / f"seed{scenario.seed}-run{len(runs) + 1}"
         shutil.rmtree(folder, ignore_errors=True)
-        started = {name: rings.submit(ring.run, scenario, name, build, folder / name.name.lower()) for name in scenario.rings()}
-        outcomes = {name: future.result() for name, future in started.items()}
+        outcomes = workers.run(scenario, folder)
         run = Run(
             {name: outcome.figures for name, outcome in outcomes.items() if outcome.figures is not None},
             [error for outcome in outcomes.values() for error in outcome.errors],
