@@ -29,7 +29,7 @@ def parse() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m tests.compare", description=__doc__)
     parser.add_argument("--seed", type=int, nargs="+", default=[1], help="the first seed, or several (default: 1)")
     parser.add_argument("--scenarios", type=positive, default=1, help="consecutive seeds to run from each (default: 1)")
-    parser.add_argument("--jobs", type=positive, default=3, help="scenarios at a time, each with 3 or 4 rings (default: 3)")
+    parser.add_argument("--jobs", type=positive, default=3, help="scenarios at a time, each with 3 to 5 rings (default: 3)")
     parser.add_argument("--packages", type=Path, default=PACKAGES, help="another checkout of corosyncd to test")
     parser.add_argument("--output", type=Path, default=Path("build/compare"), help="for results.jsonl and logs (%(default)s)")
     parser.add_argument("--resume", action="store_true", help="take the results of earlier runs from results.jsonl")

@@ -25,6 +25,9 @@ class Ring(StrEnum):
     COROSYNCD = "corosyncd"
     MIXED = "mixed"
     DEFAULTS = "upstream, default timers"
+    """A second reference for evictions, wherever the manual promises that the timers of ``config new`` cause none."""
+    SPARED = "upstream, no crash"
+    """A second reference for engine crashes: the node survives, and meets the other faults as one that has not crashed."""
 
 
 class Quorum(StrEnum):
@@ -144,11 +147,13 @@ class Scenario:
         return max(fault.at + fault.seconds for fault in self.faults)
 
     def rings(self) -> list[Ring]:
-        """With the timers of ``config new``, upstream's defaults are a second reference wherever the manual's promise applies."""
+        """The three rings, and the second references that apply."""
         brief = [fault for fault in self.faults if fault.kind in INTERRUPTS and not self.keeps_away(fault)]
         span = max(fault.at + fault.seconds for fault in brief) - min(fault.at for fault in brief) if brief else math.inf
         promised = self.cluster.new_timers and span <= PROMISED_SECONDS and self.network.cable.mbit >= PROMISED_MBIT
-        return [ring for ring in Ring if promised or ring is not Ring.DEFAULTS]
+        kinds = {fault.kind for fault in self.faults}
+        applies = {Ring.DEFAULTS: promised, Ring.SPARED: Kind.KILL_ENGINE in kinds and len(kinds) > 1}
+        return [ring for ring in Ring if applies.get(ring, True)]
 
     def upstream_nodes(self, ring: Ring) -> tuple[int, ...]:
         return {Ring.COROSYNCD: (), Ring.MIXED: self.cluster.upstream}.get(ring, tuple(self.cluster.nodes))
@@ -161,6 +166,7 @@ class Scenario:
             if fault.kind is Kind.KILL_ENGINE and fault.nodes[0] in upstream
             else fault
             for fault in self.faults
+            if fault.kind is not Kind.KILL_ENGINE or ring is not Ring.SPARED
         ]
 
     def keeps_away(self, fault: Fault) -> bool:

@@ -61,9 +61,13 @@ class Run:
         ring, metric, reference = difference
         if ring not in self.figures or reference not in self.figures or metric not in self.tolerances:
             return False
-        ours, theirs = self.figures[ring][metric], self.figures[reference][metric]
+        ours = self.figures[ring][metric]
         absolute, _unit, percent = self.tolerances[metric]
-        return (theirs - ours if metric is Metric.THROUGHPUT else ours - theirs) > absolute + theirs * percent / 100
+        references = (reference, Ring.SPARED) if reference is Ring.UPSTREAM and Ring.SPARED in self.figures else (reference,)
+        return all(
+            (theirs - ours if metric is Metric.THROUGHPUT else ours - theirs) > absolute + theirs * percent / 100
+            for theirs in (self.figures[name][metric] for name in references)
+        )
 
 
 def differences(run: Run) -> set[Difference]:

@@ -35,6 +35,17 @@ def test_the_default_timers_are_a_reference_for_evictions_alone():
     assert not differences(run(Metric.STALL, 0, Ring.DEFAULTS))
 
 
+def test_after_an_engine_crash_only_worse_than_both_a_daemon_crash_and_no_crash_counts():
+    for excusing in (Ring.UPSTREAM, Ring.SPARED):
+        assert not differences(Run(run(value=20).figures | {excusing: EVEN | {Metric.STALL: 20}}))
+    crash, cut = Fault(1, Kind.KILL_ENGINE, (1,), 9, "cpg"), Fault(1, Kind.SPLIT, (2,), 9)
+    alone, both = (Scenario(1, Cluster((1, 1, 1), (1,)), Network(), Load(), faults) for faults in ((crash,), (crash, cut)))
+    assert (Ring.SPARED in alone.rings(), Ring.SPARED in both.rings()) == (False, True)
+    assert both.faults_on(Ring.SPARED) == [cut]
+    assert both.faults_on(Ring.MIXED) == [Fault(1, Kind.KILL_NODE, (1,), 9), cut]
+    assert both.faults_on(Ring.COROSYNCD) == [crash, cut]
+
+
 def test_a_difference_fails_a_scenario_when_three_runs_show_it():
     worse = run(value=20)
     assert [is_decided([worse] * count) for count in range(4)] == [False, False, False, True]
