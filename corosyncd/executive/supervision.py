@@ -29,6 +29,9 @@ START_LIMIT: Final = 60.0
 """Seconds that the first start of all engines may take, perhaps from a slow disk. Time without a processor does not count."""
 STOP_LIMIT: Final = 20.0
 """Seconds that one engine may take to close its clients, or the progress limit if that is shorter. The unit allows 30 s."""
+DRAIN_LIMIT: Final = 1.0
+"""Seconds that a stopping node waits for a ring that takes none of its final messages, or the token timeout if that is shorter.
+The ring may be stalled by this very node, and only its leave lets the others continue. Corosync does not wait at all."""
 CHECK_PERIOD: Final = 0.25
 """Seconds between two checks of the engines. A check that is late by as much again shows that this process was not scheduled."""
 PING_PERIOD: Final = 2.0
@@ -51,8 +54,7 @@ class Supervision:
         waits_for: Callable[[EngineState], bool],
         engine_gone: Callable[[EngineState], None],
     ) -> None:
-        """``token_timeout`` (seconds): a node that stops leaves at the latest when the ring has taken none of its final
-        messages for so long.
+        """``token_timeout`` is in seconds.
 
         ``waits_for``: whether a reply of an engine is awaited that may rightly take long; it must at least answer ``Alive``.
         ``engine_gone`` is told of each death.
@@ -313,7 +315,7 @@ class Supervision:
 
     def _await_final_messages(self) -> None:
         self._unsent = self._final_messages()
-        self._leave_at = self._state.now + (self.token_timeout if self._unsent else 0.0)
+        self._leave_at = self._state.now + (min(DRAIN_LIMIT, self.token_timeout) if self._unsent else 0.0)
 
     def _final_messages(self) -> int:
         """Bytes that wait to be sent, and one more for orders that are not confirmed yet.

@@ -1,4 +1,4 @@
-"""The executive: an orderly stop comes to its end, whatever the engines do, and loses no final message."""
+"""The executive: an orderly stop comes to its end, whatever the engines do, and loses no final message on a working ring."""
 
 from __future__ import annotations
 
@@ -6,8 +6,8 @@ from corosyncd.executive.actions import Exit, KillEngine
 from corosyncd.link.messages import Multicast, Stop
 from tests.support.executive_cluster import PROGRESS_LIMIT, ScriptedCluster, ScriptedNode, idle_node, let_time_pass
 
-TOKEN_TIMEOUT = 3.65
-"""Of the scripted nodes."""
+DRAIN_SECONDS = 1.0
+"""Far less than the scripted nodes' token timeout of 3.65 s."""
 
 
 def stopping(silent: str) -> tuple[ScriptedCluster, ScriptedNode]:
@@ -58,7 +58,7 @@ def test_a_stopping_engine_keeps_its_full_timeout_when_the_executive_was_paused(
     assert killed(node) == ["cfg"]
 
 
-def test_final_messages_that_the_ring_does_not_take_delay_the_leave_for_a_token_timeout() -> None:
+def test_final_messages_that_the_ring_does_not_take_delay_the_leave_for_a_second() -> None:
     cluster, node = idle_node()
     node.ring.hold_normal = True
     cpg = node.engines["cpg"]
@@ -67,7 +67,7 @@ def test_final_messages_that_the_ring_does_not_take_delay_the_leave_for_a_token_
     node.executive.shutdown("a signal", node.now)
     cluster.settle()
     node.executive.ring_advanced(node.now)
-    live(cluster, node, TOKEN_TIMEOUT - 0.1)
+    live(cluster, node, DRAIN_SECONDS - 0.1)
     assert not node.ring.left
     live(cluster, node, 0.2)
     assert node.ring.left
@@ -81,7 +81,7 @@ def test_a_node_stays_as_long_as_the_ring_takes_its_final_messages() -> None:
     node.executive.shutdown("a signal", node.now)
     cluster.settle()
     while node.ring.waiting:
-        live(cluster, node, TOKEN_TIMEOUT - 0.1)
+        live(cluster, node, DRAIN_SECONDS - 0.1)
         assert not node.ring.left
         node.ring.waiting.pop(0)
         node.executive.ring_advanced(node.now)
