@@ -37,7 +37,8 @@ class Injector:
         self._down: set[int] = set()
         self._stopping: dict[int, float] = {}
         """Nodes on their way to an orderly end, and since when."""
-        self._started: dict[int, float] = {}
+        self.started: dict[int, float] = {}
+        """When a node was last started."""
         self._paused: dict[int, float] = {}
         self.pauses: list[tuple[int, float, float]] = []
         """Executives that were stopped and continued: the node, and both times on the monotonic clock."""
@@ -128,7 +129,7 @@ class Injector:
         if node.process is None:
             self._down.discard(number)
             node.start()
-            self._started[number] = self.now
+            self.started[number] = self.now
             self.note(f"node {number} starts (pid {node.process.pid if node.process else 0})")
 
     def _ended(self, number: int) -> None:
@@ -137,7 +138,7 @@ class Injector:
         self._down.add(number)
         asked = self._stopping.pop(number, None) is not None
         self.note(f"node {number} has ended with status {status}")
-        unready = self.now - self._started.get(number, -READY_SECONDS) < READY_SECONDS
+        unready = self.now - self.started.get(number, -READY_SECONDS) < READY_SECONDS
         if asked and (status == 0 or (status == -signal.SIGTERM and unready)):
             return  # Its start is scheduled.
         if (

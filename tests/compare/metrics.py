@@ -13,7 +13,7 @@ from tests.compare.scenario import INTERRUPTS, Ring, Scenario, separates
 
 PROBE_SIZE: Final = 16
 """As in observer.c."""
-START_SECONDS: Final = 8.0
+START_SECONDS: Final = 25.0
 """A daemon's start takes CPU time, so it measures the host's load. Up to this much of it is left out."""
 
 
@@ -86,10 +86,10 @@ def _starts(faults: Sequence[Fault], record: Record) -> Iterator[tuple[float, fl
     """The periods from a daemon's restart until it first serves a client."""
     for fault in faults:
         if fault.kind in (Kind.KILL_NODE, Kind.RESTART_NODE):
-            begins = fault.at + fault.seconds
-            events = pairwise(record.nodes[fault.nodes[0]].quorum)
+            begins, node = fault.at + fault.seconds, record.nodes[fault.nodes[0]]
+            events = pairwise(node.quorum)
             served = next((event.at for last, event in events if last.name == "lost" and event.at > begins), record.end)
-            yield begins, min(served, begins + START_SECONDS)
+            yield begins, min(served, max(begins, node.started) + START_SECONDS)
 
 
 def _is_stale(view: View, faults: Sequence[Fault], now: float) -> bool:

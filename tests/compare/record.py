@@ -27,6 +27,8 @@ class NodeRecord:
     poll: list[Event] = field(default_factory=list)
     traffic: list[Event] = field(default_factory=list)
     pauses: list[tuple[float, float]] = field(default_factory=list)
+    started: float = 0.0
+    """When the daemon was restarted. An orderly stop can make that later than planned."""
 
 
 @dataclass(slots=True)

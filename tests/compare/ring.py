@@ -147,9 +147,11 @@ class Host:
     def has_delivered(self, since: float) -> bool:
         return self._probe_delivered > since
 
-    def record(self, origin: float, pauses: list[tuple[float, float]]) -> NodeRecord:
+    def record(self, origin: float, injector: Injector) -> NodeRecord:
         events = {role: [event._replace(at=event.at - origin) for event in seen] for role, seen in self._events.items()}
-        return NodeRecord(**events, pauses=[(stopped - origin, continued - origin) for stopped, continued in pauses])
+        number = self._node.number
+        pauses = [(stopped - origin, continued - origin) for node, stopped, continued in injector.pauses if node == number]
+        return NodeRecord(events["quorum"], events["poll"], events["traffic"], pauses, injector.started.get(number, 0.0))
 
 
 class Stage:
@@ -199,11 +201,7 @@ class Stage:
             self._wait()
         end = self._settle(RECOVERY_LIMIT_SECONDS, SETTLED_SECONDS) or time.monotonic()
         injector.complaints += [f"the fault '{kind}' could not be applied" for kind in injector.left_out]
-        nodes = {
-            number: host.record(origin, [(stopped, continued) for node, stopped, continued in injector.pauses if node == number])
-            for number, host in self._hosts.items()
-        }
-        return Record(nodes, end - origin)
+        return Record({number: host.record(origin, injector) for number, host in self._hosts.items()}, end - origin)
 
     def _settle(self, limit: float, seconds: float) -> float | None:
         """Wait until the ring has been whole for ``seconds``. Return when it began to deliver, or None at the limit."""

@@ -56,11 +56,14 @@ def test_an_engine_crash_costs_quorum_only_where_it_is_a_daemon_crash():
     assert figure(Metric.NO_QUORUM, fault, *majority(9), node("1 lost; 12 view 0 3"), ring=Ring.UPSTREAM) == 8
 
 
-@pytest.mark.parametrize(("serves", "none", "recovery"), [(12, 18, 8), (14, 16, 6), (19.9, 11, 1)])
-def test_the_start_of_a_daemon_is_left_out_up_to_a_limit(serves, none, recovery):
+@pytest.mark.parametrize(("started", "serves", "none", "recovery"), [(2, 4, 17, 16), (2, 19, 4, 3), (5, 19, 2, 1)])
+def test_the_start_of_a_daemon_is_left_out_up_to_a_limit(monkeypatch, started, serves, none, recovery):
+    monkeypatch.setattr("tests.compare.metrics.START_SECONDS", 15)
     nodes = node("1 view 0 1"), node("1 view 0 2"), node(f"1 lost; {serves} view 0 3")
-    assert figure(Metric.NO_QUORUM, CRASH, *nodes) == none
-    assert figure(Metric.RECOVERY, CRASH, *nodes) == recovery
+    nodes[2].started = started
+    restart = Fault(1, Kind.RESTART_NODE, (3,), 1)
+    assert figure(Metric.NO_QUORUM, restart, *nodes) == none
+    assert figure(Metric.RECOVERY, restart, *nodes) == recovery
 
 
 @pytest.mark.parametrize(
