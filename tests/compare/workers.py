@@ -50,13 +50,13 @@ class Workers:
                 process.terminate()
 
     def _collect(self, name: Ring, process: BaseProcess, receiver: Connection) -> Outcome:
-        outcome = Outcome(None, [f"{name}: the ring's controller exited without a result"], 0.0)
+        outcome: Outcome | None = None
         with receiver, suppress(EOFError):
             outcome = receiver.recv()
         with self._lock:
             self._running.remove(process)
             process.join()
-        return outcome
+        return outcome or Outcome(None, [f"{name}: the ring's controller exited with status {process.exitcode}"], 0.0)
 
 
 def _work(sender: Connection, scenario: Scenario, name: Ring, build: Build, logs: Path) -> None:
