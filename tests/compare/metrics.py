@@ -55,7 +55,9 @@ def measure(scenario: Scenario, ring: Ring, record: Record) -> Figures:
         now = (begins + ends) / 2
         held = [view for view in views if view.begins <= now < view.ends and not _overlap(hangs[view.node], begins, ends)]
         two += (ends - begins) * any(other.node not in one.members for one, other in permutations(held, 2))
-        none += (ends - begins) * (all(_is_stale(view, faults, now) for view in held) and not _overlap(starts, begins, ends))
+        none += (ends - begins) * (
+            all(_is_stale(view, faults, now) for view in held) if held else not _overlap(starts, begins, ends)
+        )
     nodes = record.nodes.values()
     figures = {
         Metric.TWO_QUORUMS: two,

@@ -50,6 +50,10 @@ def test_a_quorum_that_counts_an_absent_node_is_none(noticed):
     assert figure(Metric.NO_QUORUM, CRASH, *majority(noticed), node("1 lost; 12 view 0 3")) == noticed - 1
 
 
+def test_the_start_of_a_daemon_does_not_excuse_a_quorum_that_cannot_work():
+    assert figure(Metric.NO_QUORUM, Fault(1, Kind.KILL_NODE, (3,), 1), *majority(9), node("1 lost; 12 view 0 3")) == 8
+
+
 def test_an_engine_crash_costs_quorum_only_where_it_is_a_daemon_crash():
     fault = Fault(1, Kind.KILL_ENGINE, (3,), 10, "cpg")
     assert figure(Metric.NO_QUORUM, fault) == 0
