@@ -83,7 +83,8 @@ man: $(STAMP)  ## regenerate the committed man pages
 check: lint types imports docs test extensive  ## everything that needs neither root nor packages
 
 interop: $(STAMP)  ## against the distribution's corosync: needs root, iproute2 and corosync (see tests/interop)
-	$(BIN)/python -m pytest -m 'not extensive' --numprocesses 4 --dist loadfile --no-loadscope-reorder tests/interop  # they wait for timers most of the time
+	$(BIN)/python -m pytest -m 'not extensive' --numprocesses 4 --dist loadfile --no-loadscope-reorder tests/interop --ignore tests/interop/test_compare.py  # they mostly wait for timers
+	$(BIN)/python -m pytest tests/interop/test_compare.py  # alone, because it runs nine rings
 
 packages: $(STAMP)  ## the compiled Debian package on booted Debian 12 and 13: two steps of release-check
 	$(BIN)/python -m tests.release debian12 debian13

@@ -41,6 +41,8 @@ STEPS = {
     "watchdog": Step(f"{PYTEST}test_emulated.py -k watchdog", (*EMULATOR, "qemu-system-x86")),
     "failover": Step("python -m pytest tests/interop/test_systemd.py -k failover_time", (*LAB, "systemd")),
     "fencing": Step(f"{PYTEST}test_fencing.py", (*LAB, *CLUSTER_STACK)),
+    "compare": Step("make compare SCENARIOS=200 SEED=1", (*C_CLIENTS, *DEVICE)),
+    "campaign": Step("python -m corosyncsim campaign"),
     "incidents": Step("make incidents", (*LAB, "iputils-ping")),
     "monitoring": Step("make monitoring", (*LAB, "prometheus", "chromium")),
     "reload": Step("make reconfigure STEPS=20 SEED=1", C_CLIENTS),

@@ -54,6 +54,7 @@ def selects(arguments, test, marks):
     marked = defaultdict(bool, dict.fromkeys(marks, True))
     return (
         any(test.startswith((f"{path}/", f"{path}::")) for path in paths)
+        and not test.startswith(f"{options.get('--ignore')}::")
         and options.get("-k", "") in test
         and eval(options.get("-m", "True"), {}, marked)  # A marker expression is valid Python.
     )
