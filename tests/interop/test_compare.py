@@ -1,4 +1,4 @@
-"""Three fixed scenarios of ``make compare``, run at once. Version 0.1.0 fails the first two.
+"""Three fixed scenarios of ``make compare``, run at once. Version 0.1.0 fails the first.
 
 A busy host moves most figures by seconds. So only those are compared that these scenarios change by a whole timeout, and the
 other assertions are bounds that a slow host cannot cross.
