@@ -66,6 +66,8 @@ DEVICE_KEY: Final = "quorum.device.model"
 timeouts expire; an exit notice would have the node fenced instead."""
 ZERO_IS_A_VALUE: Final = ("token_warning", "token_coefficient", *EXTENSIONS)
 """For all other keys 0 asks for the default, which may be 0 itself."""
+UNPUBLISHED: Final = ("token_coefficient", "netmtu", *EXTENSIONS)
+"""Corosync has no ``runtime.config.totem`` key for these."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -204,7 +206,5 @@ def _parameters(values: Mapping[str, int]) -> TotemConfig:
         stall_recovery=bool(values["stall_recovery"]),
         token_pacing=bool(values["token_pacing"]),
         net_mtu=values["netmtu"] - FRAME_OVERHEAD,
-        published=MappingProxyType(
-            {name: value for name, value in values.items() if name not in ("token_coefficient", "netmtu", *EXTENSIONS)}
-        ),
+        published=MappingProxyType({name: value for name, value in values.items() if name not in UNPUBLISHED}),
     )
