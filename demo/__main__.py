@@ -54,7 +54,9 @@ async def main(screen: Screen) -> int:
         on_signals(lambda _number: None)  # Nothing interrupts this, not even a terminal that is no more: no output before it.
         for node in nodes:
             await node.program.end()
-        traces = await asyncio.to_thread(lab.close)
+        # A cancelled kill or stop continues in its thread, and would end a node while the lab is closing it.
+        await asyncio.get_running_loop().shutdown_default_executor()
+        traces = lab.close()
     if interrupted:
         screen.note(f"interrupted by {signal.Signals(interrupted[0]).name}")
     screen.claim(" ".join(["nothing is left: no process, no file, nothing in /dev/shm", *traces]), not traces)
