@@ -167,13 +167,13 @@ def test_a_dry_run_names_why_the_reload_is_refused(cluster: Lab, changes: dict[s
 
 
 def test_a_daemon_that_does_not_answer_is_not_waited_for(cluster: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("corosyncctl.cluster.snapshot.ANSWER_SECONDS", 0.5)
     monkeypatch.setenv("COROSYNC_INSTANCE", str(cluster[1].instance))
     take()
+    monkeypatch.setattr("corosyncctl.cluster.snapshot.ANSWER_SECONDS", 0.5)
     cluster[1].signal(signal.SIGSTOP)
     try:
         with pytest.raises(Failed, match="the daemon has not responded"):
-            take()
+            wait_until(lambda: not take(), "the engines to notice")  # They answer for another 0.25 s.
     finally:
         cluster[1].signal(signal.SIGCONT)
 
