@@ -46,14 +46,19 @@ class RotationTimer:
         """The token has left, and nobody is expected to hold it."""
         self._sent_at = now
 
-    def returned(self, now: float) -> None:
-        """The token is back. The sample is capped, since it may include a retransmit or a paused node."""
+    def returned(self, now: float, lossy: bool) -> None:
+        """The token is back. The sample is capped, since it may include a retransmit or a paused node.
+
+        While the ring is ``lossy``, a late token gives no sample, as in Karn's algorithm. If every burst loses its token, a
+        rotation is the sum of the members' timeouts, and these would grow without bound.
+        """
+        measured = self._sent_at >= 0 and not (lossy and self.retries)
         self.retries = 0
         self.cancelling = False
-        if self._sent_at >= 0:
+        if measured:
             sample = min(now - self._sent_at, 2 * self.timeout())
             self._mean = sample if self._mean < 0 else self._mean + SMOOTHING * (sample - self._mean)
-            self._sent_at = -1.0
+        self._sent_at = -1.0
 
     def timeout(self) -> float:
         """Seconds to wait for the token; infinite before the first sample."""

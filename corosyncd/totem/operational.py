@@ -206,7 +206,7 @@ def token(state: RingState, frame: bytes, swapped: bool, now: float) -> None:
     state.paced_token = b""
     state.timers.pace = STOPPED
     state.pacing.visited(now)
-    state.rotation.returned(now)
+    state.rotation.returned(now, bool(arrived.rtr or ordering.missing))
     representative = queue.ring_id[0] == state.node_id
     timers = state.timers
     if ordering.observe_seq(visitor.seq, representative):

@@ -10,20 +10,20 @@ from corosyncd.totem.wire import FrameType
 from tests.support.totem_cluster import formed
 
 
-def rotate(timer, now, seconds):
+def rotate(timer, now, seconds, lossy=False):
     timer.sent(now)
-    timer.returned(now + seconds)
+    timer.returned(now + seconds, lossy)
 
 
 def test_the_timeout_is_two_mean_rotations_and_four_milliseconds():
     timer = RotationTimer()
-    timer.returned(5.0)
+    timer.returned(5.0, False)
     assert timer.timeout() == inf
     rotate(timer, 10.0, 0.010)
     assert timer.timeout() == pytest.approx(0.024)
     rotate(timer, 11.0, 0.018)
     assert timer.timeout() == pytest.approx(0.026)
-    timer.returned(20.0)  # After a hold, which is not a sample.
+    timer.returned(20.0, False)  # After a hold, which is not a sample.
     assert timer.timeout() == pytest.approx(0.026)
 
 
@@ -34,6 +34,17 @@ def test_one_slow_rotation_counts_as_two_timeouts():
     rotate(timer, 1.0, 3.0)
     assert timer.timeout() == pytest.approx(2 * (0.010 + (0.048 - 0.010) / 8) + 0.004)
     assert not timer.cancelling
+
+
+def test_while_frames_are_lost_only_a_token_that_was_not_retransmitted_is_timed():
+    timer = RotationTimer()
+    rotate(timer, 0.0, 0.010)
+    timer.retries = 1
+    rotate(timer, 1.0, 0.034, lossy=True)
+    timer.returned(2.0, False)
+    assert timer.timeout() == pytest.approx(0.024)
+    rotate(timer, 3.0, 0.018, lossy=True)
+    assert timer.timeout() == pytest.approx(0.026)
 
 
 def test_a_late_token_is_retransmitted_at_doubling_intervals_up_to_the_regular_timer():
