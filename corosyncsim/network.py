@@ -62,6 +62,8 @@ class Conditions:
     """Bits per second that each host can send; 0 is unlimited. Like ``queue``, it is fixed when the network is made."""
     queue: int = 1000
     """Datagrams that can wait for a host's link."""
+    backpressure: bool = False
+    """Whether a full queue refuses knet's datagrams, as a host's own does, instead of dropping them, as a router's does."""
 
     def __post_init__(self) -> None:
         if self.rate < 0 or self.queue < 1:
@@ -71,7 +73,7 @@ class Conditions:
         shares = {name: getattr(self, name) for name in ("tail_probability", "loss", "duplication", "detour", "damage", "replay")}
         said = [f"{name.replace('_', ' ')} {share:.1%}" for name, share in shares.items() if share]
         if self.rate:
-            said.append(f"{self.rate / 1e6:g} Mbit/s, queue of {self.queue}")
+            said.append(f"{self.rate / 1e6:g} Mbit/s, queue of {self.queue}" + " with backpressure" * self.backpressure)
         return ", ".join([f"delay {self.delay * 1000:.2f} ms", *said, "in trains" if self.trains else "frame by frame"])
 
     def calm(self) -> Conditions:
@@ -103,13 +105,18 @@ class Bottleneck:
         self._packets = packets
         self._departures: deque[float] = deque()
 
-    def enqueue(self, size: int, segment_size: int, now: float) -> tuple[int, float]:
-        """Queue a train of ``size`` bytes. Returns how many of them fit, and when those will have been transmitted."""
+    def room(self, now: float) -> int:
+        """Datagrams that the queue can still take."""
         departures = self._departures
         while departures and departures[0] <= now:
             departures.popleft()
+        return self._packets - len(departures)
+
+    def enqueue(self, size: int, segment_size: int, now: float) -> tuple[int, float]:
+        """Queue a train of ``size`` bytes. Returns how many of them fit, and when those will have been transmitted."""
+        size = min(size, segment_size * self.room(now))
+        departures = self._departures
         departure = departures[-1] if departures else now
-        size = min(size, segment_size * (self._packets - len(departures)))
         for start in range(0, size, segment_size):
             departure += 8 * (min(segment_size, size - start) + PACKET_OVERHEAD) / self._rate
             departures.append(departure)
@@ -162,6 +169,7 @@ class Network:
         """By host: what all its outgoing datagrams pass through."""
         self.ingress: dict[int, Bottleneck] = {}
         """By host: the same for incoming datagrams."""
+        self._backpressure = conditions.backpressure
         self._damaged = damaged or _damaged
         self._carries_frames = damaged is None
         self._kernel = kernel
@@ -226,6 +234,12 @@ class Network:
             way.epoch += way.source == source
 
     # What nodes do.
+
+    def accepts(self, source: int, count: int) -> int:
+        """How many of ``count`` datagrams the host's queue takes now without refusing any."""
+        if not self._backpressure or source not in self.egress:
+            return count
+        return min(count, self.egress[source].room(self._kernel.now))
 
     def multicast(self, source: int, frames: Sequence[bytes], listed: Collection[int] | None = None) -> None:
         """Send every frame to every other node, or to those of them that are ``listed``."""

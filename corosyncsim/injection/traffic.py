@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from functools import partial
 from random import Random
 from statistics import mean
 from typing import Final
@@ -15,6 +16,8 @@ from corosyncsim.services.service_faults import STREAM
 RATES: Final = (0.0, 10e6, 100e6, 1e9, 1e9)
 """Bits per second; 0 is unlimited."""
 QUEUES: Final = (100, 1000, 1000, 10_000)
+SHORTEST_SILENT_QUEUE: Final = 1000
+"""Shorter queues push back. One that silently drops most copies of every large frame breaks any Totem ring."""
 UTILISATION: Final = 0.3
 """The mean load's share of a link. Bursts saturate it; a constant overload would only leave a backlog for the quiet phase."""
 HUGE_BYTES: Final = 150_000
@@ -38,8 +41,9 @@ def with_traffic(plan: Plan) -> Plan:
     rate, queue = random.choice(RATES), random.choice(QUEUES)
     count = len(plan.node_ids)
     capacity = UTILISATION * rate / 8 / (count - 1) or float("inf")
-    faults = [replace(f, conditions=replace(f.conditions, rate=rate, queue=queue)) if f.conditions else f for f in plan.faults]
-    conditions = replace(plan.conditions, rate=rate, queue=queue)
+    shape = partial(replace, rate=rate, queue=queue, backpressure=queue < SHORTEST_SILENT_QUEUE)
+    faults = [replace(f, conditions=shape(f.conditions)) if f.conditions else f for f in plan.faults]
+    conditions = shape(plan.conditions)
     load, options = plan.load, plan.services
     timeouts = {**plan.timeouts, "seqno_unchanged_const": random.choice(IDLE_ROTATIONS)}
     if options is None:

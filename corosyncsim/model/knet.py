@@ -18,6 +18,7 @@ from corosyncd.knet.crypto import Crypto, Encryption
 from corosyncd.knet.knet import Knet
 from corosyncd.knet.packets import UDP_HEADER
 from corosyncd.log.event import LogEvent
+from corosyncd.transport.backlog import Destination, SendBacklog
 from corosyncd.transport.datagrams import LARGEST_TRAIN
 from corosyncsim.network import FRAME_TYPE_OFFSET, Network
 
@@ -111,6 +112,7 @@ class KnetLinks:
         self._interface_mtu = interface_mtu
         self._networks = networks
         self._clock = clock
+        self._backlog = SendBacklog()
         self.before_frames: Callable[[bytes], None] | None = None
         """For faults: called with the first frame of each send."""
 
@@ -157,8 +159,15 @@ class KnetLinks:
         nodes, self.knet.refused_hosts = self.knet.refused_hosts, []
         return nodes
 
+    @property
+    def next_timer(self) -> float:
+        """When ``handle_timer`` wants to be called."""
+        return min(self.knet.next_timer, self._backlog.next_timer)
+
     def handle_timer(self, now: float) -> None:
-        """Send the pings and probes that are due."""
+        """Retry refused datagrams, and send the pings and probes that are due."""
+        if self._backlog.queues:
+            self._backlog.retry(self._send_again, now)
         self.knet.handle_timer(now)
         self._send()
 
@@ -179,7 +188,19 @@ class KnetLinks:
             if len(packets[0]) > self._largest:  # The others of a message are no longer than its first.
                 self.knet.too_large(link, target, self._interface_mtu, self._clock())
                 packets = [packet for packet in packets if len(packet) <= self._largest]
-            self._networks[link].send(self._host, _host(target), packets)
+            network = self._networks[link]
+            accepted = 0 if (link, target) in self._backlog.queues else network.accepts(self._host, len(packets))
+            if accepted < len(packets):
+                self._backlog.add((link, target), packets[accepted:], self._clock())
+                packets = packets[:accepted]
+            network.send(self._host, _host(target), packets)
+
+    def _send_again(self, destination: Destination, packet: bytes) -> bool:
+        link, target = destination
+        if not self._networks[link].accepts(self._host, 1):
+            return False
+        self._networks[link].send(self._host, _host(target), (packet,))
+        return True
 
 
 def damaged_in_clear(random: Random, packet: bytes) -> bytes:

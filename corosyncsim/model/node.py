@@ -422,7 +422,7 @@ class SimulatedNode:
             self._network.unicast(self.node_id, self.listing.hosts.get(target, 0), token)
 
     def transport_timer(self) -> float:
-        return inf if self.links is None else self.links.knet.next_timer
+        return inf if self.links is None else self.links.next_timer
 
     def handle_transport_timer(self, now: float) -> None:
         if self.links is not None:

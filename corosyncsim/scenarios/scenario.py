@@ -294,7 +294,7 @@ def fault_of(given: Command, time: float, plan: Plan) -> Fault:
     number_name = _NUMBERS.get(kind)
     links = plan.knet.links if plan.knet and kind in OF_NETWORKS else 0
     allowed = ["for", *(["link"] if links else []), *([number_name] if number_name else [])]
-    given.allow([*allowed, *({*_names(Conditions)} - {"rate", "queue"} if kind == faults.STORM else [])])
+    given.allow([*allowed, *({*_names(Conditions)} - {"rate", "queue", "backpressure"} if kind == faults.STORM else [])])
     if number_name and number_name not in given.options and kind != faults.REJECT:
         raise BadScenario(f"{given}: {given.verb} needs {number_name}=")
     number = given.option(number_name, TYPE_NAMES.index if kind == faults.MUTE else int, 0) if number_name else 0

@@ -141,6 +141,20 @@ def test_every_node_gets_a_frame_whose_copies_overflow_the_queue(sender):
     assert deliver(cluster, submit(cluster, 1, 64_000, senders=(sender,))) < 10.0
 
 
+def test_a_queue_that_pushes_back_loses_nothing():
+    conditions = Conditions(delay=0.0002, rate=100 * MBIT, queue=100, backpressure=True)
+    cluster = formed(replace(plan(nodes=(1, 2, 3, 4), conditions=conditions), knet=KnetOptions()))
+    cluster.run(LINKS_SETTLED)
+    deliver(cluster, submit(cluster, 1))
+    assert disturbances(cluster) == (0, 0, 0)
+
+
+def test_token_retransmits_stay_fast_while_every_burst_loses_its_token():
+    cluster = ring(4)
+    slow_down(cluster, 1000 * MBIT, packets=100)
+    assert deliver(cluster, submit(cluster, 1, senders=(1, 2, 3))) < 10.0
+
+
 def test_delay_is_not_mistaken_for_congestion():
     cluster = ring(delay=0.1, **SHORT_TIMERS)  # A rotation takes longer than one node's share of the token timeout.
     deliver(cluster, submit(cluster, 5))
