@@ -97,12 +97,13 @@ def crash(settings: Settings) -> float:
     return _transfer(cluster, 100)
 
 
-def leave_after_a_cut(settings: Settings) -> float:
-    """Seconds with two quorums when one of five nodes is cut off, and another leaves 0.2 s later"""
+def engine_restart_after_a_cut(settings: Settings) -> float:
+    """Seconds with two quorums when one of five nodes is cut off, and another restarts an engine 0.2 s later"""
     cluster = _ring(settings, nodes=5)
     cluster.partition([5])
     cluster.run(0.2)
-    cluster.nodes[4].leave()
+    _core(cluster).force_gather(cluster.nodes[1].now())
+    cluster.nodes[1].step()
     cluster.run(20.0)
     return quorum_overlap(cluster.recorder.history, 5, cluster.kernel.now)
 
@@ -217,7 +218,7 @@ class Experiment(NamedTuple):
 
 EXPERIMENTS: Final = (
     Experiment("fast_failover", crash),
-    Experiment("early_gather_wait", leave_after_a_cut),
+    Experiment("early_gather_wait", engine_restart_after_a_cut),
     Experiment("node_exclusion", broken_pair),
     Experiment("node_exclusion", wrong_node_id),
     Experiment("stall_recovery", missing_frame),

@@ -3,7 +3,8 @@
 A node that is cut off gives up its ring after the token timeout plus the consensus timeout. Nodes that gather early, for example
 after an exit notice, would exclude it after the consensus timeout alone, so both sides would be quorate for a token timeout.
 
-Waiting helps only if every member waits. In a ring with other members, corosyncd keeps Corosync's timing and avoids the early
+The wait delays the new ring, so it ends when a node leaves or joins: Corosync gathers then too, and does not wait.
+It also helps only if every member waits. In a ring with other members, corosyncd keeps Corosync's timing and avoids the early
 gathers that Corosync would not have. See docs/internals/membership.md.
 """
 
@@ -13,7 +14,7 @@ from collections.abc import Iterable
 from math import inf
 from typing import Final
 
-from corosyncd.totem.wire import CommitToken, MembJoin
+from corosyncd.totem.wire import CommitToken, MembJoin, is_exit_notice
 
 PROVING_VISITS: Final = 2
 """Token visits that enclose one whole rotation."""
@@ -29,10 +30,17 @@ def all_counted(token: CommitToken) -> bool:
     return token.encapsulated == (len(token.addresses) - 1) % 255 + 1
 
 
+def leaves_or_joins(join: MembJoin, members: tuple[int, ...]) -> bool:
+    """Whether the join shows a clean leave, or a candidate from outside the ring."""
+    if not join.nodeid:
+        return not is_exit_notice(join)
+    return any(node not in members and node not in join.failed for node in join.proc)
+
+
 class EarlyGather:
     """What a gather must wait for before it excludes a member of the installed ring."""
 
-    __slots__ = ("accused", "all_wait", "deadline", "visits_left")
+    __slots__ = ("_from_operational", "_waived", "accused", "all_wait", "deadline", "visits_left")
 
     def __init__(self) -> None:
         self.all_wait = False
@@ -43,6 +51,15 @@ class EarlyGather:
         """A member that this node has failed for stalling the ring, and that may not know it."""
         self.visits_left = 0
         """Token visits until a requested gather begins; 0 if none is requested."""
+        self._from_operational = self._waived = False
+
+    def begin(self, deadline: float, *, operational: bool) -> None:
+        """Start a gather, from an ``operational`` ring or from one that was being formed."""
+        self.deadline, self._from_operational, self._waived = deadline, operational, False
+
+    def waive(self) -> None:
+        """Use Corosync's timing, because a node leaves or joins. Corosync ignores both while it forms a ring."""
+        self._waived = self._from_operational
 
     def join_received(self, join: MembJoin, node_id: int) -> None:
         """Stop waiting for the accused member once it has separated from this node."""
@@ -55,4 +72,5 @@ class EarlyGather:
 
     def delays_consensus(self, silent: Iterable[int], members: tuple[int, ...], now: float) -> bool:
         """Whether the consensus timer must run on until ``deadline``."""
-        return self.delays_commit(now) or (self.all_wait and now < self.deadline and any(node in members for node in silent))
+        waits = self.all_wait and not self._waived and now < self.deadline
+        return self.delays_commit(now) or (waits and any(node in members for node in silent))

@@ -3,9 +3,9 @@
 Two quorate nodes conflict if the membership of one lacks the other. The bounds follow from the timers (``Timing``):
 
 - After a clean partition of a settled ring, both sides run the same timers, whatever fails on the winning side. They differ by
-  the time that an idle ring holds the token, and by the time to form a ring.
+  the time that an idle ring holds the token, and by the time to form a ring. A leave or a join starts them early, as in Corosync.
 - Otherwise Totem may need one membership round that fails on old knowledge, and one more. Each fault restarts this clock, and it
-  stands still under faults for which Totem promises no progress, such as a one-way cut or a stalled process.
+  stops under faults for which Totem promises no progress, such as a one-way cut or a stalled process.
 
 The second bound also applies to a quorum that needs a device which no longer votes.
 """
@@ -26,8 +26,8 @@ from corosyncsim.record.journal import Death, Journal, Poll
 PROPERTY = Property(27, "quorum overlap")
 ROUNDS: Final = 2
 PARTITIONS: Final = frozenset((faults.PARTITION, faults.ISOLATE))
-ENDINGS: Final = frozenset((faults.CRASH, faults.LEAVE, faults.HOST_DOWN, faults.GATHER, faults.KILL_ENGINE))
-"""Faults that end a process or a ring, and leave the rest working."""
+ENDINGS: Final = frozenset((faults.CRASH, faults.HOST_DOWN, faults.GATHER, faults.KILL_ENGINE))
+"""Faults that end a process or a ring abruptly, and leave the rest working."""
 
 Span = tuple[float, float]
 
@@ -79,7 +79,7 @@ def _is_partition(strike: Strike, timing: Timing) -> bool:
 def _disturbances(history: History, journal: Journal, timing: Timing, healed: float) -> Iterator[Span]:
     for strike in history.strikes:
         until = min(strike.until, healed)
-        if _is_partition(strike, timing) or strike.kind in (*ENDINGS, faults.DEVICE_CUT):
+        if _is_partition(strike, timing) or strike.kind in (*ENDINGS, faults.LEAVE, faults.DEVICE_CUT):
             yield from ((strike.time, strike.time), (until, until))
         else:
             yield strike.time, until

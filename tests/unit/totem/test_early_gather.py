@@ -64,7 +64,7 @@ def restart_engine(cluster):
 
 
 @pytest.mark.parametrize("delay", [0.0, 0.2, 0.7])
-@pytest.mark.parametrize("cause", [crash, leave, restart_engine])
+@pytest.mark.parametrize("cause", [crash, restart_engine])
 def test_both_sides_decide_together_and_no_later_than_after_a_cut_alone(cause, delay):
     cluster = idle()
     cut = cluster.now
@@ -121,12 +121,56 @@ def test_an_engine_restart_re_forms_a_healthy_ring_immediately(kind):
     cluster.run_until(lambda: cluster[1].ring.ring_id != before and cluster.formed((1, 2, 3, 4, 5)), 0.1)
 
 
-def test_a_mixed_ring_keeps_the_timing_of_corosync_after_a_leave():
-    """Its Corosync members would not wait, and a node that waited alone would keep quorum after them."""
-    cluster = idle(MixedCluster)
+@pytest.mark.parametrize("kind", [Cluster, MixedCluster])
+@pytest.mark.parametrize("before", [None, restart_engine])
+def test_a_leave_keeps_the_timing_of_corosync(kind, before):
+    cluster = idle(kind)
     isolate(cluster, 5)
+    if before:
+        before(cluster)
+        cluster.run(0.1)
     leave(cluster)
     cluster.run_until(lambda: cluster.formed((1, 2, 3)), CONSENSUS + TOLERANCE)
+
+
+@pytest.mark.parametrize("hears_joins", [True, False])
+def test_a_joining_node_keeps_the_timing_of_corosync(hears_joins):
+    cluster = idle()
+    isolate(cluster, 4)
+    cluster.run_until(lambda: cluster.formed((1, 2, 3, 5)) and cluster.formed((4,)))
+    isolate(cluster, 5)
+    if hears_joins:
+        cluster.kill(4)
+        cluster.restart(4)
+    else:  # Only its merge announcement arrives.
+        cluster.passes = lambda sender, receiver, frame: (
+            5 not in (sender, receiver) and receiver != 4 and (sender != 4 or classify(frame)[0] is FrameType.MERGE_DETECT)
+        )
+    cluster.run_until(lambda: cluster[1].ring.state is State.GATHER, TOKEN / 2)
+    cluster.run_until(lambda: 5 not in cluster[1].ring.members, CONSENSUS + TOLERANCE)
+
+
+def test_a_leave_ends_only_the_wait_of_its_own_gather():
+    cluster = idle(count=6)
+    cluster[6].ring.leave(cluster.now)
+    cluster[6].act()
+    cluster.kill(6)
+    cluster.run_until(lambda: cluster.formed((1, 2, 3, 4, 5)))
+    isolate(cluster, 5)
+    crash(cluster)
+    assert overlap(cluster, 5) < TOLERANCE
+
+
+def test_a_joining_node_does_not_end_the_wait_after_a_crash_in_recovery():
+    cluster = idle(count=6)
+    cluster.kill(6)
+    cluster.run_until(lambda: cluster.formed((1, 2, 3, 4, 5)))
+    restart_engine(cluster)
+    cluster.run_until(lambda: all(cluster[node].ring.state is State.RECOVERY for node in range(1, 6)))
+    isolate(cluster, 5)
+    crash(cluster)
+    cluster.restart(6)
+    assert overlap(cluster, 5) < TOLERANCE
 
 
 def test_exit_notices_return_when_the_last_corosync_member_has_left():
