@@ -21,6 +21,7 @@ class Metric(StrEnum):
     """The values are the keys in the results file."""
 
     TWO_QUORUMS = "two quorums"
+    UNDUE_QUORUM = "undue quorum"
     NO_QUORUM = "no quorum"
     STALL = "stall"
     BLOCKED_CALL = "blocked call"
@@ -39,28 +40,36 @@ class View(NamedTuple):
     begins: float
     ends: float
     members: tuple[int, ...]
+    wins: bool
+    """Whether the node's next view is a quorum with fewer members."""
 
 
 def measure(scenario: Scenario, ring: Ring, record: Record) -> Figures:
     """All figures of one run."""
     views = [view for number, node in record.nodes.items() for view in _quorate_views(number, node, record.end)]
     faults = scenario.faults_on(ring)
-    two = none = 0.0
+    two = undue = none = 0.0
     moments = {0.0, record.end, *(moment for view in views for moment in (view.begins, view.ends))}
     moments |= {moment for fault in faults for moment in (fault.at, fault.at + fault.seconds)}
+    timeouts = [(fault.at, fault.at + scenario.cluster.eviction_seconds) for fault in faults if fault.kind in INTERRUPTS]
     hangs = {number: list(_silent_periods(node)) for number, node in record.nodes.items()}
     starts = list(_starts(faults, record))
-    moments |= {moment for periods in (starts, *hangs.values()) for period in periods for moment in period}
+    moments |= {moment for periods in (starts, timeouts, *hangs.values()) for period in periods for moment in period}
     for begins, ends in pairwise(sorted(moment for moment in moments if 0 <= moment <= record.end)):
         now = (begins + ends) / 2
         held = [view for view in views if view.begins <= now < view.ends and not _overlap(hangs[view.node], begins, ends)]
-        two += (ends - begins) * any(other.node not in one.members for one, other in permutations(held, 2))
+        conflict = any(other.node not in one.members for one, other in permutations(held, 2))
+        premature = conflict and _overlap(timeouts, begins, ends) > 0
+        outdated = any(_is_outdated(view, scenario, now) for view in held)
+        two += (ends - begins) * conflict
+        undue += (ends - begins) * (premature + (outdated or (conflict and not premature)))
         none += (ends - begins) * (
             all(_is_stale(view, faults, now) for view in held) if held else not _overlap(starts, begins, ends)
         )
     nodes = record.nodes.values()
     figures = {
         Metric.TWO_QUORUMS: two,
+        Metric.UNDUE_QUORUM: undue,
         Metric.NO_QUORUM: none,
         Metric.STALL: max(_longest(node, _stalls(number, node.traffic, record.end)) for number, node in record.nodes.items()),
         Metric.BLOCKED_CALL: max(_longest(node, _calls(node.poll, record.end)) for node in nodes),
@@ -74,7 +83,8 @@ def measure(scenario: Scenario, ring: Ring, record: Record) -> Figures:
 def _quorate_views(number: int, node: NodeRecord, end: float) -> Iterator[View]:
     for event, following in pairwise([*node.quorum, Event(end, "lost")]):
         if event.name == "view" and event.values[0] and following.at > 0:
-            yield View(number, event.at, following.at, event.values[1:])
+            wins = following.name == "view" and bool(following.values[0]) and len(following.values) < len(event.values)
+            yield View(number, event.at, following.at, event.values[1:], wins)
 
 
 def _silent_periods(node: NodeRecord) -> Iterator[tuple[float, float]]:
@@ -103,6 +113,16 @@ def _is_stale(view: View, faults: Sequence[Fault], now: float) -> bool:
             if fault.kind is Kind.KILL_NODE and view.begins < fault.at:
                 return True
     return False
+
+
+def _is_outdated(view: View, scenario: Scenario, now: float) -> bool:
+    """Whether the view is a loser's, from before an interruption that justifies its eviction."""
+    return not view.wins and any(
+        fault.kind in INTERRUPTS and scenario.keeps_away(fault) and view.begins < fault.at <= now
+        for fault in scenario.faults
+        for member in view.members
+        if member != view.node and separates(fault, view.node, member)
+    )
 
 
 def _evicted(scenario: Scenario, views: Sequence[View]) -> set[int]:

@@ -111,7 +111,7 @@ class Network:
 
 @dataclass(frozen=True, slots=True)
 class Load:
-    """Every node sends a probe each ``probe_seconds``. Each sender adds ``rate`` messages a second for ``seconds``."""
+    """Every node sends a probe each ``probe_seconds``. Each sender adds ``rate`` messages per second for ``seconds``."""
 
     probe_seconds: float = 0.5
     senders: tuple[int, ...] = ()

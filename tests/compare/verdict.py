@@ -61,13 +61,21 @@ class Run:
         ring, metric, reference = difference
         if ring not in self.figures or reference not in self.figures or metric not in self.tolerances:
             return False
-        ours = self.figures[ring][metric]
-        absolute, _unit, percent = self.tolerances[metric]
         references = (reference, Ring.SPARED) if reference is Ring.UPSTREAM and Ring.SPARED in self.figures else (reference,)
+        absolute, _unit, percent = self.tolerances[metric]
         return all(
-            (theirs - ours if metric is Metric.THROUGHPUT else ours - theirs) > absolute + theirs * percent / 100
-            for theirs in (self.figures[name][metric] for name in references)
+            _excess(metric, self.figures[ring], theirs) > absolute + theirs[metric] * percent / 100
+            for theirs in (self.figures[name] for name in references)
         )
+
+
+def _excess(metric: Metric, ours: Figures, theirs: Figures) -> float:
+    if metric is Metric.THROUGHPUT:
+        return theirs[metric] - ours[metric]
+    if metric is Metric.TWO_QUORUMS:
+        # A ring that fails to decide has no overlap. Only a winner that is early, or a loser that is late, makes ours worse.
+        return min(ours[each] - theirs[each] for each in (metric, Metric.UNDUE_QUORUM))
+    return ours[metric] - theirs[metric]
 
 
 def differences(run: Run) -> set[Difference]:

@@ -44,6 +44,16 @@ def test_a_hung_node_holds_quorum_while_it_answers_and_after_it_resumes(poll, se
     assert figure(Metric.TWO_QUORUMS, Fault(1, Kind.PAUSE_NODE, (3,), 15), *majority(5), hung) == seconds
 
 
+@pytest.mark.parametrize(("decides", "gives_up", "seconds"), [(10, 12, 11), (14, 12, 11), (10, 15, 14), (6.03, 12, 14)])
+def test_undue_quorum_grows_with_an_early_winner_or_a_late_loser_but_not_with_a_late_winner(decides, gives_up, seconds):
+    """The timeouts end at 9.03 s."""
+    assert figure(Metric.UNDUE_QUORUM, CUT, *majority(decides), node(f"{gives_up} view 0 3")) == seconds
+
+
+def test_an_overlap_that_no_fault_justifies_is_undue():
+    assert figure(Metric.UNDUE_QUORUM, RELOAD, *majority(5), node("9 view 0 3")) == 4
+
+
 @pytest.mark.parametrize("noticed", [2, 9])
 def test_a_quorum_that_counts_an_absent_node_is_none(noticed):
     assert figure(Metric.NO_QUORUM, CUT, *majority(noticed), node("9 view 0 3")) == noticed - 1
