@@ -90,6 +90,13 @@ class TotemConfig:
     max_messages: int
     cancel_token_hold_on_retransmit: bool
     fast_failover: bool
+    adaptive_window: bool
+    early_gather_wait: bool
+    loss_adaptation: bool
+    node_exclusion: bool
+    pause_grace: bool
+    stall_recovery: bool
+    token_pacing: bool
     net_mtu: int
     """Bytes of payload in an ordinary frame, behind the mcast header."""
     published: Mapping[str, int]
@@ -98,13 +105,6 @@ class TotemConfig:
     """Whether a late token is retransmitted before ``token_retransmit``; off where that timer is configured."""
     first_sequence: int = 0
     """Where each ring's frame and token numbers start. The protocol requires 0; only the simulator starts near the wrap."""
-    adaptive_window: bool = True
-    early_gather_wait: bool = True
-    loss_adaptation: bool = True
-    node_exclusion: bool = True
-    pause_grace: bool = True
-    stall_recovery: bool = True
-    token_pacing: bool = True
 
 
 def derive(settings: Mapping[str, int], node_count: int) -> TotemConfig:

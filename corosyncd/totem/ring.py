@@ -281,9 +281,9 @@ class Ring:
         Timers that run keep their deadlines; those of a feature that is now off are stopped.
         """
         state = self._state
-        excluded = state.config.node_exclusion
+        previous = state.config
         state.config = state.ordering.config = replace(config, net_mtu=state.config.net_mtu)
-        if config.node_exclusion != excluded:
+        if config.node_exclusion != previous.node_exclusion:
             state.broken_pairs = BrokenPairs(state.node_id)
             self.set_nodes(self._nodes, self._now)
         if not config.heartbeat:
