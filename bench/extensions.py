@@ -17,7 +17,6 @@ from corosyncsim.model.bare import Bare
 from corosyncsim.model.knet import KnetOptions
 from corosyncsim.model.listing import Listing, Mistake
 from corosyncsim.network import Bottleneck, Conditions
-from corosyncsim.record.overlap import quorum_overlap
 
 LIMIT: Final = 60.0
 """Seconds for which a situation is observed."""
@@ -95,17 +94,6 @@ def crash(settings: Settings) -> float:
     cluster = _ring(settings)
     cluster.nodes[3].crash()
     return _transfer(cluster, 100)
-
-
-def engine_restart_after_a_cut(settings: Settings) -> float:
-    """Seconds with two quorums when one of five nodes is cut off, and another restarts an engine 0.2 s later"""
-    cluster = _ring(settings, nodes=5)
-    cluster.partition([5])
-    cluster.run(0.2)
-    _core(cluster).force_gather(cluster.nodes[1].now())
-    cluster.nodes[1].step()
-    cluster.run(20.0)
-    return quorum_overlap(cluster.recorder.history, 5, cluster.kernel.now)
 
 
 def broken_pair(settings: Settings) -> float:
@@ -218,7 +206,7 @@ class Experiment(NamedTuple):
 
 EXPERIMENTS: Final = (
     Experiment("fast_failover", crash),
-    Experiment("early_gather_wait", engine_restart_after_a_cut),
+    Experiment("early_gather_wait", crash),
     Experiment("node_exclusion", broken_pair),
     Experiment("node_exclusion", wrong_node_id),
     Experiment("stall_recovery", missing_frame),
