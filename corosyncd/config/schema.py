@@ -287,6 +287,8 @@ class System(Section):
     user_connection_limit = restart(Whole(T.UINT32, 1))
     protect_settings = restart(YesNo)
     local_node = restart(Text(maximum=255))
+    engine_restart = live(YesNo)
+    drain_on_stop = live(YesNo)
     strict = live(YesNo)
 
 

@@ -143,6 +143,8 @@ class Supervision:
         window = max(DEATH_WINDOW, (DEATH_LIMIT + 1) * self.progress_limit())
         if engine.crash_policy == "leave":
             self.shutdown(f"engine {engine.name} died and its crash policy is to leave", EXIT_FATAL)
+        elif not self._is_enabled("system.engine_restart"):
+            self.shutdown(f"engine {engine.name} died and system.engine_restart is off", EXIT_FATAL)
         elif len(engine.deaths) >= DEATH_LIMIT and state.now - engine.deaths[0] < window:
             reason = f"engine {engine.name} died {DEATH_LIMIT} times within {window:.0f} s"
             if self._is_optional(engine):
@@ -151,6 +153,10 @@ class Supervision:
                 self.shutdown(reason, EXIT_FATAL)
         else:
             self.spawn(engine)
+
+    def _is_enabled(self, setting: str) -> bool:
+        """Whether a setting that defaults to yes is in force. The map follows reloads."""
+        return text_of(self._keys.space.get(setting)) != "no"
 
     def _is_optional(self, engine: EngineState) -> bool:
         """Whether the node can continue without this engine. Startup needs all of them."""
@@ -226,7 +232,7 @@ class Supervision:
         judged = CHECK_PERIOD if self._away else CHECK_PERIOD + late
         for engine in state.engines.values():
             self._check_engine(engine, now, judged)
-        if self._round.overdue.check(now):
+        if self._round.overdue.check(now, may_reform=self._is_enabled("totem.stall_recovery")):
             state.ring.force_gather(now)
 
     def _extend_deadlines(self, late: float, now: float) -> None:
@@ -322,8 +328,8 @@ class Supervision:
 
         An order may be this node's own: the others may have no proof of it yet.
         """
-        queued = sum(self._state.ring.queued_bytes(engine.service_id) for engine in self._state.engines.values())
-        return queued + bool(self._orders.waiting)
+        engines = self._state.engines.values() if self._is_enabled("system.drain_on_stop") else ()
+        return sum(self._state.ring.queued_bytes(engine.service_id) for engine in engines) + bool(self._orders.waiting)
 
     def _leave(self) -> None:
         state = self._state

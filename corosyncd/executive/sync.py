@@ -236,7 +236,7 @@ class OverdueRound:
         """Extend the deadline by a pause of this process."""
         self._since += seconds
 
-    def check(self, now: float) -> bool:
+    def check(self, now: float, may_reform: bool = True) -> bool:
         """Log a warning if the round is overdue, and return whether to re-form the ring."""
         sync = self._sync
         waits = (sync.ring_id, sync.service, sync.owing())
@@ -244,7 +244,7 @@ class OverdueRound:
             self._waits, self._since, self._told = waits, now, False
             return False
         seconds = now - self._since
-        reform = seconds >= self._patience
+        reform = may_reform and seconds >= self._patience
         if not reform and (self._told or seconds < self._token_timeout):
             return False
         self._told = True

@@ -4,11 +4,14 @@ from itertools import pairwise
 
 import pytest
 
+from corosyncd.executive.sync import REFORM_FACTOR
+from corosyncd.link.messages import Multicast, SyncProcess
 from corosyncd.totem.config import EXTENSIONS
 from corosyncd.totem.pacing import PERIOD
 from corosyncd.totem.ring import State
 from corosyncd.totem.wire import FrameType
 from tests.support import knet_network
+from tests.support.executive_cluster import ScriptedCluster, idle_node, let_time_pass
 from tests.support.live_settings import observes
 from tests.support.totem_cluster import formed, inject, last_token
 from tests.unit.daemon.test_live_settings import File, link, reload_knet, sent, time_to_go_down
@@ -124,3 +127,47 @@ def test_knet_fast_ping(tmp_path, value, pings, pongs):
         if not link(network).connected:
             network.run(0.01)
     assert (link(network).connected, link(network).counters["rx_pong_packets"]) == (True, pongs)
+
+
+def reload_executive(node, folder, section, setting, value):
+    file = File(folder)
+    file.reload(**{section: {setting: value}})
+    node.space.set(f"{section}.{setting}", file.keys[f"{section}.{setting}"], client=False)
+
+
+@observes("system", "engine_restart")
+@pytest.mark.parametrize(("value", "statuses"), [("yes", []), ("no", [15])])
+def test_engine_restart(tmp_path, value, statuses):
+    cluster, node = idle_node()
+    reload_executive(node, tmp_path, "system", "engine_restart", value)
+    node.kill(node.engines["cfg"])
+    cluster.settle()
+    let_time_pass(node, 1.0)
+    cluster.settle()
+    assert [exit_.status for exit_ in node.exits()] == statuses
+
+
+@observes("system", "drain_on_stop")
+@pytest.mark.parametrize("value", ["yes", "no"])
+def test_drain_on_stop(tmp_path, value):
+    cluster, node = idle_node()
+    reload_executive(node, tmp_path, "system", "drain_on_stop", value)
+    node.ring.hold_normal = True
+    node.send(node.engines["cpg"], Multicast(0, [node.engines["cpg"].message(1, b"goodbye")]))
+    node.executive.shutdown("a signal", node.now)
+    cluster.settle()
+    let_time_pass(node, 0.5)
+    assert node.ring.left == (value == "no")
+
+
+@pytest.mark.parametrize(("value", "gathers"), [("yes", 1), ("no", 0)])
+def test_stall_recovery_also_governs_an_overdue_synchronisation(tmp_path, value, gathers):
+    cluster = ScriptedCluster(2)
+    node = cluster.nodes[0]
+    reload_executive(node, tmp_path, "totem", "stall_recovery", value)
+    cluster.nodes[1].engines["cpg"].silent = {SyncProcess}
+    cluster.configure()
+    for _ in range(round(4 * 1.5 * REFORM_FACTOR * node.executive.supervision.token_timeout)):
+        cluster.settle()
+        let_time_pass(node, 0.25)
+    assert node.ring.gathers == gathers
