@@ -30,17 +30,10 @@ def all_counted(token: CommitToken) -> bool:
     return token.encapsulated == (len(token.addresses) - 1) % 255 + 1
 
 
-def leaves_or_joins(join: MembJoin, members: tuple[int, ...]) -> bool:
-    """Whether the join shows a clean leave, or a candidate from outside the ring."""
-    if not join.nodeid:
-        return not is_exit_notice(join)
-    return any(node not in members and node not in join.failed for node in join.proc)
-
-
 class EarlyGather:
     """What a gather must wait for before it excludes a member of the installed ring."""
 
-    __slots__ = ("_from_operational", "_waived", "accused", "all_wait", "deadline", "visits_left")
+    __slots__ = ("_corosync_gathers", "_from_operational", "_in_step", "accused", "all_wait", "deadline", "visits_left")
 
     def __init__(self) -> None:
         self.all_wait = False
@@ -51,15 +44,25 @@ class EarlyGather:
         """A member that this node has failed for stalling the ring, and that may not know it."""
         self.visits_left = 0
         """Token visits until a requested gather begins; 0 if none is requested."""
-        self._from_operational = self._waived = False
+        self._from_operational = self._in_step = self._corosync_gathers = False
 
-    def begin(self, deadline: float, *, operational: bool) -> None:
+    def begin(self, deadline: float, now: float, *, operational: bool) -> None:
         """Start a gather, from an ``operational`` ring or from one that was being formed."""
-        self.deadline, self._from_operational, self._waived = deadline, operational, False
+        # After a gather that only corosyncd had reason for, Corosync would still be waiting for its timeouts.
+        self._in_step = self._corosync_gathers or now >= self.deadline
+        self.deadline, self._from_operational, self._corosync_gathers = deadline, operational, False
 
-    def waive(self) -> None:
-        """Use Corosync's timing, because a node leaves or joins. Corosync ignores both while it forms a ring."""
-        self._waived = self._from_operational
+    def node_joins(self) -> None:
+        """Record a candidate from outside the ring. Corosync ignores one while it forms a ring."""
+        if self._from_operational:
+            self._corosync_gathers = True
+
+    def join_caused_gather(self, join: MembJoin, members: tuple[int, ...]) -> None:
+        """Record whether the join shows a clean leave or a new candidate."""
+        if not join.nodeid and not is_exit_notice(join):
+            self._corosync_gathers = True
+        elif any(node not in members and node not in join.failed for node in join.proc):
+            self.node_joins()
 
     def join_received(self, join: MembJoin, node_id: int) -> None:
         """Stop waiting for the accused member once it has separated from this node."""
@@ -72,5 +75,5 @@ class EarlyGather:
 
     def delays_consensus(self, silent: Iterable[int], members: tuple[int, ...], now: float) -> bool:
         """Whether the consensus timer must run on until ``deadline``."""
-        waits = self.all_wait and not self._waived and now < self.deadline
+        waits = self.all_wait and not (self._in_step and self._corosync_gathers) and now < self.deadline
         return self.delays_commit(now) or (waits and any(node in members for node in silent))

@@ -10,7 +10,6 @@ from typing import Final
 
 from corosyncd.totem import exclusion, odd_node, wire
 from corosyncd.totem.commit import enter_commit
-from corosyncd.totem.early_gather import leaves_or_joins
 from corosyncd.totem.events import RingId
 from corosyncd.totem.membership import GatherReason, Verdict
 from corosyncd.totem.sequence import MASK
@@ -49,7 +48,7 @@ def enter_gather(state: RingState, reason: GatherReason, now: float) -> None:
     timers, config = state.timers, state.config
     token_due = min(timers.token, timers.heartbeat)
     if state.memb_state is not State.GATHER and token_due != STOPPED:
-        state.early_gather.begin(token_due + config.consensus, operational=state.memb_state is State.OPERATIONAL)
+        state.early_gather.begin(token_due + config.consensus, now, operational=state.memb_state is State.OPERATIONAL)
     state.early_gather.visits_left = 0
     timers.stop_ring()
     parting = state.membership.failed_to_receive
@@ -196,8 +195,7 @@ def _gather_with(state: RingState, join: MembJoin, reason: GatherReason, now: fl
     Upstream waits for its repetition, one join time later.
     """
     enter_gather(state, reason, now)
-    if leaves_or_joins(join, state.membership.members):
-        state.early_gather.waive()
+    state.early_gather.join_caused_gather(join, state.membership.members)
     follow(state, state.membership.process_join(join), now)
 
 
@@ -234,6 +232,7 @@ def join_forming(state: RingState, frame: bytes, swapped: bool, now: float) -> N
         enter_gather(state, GatherReason.JOIN_RECOVERY, now)
     else:
         enter_gather(state, GatherReason.JOIN_COMMIT, now)
+    state.early_gather.join_caused_gather(join, membership.members)
 
 
 def expire_consensus(state: RingState, reason: GatherReason, now: float) -> None:
@@ -273,7 +272,7 @@ def foreign(state: RingState, node: int, ring: RingId, reason: GatherReason, now
     elif membership.add(node) or state.memb_state is State.OPERATIONAL:
         enter_gather(state, reason, now)
         if node not in membership.members:
-            state.early_gather.waive()
+            state.early_gather.node_joins()
 
 
 def lose_token(state: RingState, now: float) -> None:

@@ -46,16 +46,16 @@ def overlap(cluster, node):
     return cluster.now - continued
 
 
-def crash(cluster):
-    notice = cluster[4].ring.exit_notice()
-    cluster.kill(4)
-    cluster.multicast(4, [notice] if notice else [])
+def crash(cluster, node=4):
+    notice = cluster[node].ring.exit_notice()
+    cluster.kill(node)
+    cluster.multicast(node, [notice] if notice else [])
 
 
-def leave(cluster):
-    cluster[4].ring.leave(cluster.now)
-    cluster[4].act()
-    cluster.kill(4)
+def leave(cluster, node=4):
+    cluster[node].ring.leave(cluster.now)
+    cluster[node].act()
+    cluster.kill(node)
 
 
 def restart_engine(cluster):
@@ -138,6 +138,7 @@ def test_a_joining_node_keeps_the_timing_of_corosync(hears_joins):
     cluster = idle()
     isolate(cluster, 4)
     cluster.run_until(lambda: cluster.formed((1, 2, 3, 5)) and cluster.formed((4,)))
+    cluster.run(0.5)
     isolate(cluster, 5)
     if hears_joins:
         cluster.kill(4)
@@ -150,11 +151,29 @@ def test_a_joining_node_keeps_the_timing_of_corosync(hears_joins):
     cluster.run_until(lambda: 5 not in cluster[1].ring.members, CONSENSUS + TOLERANCE)
 
 
+@pytest.mark.parametrize("cause", [leave, lambda cluster: cluster.restart(6)])
+def test_the_wait_stays_while_corosync_would_still_be_waiting_for_a_crashed_node(cause):
+    cluster = idle(count=6)
+    crash(cluster, 6)
+    cluster.run(TOKEN)
+    isolate(cluster, 5)
+    cause(cluster)
+    assert overlap(cluster, 5) < TOLERANCE
+
+
+@pytest.mark.parametrize("state", [State.COMMIT, State.RECOVERY])
+def test_a_leave_while_a_ring_is_being_formed_keeps_the_timing_of_corosync(state):
+    cluster = idle(count=6)
+    leave(cluster, 6)
+    cluster.run_until(lambda: all(cluster[node].ring.state is state for node in range(1, 5)))
+    isolate(cluster, 5)
+    leave(cluster)
+    cluster.run_until(lambda: cluster.formed((1, 2, 3)), CONSENSUS + TOLERANCE)
+
+
 def test_a_leave_ends_only_the_wait_of_its_own_gather():
     cluster = idle(count=6)
-    cluster[6].ring.leave(cluster.now)
-    cluster[6].act()
-    cluster.kill(6)
+    leave(cluster, 6)
     cluster.run_until(lambda: cluster.formed((1, 2, 3, 4, 5)))
     isolate(cluster, 5)
     crash(cluster)
@@ -162,14 +181,14 @@ def test_a_leave_ends_only_the_wait_of_its_own_gather():
 
 
 def test_a_joining_node_does_not_end_the_wait_after_a_crash_in_recovery():
-    cluster = idle(count=6)
-    cluster.kill(6)
-    cluster.run_until(lambda: cluster.formed((1, 2, 3, 4, 5)))
-    restart_engine(cluster)
+    cluster = idle(count=7)
+    leave(cluster, 7)
+    cluster.run_until(lambda: cluster.formed((1, 2, 3, 4, 5, 6)))
+    leave(cluster, 6)
     cluster.run_until(lambda: all(cluster[node].ring.state is State.RECOVERY for node in range(1, 6)))
     isolate(cluster, 5)
     crash(cluster)
-    cluster.restart(6)
+    cluster.restart(7)
     assert overlap(cluster, 5) < TOLERANCE
 
 
