@@ -21,7 +21,8 @@ class Metric(StrEnum):
     """The values are the keys in the results file."""
 
     TWO_QUORUMS = "two quorums"
-    UNDUE_QUORUM = "undue quorum"
+    UNDUE_OVERLAP = "undue overlap"
+    OLD_QUORUM = "old quorum"
     NO_QUORUM = "no quorum"
     STALL = "stall"
     BLOCKED_CALL = "blocked call"
@@ -48,7 +49,7 @@ def measure(scenario: Scenario, ring: Ring, record: Record) -> Figures:
     """All figures of one run."""
     views = [view for number, node in record.nodes.items() for view in _quorate_views(number, node, record.end)]
     faults = scenario.faults_on(ring)
-    two = undue = none = 0.0
+    two = undue = old = none = 0.0
     moments = {0.0, record.end, *(moment for view in views for moment in (view.begins, view.ends))}
     moments |= {moment for fault in faults for moment in (fault.at, fault.at + fault.seconds)}
     timeouts = [(fault.at, fault.at + scenario.cluster.eviction_seconds) for fault in faults if fault.kind in INTERRUPTS]
@@ -58,18 +59,20 @@ def measure(scenario: Scenario, ring: Ring, record: Record) -> Figures:
     for begins, ends in pairwise(sorted(moment for moment in moments if 0 <= moment <= record.end)):
         now = (begins + ends) / 2
         held = [view for view in views if view.begins <= now < view.ends and not _overlap(hangs[view.node], begins, ends)]
-        conflict = any(other.node not in one.members for one, other in permutations(held, 2))
-        premature = conflict and _overlap(timeouts, begins, ends) > 0
-        outdated = any(_is_outdated(view, scenario, now) for view in held)
-        two += (ends - begins) * conflict
-        undue += (ends - begins) * (premature + (outdated or (conflict and not premature)))
+        conflicts = [(one, other) for one, other in permutations(held, 2) if other.node not in one.members]
+        losers = [view for view in held if _is_outdated(view, scenario, now)]
+        lingers = all(other in losers and one.node in other.members for one, other in conflicts)
+        two += (ends - begins) * bool(conflicts)
+        undue += (ends - begins) * bool(conflicts and (_overlap(timeouts, begins, ends) or not lingers))
+        old += (ends - begins) * bool(losers)
         none += (ends - begins) * (
             all(_is_stale(view, faults, now) for view in held) if held else not _overlap(starts, begins, ends)
         )
     nodes = record.nodes.values()
     figures = {
         Metric.TWO_QUORUMS: two,
-        Metric.UNDUE_QUORUM: undue,
+        Metric.UNDUE_OVERLAP: undue,
+        Metric.OLD_QUORUM: old,
         Metric.NO_QUORUM: none,
         Metric.STALL: max(_longest(node, _stalls(number, node.traffic, record.end)) for number, node in record.nodes.items()),
         Metric.BLOCKED_CALL: max(_longest(node, _calls(node.poll, record.end)) for node in nodes),

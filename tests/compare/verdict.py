@@ -73,8 +73,10 @@ def _excess(metric: Metric, ours: Figures, theirs: Figures) -> float:
     if metric is Metric.THROUGHPUT:
         return theirs[metric] - ours[metric]
     if metric is Metric.TWO_QUORUMS:
-        # A ring that fails to decide has no overlap. Only a winner that is early, or a loser that is late, makes ours worse.
-        return min(ours[each] - theirs[each] for each in (metric, Metric.UNDUE_QUORUM))
+        # A ring that fails to decide has no overlap, so a loser's old quorum counts only if it outlasts theirs.
+        # Doing better in one part never excuses the other.
+        parts = sum(max(0.0, ours[each] - theirs[each]) for each in (Metric.UNDUE_OVERLAP, Metric.OLD_QUORUM))
+        return min(ours[metric] - theirs[metric], parts)
     return ours[metric] - theirs[metric]
 
 

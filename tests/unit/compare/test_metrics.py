@@ -7,6 +7,7 @@ from tests.compare.deliveries import violations
 from tests.compare.metrics import Metric, measure
 from tests.compare.record import Event, NodeRecord, Record
 from tests.compare.scenario import Cluster, Load, Network, Ring, Scenario
+from tests.compare.verdict import Difference, Run
 
 RELOAD = Fault(1, Kind.RELOAD, (1,), 0)
 CUT = Fault(1, Kind.SPLIT, (3,), 15)
@@ -44,14 +45,32 @@ def test_a_hung_node_holds_quorum_while_it_answers_and_after_it_resumes(poll, se
     assert figure(Metric.TWO_QUORUMS, Fault(1, Kind.PAUSE_NODE, (3,), 15), *majority(5), hung) == seconds
 
 
-@pytest.mark.parametrize(("decides", "gives_up", "seconds"), [(10, 12, 11), (14, 12, 11), (10, 15, 14), (6.03, 12, 14)])
-def test_undue_quorum_grows_with_an_early_winner_or_a_late_loser_but_not_with_a_late_winner(decides, gives_up, seconds):
+@pytest.mark.parametrize(
+    ("ours", "theirs", "counts"),
+    [
+        pytest.param((9.1, "14 view 0 3"), (13, "14 view 0 3"), False, id="their winner loses a round"),
+        pytest.param((9.1, "14 view 0 3"), (16.9, ""), False, id="they never decide"),
+        pytest.param((9.1, "14 view 0 3"), (9.1, "10 view 0 3"), True, id="our loser is late"),
+        pytest.param((5, "9 view 0 3"), (9.1, "9 view 0 3"), True, id="our winner is early"),
+        pytest.param((5, "9 view 0 3"), (13, "13 view 0 3"), True, id="our winner is early and they lose a round"),
+        pytest.param((3, "6 view 0 3"), (9.1, "9 view 0 3"), True, id="both our sides are early"),
+        pytest.param((9.1, "9.1 view 1 3"), (9.1, "9 view 0 3"), True, id="split brain"),
+        pytest.param((9.1, "9.1 view 1 3"), (16.9, ""), True, id="split brain and they never decide"),
+    ],
+)
+def test_a_longer_overlap_is_excused_only_if_our_winner_is_on_time_and_our_loser_no_later(ours, theirs, counts):
     """The timeouts end at 9.03 s."""
-    assert figure(Metric.UNDUE_QUORUM, CUT, *majority(decides), node(f"{gives_up} view 0 3")) == seconds
+    scenario = Scenario(1, Cluster((1, 1, 1), (1,)), Network(), Load(), (CUT,))
+    figures = {
+        ring: measure(scenario, ring, record(*majority(decides), node(f"{loser};17 view 1 1 2 3")))
+        for ring, (decides, loser) in {Ring.COROSYNCD: ours, Ring.UPSTREAM: theirs}.items()
+    }
+    assert figures[Ring.COROSYNCD][Metric.TWO_QUORUMS] > figures[Ring.UPSTREAM][Metric.TWO_QUORUMS] + 2
+    assert Run(figures).shows(Difference(Ring.COROSYNCD, Metric.TWO_QUORUMS)) == counts
 
 
 def test_an_overlap_that_no_fault_justifies_is_undue():
-    assert figure(Metric.UNDUE_QUORUM, RELOAD, *majority(5), node("9 view 0 3")) == 4
+    assert figure(Metric.UNDUE_OVERLAP, RELOAD, *majority(5), node("9 view 0 3")) == 4
 
 
 @pytest.mark.parametrize("noticed", [2, 9])

@@ -30,13 +30,6 @@ def test_only_a_figure_beyond_the_tolerance_is_a_difference(ring, metric, better
     assert differences(run(metric, worse, ring)) == {Difference(ring, metric)}
 
 
-@pytest.mark.parametrize(("two", "undue", "counts"), [(12.1, 12.1, True), (20, 12, False), (12, 20, False)])
-def test_a_longer_overlap_counts_as_far_as_it_is_undue(two, undue, counts):
-    ours = EVEN | {Metric.TWO_QUORUMS: two, Metric.UNDUE_QUORUM: undue}
-    expected = {Difference(Ring.COROSYNCD, Metric.TWO_QUORUMS)} if counts else set()
-    assert differences(Run(dict.fromkeys(Ring, EVEN) | {Ring.COROSYNCD: ours})) == expected
-
-
 def test_the_default_timers_are_a_reference_for_evictions_alone():
     assert differences(run(Metric.EVICTIONS, 9, Ring.DEFAULTS)) == {Difference(Ring.COROSYNCD, Metric.EVICTIONS, Ring.DEFAULTS)}
     assert not differences(run(Metric.STALL, 0, Ring.DEFAULTS))
@@ -80,7 +73,7 @@ def test_a_pass_on_an_overloaded_host_is_doubtful():
 
 def test_the_manual_states_every_tolerance():
     rows = (Path(__file__).parents[3] / "docs/internals/comparison.md").read_text().splitlines()
-    assert set(Metric) - set(TOLERANCES) == {Metric.UNDUE_QUORUM}
+    assert set(Metric) - set(TOLERANCES) == {Metric.UNDUE_OVERLAP, Metric.OLD_QUORUM}
     for metric, (absolute, unit, percent) in TOLERANCES.items():
         (row,) = (row for row in rows if row.startswith(f"| {metric} |"))
         assert row.endswith(f"| {absolute:g} {unit} + {percent} % |" if absolute else "| none |")
