@@ -66,7 +66,7 @@ class Conditions:
     """Whether a full queue refuses knet's datagrams, as a host's own does, instead of dropping them, as a router's does."""
 
     def __post_init__(self) -> None:
-        if self.rate < 0 or self.queue < 1:
+        if not self.rate >= 0 or self.queue < 1:
             raise ValueError("rate must not be negative, and queue must be at least 1")
 
     def __str__(self) -> str:

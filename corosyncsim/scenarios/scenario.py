@@ -230,8 +230,19 @@ def plan_of(given: Command) -> tuple[Plan, tuple[str, int] | None]:
     barrier = given.option("barrier", _yes, True)
     seed = given.option("seed", int, 1)
     options = _values(given, Options()) if services else None
+    if options is not None:
+        _check_quorum(given, options, node_ids)
     plan = Plan(seed, node_ids, timeouts, _values(given, Conditions()), IDLE, barrier, (), 0.0, options)
     return replace(plan, knet=_knet(given), aged=given.option("aged", _yes, False)), defect
+
+
+def _check_quorum(given: Command, options: Options, node_ids: tuple[int, ...]) -> None:
+    if options.votes and len(options.votes) != len(node_ids):
+        raise BadScenario(f"{given}: votes needs one number for each node")
+    if options.tie_breaker.isdecimal() and int(options.tie_breaker) not in node_ids:
+        raise BadScenario(f"{given}: tie_breaker names no node of the cluster")
+    if options.two_node and len(node_ids) != 2:
+        raise BadScenario(f"{given}: two_node needs exactly two nodes")
 
 
 def _knet(given: Command) -> KnetOptions | None:

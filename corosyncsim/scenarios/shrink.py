@@ -55,6 +55,10 @@ class Script:
     def without(self, node_id: int) -> Script:
         """The same in a cluster that lacks one node, and what is said about it."""
         plan = replace(self.plan, node_ids=tuple(other for other in self.plan.node_ids if other != node_id))
+        if (options := plan.services) is not None:
+            votes = tuple(count for other, count in zip(self.plan.node_ids, options.votes, strict=False) if other != node_id)
+            tie_breaker = "" if options.tie_breaker == str(node_id) else options.tie_breaker
+            plan = replace(plan, services=replace(options, votes=votes, tie_breaker=tie_breaker, two_node=False))
         steps = (_without(step, str(node_id)) for step in self.steps)
         return replace(self, plan=plan).of(step for step in steps if step)
 

@@ -6,8 +6,9 @@ from corosyncsim.__main__ import CAMPAIGN, _parser, _plan
 from corosyncsim.injection.faults import DEVICE_CUT, PARTITION, PAUSE
 from corosyncsim.record.mechanisms import Mechanism
 from corosyncsim.run import execute
-from corosyncsim.scenarios.scenario import BadScenario, cluster_of, command, plan_of
+from corosyncsim.scenarios.scenario import BadScenario, Command, cluster_of, command, plan_of
 from corosyncsim.scenarios.scenario_runner import perform
+from corosyncsim.scenarios.shrink import Script
 from corosyncsim.services.defects import DEFECTS
 from tests.simulation.quorum_scenarios import outage, plan, quorate_nodes
 from tests.support.series import series
@@ -70,6 +71,10 @@ def test_seeds_draw_every_option_and_a_scenario_can_state_them():
     [
         ("cluster services=yes device=disk", "device must be ffsplit or lms"),
         ("cluster services=yes tie_breaker=middle", "tie_breaker must be"),
+        ("cluster services=yes votes=1,1", "one number for each node"),
+        ("cluster services=yes tie_breaker=9", "names no node"),
+        ("cluster services=yes two_node=yes", "exactly two nodes"),
+        ("cluster rate=nan", "rate must"),
         ("cluster queue=0", "queue must be at least 1"),
         ("cluster services=yes\ncut-off-qnetd 1", "device=ffsplit"),
         ("cluster\nstorm rate=1e6", "no option rate"),
@@ -78,3 +83,14 @@ def test_seeds_draw_every_option_and_a_scenario_can_state_them():
 def test_wrong_options_are_refused(text, complaint):
     with pytest.raises(BadScenario, match=complaint):
         perform(text)
+
+
+@pytest.mark.parametrize(
+    ("options", "remaining"),
+    [("votes=1,2,3", "votes=1,3"), ("tie_breaker=2", ""), ("tie_breaker=3", "tie_breaker=3"), ("nodes=1,2 two_node=yes", "")],
+)
+def test_shrinking_a_cluster_keeps_its_quorum_options_valid(options, remaining):
+    def planned(text):
+        return plan_of(Command("cluster", (), dict(word.split("=") for word in f"services=yes {text}".split())))[0]
+
+    assert Script(planned(options), None, (), 0.0).without(2).plan.services == planned(f"nodes=1,3 {remaining}").services
