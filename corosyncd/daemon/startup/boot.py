@@ -148,6 +148,7 @@ class Boot:
         links = EngineLinks(loop, fork_server, specs, listeners, self._node_id, settings, logger)
         self._stack.callback(links.close)
         priority.engine_pids = lambda: links.pids(ESSENTIAL_ENGINES)
+        priority.polled_pids = lambda: links.pids(("votequorum",))
         ring = Ring(self._node_id, parameters, ring_store.number, loop.time(), fragmenting=settings["transport"] == "knet")
         ring.set_nodes(addresses, loop.time())
         delays = Delays(parameters.token, time.time)

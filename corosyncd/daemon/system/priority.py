@@ -11,6 +11,9 @@ fence, unless its updates come round the ring faster than an ordinary process ca
 
 Real-time engines run one step below the executive, except during a synchronisation. The whole ring waits for them then, so they
 inherit the executive's priority: otherwise tasks of that priority could starve them while the node stays a member.
+
+The votequorum engine always has the executive's priority. sbd resets a node whose engine does not answer, and a real-time
+executive on an overloaded host could starve it.
 """
 
 from __future__ import annotations
@@ -52,6 +55,8 @@ class Priority:
         self._engines_raised = False
         self.engine_pids: Callable[[], Sequence[int]] = tuple
         """The processes that take part in a failover; set by the node."""
+        self.polled_pids: Callable[[], Sequence[int]] = tuple
+        """Those of them whose replies clients take as the node's sign of life."""
         if move_to_root_cgroup == "yes":
             try:
                 process.move_to_root_cgroup()
@@ -105,13 +110,14 @@ class Priority:
 
     def _schedule_engines(self) -> None:
         raised = self._realtime and (self._synchronising or self._failover or self._mode == "yes")
-        if not (raised or self._engines_raised):
+        if not (self._realtime or self._engines_raised):
             return
-        self._engines_raised = raised
+        self._engines_raised = self._realtime
+        polled = self.polled_pids() if self._realtime else ()
         for pid in self.engine_pids():
-            if raised:
+            if raised or pid in polled:
                 with contextlib.suppress(OSError):  # An engine may just have died.
-                    process.set_realtime(pid, below_maximum=0 if self._synchronising else 1)
+                    process.set_realtime(pid, below_maximum=0 if self._synchronising or pid in polled else 1)
             else:
                 _set_ordinary(pid)
 

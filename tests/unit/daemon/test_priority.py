@@ -105,6 +105,21 @@ def test_an_overload_that_begins_during_a_synchronisation_raises_the_engines_too
     assert (scheduler.real_time, scheduler.engines) == (True, {41: 0})
 
 
+def test_the_engine_that_sbd_polls_always_has_the_executives_priority(monkeypatch):
+    scheduler = Scheduler(monkeypatch)
+    priority = scheduler.priority()
+    priority.engine_pids, priority.polled_pids = (lambda: [41, 42]), (lambda: [42])
+    priority.node_ready(0.0)
+    assert (scheduler.real_time, scheduler.engines) == (True, {42: 0})
+    priority.timer_came(0.0, 100.0)
+    assert (scheduler.real_time, scheduler.engines) == (False, {})
+    priority.timer_came(0.06, 101.0)
+    assert (scheduler.real_time, scheduler.engines) == (True, {42: 0})
+    priority.configuration_changed(102.0, member_left=True)
+    priority.node_ready(103.0)
+    assert scheduler.engines == {41: 1, 42: 0}
+
+
 def test_a_delay_during_the_start_counts_as_any_other(monkeypatch: pytest.MonkeyPatch) -> None:
     scheduler = Scheduler(monkeypatch)
     priority = scheduler.priority()
