@@ -35,6 +35,8 @@ WARM_UP_SECONDS: Final = 2.0
 SETTLED_SECONDS: Final = 1.5
 """A ring must stay whole for this long."""
 RECOVERY_LIMIT_SECONDS: Final = 30.0
+RECONNECT_SECONDS: Final = 9.0
+"""One attempt of corosync-qdevice to reach its server. How much of it remains when a fault ends is a matter of chance."""
 TOTEM: Final = {"seqno_unchanged_const": 3}
 """The default of 30 idle rotations after each message would take most of the host's CPU time."""
 RELOADED: Final = {"join": 60}
@@ -135,14 +137,18 @@ class Host:
         return next((event.values for event in reversed(self._events["poll"]) if event.name != "asked"), ())
 
     def is_whole(self) -> bool:
-        """Whether this node's clients see every node, quorum, and the device's vote."""
+        """Whether this node's clients see every node, and quorum."""
         cluster = self._cluster
         views = [event.values for event in self._events["quorum"][-1:] if event.values]
         return (
             [(view[0], sorted(view[1:])) for view in views] == [(1, list(cluster.nodes))]
-            and self._answer() == (1, cluster.has_device)
+            and self._answer()[:1] == (1,)
             and self._group_size == len(cluster.nodes)
         )
+
+    def has_votes(self) -> bool:
+        """Whether the device, if there is one, votes for this node."""
+        return self._answer()[1:] == (self._cluster.has_device,)
 
     def has_delivered(self, since: float) -> bool:
         return self._probe_delivered > since
@@ -207,14 +213,15 @@ class Stage:
         """Wait until the ring has been whole for ``seconds``. Return when it began to deliver, or None at the limit."""
         hosts = self._hosts.values()
         deadline = time.monotonic() + limit
-        whole = delivering = None
-        while (now := time.monotonic()) < deadline or delivering is not None:
+        whole = delivering = voting = None
+        while (now := time.monotonic()) < deadline or (delivering and voting):
+            voting = (voting or now) if all(host.has_votes() for host in hosts) else None
             if self.injector.is_idle() and all(host.is_whole() for host in hosts):
                 whole = whole or now
                 if all(host.has_delivered(whole) for host in hosts):
                     delivering = delivering or now
-                    if now >= whole + seconds:
-                        return delivering
+                    if voting and now >= max(whole, voting) + seconds:
+                        return max(delivering, voting - RECONNECT_SECONDS)
             else:
                 whole = delivering = None
             self._wait()
