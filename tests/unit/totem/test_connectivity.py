@@ -14,6 +14,8 @@ from corosyncd.totem.connectivity import (
     RETURNS,
     BrokenPairs,
     NodePair,
+    PairRecord,
+    PairStatus,
     Suspicions,
 )
 from corosyncd.totem.wire import MAXIMUM_NODES, FrameType, encode_memb_join, memb_join, memb_leave
@@ -56,6 +58,7 @@ CASES: dict[str, tuple[list[Step], list[int]]] = {
         [(0.0, 1, (1, 2), ()), (WAIT / 4, 3, ALL, ()), (WAIT / 2, 1, ALL, ()), (WAIT, 1, ALL, (3,))],
         [],
     ),
+    "1 proposes another node and fails nobody": ([*BOTH_AGREE, (WAIT, 1, (1, 2, 3, 4), ())], []),
     "3 is dead: nobody hears it": ([(0.0, 1, ALL, ()), (WAIT, 1, ALL, (3,))], []),
     "3 fell silent long before the wait began": ([*BOTH_AGREE, (2 * WAIT, 1, ALL, (3,))], []),
     "3 had other sets": (
@@ -88,6 +91,20 @@ CASES: dict[str, tuple[list[Step], list[int]]] = {
 def test_suspicions_by_timeout_are_distinguished_from_other_suspicions(case: str) -> None:
     steps, suspected = CASES[case]
     assert told(steps) == suspected
+
+
+@pytest.mark.parametrize(("intervals", "suspected"), [(0.45, []), (0.55, [3])])
+def test_two_joins_count_as_a_repetition_if_they_are_half_a_join_interval_apart(intervals, suspected):
+    four, first = (1, 2, 3, 4), WAIT / 2
+    repeated = [(first, 3, four, ()), (first + intervals * PARAMETERS.join, 3, four, ())]
+    assert told([(0.0, 1, four, ()), *repeated, (WAIT, 1, four, (3,))]) == suspected
+
+
+@pytest.mark.parametrize(("intervals", "suspected"), [(0.45, [3]), (0.55, [])])
+def test_a_second_reporter_is_independent_within_half_a_join_interval_of_the_first(intervals, suspected):
+    four = (1, 2, 3, 4)
+    agreement = [(time, sender, four, ()) for time in (0.0, 0.5) for sender in (1, 3, 4)]
+    assert told([*agreement, (WAIT, 1, four, (3,)), (WAIT + intervals * PARAMETERS.join, 4, four, (3,))]) == suspected
 
 
 def test_a_node_that_gets_a_new_suspicion_sends_no_join_for_one_join_interval() -> None:
@@ -152,6 +169,27 @@ def test_joins_in_the_names_of_endless_nodes_are_forgotten() -> None:
     assert suspicions.never_heard([10, 9 + MAXIMUM_NODES, 10 + MAXIMUM_NODES]) == [10 + MAXIMUM_NODES]
 
 
+def test_an_answer_holds_only_for_its_own_gather():
+    suspicions = Suspicions(2)
+    suspicions.observe(memb_join(sender=1, ring_seq=8, proc=(1, 2)), PARAMETERS, 0.0)
+    suspicions.forget()
+    suspicions.heard(1)
+    assert suspicions.unanswered([1]) == [1]
+
+
+def test_no_more_nodes_count_as_heard_than_a_ring_can_have():
+    suspicions, nodes = Suspicions(2), range(10, 11 + MAXIMUM_NODES)
+    for node in nodes:
+        suspicions.heard(node)
+    assert suspicions.never_heard(nodes) == [10 + MAXIMUM_NODES]
+
+
+@pytest.mark.parametrize(("senders", "suspected"), [(MAXIMUM_NODES, [3]), (MAXIMUM_NODES + 1, [])])
+def test_joins_are_tracked_for_as_many_senders_as_a_ring_can_have(senders, suspected):
+    others = [(0.0, node, (node,), ()) for node in range(10, 10 + senders - 2)]
+    assert told([*others, *BOTH_AGREE, (WAIT, 1, ALL, (3,))]) == suspected
+
+
 def broken(*suspicions: tuple[int, tuple[int, ...]], node: int = 2, rounds: int = 2) -> BrokenPairs:
     """What a node knows after rounds with these suspicions, one a second, from second 1 on; each ends with its ring alone."""
     pairs = BrokenPairs(node)
@@ -202,6 +240,26 @@ def test_suspicions_far_apart_are_not_in_a_row() -> None:
     assert not pairs.suspected(1, [3], ROW, 2.0 + ROW)
     pairs.installed((1, 2), 2.0 + ROW)
     assert [found.excluded for found in pairs.suspected(1, [3], ROW, 3.0 + ROW).values()] == [3]
+
+
+def test_a_late_suspicion_restarts_the_count():
+    record = PairRecord()
+    assert [record.see(gather, ROW, now) for gather, now in enumerate([0.0, ROW + 1, ROW + 2])] == [False, False, True]
+
+
+def test_an_old_single_suspicion_does_not_affect_which_end_is_excluded():
+    pairs = broken((1, (4,)), rounds=1)
+    for now in (ROW + 2, ROW + 3):
+        pairs.suspected(1, [3], ROW, now)
+        pairs.installed((2,), now)
+    assert pairs.ignored(ROW + 3) == {3}
+
+
+@pytest.mark.parametrize(("later", "ignored"), [(600.0, {3}), (600.5, set())])
+def test_a_broken_pair_is_remembered_for_ten_minutes_after_its_backoff(later, ignored):
+    pairs, now = broken((1, (3,))), 32.0 + later
+    pairs.suspected(1, [3], ROW, now)
+    assert pairs.ignored(now) == ignored
 
 
 def test_a_configuration_of_both_ends_forgets_the_pair() -> None:
@@ -279,6 +337,46 @@ def test_an_exclusion_ends_when_the_other_end_of_the_pair_stays_away() -> None:
     assert pairs.release(5.0, 24.0) == []
     assert pairs.release(5.0, 25.0) == [3]
     assert 3 not in pairs.ignored(25.0)
+
+
+@pytest.mark.parametrize(("members", "released"), [((2, 3, 4), []), ((2, 3), [1]), ((2,), [1])])
+def test_a_lower_id_is_released_when_a_higher_end_stays_away(members, released):
+    pairs = broken((1, (3, 4)))
+    pairs.installed((2, 3, 4), 3.0)
+    pairs.installed(members, 4.0)
+    assert pairs.release(5.0, 9.0) == released
+
+
+def test_an_exclusion_ends_only_once():
+    pairs = broken((1, (3,)))
+    assert pairs.named({3}, 10.0) == [3]
+    assert pairs.named({3}, 10.0) == pairs.release(5.0, 10.0) == []
+
+
+def unanswering():
+    """What node 3 knows when node 2 has not answered in the gathers of seconds 1 and 2."""
+    pairs = BrokenPairs(3)
+    for now in (1.0, 2.0):
+        pairs.unanswered([2], LONGEST_BACKOFF, now)
+        pairs.installed((3,), now)
+    return pairs
+
+
+@pytest.mark.parametrize(("now", "left"), [(12.0, 20), (40.0, 0)])
+def test_the_status_shows_the_excluded_node_and_the_rest_of_its_backoff(now, left):
+    assert broken((1, (3,))).standing(now) == [PairStatus(NodePair(1, 3), excluded=3, silent=False, backoff=30, left=left)]
+    assert unanswering().standing(now) == [PairStatus(NodePair(2, 3), excluded=2, silent=True, backoff=30, left=left)]
+
+
+def test_a_silent_node_is_forgotten_when_it_becomes_a_member():
+    pairs = unanswering()
+    pairs.installed((2, 3), 3.0)
+    assert (pairs.ignored(3.0), pairs.standing(3.0)) == (set(), [])
+
+
+@pytest.mark.parametrize(("later", "backoffs"), [(599.0, [60.0]), (601.0, [])])
+def test_a_silent_node_is_remembered_for_ten_minutes_after_its_backoff(later, backoffs):
+    assert [record.backoff for record in unanswering().unanswered([2], LONGEST_BACKOFF, 32.0 + later)] == backoffs
 
 
 def test_a_node_that_is_heard_but_never_answers_is_ignored_until_it_does() -> None:
