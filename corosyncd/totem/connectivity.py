@@ -257,7 +257,9 @@ class BrokenPairs:
             self.pairs[ends].back_off(now)
         for ends, record in self.pairs.items():
             if record.backoff and self._node_id not in ends:
-                record.excluded = max(ends, key=lambda end: (end != record.needed, count[end], end))
+                excluded = max(ends, key=lambda end: (end != record.needed, count[end], end))
+                if excluded != record.excluded:
+                    record.excluded, record.apart_since = excluded, inf
 
     def unanswered(self, nodes: Iterable[int], window: float, now: float) -> list[PairRecord]:
         """Consensus timed out on nodes that this one hears: return those that are ignored from now on."""

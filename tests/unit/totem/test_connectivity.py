@@ -405,3 +405,12 @@ def test_more_pairs_than_the_limit_forget_the_oldest() -> None:
     for node in range(3, 3 + 2 * MAXIMUM_RECORDS):
         pairs.suspected(1, [node], ROW, 1.0)
     assert len(pairs.pairs) == MAXIMUM_RECORDS
+
+
+def test_the_absence_of_the_other_end_counts_from_the_choice_of_the_excluded_node():
+    pairs = BrokenPairs(2)
+    pairs.suspected(1, [3], 20.0, 0.0)
+    pairs.installed((1, 2), 0.0)
+    pairs.suspected(1, [3], 20.0, 10.0)
+    pairs.installed((2,), 10.0)
+    assert (pairs.release(5.0, 14.0), pairs.release(5.0, 15.0)) == ([], [3])
