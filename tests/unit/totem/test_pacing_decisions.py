@@ -1,0 +1,88 @@
+"""When pacing starts, ends and is tried again, visit by visit."""
+
+import pytest
+
+from corosyncd.totem.pacing import Pacing
+
+UNPACED, PACED = 1 / 1024, 1 / 256
+"""Seconds per rotation: a paced visit must carry four times the messages to keep the rate."""
+
+
+class Sender:
+    def __init__(self):
+        self.pacing, self.now = Pacing(), 0.0
+
+    def visit(self, messages, rotation):
+        """Returns whether the next token would wait."""
+        self.now += rotation
+        self.pacing.submitted += messages
+        self.pacing.visited(self.now)
+        return self.pacing.until > self.now
+
+    def visits_until_paced(self, messages):
+        return next(count for count in range(1, 20_000) if self.visit(messages, UNPACED))
+
+    def visits_until_unpaced(self, messages):
+        return next(count for count in range(1, 1000) if not self.visit(messages, PACED))
+
+
+def paced(messages):
+    sender = Sender()
+    sender.visits_until_paced(messages)
+    return sender
+
+
+def test_a_stream_is_paced_to_2500_microseconds_after_its_first_timed_sample_of_32_visits():
+    sender = Sender()
+    assert sender.pacing.submitted == 0
+    assert sender.pacing.until < 0
+    assert sender.visits_until_paced(2) == 64
+    assert sender.pacing.until == pytest.approx(sender.now + 0.0025)
+
+
+@pytest.mark.parametrize(
+    ("messages", "seconds", "stream"),
+    [(32, 0.05, False), (33, 0.05, True), (33, 0.099, True), (99, 0.101, False), (99, 0, False)],
+)
+def test_a_stream_has_more_messages_than_visits_within_a_measurable_tenth_of_a_second(messages, seconds, stream):
+    sender = Sender()
+    for _ in range(63):
+        sender.visit(0, 0.0)
+    assert sender.visit(messages, seconds) is stream
+
+
+@pytest.mark.parametrize(("percent", "visits"), [(79, 8), (81, 32), (104, 32), (106, 256)])
+def test_pacing_needs_80_percent_of_the_rate_at_first_then_105_and_lasts_a_second(percent, visits):
+    assert paced(25).visits_until_unpaced(percent) == visits
+
+
+@pytest.mark.parametrize("earlier_reviews", [0, 1, 2])
+@pytest.mark.parametrize(("messages", "continues"), [(127, False), (128, True)])
+def test_every_eight_paced_visits_must_carry_sixteen_messages_each(earlier_reviews, messages, continues):
+    sender = paced(2)
+    assert all(sender.visit(100, PACED) for _ in range(8 * earlier_reviews))
+    assert all(sender.visit(0, PACED) for _ in range(7))
+    assert sender.visit(messages, PACED) is continues
+
+
+def pause_after(sender, unpaced, batch):
+    """Seconds without pacing after an attempt with ``batch`` messages per visit."""
+    sender.visits_until_unpaced(batch)
+    return sender.visits_until_paced(unpaced) * UNPACED
+
+
+def test_failed_attempts_back_off_from_a_tenth_of_a_second_to_ten_seconds():
+    sender = paced(25)
+    pauses = [pause_after(sender, 25, 25) for _ in range(9)]
+    assert pauses == pytest.approx([0.1, 0.2, 0.4, 0.8, 1.6, 3.2, 6.4, 10, 10], abs=32 * UNPACED)
+
+
+@pytest.mark.parametrize(("unpaced", "batch"), [(2, 15), (25, 100)], ids=["batches too small", "no gain"])
+def test_an_attempt_fails_unless_it_pays_for_a_tenth_of_a_second(unpaced, batch):
+    assert pause_after(paced(unpaced), unpaced, batch) == 128 * UNPACED
+
+
+def test_a_successful_term_resumes_after_one_sample_and_resets_the_backoff():
+    sender = paced(25)
+    pauses = [pause_after(sender, 25, batch) / UNPACED for batch in (25, 25, 200, 25)]
+    assert pauses == [128, 224, 32, 128]
