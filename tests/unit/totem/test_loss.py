@@ -27,6 +27,15 @@ def test_the_timeout_is_two_mean_rotations_and_four_milliseconds():
     assert timer.timeout() == pytest.approx(0.026)
 
 
+def test_a_rotation_too_short_for_the_clock_is_a_sample():
+    timer = RotationTimer()
+    assert (timer.retries, timer.cancelling) == (0, False)
+    rotate(timer, 1.0, 0.0)
+    assert timer.timeout() == pytest.approx(0.004)
+    rotate(timer, 2.0, 0.008)
+    assert timer.timeout() == pytest.approx(0.006)
+
+
 def test_one_slow_rotation_counts_as_two_timeouts():
     timer = RotationTimer()
     rotate(timer, 0.0, 0.010)
