@@ -7,6 +7,7 @@ import pytest
 from corosyncd.totem.pacing import PERIOD, Pacing
 from corosyncd.totem.wire import RetransmitRequest
 from tests.support.totem_cluster import formed, inject, last_token
+from tests.unit.totem.scripted_ring import Member
 
 ROTATION = 0.0005
 SECONDS = 60.0
@@ -68,3 +69,33 @@ def test_a_token_with_a_retransmit_request_is_not_held(requests, held):
     cluster[2].sent.clear()
     inject(cluster, 2, token._replace(token_seq=token.token_seq + 100, rtr=(request,) * requests))
     assert (not cluster[2].sent) is held
+
+
+def streaming(**settings):
+    """A member whose client sends two messages per rotation, and whether a token has had to wait for that."""
+    member = Member(**settings)
+    for _ in range(100):
+        member.send(b"one", b"two")
+        if not member.visit():
+            assert member.wait(0.002) == pytest.approx([0.0015])
+            return member, True
+    return member, False
+
+
+@pytest.mark.parametrize("token_pacing", [False, True])
+def test_the_token_waits_only_with_token_pacing(token_pacing):
+    assert streaming(token_pacing=token_pacing)[1] is token_pacing
+
+
+@pytest.mark.parametrize(("size", "held"), [((128 << 10) - 1, True), (128 << 10, False)])
+def test_the_token_does_not_wait_once_128_kib_are_queued(size, held):
+    member, _ = streaming(netmtu=65536)
+    member.send(bytes(size - 7))  # The group header and the length field count too.
+    assert member.visit() is not held
+
+
+@pytest.mark.parametrize(("frames", "held"), [(49, True), (50, False)])
+def test_the_token_does_not_wait_once_a_window_of_frames_is_queued(frames, held):
+    member, _ = streaming()
+    member.send(bytes(frames * member.config.net_mtu - 700))
+    assert member.visit() is not held

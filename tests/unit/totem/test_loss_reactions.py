@@ -1,0 +1,140 @@
+"""What a member sends and reports when the token is late or brings retransmit requests."""
+
+from dataclasses import replace
+
+import pytest
+
+from corosyncd.totem.wire import OrfToken, TokenHoldCancel
+from tests.support.totem_frames import Mcast
+from tests.unit.totem.scripted_ring import Member
+
+FULL_FRAME = 65_446
+
+
+def with_frames_sent(count, **settings):
+    member = Member(**settings)
+    member.send(bytes(count * member.config.net_mtu - 500))
+    member.visit()
+    assert len(member.sent(Mcast)) == count
+    return member
+
+
+def retransmitted(member, *frames):
+    member.visit_lacking(*frames)
+    return [frame.seq - member.base for frame in member.sent(Mcast)]
+
+
+def new_frame_size(member):
+    member.send(bytes(100_000))
+    member.visit(rtr=())
+    return len(member.sent(Mcast)[0].payload)
+
+
+def test_loss_is_reported_at_once_and_as_persistent_from_the_third_retransmit():
+    member, reports = with_frames_sent(1), []
+    for _ in range(4):
+        member.visit_lacking(1)
+        reports.append(member.loss_reports())
+    assert reports == [[False], [], [True], []]
+    member.visit_lacking(after=0.2)
+    assert member.loss_reports() == []
+
+
+def test_requests_that_this_node_cannot_serve_are_no_persistent_loss():
+    member = Member()
+    for _ in range(4):
+        assert member.visit_lacking(1, after=0.2, seq=member.base + 1)
+        assert member.loss_reports() == [False]
+
+
+def test_persistent_loss_halves_the_retransmits_of_a_visit_until_a_token_requests_none():
+    member, requests = with_frames_sent(16, adaptive_window=0, max_messages=16), range(1, 17)
+    assert [len(retransmitted(member, *requests)) for _ in range(4)] == [16, 16, 16, 8]
+    member.visit_lacking()
+    assert len(retransmitted(member, *requests)) == 16
+
+
+def test_switching_loss_adaptation_off_ends_the_halving_and_the_reports():
+    member, requests = with_frames_sent(16, adaptive_window=0, max_messages=16), range(1, 17)
+    for _ in range(3):
+        member.visit_lacking(*requests)
+    member.ring.set_parameters(replace(member.config, loss_adaptation=False))
+    member.visit_lacking(*requests, after=0.2)
+    assert member.loss_reports() == []
+    assert len(retransmitted(member, *requests)) == 16
+
+
+@pytest.mark.parametrize(("rounds", "size"), [(0, FULL_FRAME), (1, 42_900), (2, 32_500), (3, 5200)])
+def test_retransmits_of_own_frames_shrink_new_frames(rounds, size):
+    member = with_frames_sent(4, netmtu=65536)
+    for _ in range(rounds):
+        assert retransmitted(member, 1, 2, 3, 4) == [1, 2, 3, 4]
+    assert new_frame_size(member) == size
+
+
+def test_retransmits_of_another_members_frames_do_not_shrink_new_frames():
+    member = Member(netmtu=65536)
+    for number in (1, 2, 3, 4):
+        member.receive_message(number, 1000)
+    member.visit_lacking(1, 2, 3, 4, seq=member.base + 4)
+    assert len(member.sent(Mcast)) == 4
+    assert new_frame_size(member) == FULL_FRAME
+
+
+@pytest.mark.parametrize("loss_adaptation", [0, 1])
+def test_a_retransmit_request_takes_a_lone_sender_back_to_max_messages(loss_adaptation):
+    member = Member(loss_adaptation=loss_adaptation, token_pacing=0)
+    member.send(bytes(500_000))
+    for _ in range(3):
+        member.visit()
+    assert len(member.sent(Mcast)) > 17
+    last = member.token.seq - member.base
+    member.visit_lacking(last, has=last - 1)
+    member.visit()
+    assert len(member.sent(Mcast)) == 17
+
+
+def test_the_representative_counts_idle_visits_only_after_retransmits_stop_getting_through():
+    member = with_frames_sent(16, node=1, seqno_unchanged_const=10)
+    assert all(member.visit_lacking(has + 1, has=has) for has in range(15))
+    assert [member.visit_lacking(15, has=14) for _ in range(11)] == [True] * 10 + [False]
+
+
+def until_next_token(member):
+    """Run the timers until the token has been retransmitted once more; returns the hold cancels that were sent with it."""
+    for _ in range(10):
+        if member.wait(member.ring.next_timer() - member.now):
+            return len(member.sent(TokenHoldCancel))
+    raise AssertionError("the token is not retransmitted")
+
+
+def test_a_late_token_is_retransmitted_unchanged_and_reported_ten_times_a_second_at_most():
+    member = Member()
+    token = member.token
+    first, *others = member.wait(0.09)
+    assert 0.004 < first < 0.005
+    assert others == pytest.approx([3 * first, 7 * first, 15 * first])
+    assert member.sent(OrfToken) == [token] * 4
+    assert member.loss_reports() == [False]
+
+
+def test_the_third_retransmit_of_a_token_and_every_later_one_cancels_a_hold():
+    member = Member()
+    assert [until_next_token(member) for _ in range(4)] == [0, 0, 1, 1]
+
+
+def test_a_hold_cancel_is_repeated_with_the_first_retransmit_of_the_token():
+    member = Member(seqno_unchanged_const=10)
+    for _ in range(10):
+        member.visit()
+    member.send(b"work")
+    assert member.wait(0.001) == []
+    assert len(member.sent(TokenHoldCancel)) == 1
+    assert until_next_token(member) == 1
+
+
+@pytest.mark.parametrize("settings", [{"token_retransmit": 238}, {"loss_adaptation": 0}])
+def test_only_the_regular_timer_retransmits_if_it_is_configured_or_adaptation_is_off(settings):
+    member = Member(**settings)
+    assert member.wait(0.5) == pytest.approx([0.238, 0.476])
+    assert member.loss_reports() == []

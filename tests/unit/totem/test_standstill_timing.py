@@ -1,0 +1,106 @@
+"""At which visit a standstill re-forms the ring, and whom it blames. The token timeout is one second."""
+
+import pytest
+
+from corosyncd.totem.ring import State
+from corosyncd.totem.wire import MembJoin, memb_join
+from tests.unit.totem.scripted_ring import Member
+
+ROTATION = 0.06
+FULL_WINDOW = 1000
+"""A count of frames in flight that lets nobody send."""
+
+
+def visits_until_gather(member, rotation=ROTATION, **changes):
+    """None if the ring still runs after 60 visits."""
+    for count in range(1, 61):
+        forwarded = member.visit(rotation, **changes)
+        assert forwarded is (member.ring.state is State.OPERATIONAL)
+        if not forwarded:
+            return count
+    return None
+
+
+def failed(member):
+    return member.sent(MembJoin)[-1].failed
+
+
+@pytest.mark.parametrize("idle_before", [False, True])
+def test_frames_that_nobody_has_re_form_the_ring_after_a_token_timeout(idle_before):
+    member = Member()
+    if idle_before:
+        assert visits_until_gather(member) is None
+    member.visit(ROTATION, seq=member.base + 3, nodeid=3)
+    assert visits_until_gather(member) == 17
+    (fields,) = member.logged("ring_not_delivering")
+    assert fields == {"node": 3, "first": member.base + 1, "last": member.base + 3, "seconds": pytest.approx(1.02)}
+    assert failed(member) == ()
+
+
+@pytest.mark.parametrize(("miss_count_const", "visits"), [(5, 11), (8, 14)])
+def test_a_slow_token_must_also_make_five_visits_more_than_miss_count_const(miss_count_const, visits):
+    member = Member(miss_count_const=miss_count_const)
+    assert visits_until_gather(member, 0.5, seq=member.base + 1) == visits
+
+
+def test_without_stall_recovery_the_ring_stays():
+    member = Member(stall_recovery=0)
+    assert visits_until_gather(member, seq=member.base + 1) is None
+
+
+def test_a_member_that_misses_its_retransmits_stays_while_nobody_waits_to_send():
+    member = Member()
+    assert visits_until_gather(member, seq=member.base + 1, rtr=()) is None
+
+
+@pytest.mark.parametrize("sending_visits", [1, 30])
+def test_a_member_that_misses_its_retransmits_leaves_a_token_timeout_after_the_others_last_sent(sending_visits):
+    member = Member()
+    assert all(member.visit(ROTATION, seq=member.token.seq + 1, rtr=(), backlog=5) for _ in range(sending_visits))
+    assert visits_until_gather(member, rtr=(), backlog=5) == 17
+    assert failed(member) == (2,)
+    assert not member.logged("ring_not_delivering")
+
+
+def blocked_by(holder, node=2):
+    """A member that cannot send, with the fields of the tokens that keep it so."""
+    member = Member(node, seqno_unchanged_const=1000)
+    token = {"aru": member.base - 1, "aru_addr": holder, "fcc": FULL_WINDOW}
+    member.send(b"waiting")
+    member.visit(**token)
+    return member, token
+
+
+@pytest.mark.parametrize(
+    ("holder", "named", "not_receiving", "excluded"),
+    [(1, 1, True, (1,)), (3, 3, True, (3,)), (2, 2, True, ()), (9, 1, False, ())],
+)
+def test_a_blocked_sender_gathers_after_one_and_a_half_token_timeouts_without_the_member_that_lacks_frames(
+    holder, named, not_receiving, excluded
+):
+    member, token = blocked_by(holder)
+    assert visits_until_gather(member, 0.08, **token) == 20
+    assert member.logged("ring_stalled") == [{"node": named, "not_receiving": not_receiving, "seconds": pytest.approx(1.52)}]
+    assert failed(member) == excluded
+
+
+def test_the_next_ring_waits_until_the_blamed_member_has_separated():
+    member, token = blocked_by(3, node=1)
+    visits_until_gather(member, **token)
+    member.wait(0.0)
+    ring_seq = member.ring.ring_id.sequence
+    agreement = memb_join(sender=2, ring_seq=ring_seq, proc=(1, 2, 3), failed=(3,))
+    member.receive(agreement)
+    assert member.ring.state is State.GATHER
+    member.receive(memb_join(sender=3, ring_seq=ring_seq, proc=(1, 2, 3), failed=(3,)))
+    member.receive(agreement)
+    assert member.ring.state is State.COMMIT
+
+
+def test_a_pause_restarts_the_time_of_a_standstill():
+    member = Member()
+    for _ in range(15):
+        member.visit(ROTATION, seq=member.base + 1)
+    member.ring.resume_after_pause(0.3, member.now, lambda: None)
+    member.wait(0.0)
+    assert visits_until_gather(member) == 17
