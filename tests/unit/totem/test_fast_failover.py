@@ -3,7 +3,9 @@
 import pytest
 
 from corosyncd.totem.ring import State
+from corosyncd.totem.wire import decode_memb_join, exit_notice
 from tests.support.totem_cluster import formed
+from tests.unit.totem.scripted_ring import Member
 
 
 def crash(cluster, *nodes):
@@ -70,3 +72,48 @@ def test_clean_leave_withdraws_the_notice():
     cluster = formed(2)
     cluster[2].ring.leave(cluster.now)
     assert cluster[2].ring.exit_notice() == b""
+
+
+def notice_for(member, node=3, age=0):
+    return exit_notice(sender=node, ring_seq=member.ring.ring_id.sequence - age)
+
+
+def test_notice_names_its_node_and_the_installed_ring():
+    member = Member()
+    assert decode_memb_join(member.ring.exit_notice()) == notice_for(member, 2)
+
+
+@pytest.mark.parametrize("source", [0, 3])
+@pytest.mark.parametrize("age", [0, -4])
+def test_notice_of_this_or_a_later_ring_starts_a_gather_and_is_logged_once(source, age):
+    member = Member()
+    member.receive(notice_for(member, age=age), source)
+    assert member.ring.state is State.GATHER
+    assert member.logged("peer_exited") == [{"node": 3}]
+    member.receive(notice_for(member, age=age), source)
+    assert member.logged("peer_exited") == []
+
+
+@pytest.mark.parametrize(
+    ("node", "age", "changes", "source"),
+    [
+        pytest.param(9, 0, {}, 0, id="no member"),
+        pytest.param(2, 0, {}, 0, id="this node"),
+        pytest.param(3, 1, {}, 0, id="earlier ring"),
+        pytest.param(3, 0, {"proc": (1, 2)}, 0, id="proposes members"),
+        pytest.param(3, 0, {"failed": (1, 3)}, 0, id="fails another member"),
+        pytest.param(3, 0, {}, 1, id="from another host"),
+    ],
+)
+def test_invalid_notice_is_ignored(node, age, changes, source):
+    member = Member()
+    member.receive(notice_for(member, node, age)._replace(**changes), source)
+    assert member.ring.state is State.OPERATIONAL
+    assert member.logged("peer_exited") == []
+
+
+def test_ring_that_does_not_wait_in_early_gathers_neither_prepares_nor_accepts_notices():
+    member = Member(early_gather_wait=0)
+    assert member.ring.exit_notice() == b""
+    member.receive(notice_for(member))
+    assert member.ring.state is State.OPERATIONAL

@@ -5,9 +5,12 @@ Source: docs/protocol/totem.md §3.4.
 
 from __future__ import annotations
 
+import pytest
+
 from corosyncd.totem.ring import State
 from corosyncd.totem.wire import Reason, encode_memb_join, memb_join
 from tests.support.totem_cluster import formed
+from tests.unit.totem.scripted_ring import Member
 
 
 def nothing_waits() -> None:
@@ -60,3 +63,39 @@ def test_a_node_that_was_paused_during_a_gather_does_not_suspect_the_others_for_
     cluster[1].act()
     assert (ring.state, ring.statistics.consensus_timeouts) == (State.GATHER, 0)
     cluster.run_until(lambda: cluster.formed((1, 2, 3)), 1.0)
+
+
+@pytest.mark.parametrize("heartbeat_failures_allowed", [0, 2])
+def test_an_overdue_token_gets_one_retransmit_interval_after_a_pause(heartbeat_failures_allowed: int) -> None:
+    member = Member(heartbeat_failures_allowed=heartbeat_failures_allowed)
+    member.now += 5.0
+    member.ring.resume_after_pause(5.0, member.now, nothing_waits)
+    member.wait(0.237)
+    assert member.ring.statistics.operational_token_lost == 0
+    member.wait(0.002)
+    assert member.ring.statistics.operational_token_lost == 1
+
+
+def test_an_overdue_consensus_gets_one_retransmit_interval_after_a_pause() -> None:
+    member = Member()
+    member.ring.force_gather(member.now)
+    member.now += 5.0
+    member.ring.resume_after_pause(5.0, member.now, nothing_waits)
+    member.wait(0.237)
+    assert member.ring.statistics.consensus_timeouts == 0
+    member.wait(0.002)
+    assert member.ring.statistics.consensus_timeouts == 1
+
+
+def test_without_pause_grace_an_overdue_token_is_lost_at_once() -> None:
+    member = Member(pause_grace=0)
+    member.ring.resume_after_pause(5.0, member.now + 5.0, nothing_waits)
+    assert member.ring.state is State.GATHER
+
+
+def test_a_pause_does_not_shorten_the_token_timeout() -> None:
+    member = Member()
+    member.now += 0.3
+    member.ring.resume_after_pause(0.3, member.now, nothing_waits)
+    member.wait(0.699)
+    assert member.ring.state is State.OPERATIONAL
