@@ -3,6 +3,7 @@
 import pytest
 
 from corosyncd.knet.knet import EXIT_SEQUENCE
+from corosyncd.knet.packets import PING, PacketType
 from tests.support.knet_network import Network, address, crypto, frame
 
 
@@ -19,3 +20,9 @@ def test_exit_packets_pass_the_duplicate_filter_and_a_link_that_is_down(sequence
     network.run(10.0 if link_down else 0.01)
     assert bool(network.nodes[2].hosts[1].carriers) is not link_down
     assert network.nodes[2].receive(packets, address(0, 1), network.now) == [(frame(b"exit"), 1)]
+
+
+def test_exit_packets_are_a_counter_ping_half_a_cycle_away_and_three_copies_of_a_broadcast():
+    ping, *copies = Network(links=2).nodes[1].exit_packets(frame(b"exit"), 1)
+    assert PING.unpack(ping) == (1, PacketType.PING, 1, 1, bytes(16), 0x4000, False)
+    assert copies == [bytes.fromhex("01 00 0001 0000 c000 00 00 01 01 00 00") + frame(b"exit")] * 3

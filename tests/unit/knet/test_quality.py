@@ -31,6 +31,13 @@ def test_a_lossy_link_returns_after_the_hold_down_and_five_clean_bursts():
     assert not link.lossy
 
 
+def test_each_verdict_needs_a_whole_streak_of_its_own():
+    link = LinkQuality()
+    assert verdicts(link, [(1, 0)] * 3, now=100.0) == [False, False, True]
+    assert verdicts(link, [(0, 0)] * 5, now=130.0) == [False] * 4 + [True]
+    assert verdicts(link, [(1, 0)] * 3, now=131.0) == [False, False, True]
+
+
 @pytest.mark.parametrize(
     ("mode", "lossy", "carriers"),
     [

@@ -1,0 +1,155 @@
+"""When links are compared, whose, and what knet does about reported loss."""
+
+from dataclasses import replace
+from itertools import pairwise
+
+import pytest
+
+from corosyncd.knet.config import LinkMode
+from corosyncd.knet.packets import PING, TIME, PacketType
+from corosyncd.knet.survey import Survey
+from tests.support.knet_network import Network, frame
+
+
+def hosts(count=1, links=2):
+    """The peers of a node, with every link connected."""
+    peers = list(Network(nodes=count + 1, links=links).nodes[1].hosts.values())
+    for host in peers:
+        for link in host.links.values():
+            link.connected = True
+    return peers
+
+
+def surveying(now=10.0):
+    survey = Survey()
+    survey.loss_seen(now)
+    return survey
+
+
+def burst(survey, peers, now=10.0):
+    return [(link.host, link.number) for link in survey.next_burst(peers, now)]
+
+
+def test_links_are_tested_for_two_seconds_after_a_loss():
+    survey, peers = Survey(), hosts()
+    assert survey.judge(9.0) == []
+    assert burst(survey, peers, 9.0) == []
+    survey.loss_seen(10.0)
+    assert [burst(survey, peers, now) for now in (11.9, 12.0)] == [[(2, 0), (2, 1)], []]
+
+
+def test_only_connected_links_are_compared_and_one_alone_is_not():
+    survey, peers = surveying(), hosts(links=3)
+    peers[0].links[1].down(10.0)
+    assert burst(survey, peers) == [(2, 0), (2, 2)]
+    peers[0].links[2].down(10.0)
+    assert burst(survey, peers) == []
+
+
+def test_each_tick_tests_the_next_two_hosts():
+    survey, peers = surveying(), hosts(5)
+    order = [host for _ in range(5) for host, link in burst(survey, peers) if link == 0]
+    assert sorted(order) == [2, 2, 3, 3, 4, 4, 5, 5, 6, 6]
+    assert set(pairwise(order)) == {(2, 3), (3, 4), (4, 5), (5, 6), (6, 2)}
+
+
+def test_every_burst_has_a_negative_stamp_of_its_own():
+    survey, peers, stamps = surveying(), hosts(), []
+    for _ in range(3):
+        survey.next_burst(peers, 10.0)
+        stamps.append(survey.stamp)
+    assert stamps == [-1, -2, -3]
+
+
+def test_a_lossy_link_is_tested_again_after_thirty_seconds_without_a_report():
+    survey, peers, changed = surveying(), hosts(), []
+    for _ in range(3):
+        clean, lossy = survey.next_burst(peers, 10.0)
+        assert (clean.quality.unanswered, lossy.quality.unanswered) == (8, 8)
+        clean.quality.unanswered = 0
+        changed.append(survey.judge(10.0))
+    assert changed == [[], [], [lossy]]
+    assert [burst(survey, peers, now) for now in (39.9, 40.0)] == [[], [(2, 0), (2, 1)]]
+
+
+def is_survey_ping(packet):
+    return packet[1] == PacketType.PING and TIME.unpack_from(packet, 7)[0] < 0
+
+
+def connected(**options):
+    network = Network(**options)
+    network.run(1.5)
+    network.notices[1].clear()
+    return network, network.nodes[1]
+
+
+def tick(network):
+    """The packets of node 1's next heartbeat tick, as (link, packet), before anything answers them."""
+    node = network.nodes[1]
+    network.now = node.next_timer
+    node.handle_timer(network.now)
+    return [(link, packet) for link, _address, packets in node.datagrams for packet in packets]
+
+
+@pytest.mark.parametrize(("mode", "pings"), [(LinkMode.PASSIVE, 8), (LinkMode.RR, 8), (LinkMode.ACTIVE, 0)])
+def test_reported_loss_sends_eight_ordinary_pings_on_each_link_unless_all_carry_the_traffic(mode, pings):
+    network, node = connected(links=2, mode=mode)
+    node.packet_loss(False, network.now)
+    sent = [(link, PING.unpack(packet)[-1]) for link, packet in tick(network) if is_survey_ping(packet)]
+    assert sent == [(0, True)] * pings + [(1, True)] * pings
+
+
+def losing_on_link_1():
+    network, node = connected(links=2)
+    network.lose = lambda link, sender, receiver, packet: link == 1 and is_survey_ping(packet)
+    node.packet_loss(False, network.now)
+    return network, node
+
+
+def test_traffic_leaves_a_lossy_link_and_returns_and_both_are_logged():
+    network, node = losing_on_link_1()
+    network.run(0.8)
+    assert [link.number for link in node.hosts[2].carriers] == [0]
+    (warning,) = network.notices[1]
+    assert warning.startswith("link 1 to ")
+    assert "is losing packets" in warning
+    network.lose = lambda link, sender, receiver, packet: False
+    network.run(31.5)
+    assert [link.number for link in node.hosts[2].carriers] == [1]
+    assert network.notices[1][1].endswith("no longer loses packets")
+
+
+def test_the_verdict_on_a_link_that_a_reload_has_removed_is_dropped():
+    network, node = losing_on_link_1()
+    network.run(0.6)
+    node.configure(replace(node.config, hosts={}), network.now)
+    network.lose = lambda link, sender, receiver, packet: True
+    network.run(0.2)
+    assert network.notices[1] == []
+
+
+def copies(node):
+    """How often each fragment of a large frame is sent."""
+    node.send([frame(bytes(20_000))])
+    packets = node.datagrams.pop().packets
+    return len(packets) / len(set(packets))
+
+
+@pytest.mark.parametrize(("persistent", "expected"), [(False, [1, 1, 1]), (True, [2, 2, 1])])
+def test_persistent_loss_doubles_large_frames_for_two_ticks(persistent, expected):
+    network, node = connected()
+    node.packet_loss(persistent, network.now)
+    seen = []
+    for _ in range(3):
+        seen.append(copies(node))
+        network.run(0.2)
+    assert seen == expected
+
+
+@pytest.mark.parametrize(("persistent", "probes"), [(False, []), (True, [(1, 1472)])])
+def test_persistent_loss_probes_the_mtu_of_the_carrying_link_at_once(persistent, probes):
+    network, node = connected(links=2)
+    reported = network.now
+    node.packet_loss(persistent, reported)
+    assert [(link, len(packet)) for link, packet in tick(network) if packet[1] == PacketType.PMTUD] == probes
+    assert (network.now == reported) is persistent
