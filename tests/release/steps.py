@@ -41,6 +41,7 @@ STEPS = {
     "watchdog": Step(f"{PYTEST}test_emulated.py -k watchdog", (*EMULATOR, "qemu-system-x86")),
     "failover": Step("python -m pytest tests/interop/test_systemd.py -k failover_time", (*LAB, "systemd")),
     "fencing": Step(f"{PYTEST}test_fencing.py", (*LAB, *CLUSTER_STACK)),
+    "owners": Step(f"{PYTEST}test_owners.py", (*MACHINES, "qemu-system-x86", "e2fsprogs")),
     "compare": Step("make compare SCENARIOS=200 SEED=1", (*C_CLIENTS, *DEVICE)),
     "campaign": Step("python -m corosyncsim campaign"),
     "incidents": Step("make incidents", (*LAB, "iputils-ping")),
