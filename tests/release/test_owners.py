@@ -34,7 +34,8 @@ install -D tests/release/owners/resource /usr/lib/ocf/resource.d/lab/Owned
 install tests/release/owners/contender /usr/local/bin
 corosync-keygen
 cat >/etc/corosync/corosync.conf <<END
-totem {{\nversion: 2\ncluster_name: lab\ntoken: {TOKEN * 1000}\ntoken_coefficient: 0\ncrypto_cipher: aes256\ncrypto_hash: sha256\n}}
+totem {{\nversion: 2\ncluster_name: lab\ntoken: {TOKEN * 1000}\ntoken_coefficient: 0
+crypto_cipher: aes256\ncrypto_hash: sha256\n}}
 quorum {{\nprovider: corosync_votequorum\n}}
 logging {{\nto_syslog: yes\nto_stderr: no\n}}
 nodelist {{\n{NODELIST}}}
@@ -49,7 +50,9 @@ cibadmin --modify --allow-create --xml-text '<configuration>
     <nvpair id="lab-watchdog" name="stonith-watchdog-timeout" value="{2 * WATCHDOG}"/>
   </cluster_property_set></crm_config>
   <resources><primitive id="service" class="ocf" provider="lab" type="Owned"/></resources>
-  <rsc_defaults><meta_attributes id="stay"><nvpair id="stay-put" name="resource-stickiness" value="100"/></meta_attributes></rsc_defaults>
+  <rsc_defaults><meta_attributes id="stay">
+    <nvpair id="stay-put" name="resource-stickiness" value="100"/>
+  </meta_attributes></rsc_defaults>
 </configuration>'
 """
 
