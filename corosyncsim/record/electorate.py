@@ -57,8 +57,8 @@ class Electorate:
         shrinks = bool(options.last_man_standing or options.expected_votes)
         return options.two_node or options.device == "lms" or moving_tie_breaker or shrinks
 
-    def deciding_option(self, members: Collection[int], *, quorate: bool) -> Mechanism | None:
-        """The option that explains a decision which differs from a head count."""
+    def deciding_option(self, members: Collection[int], *, quorate: bool, most_seen: int) -> Mechanism | None:
+        """The option that explains a decision which differs from a head count. ``most_seen``: the node's largest membership."""
         options = self.options
         if quorate == (2 * len(members) > len(self.votes)):
             return None
@@ -69,7 +69,7 @@ class Electorate:
             Mechanism.TWO_NODE: options.two_node,
             Mechanism.TIE_BREAKER: self._may_win_tie(members),
             Mechanism.LAST_MAN_STANDING: options.last_man_standing,
-            Mechanism.DOWNSCALE: options.allow_downscale,
+            Mechanism.DOWNSCALE: options.allow_downscale and 2 * len(members) <= most_seen,
             Mechanism.FFSPLIT: options.device == "ffsplit",
             Mechanism.LMS: options.device == "lms",
         }

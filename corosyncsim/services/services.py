@@ -69,7 +69,9 @@ class Services:
     def keys(self, node_id: int) -> list[tuple[str, Value]]:
         """The map as the configuration file fills it."""
         keys = {"totem.cluster_name": text("simulated"), "quorum.provider": text("corosync_votequorum")}
-        for position, (member, address) in enumerate(self.addresses.items()):
+        # allow_downscale never goes below the votes of a nodelist, so it takes effect only without one.
+        listed = {} if self.options.allow_downscale and self.options.expected_votes else self.addresses
+        for position, (member, address) in enumerate(listed.items()):
             keys[f"nodelist.node.{position}.nodeid"] = uint32(member)
             keys[f"nodelist.node.{position}.ring0_addr"] = text(address)
             if self.options.votes:

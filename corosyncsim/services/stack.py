@@ -162,6 +162,7 @@ class Stack:
         self.alive = True
         self.services = services
         self.core = core
+        self._most_seen = 0
         self._heard: deque[tuple[EngineProcess, bytes | None]] = deque()
         """Frames that engines have written, in order; None: the process has ended and this was its last."""
         self._serials = 0
@@ -345,7 +346,8 @@ class Stack:
                 services.journal.stops.append((now, self.node.node_id))
             case QuorumChanged(quorate, members) if engine == "quorum":
                 services.happened(self.process, Decided(now, quorate, ring_id, members))
-                if option := services.journal.electorate.deciding_option(members, quorate=quorate):
+                self._most_seen = max(self._most_seen, len(members))
+                if option := services.journal.electorate.deciding_option(members, quorate=quorate, most_seen=self._most_seen):
                     services.mechanisms.add(option)
             case KeysChanged(_, changes) if engine == "cmap" and self.executive.engines[engine].running:
                 for _, name, new, old in changes:

@@ -3,7 +3,7 @@
 import pytest
 
 from corosyncsim.__main__ import CAMPAIGN, _parser, _plan
-from corosyncsim.injection.faults import DEVICE_CUT, PARTITION, PAUSE
+from corosyncsim.injection.faults import DEVICE_CUT, LEAVE, PARTITION, PAUSE
 from corosyncsim.record.mechanisms import Mechanism
 from corosyncsim.run import execute
 from corosyncsim.scenarios.scenario import BadScenario, Command, cluster_of, command, plan_of
@@ -29,6 +29,11 @@ SPLITS = {
     "last_man_standing": (
         plan(4, outage(PARTITION, 4), outage(PARTITION, 3, after=4.0), last_man_standing=0.5), {1, 2},
         Mechanism.LAST_MAN_STANDING,
+    ),
+    "allow_downscale": (
+        plan(4, outage(LEAVE, 4, length=2.0), outage(LEAVE, 3, after=1.0), allow_downscale=True, expected_votes=2,
+             restart_delay=3.0),
+        {1, 2, 3, 4}, Mechanism.DOWNSCALE,
     ),
 }  # fmt: skip
 
