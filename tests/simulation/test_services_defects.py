@@ -18,7 +18,7 @@ from tests.simulation.quorum_scenarios import outage
 from tests.support.series import series
 
 SEEDS = {
-    "hand messages over before the round is complete": 6,
+    "hand messages over before the round is complete": 1,
     "keep the sync data of an aborted round": 4,
     "forget a leave": 5,
     "swap two messages of a group": 2,
