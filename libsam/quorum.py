@@ -16,6 +16,11 @@ RECONNECT_SECONDS: Final = 1.0
 """How long after a loss, or an attempt in vain, the daemon is asked again."""
 
 
+def _notified(quorum: Quorum) -> list[bool]:
+    """The states in the queued notifications, oldest first."""
+    return [event.quorate for event in quorum.events(0.0) if isinstance(event, (QuorumNotification, QuorumNotificationV0))]
+
+
 class QuorumWatch:
     """Whether the partition is quorate, as far as this process can know."""
 
@@ -38,9 +43,7 @@ class QuorumWatch:
         before = self.quorate
         try:
             if self.connection is not None:
-                for event in self.connection.events(0.0):
-                    if isinstance(event, (QuorumNotification, QuorumNotificationV0)):
-                        changes.append(event.quorate)
+                changes += _notified(self.connection)
             elif self.deadline is None or now >= self.deadline:
                 self._open()
                 changes.append(self.quorate)
@@ -64,6 +67,9 @@ class QuorumWatch:
         try:
             quorum.trackstart(Track.CHANGES)  # Before the question, so that no change falls between the two.
             self.quorate = quorum.getquorate()
+            # Queued notifications may predate that reply. Read later, they would look like a loss of quorum.
+            for quorate in _notified(quorum):
+                self.quorate = quorate
         except BaseException:
             self.close()
             raise

@@ -183,6 +183,15 @@ def test_the_state_at_connect_is_known_without_an_event(quorate: bool) -> None:
     assert watch.deadline is None
 
 
+@pytest.mark.parametrize("last", [False, True])
+def test_notifications_from_the_time_of_connecting_are_no_changes(last: bool) -> None:
+    daemon = FakeQuorum(True)
+    daemon.waiting += [QuorumNotification(False, 1, 4, (1,)), QuorumNotification(True, 1, 8, (1, 2))]
+    daemon.waiting += [QuorumNotification(last, 1, 12, (1, 2))]
+    watch = QuorumWatch(daemon.connect)
+    assert (watch.quorate, watch.look(0.0)) == (last, [])
+
+
 def test_every_change_counts_also_when_quorum_is_back_already() -> None:
     daemon = FakeQuorum(True)
     watch = QuorumWatch(daemon.connect)
