@@ -51,6 +51,7 @@ STEPS = {
     "changes": Step("make changes STEPS=30 SEED=1", (*C_CLIENTS, *DEVICE, "openssh-server")),
     "replication": Step("make replication MINUTES=2", LAB),
     "fuzz": Step("make fuzz SEED=1"),
+    "chaos": Step("make chaos MINUTES=2 SEED=1 TRANSPORT=udpu", C_CLIENTS),
     "soak": Step("make soak MINUTES=1 SEED=1", C_CLIENTS),
     "bench": Step("python -m pytest tests/interop/test_bench.py", C_CLIENTS),
 }
