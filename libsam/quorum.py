@@ -5,7 +5,7 @@ Source: sam_overview(3), docs/protocol/client-api.md §7.2.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from itertools import pairwise
 from typing import Final
 
@@ -16,9 +16,11 @@ RECONNECT_SECONDS: Final = 1.0
 """How long after a loss, or an attempt in vain, the daemon is asked again."""
 
 
-def _notified(quorum: Quorum) -> list[bool]:
+def _notified(quorum: Quorum) -> Iterator[bool]:
     """The states in the queued notifications, oldest first."""
-    return [event.quorate for event in quorum.events(0.0) if isinstance(event, (QuorumNotification, QuorumNotificationV0))]
+    for event in quorum.events(0.0):
+        if isinstance(event, (QuorumNotification, QuorumNotificationV0)):
+            yield event.quorate
 
 
 class QuorumWatch:
@@ -43,7 +45,7 @@ class QuorumWatch:
         before = self.quorate
         try:
             if self.connection is not None:
-                changes += _notified(self.connection)
+                changes.extend(_notified(self.connection))
             elif self.deadline is None or now >= self.deadline:
                 self._open()
                 changes.append(self.quorate)
