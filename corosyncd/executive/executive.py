@@ -270,6 +270,7 @@ class Executive:
             case messages.SaveState(saved):
                 engine.saved_state = saved
             case messages.ConnectionChanged(added, values):
+                self._snapshots.forget()  # A client must find its own connection, and none that it saw close.
                 self._connections.changed(engine, added, values)
             case messages.RequestStatistics(token):
                 self._snapshots.request(engine, token, state.now)

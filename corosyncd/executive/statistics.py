@@ -7,6 +7,7 @@ are asked for theirs; the core's are read in place.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
+from math import inf
 
 from corosyncd.executive.engine_state import EngineState
 from corosyncd.icmap.values import Value, uint64
@@ -33,22 +34,30 @@ class Snapshots:
         self._engines = engines
         self._own = own
         self._values: Values = {}
-        self._taken_at: float | None = None
+        self._taken_at = -inf
         self._token = 0
         self._missing: set[str] = set()
         self._parts: Values = {}
         self._waiting: list[tuple[EngineState, int]] = []
+        self._outdated = False
+        """Whether ``forget`` was called since the last snapshot was begun."""
+        self._later: list[tuple[EngineState, int]] = []
+        """Requests that the snapshot under way is too old for."""
 
     def request(self, engine: EngineState, token: int, now: float) -> None:
         """An engine wants the map."""
-        fresh = self._taken_at is not None and now - self._taken_at <= SNAPSHOT_AGE
-        if fresh or len(self._waiting) >= WAITING_LIMIT:
+        fresh = not self._outdated and now - self._taken_at <= SNAPSHOT_AGE
+        if fresh or len(self._waiting) + len(self._later) >= WAITING_LIMIT:
             engine.send(Statistics(token, self._values))
+            return
+        if self._waiting and self._outdated:
+            self._later.append((engine, token))
             return
         self._waiting.append((engine, token))
         if len(self._waiting) > 1:
             return
         self._token += 1
+        self._outdated, self._taken_at = False, -inf
         self._parts = {}
         self._missing = set()
         for other in self._engines():
@@ -67,9 +76,11 @@ class Snapshots:
     def engine_gone(self, engine: EngineState, now: float) -> None:
         """A dead engine has no counters and no wishes."""
         self._waiting = [(other, token) for other, token in self._waiting if other is not engine]
-        if engine.name in self._missing:
-            self._missing.discard(engine.name)
-            self._finish_if_whole(now)
+        self._later = [(other, token) for other, token in self._later if other is not engine]
+        self._missing.discard(engine.name)
+        self._finish_if_whole(now)
+        if not self._waiting:
+            self._serve_later(now)
 
     def waits_for(self, engine: EngineState) -> bool:
         """Whether a snapshot lacks this engine's counters."""
@@ -77,7 +88,7 @@ class Snapshots:
 
     def forget(self) -> None:
         """Answer the next request with a new snapshot."""
-        self._taken_at = None
+        self._outdated = True
 
     def _finish_if_whole(self, now: float) -> None:
         if self._missing or not self._waiting:
@@ -93,6 +104,12 @@ class Snapshots:
         waiting, self._waiting = self._waiting, []
         for engine, token in waiting:
             engine.send(Statistics(token, self._values))
+        self._serve_later(now)
+
+    def _serve_later(self, now: float) -> None:
+        later, self._later = self._later, []
+        for engine, token in later:
+            self.request(engine, token, now)
 
 
 class Connections:

@@ -502,6 +502,20 @@ def test_closed_connections_without_number_do_not_stop_the_statistics() -> None:
     assert [message[0] for message in node.engines["cmap"].received(Statistics)] == [7]
 
 
+@pytest.mark.parametrize("under_way", [False, True])
+def test_a_new_client_is_not_given_statistics_from_before_its_connection(under_way):
+    cluster, node = idle_node()
+    cmap = node.engines["cmap"]
+    node.send(cmap, RequestStatistics(7))
+    if not under_way:
+        cluster.settle()
+    node.send(cmap, ConnectionChanged(True, {"stats.ipcs.service0.5.0x1.procname": text("new")}))
+    node.send(cmap, RequestStatistics(8))
+    cluster.settle()
+    assert [token for token, _ in cmap.received(Statistics)] == [7, 8]
+    assert len(cmap.received(RequestStatistics)) == 2
+
+
 def test_statistics_are_gathered_again_after_a_membership_change():
     cluster, node = idle_node()
 
