@@ -47,7 +47,7 @@ class Handler(Protocol):
         """A client is there; it may be written to."""
 
     def not_connected(self, client: tuple[int, int, int], reason: str) -> None:
-        """The files of a connection could not be made for a client (pid, uid, gid), and it was told the error."""
+        """A client (pid, uid, gid) was refused for lack of descriptors or memory, or because of its user's limit."""
 
     def budget(self, connection: Connection) -> int:
         """Bytes of requests that may be taken from this client now; 0 or less: none until ``resume``.

@@ -8,7 +8,9 @@ from __future__ import annotations
 import asyncio
 import errno
 import itertools
+import os
 import socket
+from collections import Counter
 from collections.abc import Callable
 from contextlib import suppress
 
@@ -43,6 +45,7 @@ class Server:
         note: MemoryNote | None = None,
         may_accept: Callable[[], bool] = lambda: True,
         on_accept: Callable[[socket.socket], None] = lambda _client: None,
+        on_accept_error: Callable[[str], None] = lambda _reason: None,
         directory: str = DEFAULT_DIRECTORY,
         overflow_limit: int = OVERFLOW_LIMIT,
         user_connection_limit: int = USER_CONNECTION_LIMIT,
@@ -50,7 +53,7 @@ class Server:
         """``note`` names the client whose memory is in use; ``directory`` is where the rings are made.
 
         Nothing is accepted before ``start``. Once ``may_accept`` has said no, clients queue in the socket until ``resume``.
-        ``on_accept`` sees each accepted socket before the client is answered.
+        ``on_accept`` sees each accepted socket before the client is answered; ``on_accept_error`` is told why accept(2) failed.
         """
         self.service = service
         self.handler = handler
@@ -62,6 +65,7 @@ class Server:
         self._note = note or MemoryNote()
         self._may_accept = may_accept
         self._on_accept = on_accept
+        self._on_accept_error = on_accept_error
         self._suspended = False
         self._directory = directory
         self._user_connection_limit = user_connection_limit
@@ -120,7 +124,8 @@ class Server:
             connection, _ = self._listening.accept()
         except (BlockingIOError, ConnectionAbortedError):
             return
-        except OSError:
+        except OSError as error:
+            self._on_accept_error(self._reason(error))
             # Out of descriptors or memory: the socket stays readable, and looking again at once would spin.
             self.loop.remove_reader(self._listening.fileno())
             self._accept_pause = self.loop.call_later(_ACCEPT_PAUSE, self.start)
@@ -130,18 +135,19 @@ class Server:
 
     def _complete(self, connection: socket.socket, client: ClientProcess, max_message_size: int) -> None:
         """A connection request is whole: accept it or say why not."""
-        refusal = self.handler.authorize(*client) or self._refusal(connection, client)
+        refusal = self.handler.authorize(*client)
         if refusal:
             _answer(connection, connection_response(refusal))
             connection.close()
             return
         max_message_size = min(max_message_size, MAX_MESSAGE_SIZE_LIMIT)
         try:
+            self._check_limits(connection, client)
             files = ConnectionFiles(self.service, client, connection.fileno(), max_message_size, self._note, self._directory)
         except OSError as error:
             _answer(connection, connection_response(-(error.errno or errno.EIO)))
             connection.close()
-            self.handler.not_connected(client, error.strerror or str(error))
+            self.handler.not_connected(client, self._reason(error))
             return
         identifier = next(self._identifiers)
         accepted = Connection(self, connection, files, identifier, client, max_message_size)
@@ -156,12 +162,24 @@ class Server:
         accepted.start()
         self.handler.connected(accepted)
 
-    def _refusal(self, connection: socket.socket, client: ClientProcess) -> int:
-        """The limits of this server: 0, or a negative errno."""
+    def _check_limits(self, connection: socket.socket, client: ClientProcess) -> None:
+        """Raise OSError if this server has no room for another connection of the client."""
         if is_spare(connection.fileno()):
-            return -errno.EMFILE
+            raise OSError(errno.EMFILE, os.strerror(errno.EMFILE))
         same_user = (other.uid == client.uid and not other.closed for other in self.connections.values())
-        return -errno.EMFILE if client.uid and sum(same_user) >= self._user_connection_limit else 0
+        if client.uid and sum(same_user) >= self._user_connection_limit:
+            raise OSError(errno.EMFILE, f"the user has reached the limit of {self._user_connection_limit} connections")
+
+    def _reason(self, error: OSError) -> str:
+        """Describe an error; if descriptors have run out, name the process that holds the most connections."""
+        reason = error.strerror or str(error)
+        if error.errno not in (errno.EMFILE, errno.ENFILE):
+            return reason
+        holders = Counter((each.pid, each.procname) for each in self.connections.values() if not each.closed)
+        if not holders:
+            return reason
+        (pid, command), count = holders.most_common(1)[0]
+        return f"{reason}, and process {pid} ({command}) holds {count} of the {holders.total()} connections to {self.service}"
 
 
 def _answer(connection: socket.socket, response: bytes) -> bool:

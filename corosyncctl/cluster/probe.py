@@ -8,7 +8,7 @@ from __future__ import annotations
 import os
 import time
 from contextlib import closing, suppress
-from typing import Final
+from typing import Final, NamedTuple
 
 from coroipc.errors import CorosyncError, TryAgain
 from libcpg import ConfigurationChange, Cpg, Deliver
@@ -59,11 +59,22 @@ class Probe:
         self._cpg.close()
 
 
-def is_stalled() -> bool | None:
-    """Send one message. Return None if the process group service is unavailable."""
+class Result(NamedTuple):
+    """The fields of a snapshot that a test message determines."""
+
+    stalled: bool | None = None
+    cpg_refused: bool = False
+
+
+def send_test_message() -> Result:
+    """Connect, and send one message."""
     try:
-        with closing(Probe()) as probe:
-            probe.start()
-            return probe.waiting(STALL_SECONDS) > 0
+        probe = Probe()
+    except TryAgain:  # The engine is starting.
+        return Result()
     except CorosyncError:
-        return None
+        return Result(cpg_refused=True)
+    with suppress(CorosyncError), closing(probe):
+        probe.start()
+        return Result(stalled=probe.waiting(STALL_SECONDS) > 0)
+    return Result()  # The engine has died meanwhile.

@@ -101,6 +101,8 @@ class Snapshot(NamedTuple):
     """False if the daemon is upstream Corosync."""
     ip_version: str = "ipv6-4"
     """How the daemon resolves the addresses that are names."""
+    cpg_refused: bool = False
+    """Whether the connection for the test message was refused."""
 
     @property
     def missing(self) -> list[Node]:
@@ -116,6 +118,8 @@ class Snapshot(NamedTuple):
         found = [] if self.quorate else ["this partition is not quorate"]
         if self.stalled:
             found.append("the ring is stalled: messages are not being delivered")
+        if self.cpg_refused and "cpg" not in self.disabled_engines:
+            found.append("engine cpg refuses new clients")
         for node in self.nodes:
             if not node.member:
                 found.append(f"{node.name} is not a member")
@@ -161,6 +165,7 @@ class Snapshot(NamedTuple):
             "frames_resent": self.frames_resent,
             "disabled_engines": list(self.disabled_engines),
             "stalled": self.stalled,
+            "cpg_refused": self.cpg_refused,
             "fixed_mtu": self.fixed_mtu,
             "corosyncd": self.corosyncd,
             "problems": self.problems(),
@@ -202,11 +207,11 @@ def take() -> Snapshot:
 
 def take_probed() -> Snapshot:
     """As ``take``, and test whether the ring delivers messages."""
-    from corosyncctl.cluster.probe import STALL_SECONDS, is_stalled
+    from corosyncctl.cluster.probe import STALL_SECONDS, send_test_message
 
     snapshot = take()
     with time_limit(ANSWER_SECONDS + STALL_SECONDS):
-        return snapshot._replace(stalled=is_stalled())
+        return snapshot._replace(**send_test_message()._asdict())
 
 
 def heard_between(earlier: Snapshot, later: Snapshot) -> set[tuple[int, int]]:
@@ -231,7 +236,7 @@ def listen(snapshot: Snapshot) -> tuple[Snapshot, set[tuple[int, int]]]:
     while time.monotonic() - started < min(token if any(node.reachable for node in later.missing) else least, LISTEN_SECONDS):
         time.sleep(min(token / 10, 0.5))
         with contextlib.suppress(TryAgain):
-            later = take()._replace(stalled=snapshot.stalled)
+            later = take()._replace(stalled=snapshot.stalled, cpg_refused=snapshot.cpg_refused)
     return later, heard_between(snapshot, later)
 
 

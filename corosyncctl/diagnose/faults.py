@@ -69,6 +69,7 @@ class Kind(Enum):
     LOSS = "packet loss"
     UNSTABLE = "unstable ring"
     ENGINE = "engine disabled"
+    REFUSED = "clients refused"
 
 
 class Fault(NamedTuple):
@@ -108,6 +109,10 @@ def find(
     for name in snapshot.disabled_engines:
         cause = f"The engine {name} is disabled after repeated failures."
         found.append(Fault(Kind.ENGINE, cause, "Check the log, then restart the daemon."))
+    if snapshot.cpg_refused and "cpg" not in snapshot.disabled_engines:
+        evidence = _last(lately, "client_refused", "clients_not_accepted")
+        step = "Check the log: it has the reason, and names the process that holds the most connections."
+        found.append(Fault(Kind.REFUSED, "The engine cpg refuses new clients.", step, evidence=evidence))
     return found
 
 

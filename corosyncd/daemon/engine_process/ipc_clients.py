@@ -107,6 +107,7 @@ class IpcClients(Clients):
             note=note,
             may_accept=lambda: turns.begin_turn().may_answer(),
             on_accept=self._register,
+            on_accept_error=lambda reason: self._throttled_log("").error("clients_not_accepted", reason=reason),
             overflow_limit=options.client_queue_limit or OVERFLOW_LIMIT,
             user_connection_limit=options.user_connection_limit or USER_CONNECTION_LIMIT,
         )

@@ -24,6 +24,7 @@ ENGINES: Final[Templates] = {
     "request_failed": "request {request} of process {client_pid} failed",
     "request_too_long": "request {request} of process {client_pid} is too long ({size} bytes): dropped",
     "client_refused": "Process {client_pid} of user {uid} cannot connect: {reason}",
+    "clients_not_accepted": "New clients cannot be accepted: {reason}",
     "client_slow": "process {client_pid} ({command}) is not reading its events: {queued_bytes} bytes are queued",
     "client_missed_events": (
         "process {client_pid} ({command}) has missed events: {reason}. It can still send; its connection will be closed "

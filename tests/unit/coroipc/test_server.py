@@ -315,6 +315,39 @@ def test_one_user_cannot_take_all_connections(tmp_path: Path) -> None:
     assert list(tmp_path.iterdir()) == []
 
 
+def test_running_out_of_descriptors_is_reported_with_the_largest_holder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    reasons = []
+    handler = _Quiet()
+    handler.not_connected = lambda _client, reason: reasons.append(reason)
+    loop = asyncio.new_event_loop()
+    listening = listen("tst", directory=os.path.relpath(tmp_path))
+    server = Server("tst", listening, loop, handler, directory=str(tmp_path), on_accept_error=reasons.append)
+    peers = []
+
+    def connect(pid):
+        own, peer = socket.socketpair()
+        peers.append(peer)
+        server._complete(own, ClientProcess(pid, os.getuid(), os.getgid()), 100)
+        return RESPONSE.unpack(peer.recv(RESPONSE.size))[2]
+
+    def exhausted(_socket):
+        raise OSError(errno.EMFILE, os.strerror(errno.EMFILE))
+
+    try:
+        assert [connect(pid) for pid in (os.getppid(), os.getpid(), os.getpid())] == [0, 0, 0]
+        monkeypatch.setattr("coroipc.server.server.is_spare", lambda _descriptor: True)
+        assert connect(os.getppid()) == -errno.EMFILE
+        monkeypatch.setattr(socket.socket, "accept", exhausted)
+        server._accept()
+    finally:
+        server.close()
+        loop.close()
+        for peer in peers:
+            peer.close()
+    command = Path("/proc/self/comm").read_text().strip()
+    assert reasons == [f"Too many open files, and process {os.getpid()} ({command}) holds 2 of the 3 connections to tst"] * 2
+
+
 def test_a_connection_that_shared_memory_has_no_room_for_is_refused_in_one_sentence(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
