@@ -81,6 +81,8 @@ def why(case: Case, node: int) -> Explanation:
     """Why a node is missing or, if it is a member, why it last left."""
     if node in case.hung:
         return Explanation(node, Cause.HUNG, Confidence.CERTAIN, case.now, evidence=_last_line(case, node))
+    if waiting := _waiting(case, node):
+        return waiting
     if case.snapshot is None and node == case.here and node in case.records:
         down = why_down(case.records[node], node, case.boot, case.now)
         if down is not None:
@@ -93,6 +95,15 @@ def why(case: Case, node: int) -> Explanation:
     if present is None:
         return found
     return replace(present, at=found.at or present.at or case.now)
+
+
+def _waiting(case: Case, node: int) -> Explanation | None:
+    """The node's daemon has been started, and waits for a name or an address."""
+    last = case.records[node][-1] if case.records.get(node) else None
+    if last is None or last.name != "start_waiting" or case.now - last.time > REPEATED:
+        return None
+    detail = str(last.fields.get("reason", "a name or an address"))
+    return Explanation(node, Cause.WAITING, Confidence.CERTAIN, case.now, detail=detail, evidence=((node, last),))
 
 
 def _last_line(case: Case, node: int) -> tuple[tuple[int, Event], ...]:

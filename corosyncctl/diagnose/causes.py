@@ -41,6 +41,7 @@ class Cause(Enum):
     """Nothing came from the node any more: its host, power, a cable or a firewall."""
     CONFIG_VERSION = "config version"
     START_FAILED = "exited with error"
+    WAITING = "waiting to start"
     HUNG = "hung"
     FIREWALL = "firewall"
     UNRESPONSIVE = "unresponsive"

@@ -170,7 +170,8 @@ def in_words(case: Case, group: list[Explanation]) -> str:
     left = f"between {moment(found.since)} and {moment(found.at)}" if found.since else f"at {moment(found.at)}"
     back = f" and {'were' if len(group) > 1 else 'was'} back at {moment(found.back)}" if found.back else ""
     because, next_step = words_for(case, group)
-    head = f"{names} is not responding" if found.cause is Cause.HUNG else f"{names} left {left}{back}"
+    state = {Cause.HUNG: "is not responding", Cause.WAITING: "has not started"}.get(found.cause, f"left {left}{back}")
+    head = f"{names} {state}"
     lines = [f"{head}: {because}.", confidence(case, found), *quoted(case, (line for each in group for line in each.evidence))]
     if not (member and found.cause in (Cause.STOPPED, Cause.KILLED)):  # Else it was started again.
         lines += ["", f"Next: {next_step}."]

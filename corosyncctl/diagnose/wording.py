@@ -48,6 +48,9 @@ WORDS: Final = {
         "its daemon exited because its config_version is older than the cluster's",
         "on a member, run corosyncctl config sync; then on that node: systemctl start corosync",
     ),
+    Cause.WAITING: Words(
+        "its daemon is waiting for {detail}", "check name resolution, the addresses and the nodelist there: corosyncd -t"
+    ),
     Cause.START_FAILED: Words(
         "its daemon exited with an error (status {detail})", "fix the logged error, then run there: systemctl start corosync"
     ),

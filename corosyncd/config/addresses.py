@@ -6,6 +6,7 @@ import ctypes
 import errno
 import os
 import socket
+from ipaddress import ip_address
 
 BROADCAST = "255.255.255.255"
 INTERFACE_UP = 1
@@ -14,6 +15,16 @@ INTERFACE_UP = 1
 def default_ip_version(transport: str) -> str:
     """What applies without ``totem.ip_version``."""
     return "ipv4" if transport == "udp" else "ipv6-4"
+
+
+def unusable(address: str) -> tuple[str, str] | None:
+    """Why no node can have this numeric address, and what is allowed instead."""
+    numeric = ip_address(address.partition("%")[0])
+    if numeric.is_link_local and numeric.version == 6 and "%" not in address:
+        return f"{address} is valid on one interface only; name it, as in {address}%eth0", "an address with its interface"
+    if numeric.is_unspecified or numeric.is_multicast:
+        return f"{address} is not the address of a node; use the address that the node has on this network", "a unicast address"
+    return None
 
 
 def is_elsewhere(address: str) -> bool:

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import msgpack
 
-from corosyncd.config.problems import STATUS_CONFIGURATION, Outcome, Problem, RingNode
+from corosyncd.config.problems import STATUS_CONFIGURATION, Outcome, Problem, RingNode, UnresolvedLink
 from corosyncd.icmap.values import Value
 
 TIMEOUT_SECONDS = 60.0
@@ -46,6 +46,8 @@ def decode(path: str, answer: bytes, status: int = 0) -> Outcome:
         keys = [(name, Value(*value)) for name, value in document.pop("keys")]
         warnings, errors = ([Problem(**each) for each in document.pop(kind)] for kind in ("warnings", "errors"))
         nodes, local = [RingNode(**each) for each in document.pop("nodes")], document.pop("local")
+        document["awaited"] = [Problem(**each) for each in document.get("awaited", ())]
+        document["unresolved"] = [UnresolvedLink(*each) for each in document.get("unresolved", ())]
         return Outcome(keys, warnings, errors, RingNode(**local) if local else None, nodes, **document)
     except (ValueError, TypeError, KeyError):
         reason = answer.decode("utf-8", "replace").strip().rpartition("\n")[2] or "it exited without output"
@@ -93,10 +95,11 @@ async def _attempt(path: str, strict: bool, local_node: str) -> Outcome | None:
     return None if -process.returncode in REQUESTS else decode(path, answer or complaint, process.returncode)
 
 
-def run(path: str, strict: bool = False, local_node: str = "") -> Outcome:
+def run(path: str, strict: bool = False, local_node: str = "", *, starting: bool = False) -> Outcome:
     """Read a configuration file in a process of its own: a fork, so call it before there is a loop or a thread.
 
     Blocks, at most TIMEOUT_SECONDS; whatever goes wrong is an error in the outcome, not an exception.
+    ``starting`` is that of ``load``.
     """
     reader, writer = os.pipe()
     try:
@@ -111,23 +114,33 @@ def run(path: str, strict: bool = False, local_node: str = "") -> Outcome:
             signal.signal(signal.SIGALRM, signal.SIG_DFL)  # It ends the process.
             signal.setitimer(signal.ITIMER_REAL, TIMEOUT_SECONDS)
             with open(writer, "wb") as file:
-                file.write(_answer(path, strict, local_node))
+                file.write(_answer(path, strict, local_node, starting))
         finally:
             os._exit(0)
     os.close(writer)
-    with open(reader, "rb") as file:
-        answer = file.read()
-    status = os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
-    return failed(path, TOO_SLOW) if status == -signal.SIGALRM else decode(path, answer, status)
+    try:
+        with open(reader, "rb") as file:
+            answer = file.read()
+    except BaseException:  # A signal handler has ended the wait.
+        os.kill(pid, signal.SIGKILL)
+        raise
+    finally:
+        status = os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
+    if status != -signal.SIGALRM:
+        return decode(path, answer, status)
+    return Outcome(awaited=failed(path, "name resolution to respond").errors) if starting else failed(path, TOO_SLOW)
 
 
-def _answer(path: str, strict: bool, local_node: str) -> bytes:
+def _answer(path: str, strict: bool, local_node: str, starting: bool = False) -> bytes:
     """In the helper: what ``decode`` takes, or a traceback in its place."""
     try:
         # Here, since nothing of it belongs into the daemon's process.
         from corosyncd.config.load import load
 
-        answer: bytes = msgpack.packb(asdict(load(path, strict=strict, hint=local_node)), unicode_errors="surrogateescape")
+        document = asdict(load(path, strict=strict, hint=local_node, starting=starting))
+        if not starting:  # A running daemon of an earlier release rejects unknown fields.
+            del document["awaited"], document["unresolved"]
+        answer: bytes = msgpack.packb(document, unicode_errors="surrogateescape")
     except BaseException:
         answer = traceback.format_exc().encode(errors="replace")
     return answer

@@ -13,7 +13,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
-from corosyncd.config import ineffective, knet, knet_settings, local_node, rules, source, udp
+from corosyncd.config import ineffective, knet, knet_settings, local_node, partial_start, rules, source, udp
 from corosyncd.config.addresses import interface_addresses, is_elsewhere
 from corosyncd.config.differences import comparable, differences
 from corosyncd.config.document import Document, grant, read_document, read_users
@@ -21,11 +21,10 @@ from corosyncd.config.nodelist import ip_version, nodes_on_link_0, port_of_link,
 from corosyncd.config.problems import STATUS_TOTEM, Outcome, Place, Problems, RingNode
 from corosyncd.config.reader import quoted
 from corosyncd.config.resolver import Resolver, SystemResolver
-from corosyncd.config.settings import DaemonSettings, KnetSettings, MulticastSettings
+from corosyncd.config.settings import DaemonSettings, KnetSettings, MulticastSettings, default_state_directory
 from corosyncd.icmap import runtime_keys
 from corosyncd.totem.config import derive
 
-DEFAULT_STATE_DIRECTORY = "/var/lib/corosync"
 DEFAULT_RUN_DIRECTORY = "/run"
 DEFAULT_LOG_DIRECTORY = "/var/log/corosync"
 USERS_DIRECTORY = "uidgid.d"
@@ -42,18 +41,19 @@ class HostFacts:
     user_id: Callable[[str], int] = lambda name: pwd.getpwnam(name).pw_uid
     """Raises KeyError for a name that nobody has, like the next one."""
     group_id: Callable[[str], int] = lambda name: grp.getgrnam(name).gr_gid
-    state_directory: Callable[[], str] = lambda: os.environ.get("STATE_DIRECTORY", "").split(":")[0] or DEFAULT_STATE_DIRECTORY
+    state_directory: Callable[[], str] = default_state_directory
 
 
 THIS_HOST = HostFacts()
 
 
-def load(path: str = "", *, strict: bool = False, hint: str = "", host: HostFacts = THIS_HOST) -> Outcome:
+def load(path: str = "", *, strict: bool = False, hint: str = "", host: HostFacts = THIS_HOST, starting: bool = False) -> Outcome:
     """Read, check and resolve a configuration file; without a path the one that ``source.choose`` finds.
 
     ``hint`` says which node is local and overrides ``system.local_node``.
+    ``starting``: names and addresses that may still appear are no errors; see ``Outcome.awaited``.
     """
-    problems = Problems(strict=strict)
+    problems = Problems(strict=strict, starting=starting)
     path, other = source.choose(path)
     tree = source.read(path, problems)
     if problems.errors:
@@ -72,6 +72,10 @@ def load(path: str = "", *, strict: bool = False, hint: str = "", host: HostFact
     nodes = ring_nodes(document, resolver.lookup, lambda name: host.resolver("ipv4").lookup(name))
     groups = udp.groups(document, resolver.lookup)
     local = _find_local(document, nodes, hint, host, resolver)
+    unresolved = partial_start.unresolved_links(document, nodes) if problems.awaited else []
+    if problems.awaited and not partial_start.is_safe(document, nodes, local, unresolved):
+        local = None
+    nodes = [node for node in nodes if node.links]
     key = knet.read_key(document) if knet.used(document) else b""
     port = port_of_link(document, next(iter(local.links))) if local else 0
     multicast = udp.settings(document, local.address, port, groups.get(0, "")) if udp.used(document) and local else None
@@ -88,6 +92,8 @@ def load(path: str = "", *, strict: bool = False, hint: str = "", host: HostFact
         nodes=nodes,
         settings=settings,
         knet_key=b"" if errors else key,
+        awaited=problems.awaited,
+        unresolved=unresolved,
     )
 
 
@@ -132,18 +138,23 @@ def _find_local(document: Document, nodes: list[RingNode], hint: str, host: Host
     if hint:
         position = _find_hinted(document, nodes, hint)
         missing = f'no node has the name, address or node id "{hint}" that selects the local node'
+        # A node whose id is derived from an unresolved name may be the one.
+        temporary = f'the node "{hint}"' if document.problems.awaited and len(nodes) < len(document.nodes) else ""
     else:
         entries = [
             (entry.name, entry.addresses[min(entry.addresses)].text if entry.addresses else "") for entry in document.nodes
         ]
         position = local_node.find(entries, host.name(), host.addresses(), resolver)
         missing = f'no node matches this host, "{host.name()}": neither its name nor one of its addresses is in the nodelist'
+        temporary = f'this host, "{host.name()}", to get a name or an address that is in the nodelist'
     if position is None:
         if any(problem.key.endswith("_addr") for problem in document.problems.errors):
             return None  # Perhaps one of the addresses that are refused already.
         place = document.place("system.local_node" if "system.local_node" in document.values else "nodelist")
         message = f"{missing}; add it, or select a node with system.local_node"
-        document.problems.error(place, "nodelist", message, found=hint or host.name(), allowed="a node of the nodelist")
+        document.problems.error(
+            place, "nodelist", message, found=hint or host.name(), allowed="a node of the nodelist", temporary=temporary
+        )
         return None
     node = next((node for node in nodes if node.position == position), None)
     if node is None:
@@ -154,7 +165,7 @@ def _find_local(document: Document, nodes: list[RingNode], hint: str, host: Host
         return None  # its address or node id is refused already
     if not running:  # A daemon that runs knows who it is, and an interface that is down now does not matter to it.
         _check_own_addresses(document, node, nodes, hint, host)
-    written = {link: document.nodes[position].addresses[link].text for link in node.links}
+    written = {link: address.text for link, address in sorted(document.nodes[position].addresses.items())}
     for name, value in runtime_keys.local_node(position, written):
         document.store(name, value, document.nodes[position].fields.place)
     return node
@@ -225,7 +236,7 @@ def _knet_settings(document: Document, nodes: list[RingNode], node_count: int) -
     """None with another transport."""
     if not knet.used(document) or not nodes or document.problems.errors:
         return None
-    ports = {link: port_of_link(document, link) for link in nodes[0].links}
+    ports = {link: port_of_link(document, link) for link in sorted(document.nodes[nodes[0].position].addresses)}
     token = derive(rules.totem_settings(document), node_count).published["token"]
     cipher, digest = knet.encryption(document)
     return knet_settings.derive(document.values, ports, token) | {"cipher": cipher, "hash": digest}

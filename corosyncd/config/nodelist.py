@@ -5,13 +5,14 @@ Source: docs/protocol/configuration.md §5 and §13.
 
 from __future__ import annotations
 
+import re
 import socket
 from collections.abc import Callable
 from contextlib import suppress
 from ipaddress import ip_address
 
 from corosyncd.config import knet, udp
-from corosyncd.config.addresses import default_ip_version
+from corosyncd.config.addresses import default_ip_version, unusable
 from corosyncd.config.document import Document, NodeEntry
 from corosyncd.config.problems import RingNode
 from corosyncd.config.reader import quoted
@@ -22,6 +23,7 @@ from corosyncd.icmap.values import uint32
 
 HIGH_BIT = 1 << 31
 _RESOLVABLE = "a resolvable address"
+_HOST_NAME = re.compile(r"[\w.-]+", re.ASCII)
 
 Lookup = Callable[[str], str | None]
 
@@ -44,6 +46,8 @@ def nodes_on_link_0(document: Document) -> int:
 
 def ring_nodes(document: Document, lookup: Lookup, lookup_ipv4: Lookup) -> list[RingNode]:
     """Check the nodelist whole; the nodes that have an address, as far as they are free of errors.
+
+    At startup, a node lacks the links whose names do not resolve yet, and may have none.
 
     ``lookup_ipv4`` is for node ids, which are derived from IPv4 addresses whatever ``ip_version`` is.
     """
@@ -110,18 +114,21 @@ def _ring_node(
     """One node, with its addresses on all links and its id."""
     resolved = {link: _resolve(document, entry, link, lookup) for link in links if link in entry.addresses}
     addresses = {link: address for link, address in resolved.items() if address is not None}
-    if len(addresses) < len(resolved):
+    if any(document.problems.refused(f"nodelist.node.{entry.position}.ring{link}_addr") for link in resolved.keys() - addresses):
         return None
-    node_id = _node_id(document, entry, links[0], addresses[links[0]], lookup_ipv4)
+    if not addresses and not entry.node_id and not knet.used(document):
+        return None  # Its id is derived from its address.
+    node_id = _node_id(document, entry, links[0], addresses.get(links[0], ""), lookup_ipv4)
     return None if node_id is None else RingNode(entry.position, node_id, entry.name, addresses)
 
 
 def _resolve(document: Document, entry: NodeEntry, link: int, lookup: Lookup) -> str | None:
-    """The numeric address of a node on a link; None where it is refused."""
+    """The numeric address of a node on a link; None where it is refused or awaited."""
     key = f"nodelist.node.{entry.position}.ring{link}_addr"
     written = entry.addresses[link]
     if fault := address_fault(written.text):
         fault = f"{quoted(written.text)} {fault}"
+    temporary = "" if fault else _awaited(written.text)
     try:
         resolved = lookup(written.text) if written.text else None
     except TimeoutError:
@@ -129,23 +136,25 @@ def _resolve(document: Document, entry: NodeEntry, link: int, lookup: Lookup) ->
             f"no name server has responded for {quoted(written.text)}; correct name resolution, or set the numeric address, "
             "here or in /etc/hosts"
         )
-        document.error(key, fault or message, _RESOLVABLE)
+        document.error(key, fault or message, _RESOLVABLE, temporary=temporary)
         return None
     if resolved is None:
-        document.error(key, fault or _unresolved(document, written.text), _RESOLVABLE)
+        document.error(key, fault or _unresolved(document, written.text), _RESOLVABLE, temporary=temporary)
         return None
-    numeric = ip_address(resolved.partition("%")[0])
-    if numeric.is_link_local and numeric.version == 6 and "%" not in resolved:
-        message = f"{resolved} is valid on one interface only; name it, as in {resolved}%eth0"
-        document.error(key, message, "an address with its interface")
-        return None
-    if numeric.is_unspecified or numeric.is_multicast:
-        message = f"{resolved} is not the address of a node; use the address that the node has on this network"
-        document.error(key, message, "a unicast address")
+    if objection := unusable(resolved):
+        document.error(key, *objection)
         return None
     if fault:  # Corosync starts with it.
         document.warning(key, fault, found=written.text)
     return resolved
+
+
+def _awaited(text: str) -> str:
+    """What has to happen for this text to resolve; "" if it never will."""
+    if is_numeric(text):
+        interface = text.partition("%")[2]
+        return f"the interface {quoted(interface)}" if interface and ":" in text else ""
+    return f"the name {quoted(text)} to resolve" if _HOST_NAME.fullmatch(text) else ""
 
 
 def _node_id(document: Document, entry: NodeEntry, link: int, address: str, lookup_ipv4: Lookup) -> int | None:

@@ -70,6 +70,18 @@ class RingNode:
         return next(iter(self.links.values()))
 
 
+class UnresolvedLink(NamedTuple):
+    """A node's address on one link, written as a name that does not resolve yet."""
+
+    position: int
+    node_id: int
+    name: str
+    """The node's."""
+    link: int
+    host: str
+    """What is to be resolved."""
+
+
 @dataclass(slots=True)
 class Outcome:
     """What a configuration file says. With errors the rest is what could be made out, for a report only."""
@@ -85,6 +97,10 @@ class Outcome:
     """Empty if the file could not be parsed."""
     knet_key: bytes = field(default=b"", repr=False)
     """The ring's key; apart from the settings, which are handed to engines."""
+    awaited: list[Problem] = field(default_factory=list)
+    """At startup only: the errors that time may cure. If they leave ``local`` unset, the daemon waits."""
+    unresolved: list[UnresolvedLink] = field(default_factory=list)
+    """At startup only: the links that ``nodes`` lacks. A node without any resolved link is absent from ``nodes``."""
 
     @property
     def knet(self) -> KnetSettings:
@@ -111,9 +127,14 @@ class Outcome:
 class Problems:
     """Errors and warnings in the order in which they were found."""
 
-    def __init__(self, *, strict: bool = False) -> None:
-        """None yet. ``strict``: what Corosync accepts is no excuse, not even in a corosync.conf."""
+    def __init__(self, *, strict: bool = False, starting: bool = False) -> None:
+        """None yet. ``strict``: what Corosync accepts is no excuse, not even in a corosync.conf.
+
+        ``starting``: temporary errors go to ``awaited`` instead of ``errors``.
+        """
         self.strict = strict
+        self._starting = starting
+        self.awaited: list[Problem] = []
         self.corosync_confs: set[str] = set()
         """Files in the format of corosync.conf: what Corosync 3.1 starts with is no error there."""
         self.invisible: dict[tuple[str, int], str] = {}
@@ -132,12 +153,16 @@ class Problems:
         allowed: str = "",
         status: int = STATUS_CONFIGURATION,
         upstream_accepts: bool = False,
+        temporary: str = "",
     ) -> None:
         """The configuration cannot be used.
 
         What ``upstream_accepts``, and what does not endanger quorum, is a warning in a corosync.conf.
+        If the error may go away without a change to the file, ``temporary`` says what a starting daemon waits for.
         """
-        if upstream_accepts and not self.strict and place.file in self.corosync_confs:
+        if temporary and self._starting:
+            self.awaited.append(Problem(*place, key, found, allowed, temporary, status))
+        elif upstream_accepts and not self.strict and place.file in self.corosync_confs:
             self.warning(place, key, message, found=found, allowed=allowed)
         elif len(self.errors) < MAXIMUM_PROBLEMS:
             # YAML often notices a mistake only on the following line.

@@ -98,6 +98,7 @@ class Reader:
         found: str | None = None,
         place: Place | None = None,
         upstream_accepts: bool = False,
+        temporary: str = "",
     ) -> None:
         """Report that a key's value cannot be used, or that the key is missing.
 
@@ -112,6 +113,7 @@ class Reader:
             allowed=allowed,
             status=status_of(key),
             upstream_accepts=upstream_accepts,
+            temporary=temporary,
         )
 
     def warning(self, key: str, message: str, found: str = "", place: Place | None = None) -> None:

@@ -23,6 +23,8 @@ SEARCH_PATIENCE_SECONDS: Final = 10.0
 LATER_PATIENCE_SECONDS: Final = 1.0
 """Once a question was given up: enough for the host's own files."""
 MAXIMUM_THREADS: Final = 32
+RETRY_SECONDS: Final = 2.0
+"""Between a daemon's attempts to resolve what it waits for."""
 
 _FAMILIES: Final = {"ipv4": socket.AF_INET, "ipv6": socket.AF_INET6, "ipv4-6": socket.AF_UNSPEC, "ipv6-4": socket.AF_UNSPEC}
 

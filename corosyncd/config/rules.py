@@ -120,11 +120,19 @@ def _check_quorum(document: Document) -> None:
     if "quorum.provider" not in document.values and nodes > 1 and not document.problems.errors:
         message = "every partition of a split cluster has quorum; add 'provider: corosync_votequorum' to the quorum section"
         document.warning("quorum.provider", message)
+    if expects_too_few_votes(document):
+        message = f"the nodes have {_votes(document)} votes, so two partitions can have quorum; remove expected_votes"
+        document.warning("quorum.expected_votes", message, found=str(document.number("quorum.expected_votes")))
+
+
+def expects_too_few_votes(document: Document) -> bool:
+    """Whether ``quorum.expected_votes`` lets two partitions have quorum."""
     expected = document.number("quorum.expected_votes")
-    votes = sum(node.fields.number("quorum_votes", 1) for node in document.nodes)
-    if expected and 2 * (expected // 2 + 1) <= votes:
-        message = f"the nodes have {votes} votes, so two partitions can have quorum; remove expected_votes"
-        document.warning("quorum.expected_votes", message, found=str(expected))
+    return expected > 0 and 2 * (expected // 2 + 1) <= _votes(document)
+
+
+def _votes(document: Document) -> int:
+    return sum(node.fields.number("quorum_votes", 1) for node in document.nodes)
 
 
 def _warn(document: Document) -> None:

@@ -3,7 +3,10 @@
 These are typed dictionaries because the helper process sends them as msgpack, possibly to a daemon of an earlier release.
 """
 
+import os
 from typing import NotRequired, TypedDict
+
+DEFAULT_STATE_DIRECTORY = "/var/lib/corosync"
 
 EngineSettings = TypedDict("EngineSettings", {"name": str, "import": str, "id": int, "crash_policy": str})
 
@@ -67,3 +70,8 @@ class DaemonSettings(EngineProcessSettings):
     """None with another transport, or if the configuration has errors."""
     udp: MulticastSettings | None
     engines: list[EngineSettings]
+
+
+def default_state_directory() -> str:
+    """The state directory without ``system.state_dir``."""
+    return os.environ.get("STATE_DIRECTORY", "").split(":")[0] or DEFAULT_STATE_DIRECTORY

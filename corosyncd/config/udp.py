@@ -47,7 +47,9 @@ def groups(document: Document, lookup: Callable[[str], str | None]) -> dict[int,
         try:
             address = written if is_numeric(written) else lookup(written)
         except TimeoutError:
-            address = None
+            message = f"no name server has responded for {quoted(written)}; correct name resolution, or set the numeric address"
+            document.error(key, message, "a multicast address", temporary=f"the name {quoted(written)} to resolve")
+            continue
         if address and ip_address(address.partition("%")[0]).is_multicast:
             found[link] = address
         else:

@@ -99,6 +99,8 @@ class KnetTransport:
             raise
         self._known: dict[int, Mapping[int, str]] = dict(config.hosts)
         """Links of every node that a configuration has named."""
+        self._held: set[int] = set()
+        """Nodes that ``configure`` has added and the ring does not know yet."""
         self._list(config)
 
     def _open(self, link: int, address: str) -> None:
@@ -143,6 +145,7 @@ class KnetTransport:
     def configure(self, config: KnetConfig, addresses: Mapping[int, str], ports: Mapping[int, int]) -> None:
         """Another configuration: links of this node are added and removed. Nodes that it lacks stay until ``set_members``.
 
+        Links to new nodes come up, but their frames are dropped until ``set_members``.
         Raises BindError; then the old one is in force.
         """
         added = addresses.keys() - self._sockets.keys()
@@ -157,6 +160,7 @@ class KnetTransport:
         for link in self._sockets.keys() - addresses.keys():
             self._shut(link)
         self._known |= config.hosts
+        self._held |= config.hosts.keys() - self.knet.config.hosts.keys()
         self._use(config, self.knet.config.hosts.keys() | config.hosts.keys())
 
     def set_dscp(self, dscp: int) -> None:
@@ -166,6 +170,7 @@ class KnetTransport:
 
     def set_members(self, members: Mapping[int, str]) -> None:
         """Have links to these nodes alone, as far as a configuration has named them."""
+        self._held.clear()
         self._use(self.knet.config, members)
 
     def _use(self, config: KnetConfig, nodes: Iterable[int]) -> None:
@@ -230,7 +235,7 @@ class KnetTransport:
         for descriptor, _events in self._errors.poll(0):
             self._read_errors(self._links[descriptor])
         hosts, self.knet.refused_hosts = self.knet.refused_hosts, []
-        return [(host, host) for host in hosts]
+        return [(host, host) for host in hosts if host not in self._held]
 
     def _read_errors(self, link: int) -> int:
         """Tell the links what the kernel refused; returns the MTU that it named last, 0 for none."""
@@ -264,7 +269,7 @@ class KnetTransport:
                     self._read(self._receivers[descriptor], received, now)
         if self.knet.datagrams:
             self._flush()
-        return received
+        return [each for each in received if each[2] not in self._held] if self._held else received
 
     def _read(self, receiver: Receiver, received: list[tuple[bytes, int, int]], now: float) -> None:
         for turn in range(RECEIVE_BATCH):

@@ -11,7 +11,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import yaml
 
+from corosyncctl.diagnose.case import Case, why
+from corosyncctl.diagnose.causes import Cause
+from corosyncctl.diagnose.events import recorded
 from corosynclab import DEADLINE, Lab, Node, wait_until
 from tests.support.series import series
 
@@ -27,7 +31,8 @@ def cluster() -> Iterator[Lab]:
 
 
 @pytest.fixture
-def node(cluster: Lab) -> Node:
+def node(cluster: Lab, monkeypatch: pytest.MonkeyPatch) -> Node:
+    monkeypatch.setenv("STATE_DIRECTORY", str(cluster[1].state))  # Where a start with an unreadable file is recorded.
     return cluster[1]
 
 
@@ -73,6 +78,30 @@ def test_a_wrong_configuration_is_answered_with_all_its_errors_and_nothing_is_st
     assert not node.logged("starting up")
 
 
+def diagnosis(node: Node) -> Cause:
+    return why(Case(1, {1: "node1"}, None, {1: recorded(str(node.state))}), 1).cause
+
+
+def test_a_refused_start_is_in_the_flight_record_and_the_log_file(cluster: Lab, node: Node) -> None:
+    cluster.configure(node, totem={"version": 3}, logging={"to_logfile": "yes", "logfile": "refused.log"})
+    assert refusal(node)[0] == CONFIGURATION
+    assert f"exiting with status 8: {node.file}:2:12: totem.version" in (node.output.parent / "refused.log").read_text()
+    assert diagnosis(node) is Cause.START_FAILED
+
+
+def test_a_node_that_is_not_in_the_nodelist_yet_waits(cluster: Lab, node: Node) -> None:
+    strangers = [{"ring0_addr": f"127.0.0.{200 + number}", "nodeid": number} for number in (1, 2)]
+    configuration = cluster.configuration(node, nodelist={"node": strangers})
+    del configuration["system"]["local_node"]
+    node.file.write_text(yaml.safe_dump(configuration))
+    node.start()
+    wait_until(lambda: any(each.name == "start_waiting" for each in recorded(str(node.state))), "the wait")
+    assert diagnosis(node) is Cause.WAITING
+    assert command(node, "-f").returncode == RUNNING
+    assert node.stop() == 0
+    assert [each.name for each in recorded(str(node.state))] == ["daemon_starting", "start_waiting", "daemon_exiting"]
+
+
 def test_a_file_in_the_format_of_corosync_conf_is_named_as_such(node: Node) -> None:
     node.file.write_text("totem {\n\tversion: 2\n}\n")
     status, lines = refusal(node)
@@ -86,6 +115,7 @@ def test_a_missing_file_is_named(node: Node) -> None:
     status, lines = refusal(node)
     assert status == CONFIGURATION
     assert lines == [f"{node.file}: cannot read the file: No such file or directory"]
+    assert diagnosis(node) is Cause.START_FAILED
 
 
 def test_a_configuration_without_a_transport_says_how_to_choose_the_encryption(cluster: Lab, node: Node) -> None:

@@ -60,6 +60,7 @@ def load_text(
     resolver: FakeResolver | None = None,
     elsewhere: tuple[str, ...] = (),
     name: str = "corosync.yaml",
+    starting: bool = False,
 ) -> Outcome:
     """Load a file with this text on a host that has the users haclient (90, group 91) and nobody else."""
     path = directory / name
@@ -79,7 +80,7 @@ def load_text(
         group_id={"haclient": 91}.__getitem__,
         state_directory=lambda: str(directory),
     )
-    return load(str(path), strict=strict, hint=hint, host=host)
+    return load(str(path), strict=strict, hint=hint, host=host, starting=starting)
 
 
 def errors(loaded: Outcome) -> list[str]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from typing import Self
 
@@ -37,6 +37,9 @@ class KnetControl:
 
     def set_links(self, outcome: Outcome) -> None:
         self.transport.configure(_config(outcome, outcome.knet), *_own_links(outcome))
+
+    def reaches(self, nodes: Iterable[int]) -> bool:
+        return all(self.transport.knet.hosts[node].carriers for node in nodes)
 
     def apply_settings(self, outcome: Outcome, keys: Mapping[str, Value], ring_settings: Mapping[str, int]) -> None:
         addresses, ports = _own_links(outcome)
@@ -71,6 +74,7 @@ def _own_links(outcome: Outcome) -> tuple[dict[int, str], dict[int, int]]:
 def _config(outcome: Outcome, knet: KnetSettings) -> KnetConfig:
     """The settings of knet, in the units that it uses."""
     assert outcome.local is not None
+    own = outcome.local.links  # It lacks a link while this node's name on it does not resolve.
     return KnetConfig(
         node_id=outcome.local.node_id,
         links={
@@ -82,8 +86,13 @@ def _config(outcome: Outcome, knet: KnetSettings) -> KnetConfig:
                 priority=link["knet_link_priority"],
             )
             for number, link in knet["links"].items()
+            if number in own
         },
-        hosts={node.node_id: node.links for node in outcome.nodes if node != outcome.local},
+        hosts={
+            node.node_id: {number: address for number, address in node.links.items() if number in own}
+            for node in outcome.nodes
+            if node != outcome.local
+        },
         mode=LinkMode(knet["mode"]),
         mtu=knet["mtu"],
         fast_ping=knet["fast_ping"],

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 from coroipc.errors import Status
 from corosyncd.config.problems import Outcome
 from corosyncd.config.schema import setting_of
-from corosyncd.daemon.runtime.member_removal import remove_members
+from corosyncd.daemon.runtime.member_removal import POLL_SECONDS, remove_members
 from corosyncd.daemon.runtime.transports import TransportControl, set_socket_options
 from corosyncd.executive.executive import Executive
 from corosyncd.executive.reload_plan import refusals
@@ -78,6 +78,7 @@ class Reload:
     log: Channel
     _reading: asyncio.Lock = field(default_factory=asyncio.Lock)
     _removal: asyncio.Task[None] | None = None
+    _admission: asyncio.TimerHandle | None = None
     _tasks: set[asyncio.Task[None]] = field(default_factory=set)
 
     def start(self, answer: Callable[[int], None]) -> None:
@@ -105,6 +106,13 @@ class Reload:
         self.ring.set_parameters(parameters)
         self.executive.flow_control.throttle_delay = parameters.token_retransmit / 4
         self.publish()
+
+    def add_addresses(self, outcome: Outcome) -> None:
+        """Take over the configuration in force, with more of its names resolved. Raises BindError."""
+        self.control.set_links(outcome)
+        self._admit(outcome.addresses, asyncio.get_running_loop().time() + self.ring.config.token)
+        self.outcome = outcome
+        self.apply_settings(list(self.executive.keys.space.items()))  # Programs may have changed the file's values.
 
     def publish(self) -> None:
         """Update ``runtime.config.`` and the members' addresses from the running ring and transport."""
@@ -149,11 +157,26 @@ class Reload:
         self.executive.apply_configuration(outcome.keys, asyncio.get_running_loop().time())
         return []
 
+    def _admit(self, wanted: dict[int, str], deadline: float) -> None:
+        """Tell the ring of new nodes once their links are up: a ring that forms earlier loses its token and stalls."""
+        self._cancel_admission()
+        loop = asyncio.get_running_loop()
+        if loop.time() >= deadline or self.control.reaches(wanted.keys() - self.addresses.keys()):
+            self._take_nodes(wanted)
+        else:
+            self._admission = loop.call_later(POLL_SECONDS, self._admit, wanted, deadline)
+
+    def _cancel_admission(self) -> None:
+        if self._admission is not None:
+            self._admission.cancel()
+            self._admission = None
+
     def _take_nodes(self, wanted: dict[int, str]) -> None:
         """Let nodes of another node list in, and those that it lacks out. Raises BindError.
 
         Members of the ring stay until ``remove_members`` excludes them.
         """
+        self._cancel_admission()
         loop = asyncio.get_running_loop()
         known = self.addresses
         members = {node: known[node] for node in self.ring.members if node in known and node not in wanted}

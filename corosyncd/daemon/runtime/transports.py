@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import TYPE_CHECKING, Protocol
 
 from corosyncd.config.problems import Outcome
@@ -28,6 +28,9 @@ class TransportControl(Protocol):
 
     def set_links(self, outcome: Outcome) -> None:
         """Open the links that a reload adds, and close those that it removes. Raises BindError, and then changes nothing."""
+
+    def reaches(self, nodes: Iterable[int]) -> bool:
+        """Whether frames can be sent to all of these nodes, which ``set_links`` has added."""
 
     def apply_settings(self, outcome: Outcome, keys: Mapping[str, Value], ring_settings: Mapping[str, int]) -> None:
         """Apply the live ``totem.`` keys of the map to the links of ``outcome``.

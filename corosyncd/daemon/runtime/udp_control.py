@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Self
 
 from corosyncd.config.problems import Outcome
@@ -34,6 +34,9 @@ class UdpControl:
 
     def set_links(self, outcome: Outcome) -> None:
         """A reload cannot change the only link."""
+
+    def reaches(self, nodes: Iterable[int]) -> bool:
+        return True
 
     def apply_settings(self, outcome: Outcome, keys: Mapping[str, Value], ring_settings: Mapping[str, int]) -> None:
         self.transport.block_unlisted = text_of(keys.get("totem.block_unlisted_ips")) != "no"

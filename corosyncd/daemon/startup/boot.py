@@ -26,6 +26,7 @@ from corosyncd.daemon.children.engine_specs import UPSTREAM_ENGINES, engine_spec
 from corosyncd.daemon.children.fork_server import ForkServer, ServerGone
 from corosyncd.daemon.children.helper_process import HelperProcess
 from corosyncd.daemon.children.persistent_counter import PersistentCounter
+from corosyncd.daemon.runtime.late_names import LateNames
 from corosyncd.daemon.runtime.node import Node, Parts
 from corosyncd.daemon.runtime.reload import Reload
 from corosyncd.daemon.runtime.statistics_keys import Delays, link_keys, ring_keys, transport_keys
@@ -58,8 +59,11 @@ FILE_LIMIT: Final = 65_536
 class Boot:
     """Makes the parts of a node and takes them apart again, in reverse, however far it came."""
 
-    def __init__(self, outcome: Outcome, config_file: str, strict: bool, lock_file: Path | None) -> None:
-        """``outcome`` has no errors; ``config_file`` is "" where the default is meant, which each reload chooses anew."""
+    def __init__(self, outcome: Outcome, config_file: str, strict: bool, lock_file: Path | None, *, waited: bool = False) -> None:
+        """``outcome`` has no errors; ``config_file`` is "" where the default is meant, which each reload chooses anew.
+
+        If the daemon has ``waited`` for its configuration, its start is logged already.
+        """
         assert outcome.local is not None
         self._outcome = outcome
         self._settings = outcome.settings
@@ -68,6 +72,12 @@ class Boot:
         self._pid_file = start_steps.pid_file(outcome.settings, lock_file)
         self._stack = ExitStack()
         self._log: Channel | None = None
+        self._waited = waited
+
+    @property
+    def has_log(self) -> bool:
+        """Whether the start came far enough to log its own failure."""
+        return self._log is not None
 
     def run(self, caller: background.Outcome | None = None) -> int:
         """Start, work, stop; the exit status. Raises START_FAILURES.
@@ -111,7 +121,8 @@ class Boot:
         self._stack.callback(log_process.close)
         log = self._log = self._open_log(log_process)
         logger = log.logger
-        logger.notice("daemon_starting", version=UPSTREAM_RELEASE)
+        if not self._waited:
+            logger.notice("daemon_starting", version=UPSTREAM_RELEASE)
         logger.info("build", compiled=not isinstance(Node.run, FunctionType))
         logger.info("config_loaded", path=settings["file"])
         for warning in self._outcome.warnings:
@@ -189,6 +200,8 @@ class Boot:
             key_change=change,
         )
         parts.reload.publish()
+        if self._outcome.unresolved:
+            self._stack.callback(LateNames(parts.reload, logger).start(loop).cancel)
         return Node(loop, parts)
 
     def _open_exit_notice(self) -> ExitNotice:

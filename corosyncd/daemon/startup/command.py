@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 import sys
+from functools import partial
+from pathlib import Path
 
 from corosyncd import version_text
 from corosyncd.config import helper
+from corosyncd.config.problems import Outcome
 from corosyncd.daemon.announce_exit import announce_exit, configured_pid_file
+from corosyncd.daemon.startup import background, waiting
 from corosyncd.daemon.startup import options as command_line
-from corosyncd.daemon.startup.background import become_daemon
 from corosyncd.daemon.startup.boot import Boot
+from corosyncd.daemon.startup.early_log import EarlyLog
 from corosyncd.daemon.startup.start_steps import START_FAILURES, start_failed
 
 
@@ -21,30 +25,57 @@ def run(arguments: list[str]) -> int:
         return 0
     if options.announce_exit:  # Abbreviated; ``main`` handles the full spelling.
         return announce_exit(str(options.lock_file or configured_pid_file(options.file)))
-    outcome = helper.run(options.file, options.strict)
-    for warning in outcome.warnings:
-        print(f"{warning} (warning)", file=sys.stderr)
-    if outcome.errors:
-        for problem in outcome.errors:
-            print(problem, file=sys.stderr)
-        return outcome.exit_status
     if options.test:
-        from corosyncd.daemon.startup.preflight import Preflight  # it loads engines, which a node's executive never does
+        return _test(helper.run(options.file, options.strict), options.lock_file)
+    return _start(options)
 
-        refusals = Preflight(outcome, options.lock_file).refusals()
-        for message, _status in refusals:
-            print(f"corosyncd: {message}", file=sys.stderr)
-        if refusals:
-            return refusals[0][1]
-        print("Corosync Cluster Engine exiting normally: the configuration is valid", file=sys.stderr)
-        return 0
-    caller = None if options.foreground else become_daemon()
+
+def _test(outcome: Outcome, lock_file: Path | None) -> int:
+    _print_problems(outcome)
+    if outcome.errors:
+        return outcome.exit_status
+    from corosyncd.daemon.startup.preflight import Preflight  # it loads engines, which a node's executive never does
+
+    refusals = Preflight(outcome, lock_file).refusals()
+    for message, _status in refusals:
+        print(f"corosyncd: {message}", file=sys.stderr)
+    if refusals:
+        return refusals[0][1]
+    print("Corosync Cluster Engine exiting normally: the configuration is valid", file=sys.stderr)
+    return 0
+
+
+def _start(options: command_line.Options) -> int:
+    read = partial(helper.run, options.file, options.strict, starting=True)
+    outcome = read()
+    _print_problems(outcome)
+    log = EarlyLog(outcome, options.file, options.lock_file)
+    caller = None if options.foreground or outcome.errors else background.become_daemon()
+    boot = None
     try:
-        return Boot(outcome, options.file, options.strict, options.lock_file).run(caller)
+        if waiting.must_wait(outcome):
+            outcome = waiting.wait(outcome, read, log, caller)
+            _print_problems(outcome)
+        if outcome.errors:
+            log.refused([str(problem) for problem in outcome.errors], outcome.exit_status)
+            return outcome.exit_status
+        boot = Boot(outcome, options.file, options.strict, options.lock_file, waited=log.started)
+        return boot.run(caller)
+    except waiting.Stopped:
+        return 0
     except START_FAILURES as error:
         message, status = start_failed(error)
+        if boot is None or not boot.has_log:
+            log.refused([message], status)
         if caller is None:
             print(f"corosyncd: {message}", file=sys.stderr)
         else:
             caller.tell(status, f"corosyncd: {message}")
         return status
+
+
+def _print_problems(outcome: Outcome) -> None:
+    for warning in outcome.warnings:
+        print(f"{warning} (warning)", file=sys.stderr)
+    for problem in outcome.errors:
+        print(problem, file=sys.stderr)

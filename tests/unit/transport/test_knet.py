@@ -77,3 +77,16 @@ def test_only_the_hosts_own_refusal_says_that_its_daemon_has_ended(host: str, go
         assert link.refused_at < time.monotonic(), "the link itself goes down either way"
     finally:
         transport.close()
+
+
+def test_frames_of_an_added_node_are_dropped_until_it_is_a_member(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The ring relies on every source being in its node list."""
+    transport = KnetTransport(KnetConfig(1, {0: LINK}, {}), None, {0: "127.0.0.1"}, {0: 0}, time.monotonic)
+    monkeypatch.setattr(transport, "_read", lambda _receiver, received, _now: received.append((b"frame", 0, 2)))
+    try:
+        transport.configure(KnetConfig(1, {0: LINK}, {2: {0: "127.0.0.2"}}), {0: "127.0.0.1"}, {0: 0})
+        assert transport.receive() == []
+        transport.set_members({1: "127.0.0.1", 2: "127.0.0.2"})
+        assert transport.receive() == [(b"frame", 0, 2)]
+    finally:
+        transport.close()

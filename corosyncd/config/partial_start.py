@@ -1,0 +1,45 @@
+"""Decides whether a node may start although some names in the nodelist do not resolve.
+
+The map keeps the whole nodelist, so expected votes and timeouts are unaffected. The ring is not told of a node that has no
+address: if the other members can reach that node, this one has the differing node list and stands aside, instead of making the
+ring choose between the two (docs/internals/membership.md, "Node lists that differ").
+"""
+
+from __future__ import annotations
+
+from corosyncd.config.document import Document
+from corosyncd.config.problems import RingNode, UnresolvedLink
+from corosyncd.config.rules import expects_too_few_votes
+
+
+def unresolved_links(document: Document, nodes: list[RingNode]) -> list[UnresolvedLink]:
+    """Return the addresses that the file has and ``nodes`` lacks."""
+    return [
+        UnresolvedLink(node.position, node.node_id, node.name, link, written.text)
+        for node in nodes
+        for link, written in sorted(document.nodes[node.position].addresses.items())
+        if link not in node.links
+    ]
+
+
+def is_safe(document: Document, nodes: list[RingNode], local: RingNode | None, unresolved: list[UnresolvedLink]) -> bool:
+    """Whether the local node may start without the ``unresolved`` links."""
+    if local is None or not local.links or len(document.problems.awaited) > len(unresolved):
+        return False
+    if any(node.links and not node.links.keys() & local.links.keys() for node in nodes):
+        return False
+    if all(node.links for node in nodes):
+        return True
+    return document.text("totem.node_exclusion") != "no" and not _could_split(document)
+
+
+def _could_split(document: Document) -> bool:
+    """Whether a node that starts cut off from a quorate partition could become quorate too."""
+    number = document.number
+    if not document.text("quorum.provider"):
+        return True
+    if expects_too_few_votes(document):
+        return True
+    two_node = number("quorum.two_node")
+    shrinks = two_node or number("quorum.last_man_standing") or number("quorum.allow_downscale")
+    return bool(shrinks) and not number("quorum.wait_for_all", two_node)

@@ -1,0 +1,35 @@
+"""A process that resolves names until it is killed, printing a name's number and address after each success.
+
+Arguments: the parent's pid, ``totem.ip_version``, and the names.
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+import time
+from concurrent.futures import ThreadPoolExecutor, as_completed
+from typing import Final
+
+from corosyncd.config.resolver import MAXIMUM_THREADS, RETRY_SECONDS, lookup
+from corosyncd.daemon.system import process
+
+MODULE: Final = "corosyncd.daemon.children.name_lookup"
+
+
+def main(parent: int, ip_version: str, names: list[str]) -> None:
+    """Never returns. Resolved names are repeated, because the daemon may have rejected the previous answer."""
+    process.ignore_stop_signals()
+    process.die_with_parent(parent)
+    os.sched_setscheduler(0, os.SCHED_OTHER, os.sched_param(0))  # The daemon may run in real time.
+    with ThreadPoolExecutor(MAXIMUM_THREADS) as pool:
+        while True:
+            numbers = {pool.submit(lookup, name, ip_version): number for number, name in enumerate(names)}
+            for answer in as_completed(numbers):
+                if address := answer.result():
+                    print(numbers[answer], address, flush=True)
+            time.sleep(RETRY_SECONDS)
+
+
+if __name__ == "__main__":
+    main(int(sys.argv[1]), sys.argv[2], sys.argv[3:])

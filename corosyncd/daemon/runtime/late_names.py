@@ -1,0 +1,115 @@
+"""Adds the links whose names did not resolve at startup. A child process does the lookups, so the ring never waits for them."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import subprocess
+import sys
+from contextlib import suppress
+from dataclasses import replace
+from typing import Final
+
+from corosyncd.config import helper
+from corosyncd.config.addresses import unusable
+from corosyncd.config.problems import Outcome, RingNode, UnresolvedLink
+from corosyncd.config.resolver import RETRY_SECONDS
+from corosyncd.daemon.children import name_lookup
+from corosyncd.daemon.runtime.reload import Reload
+from corosyncd.daemon.system.notify import notify
+from corosyncd.log.api import Logger
+from corosyncd.log.text import one_line
+from corosyncd.transport.datagrams import BindError
+
+NAMES_LISTED: Final = 5
+
+
+def with_address(outcome: Outcome, late: UnresolvedLink, address: str) -> Outcome:
+    """Return the configuration with one more link resolved. Raises ValueError for an address that a start would reject."""
+    assert outcome.local is not None
+    if objection := unusable(address):
+        raise ValueError(objection[0])
+    for node in outcome.nodes:
+        other = node.links.get(late.link)
+        if other == address:
+            raise ValueError(f"node {node.node_id} also has the address {address}")
+        if other is not None and (":" in other) != (":" in address):
+            raise ValueError(f"{address} and {other} are of different address families")
+    nodes = {node.position: node for node in outcome.nodes}
+    links = {**(nodes[late.position].links if late.position in nodes else {}), late.link: address}
+    nodes[late.position] = RingNode(late.position, late.node_id, late.name, dict(sorted(links.items())))
+    return replace(
+        outcome,
+        local=nodes[outcome.local.position],
+        nodes=[nodes[position] for position in sorted(nodes)],
+        unresolved=[each for each in outcome.unresolved if each != late],
+    )
+
+
+class LateNames:
+    """Works until every name has resolved, or a reload has replaced the configuration."""
+
+    def __init__(self, reload: Reload, log: Logger) -> None:
+        self._reload = reload
+        self._log = log
+        self._status = ""
+
+    def start(self, loop: asyncio.AbstractEventLoop) -> asyncio.Task[None]:
+        """Begin once the loop runs. An internal error goes to the loop's exception handler."""
+        task = loop.create_task(self._run())
+        task.add_done_callback(lambda done: done.cancelled() or done.result())
+        return task
+
+    async def _run(self) -> None:
+        while self._reload.outcome.unresolved:
+            self._report()
+            with suppress(OSError):  # No descriptors or memory at the moment.
+                await self._follow(self._reload.outcome.unresolved)
+            if self._reload.outcome.unresolved:
+                await asyncio.sleep(RETRY_SECONDS)
+        notify("STATUS=")
+
+    async def _follow(self, links: list[UnresolvedLink]) -> None:
+        """Take the answers of one lookup process, until none is needed or it has died."""
+        arguments = [str(os.getpid()), self._reload.outcome.settings["ip_version"], *(each.host for each in links)]
+        child = await asyncio.create_subprocess_exec(
+            sys.executable,
+            *("-m", name_lookup.MODULE, *arguments),
+            env=helper.environment(),
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+        )
+        assert child.stdout is not None
+        try:
+            while self._reload.outcome.unresolved and not child.stdout.at_eof():
+                self._report()
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(RETRY_SECONDS):
+                        line = await child.stdout.readline()
+                    if line.endswith(b"\n"):
+                        number, address = os.fsdecode(line).split()
+                        self._add(links[int(number)], address)
+        finally:
+            with suppress(ProcessLookupError):
+                child.kill()
+            await child.wait()
+
+    def _add(self, late: UnresolvedLink, address: str) -> None:
+        if late not in self._reload.outcome.unresolved:
+            return
+        try:
+            self._reload.add_addresses(with_address(self._reload.outcome, late, address))
+        except (ValueError, BindError) as error:
+            now = asyncio.get_running_loop().time()
+            self._log.throttled(now, late.host).error("name_rejected", name=late.host, reason=str(error))
+        else:
+            self._log.notice("name_resolved", name=late.host, address=address, link=late.link, node=late.node_id)
+
+    def _report(self) -> None:
+        names = [f"{each.host} (node {each.node_id}, link {each.link})" for each in self._reload.outcome.unresolved]
+        more = f" and {len(names) - NAMES_LISTED} more" if len(names) > NAMES_LISTED else ""
+        reason = one_line(f"{', '.join(names[:NAMES_LISTED])}{more} to resolve")
+        self._log.throttled(asyncio.get_running_loop().time()).warning("names_unresolved", reason=reason)
+        if reason != self._status:
+            self._status = reason
+            notify(f"STATUS=Running; waiting for {reason}")

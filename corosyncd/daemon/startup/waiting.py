@@ -1,0 +1,78 @@
+"""Waits for what a node cannot start without, such as its own name or address."""
+
+from __future__ import annotations
+
+import gc
+import signal
+import sys
+import time
+from collections.abc import Callable
+from contextlib import ExitStack, suppress
+from pathlib import Path
+from types import FrameType
+from typing import Final, NoReturn
+
+from corosyncd.config.problems import Outcome
+from corosyncd.config.resolver import RETRY_SECONDS
+from corosyncd.daemon.startup import background
+from corosyncd.daemon.startup.early_log import EarlyLog
+from corosyncd.daemon.system.notify import notify
+from corosyncd.daemon.system.pid_lock import PidLock
+from corosyncd.daemon.system.process import STOP_SIGNALS
+from corosyncd.log.text import one_line
+
+EXTENSION_SECONDS: Final = 600
+"""By which each attempt extends systemd's start timeout: as long as the unit allows for a whole start."""
+REASONS_LISTED: Final = 5
+
+
+class Stopped(BaseException):
+    """A signal has ended the wait."""
+
+
+def must_wait(outcome: Outcome) -> bool:
+    """Whether the file is valid, but the node cannot start yet."""
+    return not outcome.errors and outcome.local is None
+
+
+def wait(outcome: Outcome, read: Callable[[], Outcome], log: EarlyLog, caller: background.Outcome | None) -> Outcome:
+    """Read the configuration again until the node can start or the file has errors. Raises Stopped, StartError.
+
+    The pid file is held meanwhile, so that the daemon can be stopped and a second one is refused.
+    """
+    folders = [outcome.settings["state_dir"], outcome.settings["log_dir"]] if outcome.settings else []
+    for folder in (log.pid_file.parent, *map(Path, folders)):
+        with suppress(OSError):  # The start proper reports it.
+            folder.mkdir(parents=True, exist_ok=True)
+    with ExitStack() as stack:
+        stack.callback(PidLock(log.pid_file).release)
+        for number in STOP_SIGNALS:
+            stack.callback(signal.signal, number, signal.signal(number, _stop))
+        try:
+            while must_wait(outcome):
+                _report(outcome, log, caller)
+                gc.collect(1)  # Automatic collection is off, and the wait may last for days.
+                time.sleep(RETRY_SECONDS)
+                outcome = read()
+        except Stopped:
+            log.stopped()
+            raise
+    notify("STATUS=")
+    return outcome
+
+
+def _stop(_number: int, _frame: FrameType | None) -> NoReturn:
+    for number in STOP_SIGNALS:
+        signal.signal(number, signal.SIG_IGN)
+    raise Stopped
+
+
+def _report(outcome: Outcome, log: EarlyLog, caller: background.Outcome | None) -> None:
+    reasons = list(dict.fromkeys(problem.message for problem in outcome.awaited))
+    more = f" and {len(reasons) - REASONS_LISTED} more" if len(reasons) > REASONS_LISTED else ""
+    reason = one_line(", ".join(reasons[:REASONS_LISTED]) + more)
+    notify(f"STATUS=Waiting for {reason}\nEXTEND_TIMEOUT_USEC={EXTENSION_SECONDS * 1_000_000}")
+    if log.waiting(reason):
+        print(f"corosyncd: waiting for {reason}", file=sys.stderr)
+    if caller is not None:
+        caller.tell(0, f"corosyncd: waiting in the background for {reason}")

@@ -1,0 +1,74 @@
+"""What a starting daemon does about names and addresses that are not there yet."""
+
+from __future__ import annotations
+
+import msgpack
+import pytest
+
+from corosyncd.config import helper
+from corosyncd.config.problems import UnresolvedLink
+from tests.support.config_files import MINIMAL, QUORUM, FakeResolver, load_text, with_totem
+
+LATE_PEER = MINIMAL.replace("10.84.0.2", "late")
+
+
+class SilentResolver(FakeResolver):
+    def lookup(self, name):
+        if name == "late":
+            raise TimeoutError
+        return super().lookup(name)
+
+
+def quorum(options):
+    return LATE_PEER.replace("votequorum}", f"votequorum, {options}}}")
+
+
+@pytest.mark.parametrize("resolver", [FakeResolver, SilentResolver])
+@pytest.mark.parametrize("text", [LATE_PEER, quorum("two_node: 1"), quorum("last_man_standing: 1, wait_for_all: 1")])
+def test_an_unresolved_peer_is_left_out_but_still_counts(tmp_path, text, resolver):
+    loaded = load_text(tmp_path, text, resolver=resolver(), starting=True)
+    complete = load_text(tmp_path, text, resolver=FakeResolver({"late": ["10.84.0.2"]}))
+    assert (loaded.errors, loaded.local, loaded.addresses) == ([], complete.local, {1: "10.84.0.1"})
+    assert loaded.unresolved == [UnresolvedLink(1, 2, "node2", 0, "late")]
+    assert (loaded.keys, loaded.settings) == (complete.keys, complete.settings)
+
+
+WAITS = {
+    "own name": MINIMAL.replace("10.84.0.1", "late"),
+    "own interface": MINIMAL.replace("10.84.0.1", "fe80::1%wan9").replace("10.84.0.2", "fe80::2%wan9"),
+    "own entry": MINIMAL.replace("node1", "node3"),
+    "derived id": LATE_PEER.replace(", nodeid: 2", ""),
+    "multicast group": with_totem("interface: {linknumber: 0, mcastaddr: late}"),
+    "no provider": LATE_PEER.replace(QUORUM, ""),
+    "few votes": quorum("expected_votes: 1"),
+    "two_node": quorum("two_node: 1, wait_for_all: 0"),
+    "last_man_standing": quorum("last_man_standing: 1"),
+    "allow_downscale": quorum("allow_downscale: 1"),
+    "no exclusion": with_totem("node_exclusion: 'no'").replace("10.84.0.2", "late"),
+}
+
+
+@pytest.mark.parametrize("case", WAITS)
+def test_a_start_waits_where_a_check_fails(tmp_path, case):
+    loaded = load_text(tmp_path, WAITS[case], resolver=SilentResolver(), starting=True)
+    assert (loaded.errors, loaded.local) == ([], None)
+    assert loaded.awaited
+    assert load_text(tmp_path, WAITS[case], resolver=SilentResolver()).errors
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        MINIMAL.replace("10.84.0.2", "late/24"),
+        MINIMAL.replace("10.84.0.2", "'two words'"),
+        LATE_PEER.replace("nodeid: 2", "nodeid: 1"),
+        LATE_PEER + "system: {local_node: node3}\n",
+    ],
+)
+def test_what_time_cannot_cure_is_still_refused(tmp_path, text):
+    assert load_text(tmp_path, text, starting=True).errors
+
+
+def test_the_answer_to_a_reload_has_no_field_that_earlier_releases_lack(tmp_path):
+    answer = msgpack.unpackb(helper._answer(str(tmp_path / "missing.yaml"), False, ""))
+    assert set(answer) == {"keys", "warnings", "errors", "local", "nodes", "settings", "knet_key"}

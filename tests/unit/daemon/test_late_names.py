@@ -1,0 +1,106 @@
+"""Names that resolve after the start, and the wait of a node that cannot start without them."""
+
+from __future__ import annotations
+
+import asyncio
+from types import SimpleNamespace
+from unittest.mock import Mock
+
+import pytest
+
+from corosyncd.daemon.runtime import late_names
+from corosyncd.daemon.runtime.knet_control import _config
+from corosyncd.daemon.runtime.late_names import LateNames, with_address
+from corosyncd.daemon.runtime.reload import Reload
+from corosyncd.daemon.startup import waiting
+from corosyncd.daemon.startup.early_log import EarlyLog
+from corosyncd.log.api import make_logger
+from tests.support.config_files import MINIMAL, QUORUM, FakeResolver, load_text
+
+TWO_LINKS = f"""\
+totem: {{version: 2, crypto_cipher: none}}
+nodelist:
+  node:
+    - {{ring0_addr: a0, ring1_addr: a1, name: node1, nodeid: 1}}
+    - {{ring0_addr: b0, ring1_addr: b1, name: node2, nodeid: 2}}
+{QUORUM}"""
+NAMES = {"a0": ["10.0.0.1"], "a1": ["10.1.0.1"], "b0": ["10.0.0.2"], "b1": ["10.1.0.2"]}
+
+
+def without(tmp_path, *names):
+    resolver = FakeResolver({name: found for name, found in NAMES.items() if name not in names})
+    return load_text(tmp_path, TWO_LINKS, resolver=resolver, starting=True)
+
+
+@pytest.mark.parametrize("missing", [["a0"], ["a1"], ["b0"], ["b0", "b1"], ["a0", "b0"], ["a1", "b0", "b1"]])
+def test_late_addresses_lead_to_the_configuration_of_a_complete_start(tmp_path, missing):
+    outcome, complete = without(tmp_path, *missing), without(tmp_path)
+    for late in outcome.unresolved:
+        config = _config(outcome, outcome.knet)
+        assert config.links.keys() == outcome.local.links.keys()
+        assert all(links.keys() <= config.links.keys() for links in config.hosts.values())
+        outcome = with_address(outcome, late, NAMES[late.host][0])
+    assert outcome.unresolved == []
+    assert (outcome.keys, outcome.local, outcome.nodes) == (complete.keys, complete.local, complete.nodes)
+    assert _config(outcome, outcome.knet) == _config(complete, complete.knet)
+
+
+def test_a_node_waits_while_it_shares_no_resolved_link_with_a_peer(tmp_path):
+    assert waiting.must_wait(without(tmp_path, "a0", "b1"))
+
+
+@pytest.mark.parametrize(("address", "words"), [("10.0.0.1", "also has"), ("fd00::2", "families"), ("224.0.0.1", "not the")])
+def test_a_late_address_is_checked_like_any_other(tmp_path, address, words):
+    outcome = without(tmp_path, "b0")
+    with pytest.raises(ValueError, match=words):
+        with_address(outcome, outcome.unresolved[0], address)
+
+
+@pytest.mark.parametrize("link_comes_up", [True, False])
+def test_the_ring_learns_of_a_peer_when_its_link_is_up_or_after_a_token_timeout(tmp_path, monkeypatch, link_comes_up):
+    outcome = without(tmp_path, "b0", "b1")
+    loop, ring, control, executive = Mock(), Mock(members=(1,)), Mock(), Mock()
+    loop.time.return_value, ring.config.token, control.reaches.return_value = 0.0, 3.0, False
+    executive.keys.space.items.return_value = []
+    monkeypatch.setattr(asyncio, "get_running_loop", lambda: loop)
+    monkeypatch.setattr(Reload, "apply_settings", Mock())
+    reload = Reload(outcome, None, outcome.addresses, ring, control, executive, None, Mock())
+    reload.add_addresses(with_address(outcome, outcome.unresolved[0], "10.0.0.2"))
+    control.set_links.assert_called_once_with(reload.outcome)
+    ring.set_nodes.assert_not_called()
+    loop.time.return_value, control.reaches.return_value = (1.0, True) if link_comes_up else (3.0, False)
+    _delay, poll, *arguments = loop.call_later.call_args.args
+    poll(*arguments)
+    ring.set_nodes.assert_called_once_with({1: "10.0.0.1", 2: "10.0.0.2"}, loop.time())
+
+
+def test_a_child_process_resolves_the_name_and_the_status_is_cleared(tmp_path, monkeypatch):
+    text = MINIMAL.replace("10.84.0.2", "localhost").replace("udpu", "udpu\n  ip_version: ipv4")
+    reload = SimpleNamespace(outcome=load_text(tmp_path, text, starting=True))
+    reload.add_addresses = lambda outcome: setattr(reload, "outcome", outcome)
+    notices, events = [], []
+    monkeypatch.setattr(late_names, "notify", notices.append)
+
+    async def run():
+        await LateNames(reload, make_logger(events.append)).start(asyncio.get_running_loop())
+
+    asyncio.run(run())
+    assert reload.outcome.addresses == {1: "10.84.0.1", 2: "127.0.0.1"}
+    assert notices == ["STATUS=Running; waiting for localhost (node 2, link 0) to resolve", "STATUS="]
+    assert (events[0].name, events[-1].name) == ("names_unresolved", "name_resolved")
+
+
+def test_each_attempt_extends_the_start_timeout_but_the_log_is_limited(tmp_path, monkeypatch, capsys):
+    monkeypatch.setenv("JOURNAL_STREAM", "0:0")  # Nothing goes to this host's syslog.
+    unready, ready = without(tmp_path, "a0", "a1"), without(tmp_path)
+    unready.settings["log_dir"] = str(tmp_path)
+    notices = []
+    monkeypatch.setattr(waiting, "notify", notices.append)
+    monkeypatch.setattr(waiting, "time", SimpleNamespace(sleep=lambda _seconds: None))
+    monkeypatch.setattr("corosyncd.daemon.startup.early_log.time", SimpleNamespace(monotonic=lambda: 0.0, time=lambda: 1e9))
+    log = EarlyLog(unready, "", tmp_path / "pid")
+    assert waiting.wait(unready, iter([unready, unready, ready]).__next__, log, None) is ready
+    reason = 'the name "a0" to resolve, the name "a1" to resolve'
+    assert notices == [f"STATUS=Waiting for {reason}\nEXTEND_TIMEOUT_USEC=600000000"] * 3 + ["STATUS="]
+    assert capsys.readouterr().err == f"corosyncd: waiting for {reason}\n"
+    assert not log.pid_file.exists()
