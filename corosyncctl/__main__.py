@@ -21,6 +21,7 @@ from corosyncd.extras import needs
 COMMANDS: Final = {
     "status": ("commands.status", "show nodes, links and quorum (the default command)"),
     "quorum": ("commands.quorum", "show votes, predict the effect of losing nodes, or set expected votes"),
+    "quarantine": ("commands.quarantine", "list quarantined and unstable nodes, or release one"),
     "groups": ("commands.groups", "list process groups and their members"),
     "map": ("commands.map", "list, get, set, delete or watch configuration map keys and statistics"),
     "events": ("diagnose.events", "show this node's history: membership, quorum, links, pauses, reloads"),

@@ -14,6 +14,8 @@ from typing import Any, Final, NamedTuple, NoReturn
 
 from coroipc.errors import CorosyncError, NotExist, TryAgain
 from corosyncctl.cluster.node_list import ConfiguredNode, node_list, setting
+from corosyncctl.cluster.quarantine import HELD_COUNT, Quarantine
+from corosyncctl.cluster.quarantine import read as read_quarantine
 from corosyncctl.tool import UNREACHABLE, Failed, printable
 from corosyncd.config.addresses import default_ip_version
 from libcfg import Cfg
@@ -55,6 +57,12 @@ class Node(NamedTuple):
     configured_votes: int = 1
     config_version: int | None = None
     """As of its last membership."""
+    quarantine: Quarantine | None = None
+
+    @property
+    def held(self) -> bool:
+        """Whether it is quarantined."""
+        return self.quarantine is not None and self.quarantine.held
 
     @property
     def reachable(self) -> bool:
@@ -109,6 +117,11 @@ class Snapshot(NamedTuple):
         """The configured nodes that are not members."""
         return [node for node in self.nodes if not node.member]
 
+    @property
+    def quarantined(self) -> list[Node]:
+        """The nodes that are kept out of the ring, which may include this one."""
+        return [node for node in self.nodes if node.held]
+
     def name(self, node: int) -> str:
         """Return the name of the node with this id."""
         return next((each.name for each in self.nodes if each.id == node), f"node {node}")
@@ -121,9 +134,11 @@ class Snapshot(NamedTuple):
         if self.cpg_refused and "cpg" not in self.disabled_engines:
             found.append("engine cpg refuses new clients")
         for node in self.nodes:
-            if not node.member:
+            if node.quarantine and node.quarantine.is_problem:
+                found.append(node.quarantine.headline(node.name))
+            if not node.member and not node.held:
                 found.append(f"{node.name} is not a member")
-            elif node.id != self.node:
+            elif node.member and node.id != self.node:
                 found += [f"link {link.number} to {node.name} is down" for link in node.links if not link.connected]
         return found + [f"engine {name} is disabled after repeated failures" for name in self.disabled_engines]
 
@@ -159,7 +174,11 @@ class Snapshot(NamedTuple):
             "quorate": self.quorate,
             "ring": {"representative": self.representative, "sequence": self.sequence},
             "votes": self.votes and self.votes._asdict(),
-            "nodes": [node._asdict() | {"links": [link._asdict() for link in node.links]} for node in self.nodes],
+            "nodes": [
+                node._asdict()
+                | {"links": [link._asdict() for link in node.links], "quarantine": node.quarantine and node.quarantine._asdict()}
+                for node in self.nodes
+            ],
             "token_timeout_seconds": self.token_timeout_seconds,
             "frames_sent": self.frames_sent,
             "frames_resent": self.frames_resent,
@@ -179,7 +198,11 @@ class Snapshot(NamedTuple):
             values = {name: fields[name] for name in kind._fields if name in fields} | replaced
             return kind(**{name: printable(value) if isinstance(value, str) else value for name, value in values.items()})
 
-        nodes = (known(Node, node, links=tuple(known(Link, link) for link in node["links"])) for node in data["nodes"])
+        def node(fields: Mapping[str, Any]) -> Any:
+            entry = known(Quarantine, fields["quarantine"]) if fields.get("quarantine") else None
+            return known(Node, fields, links=tuple(known(Link, link) for link in fields["links"]), quarantine=entry)
+
+        nodes = map(node, data["nodes"])
         votes = data["votes"] and known(Votes, data["votes"], features=tuple(data["votes"]["features"]))
         disabled = tuple(data.get("disabled_engines", ()))
         snapshot: Snapshot = known(cls, {**data, **data["ring"]}, nodes=tuple(nodes), votes=votes, disabled_engines=disabled)
@@ -271,6 +294,7 @@ class Reader:
             self._local = self._cfg.local_nodeid()
             transport = setting(self.cmap, "totem.transport")
             self._knet = transport not in ("udp", "udpu")
+            self._quarantines = number(self.statistics, HELD_COUNT) is not None
             self._ip_version = str(setting(self.cmap, "totem.ip_version") or default_ip_version(str(transport)))
             self.close = stack.pop_all().close
 
@@ -311,7 +335,8 @@ class Reader:
         links = tuple(self._link(node.id, link, printable(address), member) for link, address in addresses.items())
         version = number(self.cmap, f"runtime.members.{node.id}.config_version")
         info = self._info(node.id) if member or version is not None else None
-        return Node(node.id, name, member, info.votes if info else None, links, node.votes, version)
+        entry = read_quarantine(self.statistics, node.id) if self._quarantines else None
+        return Node(node.id, name, member, info.votes if info else None, links, node.votes, version, entry)
 
     def _multicast_addresses(self, node: int) -> dict[int, str]:
         """A ring over multicast needs no nodelist."""

@@ -51,6 +51,11 @@ def way_back(snapshot: Snapshot, running: Sequence[Node] | None = ()) -> str:
             f"Quorum returns with {ways}. {listed(alive)} still {'answers' if len(alive) == 1 else 'answer'}: "
             "do not lower the expected votes (risk of split brain)."
         )
+    if held := [node.name for node in snapshot.quarantined]:
+        return (
+            f"Quorum returns with {ways}. {listed(held)} {'is' if len(held) == 1 else 'are'} quarantined, so missing nodes "
+            "may be running: do not lower the expected votes (risk of split brain)."
+        )
     if running is None:
         return f"Quorum returns with {ways}. corosyncctl explain quorum checks whether the missing nodes are still running."
     either = "it is" if len(absent) == 1 else "they are"

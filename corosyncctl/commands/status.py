@@ -71,6 +71,7 @@ def show(snapshot: Snapshot, found: Sequence[Fault] = (), running: Sequence[Node
     rows = [("  NODE", "VOTES", *(f"LINK {number}" for number in numbers))]
     for node in snapshot.nodes:
         name = f"{node.name} (here)" if node.id == snapshot.node else node.name
+        name += " (quarantined)" if node.held else ""
         votes = str(node.votes) if node.member and node.votes is not None else "-"
         links = {link.number: _link(snapshot, node, link.address, link.connected) for link in node.links}
         rows.append((f"{'●' if node.member else '○'} {name}", votes, *(links.get(number, "") for number in numbers)))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import json
+import re
 import signal
 import time
 from collections import Counter
@@ -115,7 +116,8 @@ def _local(sampler: Sampler) -> Screen:
     content = Group(
         text(head, "bold" if view.quorate else "bold red"), text(""), _links([view]), *([text("")] * bool(lines)), *lines
     )
-    return Screen(content, view.as_json(), 0, (head, view.sequence, view.problems(), found))
+    essence = [re.sub(r"\bin \d+ s\b", "", each.cause + each.next_step) for each in found]  # A countdown is not a change.
+    return Screen(content, view.as_json(), 0, (head, view.sequence, view.problems(), essence))
 
 
 def _cluster(agents: Agents) -> Screen:

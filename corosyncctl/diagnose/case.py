@@ -8,11 +8,12 @@ from datetime import datetime, timedelta
 from pathlib import Path
 from typing import Final
 
+from corosyncctl.cluster.quarantine import reason
 from corosyncctl.cluster.snapshot import Node, Snapshot
 from corosyncctl.diagnose import faults
-from corosyncctl.diagnose.causes import Cause, Confidence, Explanation, aligned, members_changed, why_down, why_left
+from corosyncctl.diagnose.causes import MARGIN, Cause, Confidence, Explanation, aligned, members_changed, why_down, why_left
 from corosyncctl.diagnose.events import Event
-from corosyncctl.diagnose.faults import Fault, Kind, Network, since_start
+from corosyncctl.diagnose.faults import Fault, Kind, Network, quarantine_history, since_start
 from corosyncctl.tool import Failed
 
 BOOT_ID: Final = Path("/proc/sys/kernel/random/boot_id")
@@ -22,6 +23,9 @@ BRIEF: Final = timedelta(seconds=10)
 REPEATED: Final = timedelta(seconds=150)
 """A warning is repeated every minute while it holds."""
 _EXITS: Final = (Cause.STOPPED, Cause.ENDED, Cause.DAEMON_FAILED, Cause.UNKNOWN)
+_SYMPTOMS: Final = {Kind.LINK, Kind.STALL, Kind.UNSTABLE, Kind.QUARANTINE, Kind.UNSTABLE_NODE}
+_LOOKALIKES: Final = (Cause.SILENCE, Cause.NETWORK, Cause.UNRESPONSIVE, Cause.NOT_JOINING, Cause.ENDED, Cause.UNKNOWN)
+"""What a quarantine looks like from the membership and the links alone."""
 _ERRORS: Final = ("error", "crit", "alert", "emerg")
 
 
@@ -63,7 +67,7 @@ class Case:
             found = [(self.here, each) for each in own]
         for node, view in self.views.items():
             seen = {each.kind for _, each in found}
-            if seen <= {Kind.LINK, Kind.STALL, Kind.UNSTABLE}:  # Only symptoms so far.
+            if seen <= _SYMPTOMS:
                 more = faults.find(view, self.records.get(node, []), self.now)
                 found += [(node, each) for each in more if each.kind not in seen]
         return found
@@ -88,13 +92,40 @@ def why(case: Case, node: int) -> Explanation:
         if down is not None:
             return _with_last_error(case, down)
     found = _with_last_error(case, why_left(case.records, case.here, node))
-    missing = next((each for each in case.snapshot.missing if each.id == node), None) if case.snapshot else None
-    if missing is None:
+    if case.snapshot is None:
+        return _once_quarantined(case, found)
+    missing = next((each for each in case.snapshot.missing if each.id == node), None)
+    if missing and (present := _node_list(case, missing) or _outdated(case, missing, found) or _running(case, missing, found)):
+        found = replace(present, at=found.at or present.at or case.now)
+    for held in case.snapshot.quarantined:
+        if held.quarantine and (held.id == node or (missing and held.id == case.here)):
+            return _quarantined(case, found, held.id, held.quarantine.cause, held.quarantine.peer)
+    return found if missing else _once_quarantined(case, found)
+
+
+def _once_quarantined(case: Case, found: Explanation) -> Explanation:
+    """Add a quarantine that was recorded during the node's last absence."""
+    if found.at is None or found.back is None:
         return found
-    present = _node_list(case, missing) or _outdated(case, missing, found) or _running(case, missing, found)
-    if present is None:
+    events = case.records.get(case.here, [])
+    during = [each for each in events if found.at - BRIEF <= each.time <= found.back + MARGIN]
+    history = quarantine_history(during, found.node) or quarantine_history(during, case.here)
+    began = next((each for each in reversed(history) if each.kind == "quarantined"), None)
+    if began is None or any(each.kind == "readmitted" and began.time < each.time < found.at for each in history):
         return found
-    return replace(present, at=found.at or present.at or case.now)
+    evidence = {*found.evidence, *((case.here, each) for each in history[history.index(began) :])}
+    found = replace(found, evidence=tuple(sorted(evidence, key=lambda line: line[1].time)))
+    peer = began.fields.get("peer")
+    return _quarantined(case, found, began.fields["node"], str(began.fields.get("cause")), peer if isinstance(peer, int) else 0)
+
+
+def _quarantined(case: Case, found: Explanation, node: int, cause: str, peer: int) -> Explanation:
+    """Blame the quarantine of ``node``, unless the explanation names the underlying fault, such as a crash or a wrong key."""
+    guessed_stop = found.cause is Cause.STOPPED and found.confidence is not Confidence.CERTAIN
+    if found.cause not in _LOOKALIKES and not guessed_stop:
+        return found
+    detail = reason(cause, case.names.get(peer, f"node {peer}"))
+    return replace(found, cause=Cause.QUARANTINED, confidence=Confidence.CERTAIN, culprits=(node,), detail=detail)
 
 
 def _waiting(case: Case, node: int) -> Explanation | None:

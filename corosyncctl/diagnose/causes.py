@@ -48,6 +48,8 @@ class Cause(Enum):
     """Its host answers ping, and nothing is known about its daemon."""
     NOT_JOINING = "not joining"
     """Its links are up."""
+    QUARANTINED = "quarantined"
+    """The node, or the one that misses it; no more specific cause is known."""
     UNKNOWN = "unknown"
 
 

@@ -11,7 +11,8 @@ from typing import Final
 
 from corosyncctl.cluster.snapshot import SCHEMA
 from corosyncctl.diagnose.facts import Facts, gather
-from corosyncctl.diagnose.rules import RULES, Finding, Severity
+from corosyncctl.diagnose.findings import Finding, Severity
+from corosyncctl.diagnose.rules import RULES
 from corosyncctl.tool import UNREACHABLE, counted, printable
 
 WIDTH: Final = 110

@@ -33,6 +33,10 @@ KINDS: Final = {
     "node_killed": "killed",
     "node_shut_down": "left",
     "kill_requested": "left",
+    "node_quarantined": "quarantined",
+    "local_node_quarantined": "quarantined",
+    "node_readmitted": "readmitted",
+    "local_node_readmitted": "readmitted",
     "reload_requested": "reload",
     "config_reloaded": "reload",
 }

@@ -66,10 +66,10 @@ def explain(options: argparse.Namespace) -> int:
         options.report, options.what = options.what, ""
     case = gather(options)
     general = options.what in ("", "links")
-    faults = case.faults() if general else []
+    faults = case.faults() if general else quarantines(case, options.what)
     found = (
         []
-        if faults and case.snapshot and not case.snapshot.missing
+        if general and faults and case.snapshot and not case.snapshot.missing
         else [why(case, node) for node in subjects(case, options.what)]
     )
     down = list(links_down(case)) if general else []
@@ -83,7 +83,9 @@ def explain(options: argparse.Namespace) -> int:
     if down:
         specific = any(each.kind in (Kind.DUPLICATE, Kind.BLOCKED, Kind.LOSS) for _, each in faults)
         parts.append("\n".join(down if specific else [*down, "", LINKS_NEXT]))
-    parts += [in_words(case, list(group)) for _, group in groupby(found, together)]
+    held = {node for _, each in faults if each.kind is Kind.QUARANTINE for node in each.nodes}
+    untold = [each for each in found if each.cause is not Cause.QUARANTINED or each.culprits[0] not in held]
+    parts += [in_words(case, list(group)) for _, group in groupby(untold, together)]
     good = "All members reach each other" if options.what == "links" else "No node is missing, and none has left"
     print(printable_lines("\n\n".join(parts) or f"{good}{since(case)}."))
     return int(any(each.cause is Cause.UNKNOWN for each in found))
@@ -109,6 +111,16 @@ def gather(options: argparse.Namespace) -> Case:
     if not case.records and case.snapshot is None and not case.hung:
         raise Failed(f"there is no flight record; specify a daemon log: --record {case.names[case.here]}=FILE")
     return case
+
+
+def quarantines(case: Case, what: str) -> list[tuple[int, Fault]]:
+    """Return the quarantined and unstable nodes that bear on ``quorum`` or on one node, with their observers."""
+    wanted = case.names.keys() if what == "quorum" else {case.node(what)}
+    return [
+        (observer, each)
+        for observer, each in case.faults()
+        if any(node in wanted or (node == case.here and each.kind is Kind.QUARANTINE) for node in each.nodes)
+    ]
 
 
 def subjects(case: Case, what: str) -> list[int]:

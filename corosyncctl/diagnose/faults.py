@@ -69,6 +69,8 @@ class Kind(Enum):
     LOSS = "packet loss"
     UNSTABLE = "unstable ring"
     ENGINE = "engine disabled"
+    QUARANTINE = "quarantine"
+    UNSTABLE_NODE = "unstable node"
     REFUSED = "clients refused"
 
 
@@ -80,6 +82,8 @@ class Fault(NamedTuple):
     next_step: str
     links: tuple[tuple[int, int], ...] = ()
     evidence: tuple[Event, ...] = ()
+    nodes: tuple[int, ...] = ()
+    """The nodes that are quarantined or unstable."""
 
     def as_json(self) -> dict[str, Any]:
         """One object for programs."""
@@ -113,7 +117,24 @@ def find(
         evidence = _last(lately, "client_refused", "clients_not_accepted")
         step = "Check the log: it has the reason, and names the process that holds the most connections."
         found.append(Fault(Kind.REFUSED, "The engine cpg refuses new clients.", step, evidence=evidence))
+    return found + of_quarantine(snapshot, run)
+
+
+def of_quarantine(snapshot: Snapshot, events: Sequence[Event] = ()) -> list[Fault]:
+    """Return a fault for each node that is quarantined or unstable."""
+    found = []
+    for node in snapshot.nodes:
+        if (entry := node.quarantine) and entry.is_problem:
+            cause = entry.why(f"{node.name} (this node)" if node.id == snapshot.node else node.name, snapshot.name)
+            kind, cause = (Kind.QUARANTINE, f"{cause} {entry.until()}") if entry.held else (Kind.UNSTABLE_NODE, cause)
+            evidence = tuple(quarantine_history(events, node.id)[-3:])
+            found.append(Fault(kind, cause, entry.advice(node.id), evidence=evidence, nodes=(node.id,)))
     return found
+
+
+def quarantine_history(events: Sequence[Event], node: int) -> list[Event]:
+    """Return the events that quarantined or readmitted a node."""
+    return [each for each in events if each.kind in ("quarantined", "readmitted") and each.fields.get("node") == node]
 
 
 def since_start(events: Sequence[Event]) -> Sequence[Event]:

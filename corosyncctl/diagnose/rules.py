@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from enum import IntEnum
-from typing import Final, NamedTuple
+from typing import Final
 
+from corosyncctl.cluster.quarantine import UNSTABLE_FAULTS
 from corosyncctl.cluster.snapshot import Link, Node
 from corosyncctl.cluster.verdict import verdict
 from corosyncctl.commands.dry_run import KEY
@@ -13,6 +12,7 @@ from corosyncctl.commands.new_cluster import FAILURE_TIMERS
 from corosyncctl.diagnose.causes import Cause
 from corosyncctl.diagnose.facts import Facts
 from corosyncctl.diagnose.faults import UNDISCOVERED_MTU, Kind
+from corosyncctl.diagnose.findings import Finding, Rule, Severity
 from corosyncctl.tool import listed, printable
 from corosyncd.config import source
 from corosyncd.icmap.runtime_keys import RELOAD_REPORTS
@@ -38,33 +38,6 @@ _QUICK_TIMERS: Final = (
 )
 _FORMER_TIMERS: Final = {"totem.token": 1700, "totem.token_coefficient": 0}
 """What ``config new`` of 0.1.0 wrote."""
-
-
-class Severity(IntEnum):
-    """How bad a finding is; from PASS on also the exit status. SKIP, shown as UNKNOWN: the rule could not look."""
-
-    SKIP = -1
-    PASS = 0
-    WARN = 1
-    FAIL = 2
-
-
-class Finding(NamedTuple):
-    """What a rule has found."""
-
-    severity: Severity
-    measured: str
-    next_step: str = ""
-    suggestion: str = ""
-    """An improvement that does not affect the severity."""
-
-
-class Rule(NamedTuple):
-    """A rule with its limits and where they come from."""
-
-    check: Callable[[Facts], Finding]
-    limit: str
-    source: str
 
 
 def _fault(facts: Facts, severity: Severity, *kinds: Kind | Cause) -> Finding | None:
@@ -103,6 +76,14 @@ def cluster(facts: Facts) -> Finding:
     if problems:
         return Finding(Severity.WARN, "; ".join(problems), "corosyncctl explain shows why.")
     return _fault(facts, Severity.WARN, Kind.UNSTABLE) or Finding(Severity.PASS, verdict(snapshot))
+
+
+def quarantine(facts: Facts) -> Finding:
+    """A node that repeatedly disrupts the ring is kept out until it has proved healthy, which leaves the cluster a node short."""
+    if facts.snapshot is None:
+        return Finding(Severity.SKIP, "no daemon is responding")
+    found = _fault(facts, Severity.FAIL, Kind.QUARANTINE) or _fault(facts, Severity.WARN, Kind.UNSTABLE_NODE)
+    return found or Finding(Severity.PASS, "no node is quarantined or unstable")
 
 
 def configuration(facts: Facts) -> Finding:
@@ -329,7 +310,7 @@ def firewall(facts: Facts) -> Finding:
     """A node that hears nobody, or whom nobody hears, cannot form a ring."""
     if found := _fault(facts, Severity.FAIL, Cause.FIREWALL) or _fault(facts, Severity.WARN, Cause.UNRESPONSIVE, Kind.BLOCKED):
         return found
-    explained = _fault(facts, Severity.FAIL, Cause.KEY, Cause.NODE_LIST, Cause.NOT_JOINING, Kind.DUPLICATE)
+    explained = _fault(facts, Severity.FAIL, Cause.KEY, Cause.NODE_LIST, Cause.NOT_JOINING, Kind.DUPLICATE, Kind.QUARANTINE)
     if facts.statistics.get("stats.srp.firewall_enabled_or_nic_failure") and not explained:
         text = "the daemon has repeatedly failed to form a ring"
         return Finding(
@@ -441,6 +422,9 @@ def encryption(facts: Facts) -> Finding:
 
 RULES: Final = {
     "cluster": Rule(cluster, "quorum; messages are delivered; every node and link is up", "votequorum(5)"),
+    "quarantine": Rule(
+        quarantine, f"warning from {UNSTABLE_FAULTS} recent faults, failure while quarantined", "corosync.yaml(5)"
+    ),
     "configuration": Rule(configuration, "no error, no warning, and in effect", "corosync.conf(5)"),
     "format": Rule(file_format, "corosync.conf where pcs, crmsh or pmxcfs is installed", "pcs(8), crm(8), pmxcfs(8)"),
     "restart": Rule(restart, "no automatic restart where sbd, Pacemaker or DLM is installed", "corosyncd(8); sbd.service"),

@@ -70,6 +70,9 @@ WORDS: Final = {
         "its daemon answers on the links but does not join the ring, usually because the node lists differ",
         "compare the configurations with corosyncctl status --ssh, and check its log",
     ),
+    Cause.QUARANTINED: Words(
+        "{culprits} was quarantined, because {detail}", "run corosyncctl doctor on {culprits}, and check its log"
+    ),
     Cause.SILENCE: Words(
         "it stopped responding (host, power, cable or firewall)",
         "check that the host is up, and run corosyncctl explain --ssh",
@@ -116,7 +119,10 @@ def words_for(case: Case, group: list[Explanation]) -> Words:
 
 
 def absences(case: Case) -> list[Absence]:
-    """Summarise why the missing nodes, or this node if its daemon is down, are not members."""
+    """Summarise why the missing nodes, or this node if its daemon is down, are not members.
+
+    A quarantine is left out, since it is reported as a fault.
+    """
     nodes = [node.id for node in case.snapshot.missing] if case.snapshot else [case.here]
 
     def shared(each: Explanation) -> tuple[object, ...]:
@@ -125,6 +131,8 @@ def absences(case: Case) -> list[Absence]:
     found = []
     for _, alike in groupby(sorted((why(case, node) for node in nodes), key=shared), shared):
         group = list(alike)
+        if group[0].cause is Cause.QUARANTINED and case.snapshot and case.snapshot.quarantined:
+            continue
         because, step = words_for(case, group)
         subject = (
             f"{listed(case.names[each.node] for each in group)} {'are not members' if len(group) > 1 else 'is not a member'}"

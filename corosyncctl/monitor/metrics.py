@@ -8,6 +8,7 @@ from typing import Final
 from prometheus_client import CollectorRegistry, generate_latest
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 
+from corosyncctl.cluster.snapshot import Node
 from corosyncctl.monitor.readings import InForce, Reading
 from corosyncctl.tool import printable
 
@@ -21,6 +22,10 @@ METRICS: Final[dict[str, tuple[str, Sequence[str]]]] = {
     "votes_expected": ("Expected votes.", ()),
     "votes_largest": ("Votes of the member that has the most.", ()),
     "node_member": ("Whether a configured node is a member of this partition.", ("peer", "peer_id")),
+    "node_quarantined": ("Whether a node is kept out of the ring.", ("peer", "peer_id")),
+    "node_recent_faults": ("Recent faults that count towards a node's quarantine.", ("peer", "peer_id")),
+    "quarantine_info": ("The cause of a node's quarantine.", ("peer", "peer_id", "cause")),
+    "quarantine_remaining_seconds": ("Time until readmission; reported while the node passes the test.", ("peer", "peer_id")),
     "qdevice_configured": ("Whether the configuration has a quorum device.", ()),
     "qdevice_registered": ("Whether a quorum device is registered.", ()),
     "qdevice_votes": ("Votes that the quorum device casts for this partition.", ()),
@@ -108,6 +113,7 @@ def _values(reading: Reading, in_force: InForce, stalls: int | None) -> Iterator
     yield from ((name, value, ()) for name, value in plain.items())
     for node in snapshot.nodes:
         yield "node_member", node.member, (node.name, str(node.id))
+        yield from _quarantine(node) if snapshot.corosyncd else ()
         for link in node.links if node.id != snapshot.node else ():
             labels = (node.name, str(node.id), str(link.number))
             pings, pongs = reading.pings.get((node.id, link.number), (None, None))
@@ -117,3 +123,12 @@ def _values(reading: Reading, in_force: InForce, stalls: int | None) -> Iterator
     for engine, deaths in reading.engine_deaths.items():
         yield "engine_restarts_total", deaths, (engine,)
         yield "engine_disabled", engine in snapshot.disabled_engines, (engine,)
+
+
+def _quarantine(node: Node) -> Iterator[Value]:
+    entry, labels = node.quarantine, (node.name, str(node.id))
+    yield "node_quarantined", node.held, labels
+    yield "node_recent_faults", entry.faults if entry else 0, labels
+    if entry and entry.held:
+        yield "quarantine_info", 1, (*labels, entry.cause)
+        yield "quarantine_remaining_seconds", entry.left if entry.passing else None, labels

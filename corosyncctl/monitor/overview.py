@@ -36,7 +36,7 @@ def problems(sampler: Sampler, reading: Reading) -> list[Problem]:
     if not snapshot.quorate:
         found.append(Problem("This partition has no quorum.", way_back(snapshot, None)))
     found += [Problem(each.cause, each.next_step, each.nodes) for each in absences(case)]
-    found += [Problem(each.cause, each.next_step, links=each.links) for _, each in case.faults()]
+    found += [Problem(each.cause, each.next_step, each.nodes, each.links) for _, each in case.faults()]
     if reading.device_configured and snapshot.votes and not snapshot.votes.device_votes:
         found.append(Problem("The quorum device is not voting.", "Run corosync-qdevice-tool -s on this node."))
     if sampler.in_force.key is False:

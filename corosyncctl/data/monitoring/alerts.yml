@@ -33,6 +33,18 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.peer }} is not a member. Run corosyncctl explain --ssh."
+      - alert: CorosyncNodeQuarantined
+        expr: corosync_quarantine_info == 1
+        for: 30s
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.peer }} is quarantined ({{ $labels.cause }}). Run corosyncctl quarantine."
+      - alert: CorosyncNodeUnstable
+        expr: corosync_node_recent_faults >= 2 and corosync_node_quarantined == 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.peer }} has disrupted the ring repeatedly. Run corosyncctl quarantine."
       - alert: CorosyncQuorumDeviceNotVoting
         expr: corosync_qdevice_votes == 0 and corosync_qdevice_configured == 1
         for: 5m

@@ -8,6 +8,7 @@ const SVG = "http://www.w3.org/2000/svg";
 
 const byId = (id) => document.getElementById(id);
 const clock = (seconds) => new Date(seconds * 1000).toLocaleTimeString([], {hourCycle: "h23"});
+const nodeState = (node) => node.quarantine?.state === "held" ? "quarantined" : node.member ? "member" : "missing";
 const milliseconds = (seconds) => `${(seconds * 1000).toFixed(2)} ms`;
 
 function element(tag, attributes, ...children) {
@@ -104,7 +105,7 @@ function draw(view) {
   byId("nodes").className = snapshot.nodes.length > DENSE_NODES ? "dense" : "";
   byId("nodes").replaceChildren(...snapshot.nodes.map((node) => element("tr", {},
     element("th", {scope: "row"}, node.name, element("span", {class: "muted"}, node === here ? " (here)" : "")),
-    element("td", {class: node.member ? "good" : "bad"}, node.member ? "member" : "missing",
+    element("td", {class: nodeState(node) === "member" ? "good" : "bad"}, nodeState(node),
       ...marks(view, (problem) => problem.nodes.includes(node.id))),
     element("td", {}, node.member ? node.votes ?? "" : "–"),
     ...links.map((number) => linkCell(view, node, number)),

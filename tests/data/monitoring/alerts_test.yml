@@ -166,3 +166,22 @@ tests:
       - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
         eval_time: 30m
         exp_samples: [{labels: '{alertname="CorosyncKeyNotInForce", instance="a", cluster_name="c"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'corosync_quarantine_info{instance="a", peer="b", cause="stalled"}', values: _x20 1x39}
+      - {series: 'corosync_node_quarantined{instance="a", peer="b"}', values: 0x19 1x39}
+      - {series: 'corosync_node_recent_faults{instance="a", peer="b"}', values: 1x19 2x39}
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 19m, exp_samples: []}
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 22m
+        exp_samples: [{labels: '{alertname="CorosyncNodeQuarantined", instance="a", peer="b", cause="stalled"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'corosync_node_quarantined{instance="a", peer="b"}', values: 0x59}
+      - {series: 'corosync_node_recent_faults{instance="a", peer="b"}', values: 1x19 2x39}
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 19m, exp_samples: []}
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 22m
+        exp_samples: [{labels: '{alertname="CorosyncNodeUnstable", instance="a", peer="b"}', value: 1}]

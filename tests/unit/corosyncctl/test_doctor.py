@@ -15,8 +15,9 @@ from corosyncctl.diagnose import doctor, facts
 from corosyncctl.diagnose.causes import Cause
 from corosyncctl.diagnose.facts import Bond, Facts, Peer, closed_zone, read_bond
 from corosyncctl.diagnose.faults import Fault, Kind
+from corosyncctl.diagnose.findings import Severity
 from corosyncctl.diagnose.restart_policy import RestartPolicy
-from corosyncctl.diagnose.rules import RULES, Severity
+from corosyncctl.diagnose.rules import RULES
 from corosyncctl.diagnose.wording import Absence
 from corosyncd.config.problems import Outcome, RingNode
 
@@ -78,6 +79,7 @@ SICK = [
     ("bonds", replace(SOUND, bonds=(Bond("bond0", "IEEE 802.3ad", "slow"),)), Severity.WARN, "bond0: LACP rate is slow"),
     ("bonds", replace(SOUND, bonds=(Bond("bond0", "load balancing (round-robin)", ""),)), Severity.WARN, "round-robin"),
     ("addresses", replace(SOUND, faults=(Fault(Kind.DUPLICATE, "Duplicate IP.", "Disconnect it."),)), Severity.FAIL, "Duplicate"),
+    ("quarantine", replace(SOUND, faults=(Fault(Kind.QUARANTINE, "node2 is kept out.", "Look."),)), Severity.FAIL, "kept out"),
     ("cluster", replace(SOUND, absences=(Absence((2,), Cause.SILENCE, "node2 is gone.", "Look."),)), Severity.FAIL, "is gone"),
     ("firewall", replace(SOUND, snapshot=None), Severity.SKIP, "no daemon"),
     ("firewall", replace(SOUND, snapshot=LINK_DOWN), Severity.SKIP, "links to node3 are down"),
@@ -192,7 +194,7 @@ def test_the_timers_of_0_1_0_get_a_suggestion():
 def test_a_rule_that_could_not_look_is_shown_as_unknown():
     report = doctor.report(doctor.examine(replace(UDPU, peers=None)))
     assert "UNKNOWN  network " in report
-    assert report.endswith("\n1 warning, 16 passed, 2 unknown")
+    assert report.endswith("\n1 warning, 17 passed, 2 unknown")
 
 
 def test_a_bond_is_read_from_the_kernel() -> None:

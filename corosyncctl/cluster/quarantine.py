@@ -1,0 +1,104 @@
+"""A node's quarantine entry in the statistics map, and the wording that all views share."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final, NamedTuple
+
+from coroipc.errors import NotExist
+from corosyncctl.tool import counted, printable
+from libcmap import Cmap
+
+HELD_COUNT: Final = "stats.totem.quarantined"
+"""Exists only if the daemon supports quarantine."""
+UNSTABLE_FAULTS: Final = 2
+_CAUSES: Final = {
+    "departed": ("it left without notice (a crash or an outage)", "Check its log, its power and its network."),
+    "unresponsive": (
+        "the token was lost because of it (an outage, a pause or heavy packet loss)",
+        "Check its network and its load with corosyncctl doctor there.",
+    ),
+    "stalled": (
+        "it stalled the ring (it did not receive frames, or did not finish synchronising)",
+        "Check its MTU and its log; run corosyncctl doctor there.",
+    ),
+    "unreachable": ("it and {peer} cannot reach each other", "Check firewall rules, VLANs and switch ports between these two."),
+    "silent": ("it transmits but never responds", "Check its firewall for incoming traffic."),
+}
+"""The reason and the remedy for each cause."""
+_OTHER_CAUSE: Final = ("it disrupted the ring ({cause})", "Check its log.")
+_RETRIED: Final = ("unreachable", "silent")
+"""Causes for which ``left`` counts down to a trial, which may fail."""
+
+
+def reason(cause: str, peer: str) -> str:
+    """Return a cause as a clause about the node; ``peer`` is a name."""
+    return _CAUSES.get(cause, _OTHER_CAUSE)[0].format(cause=cause, peer=peer)
+
+
+class Quarantine(NamedTuple):
+    """What the local daemon records about a node that has disrupted the ring. Times are in seconds."""
+
+    state: str
+    """``held``: kept out of the ring. ``watched``: admitted, but it had a fault recently."""
+    cause: str
+    peer: int = 0
+    """The node that it cannot reach, if that is the cause."""
+    faults: int = 0
+    hold: int = 0
+    """For how long it must pass the heartbeat and full-size packet test."""
+    healthy: int = 0
+    """For how long it has passed."""
+    left: int = 0
+    """Until readmission if it keeps passing, or until the next trial."""
+    passing: bool = False
+
+    @property
+    def held(self) -> bool:
+        """Whether the node is kept out of the ring."""
+        return self.state == "held"
+
+    @property
+    def is_problem(self) -> bool:
+        """Whether the node is held or unstable. A single fault, such as a reboot after fencing, is routine."""
+        return self.held or self.faults >= UNSTABLE_FAULTS
+
+    def headline(self, name: str) -> str:
+        """``node3 is quarantined``."""
+        if self.held:
+            return f"{name} is quarantined"
+        faults = counted(self.faults, "recent fault")
+        return f"{name} is unstable ({faults})" if self.is_problem else f"{name} is admitted ({faults})"
+
+    def why(self, name: str, name_of: Callable[[int], str]) -> str:
+        """Return the node's state and its cause as a sentence."""
+        because = reason(self.cause, name_of(self.peer))
+        if not self.held:
+            return f"{self.headline(name)}; last cause: {because}."
+        faults = f" after {self.faults} recent faults" if self.faults > 1 else ""
+        return f"{self.headline(name)}{faults}: {because}."
+
+    def until(self) -> str:
+        """Return when a held node is readmitted, as a sentence."""
+        if not self.passing:
+            when = f"{self.hold} s after" if self.hold else "as soon as"
+            return f"It fails the health test, and returns {when} it is repaired."
+        if self.cause in _RETRIED:
+            return f"The next attempt to readmit it is in {self.left} s."
+        return f"It passes the health test, and returns in {self.left} s if it stays healthy."
+
+    def advice(self, node: int) -> str:
+        """Return what to do, as sentences."""
+        remedy = _CAUSES.get(self.cause, _OTHER_CAUSE)[1]
+        return f"{remedy} To readmit it now: corosyncctl quarantine release {node}" if self.held else remedy
+
+
+def read(statistics: Cmap, node: int) -> Quarantine | None:
+    """Return a node's entry, or None if it has none or the entry expires meanwhile. Raises CorosyncError."""
+    prefix = f"stats.totem.quarantine.{node}."
+    try:
+        state, cause = (printable(str(statistics.get(prefix + name))) for name in ("state", "cause"))
+        peer, faults, hold, healthy, left, passing = (int(statistics.get(prefix + name)) for name in Quarantine._fields[2:])
+    except NotExist:
+        return None
+    return Quarantine(state, cause, peer, faults, hold, healthy, left, bool(passing))

@@ -1,0 +1,81 @@
+"""``corosyncctl quarantine``: list the nodes that are kept out of the ring or had recent faults, or release one."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import time
+from contextlib import suppress
+from typing import Final
+
+from coroipc.errors import TryAgain
+from corosyncctl.cluster.quarantine import read
+from corosyncctl.cluster.snapshot import ANSWER_SECONDS, SCHEMA, Node, Snapshot, take, time_limit
+from corosyncctl.cluster.verdict import WARNING
+from corosyncctl.diagnose.faults import of_quarantine
+from corosyncctl.tool import Failed, listed
+from libcmap import Cmap, Map
+
+RELEASE_KEY: Final = "runtime.release_quarantine"
+RELEASE_SECONDS: Final = 5.0
+POLL_SECONDS: Final = 0.05
+
+
+def add_quarantine(parser: argparse.ArgumentParser) -> None:
+    """Declare the arguments of ``quarantine`` and its command."""
+    parser.add_argument("--json", action="store_true", help="print the list as JSON")
+    parser.set_defaults(run=_list)
+    text = "readmit a quarantined node without waiting for its hold-down"
+    release = parser.add_subparsers(metavar="COMMAND").add_parser("release", help=text, description=f"{text.capitalize()}.")
+    release.add_argument("node", metavar="NODE", help="name or id")
+    release.set_defaults(run=_release)
+
+
+def _snapshot() -> Snapshot:
+    snapshot = take()
+    if not snapshot.corosyncd:
+        raise Failed("this node runs Corosync, which has no quarantine; run the command on a node that runs corosyncd")
+    return snapshot
+
+
+def _list(options: argparse.Namespace) -> int:
+    """Print every entry; return 1 if a node is quarantined or unstable."""
+    snapshot = _snapshot()
+    entries = [(node, node.quarantine) for node in snapshot.nodes if node.quarantine]
+    found = of_quarantine(snapshot)
+    if options.json:
+        nodes = [{"id": node.id, "name": node.name, **entry._asdict()} for node, entry in entries]
+        print(json.dumps({"schema": SCHEMA, "nodes": nodes}))
+    else:
+        parts = [] if snapshot.quarantined else ["No node is quarantined."]
+        parts += [f"{each.cause}\n{each.next_step}" for each in found]
+        parts += [entry.why(node.name, snapshot.name) for node, entry in entries if not entry.is_problem]
+        print("\n\n".join(parts))
+    return WARNING if found else 0
+
+
+def _release(options: argparse.Namespace) -> int:
+    if options.json:
+        raise Failed("--json applies only to the list")
+    snapshot = _snapshot()
+    (node,) = snapshot.named([options.node])
+    if not node.held:
+        held = listed(each.name for each in snapshot.quarantined)
+        raise Failed(f"{node.name} is not quarantined" + (f"; quarantined: {held}" if held else ""))
+    with time_limit(ANSWER_SECONDS + RELEASE_SECONDS), Cmap() as cmap, Cmap(Map.STATS) as statistics:
+        cmap.set(RELEASE_KEY, node.id)
+        _wait_released(statistics, node)
+    print(f"{node.name} is released, and rejoins as soon as it is reachable.")
+    return 0
+
+
+def _wait_released(statistics: Cmap, node: Node) -> None:
+    deadline = time.monotonic() + RELEASE_SECONDS
+    while True:
+        with suppress(TryAgain):  # The node is joining. Repeating the command would report that it is not quarantined.
+            entry = read(statistics, node.id)
+            if entry is None or not entry.held:
+                return
+        if time.monotonic() > deadline:
+            raise Failed(f"{node.name} is still quarantined after {RELEASE_SECONDS:g} s; see corosyncctl events")
+        time.sleep(POLL_SECONDS)
