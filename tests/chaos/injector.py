@@ -319,6 +319,24 @@ class Injector:
             self._rule(number, fault.seconds, partial(self._lab[number].faults.drop, float(fault.detail), fault.link))
         return True
 
+    def _blackhole(self, fault: Fault) -> bool:
+        (number,) = fault.nodes
+        self._rule(number, fault.seconds, partial(self._drop, number, f'iifname "eth0" udp length > {fault.detail}'))
+        return True
+
+    def _lose_both_ways(self, fault: Fault) -> bool:
+        """Outbound packets are lost at the receivers: a local drop would fail the ``sendmsg``, which real loss does not."""
+        (number,) = fault.nodes
+        sources = ", ".join(self._lab.network.addresses(number))
+        lost = f"ip saddr {{ {sources} }} meta l4proto udp numgen random mod 1000 < {fault.detail}"
+        for other in self._lab.nodes.keys() - {number}:
+            self._rule(other, fault.seconds, partial(self._drop, other, lost))
+        return self._lose(fault)
+
+    def _drop(self, number: int, match: str) -> None:
+        chain = "add table inet chaos; add chain inet chaos input { type filter hook input priority 0; }"
+        self._lab[number].run("nft", f"{chain}; add rule inet chaos input {match} drop")
+
     def _rule(self, number: int, seconds: float, rule: Callable[[], None]) -> None:
         """A firewall rule of a node, for that long."""
         key = next(self._count)
@@ -387,6 +405,8 @@ class Injector:
         Kind.LOSS: _lose,
         Kind.CUT_LINK: _lose,
         Kind.LOSSY_LINK: _lose,
+        Kind.LOSSY_NODE: _lose_both_ways,
+        Kind.BLACKHOLE: _blackhole,
         Kind.KILL_PROGRAM: _kill_program,
         Kind.PAUSE_PROGRAM: _pause_program,
         Kind.END_PROGRAM: _end_program,

@@ -39,6 +39,9 @@ class Kind(StrEnum):
     SPLIT = "partition by firewalls"
     """Unlike PARTITION, several can overlap, and both sides still reach hosts outside the node list."""
     RELOAD = "reload"
+    BLACKHOLE = "large packets lost"
+    """``detail`` is the largest UDP length that still reaches the node."""
+    LOSSY_NODE = "loss in both directions"
 
 
 WEIGHTS: Final = {

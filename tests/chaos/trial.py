@@ -27,6 +27,7 @@ from tests.chaos.injector import Injector
 from tests.chaos.knet_cycles import CycleCounter
 from tests.chaos.leaks import Ledger, left_in_shared_memory
 from tests.chaos.plan import ISOLATION_PERIOD, Fault, Kind, draw, isolations
+from tests.chaos.quarantine import QUARANTINE, Releaser
 from tests.chaos.transcripts import Transcript, around, beliefs
 from tests.chaos.workload import KINDS, Member, Workload
 from tests.interop.transcripts import compile_participant
@@ -157,7 +158,8 @@ class Trial:
         """Raises LabError where the lab cannot be built."""
         plan = self._plan
         nodes, links = plan.corosyncd + plan.upstream, LINKS[plan.transport]
-        lab = Lab(nodes, namespaces=True, links=links, upstream=self._upstream, packages=plan.packages, totem=self._totem())
+        totem = self._totem() | QUARANTINE
+        lab = Lab(nodes, namespaces=True, links=links, upstream=self._upstream, packages=plan.packages, totem=totem)
         with ExitStack() as stack:
             stack.callback(lambda: self.outcome.violations.extend(lab.close()))
             for node in lab:
@@ -264,11 +266,13 @@ class Trial:
     def _quiet(self, workload: Workload, injector: Injector, watchers: Sequence[Watcher]) -> Quiet:
         """Faults have ended: wait for one ring with all nodes and one view with all programs, then for all messages."""
         began = injector.now
+        releaser = Releaser((watcher.node for watcher in watchers), (*self._corosyncd, *self._upstream))
 
         def wait(probe: Callable[[], bool], sending: bool) -> float | None:
             deadline = injector.now + QUIET_SECONDS
             while injector.now < deadline:
                 injector.step()
+                releaser.step()
                 workload.attend(time.monotonic(), sending)
                 if probe():
                     return injector.now

@@ -1,0 +1,49 @@
+"""Runs a lab with quarantine, as in production, and releases nodes as an operator would after a repair."""
+
+from __future__ import annotations
+
+import math
+import time
+from collections.abc import Collection, Iterable
+from contextlib import suppress
+from typing import Final
+
+from coroipc.errors import LibraryError, NotExist, TimedOut, TryAgain
+from corosyncd.totem.config import DEFAULTS
+from corosynclab import Node
+from libcmap import Cmap
+
+QUARANTINE: Final = {"quarantine_hold": 110_000} if "quarantine_hold" in DEFAULTS else {}
+"""The product's default under ``totem``, which a lab turns off."""
+RELEASE_KEY: Final = "runtime.release_quarantine"
+RELEASE_SECONDS: Final = 1.0
+"""Between two releases, and the longest wait for a daemon's answer."""
+
+
+class Releaser:
+    """Call ``step`` while waiting for a whole ring. One release is not enough: the last fault may not have been noticed yet."""
+
+    def __init__(self, nodes: Iterable[Node], repaired: Collection[int]) -> None:
+        self._nodes = [node for node in nodes if not node.upstream]
+        self._repaired = repaired
+        self._last = -math.inf
+
+    def step(self) -> None:
+        """On each corosyncd node that answers, release the repaired nodes that are not in its ring."""
+        if not self._repaired or time.monotonic() < self._last + RELEASE_SECONDS:
+            return
+        for node in self._nodes:
+            with suppress(LibraryError, TimedOut, TryAgain), node.network(), Cmap(timeout=RELEASE_SECONDS) as cmap:
+                for number in self._repaired:
+                    if not _is_member(cmap, number):
+                        with suppress(NotExist):
+                            cmap.delete(RELEASE_KEY)  # Setting an unchanged value notifies nobody.
+                        cmap.set(RELEASE_KEY, number)
+        self._last = time.monotonic()
+
+
+def _is_member(cmap: Cmap, number: int) -> bool:
+    try:
+        return cmap.get(f"runtime.members.{number}.status") == "joined"
+    except NotExist:
+        return False
