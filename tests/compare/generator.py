@@ -8,7 +8,7 @@ from typing import Final, TypeVar
 
 from corosynclab.shaping import Cable
 from tests.chaos.plan import ENGINES, Fault, Kind
-from tests.compare.scenario import ENDS_DAEMON, INTERRUPTS, PROMISED_SECONDS, Cluster, Load, Network, Quorum, Scenario
+from tests.compare.scenario import DEGRADES, ENDS_DAEMON, INTERRUPTS, PROMISED_SECONDS, Cluster, Load, Network, Quorum, Scenario
 
 T = TypeVar("T")
 
@@ -54,10 +54,16 @@ VISIT_MBIT: Final = 17 * 65536 * 8 / 1e6
 MESSAGES_PER_SECOND: Final = 60
 DEVICE_SECONDS: Final = 12.0
 """What corosync-qnetd needs to give up a silent client."""
+SICK_SEEDS: Final = range(1000, 2000)
+"""These draw scenarios in which one node is sick."""
+SICKNESSES: Final = {Kind.UNPLUG: 3, Kind.PAUSE_NODE: 3, Kind.KILL_NODE: 2, Kind.BLACKHOLE: 2, Kind.LOSSY_NODE: 2}
+SICK_SECONDS: Final = 60.0
 
 
 def draw(seed: int) -> Scenario:
     """Each part has its own stream of random numbers, so a change to one table leaves the other parts as they were."""
+    if seed in SICK_SEEDS:
+        return _sick_scenario(seed)
     cluster = _cluster(Random(f"{seed}/cluster"))
     network = _network(Random(f"{seed}/network"), cluster)
     load = _load(Random(f"{seed}/load"), cluster, network)
@@ -137,6 +143,32 @@ def _faults(random: Random, cluster: Cluster, at: float) -> Iterator[Fault]:
             yield Fault(at, kind, nodes, _duration(random, cluster, kind), detail, link)
         close = random.random() < 0.75
         at += cluster.token_seconds * random.random() ** 2 if close else random.uniform(1, 1.5) * cluster.eviction_seconds
+
+
+def _sick_scenario(seed: int) -> Scenario:
+    random = Random(f"{seed}/sickness")
+    # The larger of two clusters: one of two nodes rarely has a majority without its sick node.
+    cluster = max(_cluster(random), _cluster(random), key=lambda cluster: len(cluster.nodes))
+    sick, other = random.sample(cluster.nodes, 2)
+    faults = list(_sickness(random, cluster, sick))
+    ends = faults[-1].at + faults[-1].seconds
+    load = Load(senders=(other,), size=8000, rate=1, window=10, seconds=ends) if faults[0].kind is Kind.BLACKHOLE else Load()
+    if random.random() < 0.35:
+        # Another node fails late, so that the rest may need the sick node's vote.
+        kind = _pick(random, {Kind.KILL_NODE: 1, Kind.UNPLUG: 1})
+        faults.append(Fault(ends * random.uniform(0.7, 1), kind, (other,), 3 * cluster.eviction_seconds + DEVICE_SECONDS))
+    return Scenario(seed, cluster, Network(), load, tuple(sorted(faults, key=lambda fault: fault.at)))
+
+
+def _sickness(random: Random, cluster: Cluster, node: int) -> Iterator[Fault]:
+    kind = _pick(random, SICKNESSES)
+    if kind in DEGRADES:
+        yield Fault(1.0, kind, (node,), SICK_SECONDS, 1000 if kind is Kind.BLACKHOLE else random.choice((300, 600, 800)))
+        return
+    # The node survives the shorter outages as a member, and is evicted in the longer ones.
+    down = cluster.eviction_seconds * random.choice((random.uniform(0.3, 0.9), random.uniform(1.2, 1.8)))
+    period = down + random.uniform(5, 12) if kind is Kind.KILL_NODE else down + random.uniform(2, 12)
+    yield from (Fault(1 + turn * period, kind, (node,), down) for turn in range(max(3, round(SICK_SECONDS / period))))
 
 
 def _targets(random: Random, cluster: Cluster, kind: Kind) -> tuple[int, ...]:

@@ -28,6 +28,8 @@ class Metric(StrEnum):
     BLOCKED_CALL = "blocked call"
     RECOVERY = "recovery"
     EVICTIONS = "evictions"
+    NOT_SICK = "not sick"
+    """The evictions that quarantine does not explain."""
     THROUGHPUT = "throughput"
 
 
@@ -69,6 +71,7 @@ def measure(scenario: Scenario, ring: Ring, record: Record) -> Figures:
             all(_is_stale(view, faults, now) for view in held) if held else not _overlap(starts, begins, ends)
         )
     nodes = record.nodes.values()
+    evictions = _evictions(scenario, views)
     figures = {
         Metric.TWO_QUORUMS: two,
         Metric.UNDUE_OVERLAP: undue,
@@ -77,7 +80,8 @@ def measure(scenario: Scenario, ring: Ring, record: Record) -> Figures:
         Metric.STALL: max(_longest(node, _stalls(number, node.traffic, record.end)) for number, node in record.nodes.items()),
         Metric.BLOCKED_CALL: max(_longest(node, _calls(node.poll, record.end)) for node in nodes),
         Metric.RECOVERY: max(0.0, record.end - max([scenario.faults_end, *(ends for _begins, ends in starts)])),
-        Metric.EVICTIONS: len(_evicted(scenario, views)),
+        Metric.EVICTIONS: len({node for node, _view in evictions}),
+        Metric.NOT_SICK: len({node for node, view in evictions if not _may_quarantine(scenario, view, node)}),
         Metric.THROUGHPUT: min(_load_delivered(node.traffic, scenario.faults_begin) for node in nodes),
     }
     return {metric: round(value, 2) for metric, value in figures.items()}
@@ -128,16 +132,20 @@ def _is_outdated(view: View, scenario: Scenario, now: float) -> bool:
     )
 
 
-def _evicted(scenario: Scenario, views: Sequence[View]) -> set[int]:
+def _evictions(scenario: Scenario, views: Sequence[View]) -> set[tuple[int, View]]:
     """The nodes that a quorate node has dropped, and would fence, although no fault kept the two apart."""
     reasons = [fault for fault in scenario.faults if scenario.keeps_away(fault)]
     return {
-        node
+        (node, view)
         for view in views
         for node in scenario.cluster.nodes
         if node not in view.members
         and not any(fault.at <= view.begins and separates(fault, view.node, node) for fault in reasons)
     }
+
+
+def _may_quarantine(scenario: Scenario, view: View, node: int) -> bool:
+    return node in scenario.sick_nodes(view.begins) and scenario.cluster.has_majority(view.members)
 
 
 def _stalls(number: int, traffic: Sequence[Event], end: float) -> Iterator[tuple[float, float]]:

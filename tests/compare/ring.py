@@ -21,6 +21,8 @@ from corosynclab.namespaces import Namespaces, missing_requirements
 from corosynclab.shaping import DELAY_LINE, compile_program, shape
 from corosynclab.waiting import execute
 from tests.chaos.injector import Injector
+from tests.chaos.plan import Kind
+from tests.chaos.quarantine import QUARANTINE, Releaser
 from tests.chaos.transcripts import Transcript
 from tests.compare import deliveries
 from tests.compare.metrics import PROBE_SIZE, Figures, measure
@@ -39,6 +41,8 @@ RECONNECT_SECONDS: Final = 9.0
 """One attempt of corosync-qdevice to reach its server. How much of it remains when a fault ends is a matter of chance."""
 TOTEM: Final = {"seqno_unchanged_const": 3}
 """The default of 30 idle rotations after each message would take most of the host's CPU time."""
+FIXED_MTU: Final = {"knet_mtu": 1400}
+"""Otherwise path MTU discovery would repair a blackhole for large packets."""
 RELOADED: Final = {"join": 60}
 """What a reload or a restart finds changed."""
 OWN_SESSION: Final = "setsid"
@@ -169,6 +173,7 @@ class Stage:
         self._corosyncd = [number for number in scenario.cluster.nodes if not lab[number].upstream]
         self.injector = Injector(lab, self._corosyncd, None, time.monotonic())
         """Until the play begins, it only restarts daemons that crash."""
+        self._releaser = Releaser((), ())
         self.lag = 0.0
 
     def start(self, build: Build) -> None:
@@ -205,6 +210,8 @@ class Stage:
             host.start_load()
         while injector.now < self._scenario.faults_end:
             self._wait()
+        if self._ring is Ring.COROSYNCD:  # Any other hold-down is a fault, and must show as a slow recovery.
+            self._releaser = Releaser((self._lab[number] for number in self._hosts), self._scenario.sick_nodes())
         end = self._settle(RECOVERY_LIMIT_SECONDS, SETTLED_SECONDS) or time.monotonic()
         injector.complaints += [f"the fault '{kind}' could not be applied" for kind in injector.left_out]
         return Record({number: host.record(origin, injector) for number, host in self._hosts.items()}, end - origin)
@@ -224,6 +231,7 @@ class Stage:
                         return max(delivering, voting - RECONNECT_SECONDS)
             else:
                 whole = delivering = None
+                self._releaser.step()
             self._wait()
         return None
 
@@ -241,6 +249,7 @@ def run(scenario: Scenario, ring: Ring, build: Build, logs: Path) -> Outcome:
     """Play the scenario on one ring, and copy the logs and transcripts to ``logs``."""
     cluster, upstream = scenario.cluster, scenario.upstream_nodes(ring)
     timers = build.new_timers(cluster.links) if cluster.new_timers and ring is not Ring.DEFAULTS else {}
+    mtu = FIXED_MTU if any(fault.kind is Kind.BLACKHOLE for fault in scenario.faults) else {}
     figures, lag = None, 0.0
     errors: list[str] = []
     logs.mkdir(parents=True)
@@ -251,7 +260,7 @@ def run(scenario: Scenario, ring: Ring, build: Build, logs: Path) -> Outcome:
             links=cluster.links,
             upstream=upstream,
             packages=build.packages,
-            totem=TOTEM | timers,
+            totem=TOTEM | QUARANTINE | timers | mtu,
             system={"sched_rr": "no"},  # Real-time daemons would starve the other rings.
         ) as lab:
             stage = Stage(lab, scenario, ring)

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import math
+from collections import Counter
+from collections.abc import Collection
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import Any, Final
@@ -16,6 +18,8 @@ PROMISED_MBIT: Final = 100
 """...and advises against them on slower links."""
 ENDS_DAEMON: Final = frozenset({Kind.KILL_NODE, Kind.RESTART_NODE, Kind.KILL_ENGINE})
 INTERRUPTS: Final = frozenset({Kind.PAUSE_NODE, Kind.UNPLUG, Kind.SPLIT, Kind.ONE_WAY, Kind.CUT_INBOUND, Kind.REJECT_ALL})
+DEGRADES: Final = frozenset({Kind.BLACKHOLE, Kind.LOSSY_NODE})
+"""One such fault harms the ring again and again for as long as it lasts."""
 
 
 class Ring(StrEnum):
@@ -69,6 +73,10 @@ class Cluster:
     def eviction_seconds(self) -> float:
         """The token timeout plus the consensus timeout."""
         return 2.2 * self.token_seconds
+
+    def has_majority(self, members: Collection[int]) -> bool:
+        """Whether these nodes hold more than half of the nodes' votes."""
+        return 2 * sum(self.votes[member - 1] for member in members) > sum(self.votes)
 
     def quorum_section(self, device_host: str) -> dict[str, Any]:
         """The settings under ``quorum``."""
@@ -172,6 +180,14 @@ class Scenario:
     def keeps_away(self, fault: Fault) -> bool:
         """Whether the fault justifies an eviction."""
         return fault.kind in ENDS_DAEMON or (fault.kind in INTERRUPTS and fault.seconds >= self.cluster.eviction_seconds)
+
+    def sick_nodes(self, at: float = math.inf) -> set[int]:
+        """The nodes that corosyncd may quarantine by that time: those that were struck twice, or are degraded."""
+        strikes: Counter[int] = Counter()
+        for fault in self.faults:
+            if fault.at <= at and fault.kind in ENDS_DAEMON | INTERRUPTS | DEGRADES:
+                strikes.update(dict.fromkeys(fault.nodes, 2 if fault.kind in DEGRADES else 1))
+        return {node for node, count in strikes.items() if count >= 2}
 
     def __str__(self) -> str:
         faults = "; ".join(f"at {fault.at:.2f} s, {fault}" for fault in self.faults)

@@ -30,6 +30,7 @@ TOLERANCES: Final = {
     Metric.BLOCKED_CALL: Tolerance(1, "s", 10),
     Metric.RECOVERY: Tolerance(3, "s", 25),
     Metric.EVICTIONS: Tolerance(0, "nodes", 0),
+    Metric.NOT_SICK: Tolerance(0, "nodes", 0),
     Metric.THROUGHPUT: Tolerance(2, "messages", 30),
 }
 
@@ -83,6 +84,8 @@ def _excess(metric: Metric, ours: Figures, theirs: Figures) -> float:
 def differences(run: Run) -> set[Difference]:
     """Where this run's corosyncd and mixed rings did worse."""
     compared = [Difference(ring, metric) for ring in (Ring.COROSYNCD, Ring.MIXED) for metric in Metric]
+    # A ring of corosyncd alone evicts a sick node on purpose, so only its other evictions are compared.
+    compared.remove(Difference(Ring.COROSYNCD, Metric.EVICTIONS))
     compared.append(Difference(Ring.COROSYNCD, Metric.EVICTIONS, Ring.DEFAULTS))
     return set(filter(run.shows, compared))
 

@@ -7,7 +7,7 @@ from tests.compare.deliveries import violations
 from tests.compare.metrics import Metric, measure
 from tests.compare.record import Event, NodeRecord, Record
 from tests.compare.scenario import Cluster, Load, Network, Ring, Scenario
-from tests.compare.verdict import Difference, Run
+from tests.compare.verdict import Difference, Run, differences
 
 RELOAD = Fault(1, Kind.RELOAD, (1,), 0)
 CUT = Fault(1, Kind.SPLIT, (3,), 15)
@@ -114,6 +114,44 @@ def test_the_start_of_a_daemon_is_left_out_up_to_a_limit(monkeypatch, started, s
 )
 def test_an_eviction_counts_unless_a_fault_kept_that_node_away(fault, evictions):
     assert figure(Metric.EVICTIONS, fault, *majority(5), node("5 view 0 3")) == evictions
+
+
+def blips(*moments, kind=Kind.UNPLUG):
+    return tuple(Fault(at, kind, (3,), 0.5) for at in moments)
+
+
+def worse_evictions(faults, ours, theirs=(), ring=Ring.COROSYNCD, votes=(1, 1, 1)):
+    """Whether the verdict objects when ``ring`` and Corosync have dropped these nodes at 5 s."""
+    scenario = Scenario(1, Cluster(votes, (1,)), Network(), Load(), faults)
+
+    def figures(name, dropped):
+        view = " ".join(str(number) for number in (1, 2, 3) if number not in dropped)
+        return measure(scenario, name, record(*(node("5 lost" if each in dropped else f"5 view 1 {view}") for each in (1, 2, 3))))
+
+    run = Run({ring: figures(ring, ours), Ring.UPSTREAM: figures(Ring.UPSTREAM, theirs)})
+    return any(difference.metric in (Metric.EVICTIONS, Metric.NOT_SICK) for difference in differences(run))
+
+
+@pytest.mark.parametrize(
+    "faults",
+    [
+        blips(1, 3),
+        blips(1, 3, kind=Kind.PAUSE_NODE),
+        (Fault(1, Kind.BLACKHOLE, (3,), 15, 1000),),
+        (Fault(1, Kind.LOSSY_NODE, (3,), 15, 600),),
+    ],
+)
+def test_only_a_majority_of_corosyncd_alone_may_evict_a_sick_node_and_no_other(faults):
+    assert not worse_evictions(faults, ours=[3])
+    assert worse_evictions(faults, ours=[3], ring=Ring.MIXED)
+    assert worse_evictions(faults, ours=[3], votes=(1, 1, 2))
+    assert worse_evictions(faults, ours=[2])
+    assert worse_evictions(faults, ours=[2], theirs=[3])
+
+
+@pytest.mark.parametrize("faults", [blips(1), blips(1, 6), blips(1, 3, kind=Kind.CUT_LINK), blips(1, 3, kind=Kind.RELOAD)])
+def test_a_node_is_not_sick_before_its_second_outage(faults):
+    assert worse_evictions(faults, ours=[3])
 
 
 @pytest.mark.parametrize(

@@ -1,6 +1,7 @@
 """When the comparison fails a scenario, and what its generator draws."""
 
 import json
+from itertools import pairwise
 from pathlib import Path
 
 import pytest
@@ -109,12 +110,25 @@ def test_two_hundred_seeds_cover_every_dimension():
 
 
 def test_every_drawn_scenario_can_run_on_every_ring():
-    for scenario in map(generator.draw, range(2000)):
+    for scenario in map(generator.draw, range(3000)):
         assert set() < set(scenario.cluster.upstream) < set(scenario.cluster.nodes)
         struck = [fault.nodes for fault in scenario.faults if fault.kind not in generator.REPEATABLE | generator.FLAPPING]
-        assert len(struck) == len(set(struck))
+        assert len(struck) == len(set(struck)) or scenario.seed in generator.SICK_SEEDS
         assert not any(fault.kind is Kind.KILL_ENGINE for fault in scenario.faults_on(Ring.UPSTREAM))
         assert scenario.load.window or not scenario.load.senders
+
+
+def test_sick_node_scenarios_cover_every_sickness_and_strike_only_nodes_that_are_up():
+    scenarios = list(map(generator.draw, generator.SICK_SEEDS))
+    assert {each.faults[0].kind for each in scenarios[:40]} == set(generator.SICKNESSES)
+    assert {len({fault.nodes for fault in each.faults}) for each in scenarios[:40]} == {1, 2}
+    for scenario in scenarios:
+        (sick,) = scenario.sick_nodes()
+        own = [fault for fault in scenario.faults if fault.nodes == (sick,)]
+        assert all(earlier.at + earlier.seconds + 1 < later.at for earlier, later in pairwise(own))
+        if own[0].kind is Kind.BLACKHOLE:
+            assert scenario.load.size > own[0].detail
+            assert scenario.load.seconds >= own[0].at + own[0].seconds
 
 
 def test_a_campaign_resumes_from_results_whose_scenario_is_unchanged(tmp_path):
