@@ -207,8 +207,8 @@ class Experiment(NamedTuple):
 EXPERIMENTS: Final = (
     Experiment("fast_failover", crash),
     Experiment("early_gather_wait", crash),
-    Experiment("node_exclusion", broken_pair),
-    Experiment("node_exclusion", wrong_node_id),
+    Experiment("quarantine", broken_pair),
+    Experiment("nodelist_check", wrong_node_id),
     Experiment("stall_recovery", missing_frame),
     Experiment("pause_grace", common_pause),
     Experiment("adaptive_window", slow_link),

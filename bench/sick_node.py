@@ -38,7 +38,7 @@ TIMERS: Final[dict[str, dict[str, Any]]] = {
 }
 TOTEM: Final = {"seqno_unchanged_const": 3}
 """With the default of 30 idle rotations after each message, a few clusters would saturate the host."""
-QUARANTINE: Final = {"quarantine_hold": 110_000} if "quarantine_hold" in DEFAULTS else {}
+QUARANTINE: Final = {"quarantine_hold": DEFAULTS["quarantine_hold"]}
 """The product's default, which a lab turns off."""
 FIXED_MTU: Final = {"knet_mtu": 1400}
 SEND_SECONDS: Final = 0.2

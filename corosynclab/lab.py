@@ -48,6 +48,7 @@ class Lab:
         several ``links`` (for the transport knet) need it too.
         ``packages``: the folder of another corosyncd than this one, which the nodes shall run.
         ``sections`` of the configuration are merged into the lab's own, a level deep: ``totem={"token": 1000}``.
+        Unless they set ``totem.quarantine_hold``, a node rejoins at once however often it fails.
         Unless they set ``totem.transport``, the nodes use encrypted knet, or udpu if the ``knet`` extra is not installed.
         """
         self.sections = sections
@@ -101,7 +102,7 @@ class Lab:
     def configuration(self, node: Node, **changes: Mapping[str, Any] | list[Any]) -> dict[str, Any]:
         """One node's configuration, as its file has it, with ``changes`` merged in a level deep."""
         usual = {
-            "totem": {"version": 2, "cluster_name": "lab"},
+            "totem": {"version": 2, "cluster_name": "lab", "quarantine_hold": 0},
             "nodelist": {"node": self.nodelist},
             "quorum": {"provider": "corosync_votequorum"},
             "logging": {"to_stderr": "yes", "to_syslog": "no", "timestamp": "hires"},

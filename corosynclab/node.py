@@ -92,7 +92,7 @@ class Node:
         """What programs run with, so that they find the packages and this node's daemon."""
         paths = [str(self.lab.packages), *filter(None, [os.environ.get("PYTHONPATH")])]
         own = {"PYTHONPATH": os.pathsep.join(paths)} | ({"COROSYNC_INSTANCE": self.instance} if self.instance else {})
-        return os.environ | own
+        return os.environ | own | ({} if self.upstream else {"STATE_DIRECTORY": str(self.state)})
 
     def start(self) -> None:
         """Start the daemon; does not wait for it. Raises LabError where it runs already."""

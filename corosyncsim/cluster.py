@@ -29,6 +29,8 @@ from corosyncsim.timing import ample, timing_of
 from libcpg.session import Event
 
 PROBE_INTERVAL: Final = 0.02
+HOLD: Final = 5000
+"""``totem.quarantine_hold`` unless a plan sets it: generated runs are much shorter than the daemon's default."""
 
 
 class Cluster:
@@ -43,7 +45,7 @@ class Cluster:
         frames: bool = True,
     ) -> None:
         self.plan = plan
-        settings = plan.timeouts if plan.knet is None else {"netmtu": NETMTU, **plan.timeouts}
+        settings = {"quarantine_hold": HOLD, **({} if plan.knet is None else {"netmtu": NETMTU}), **plan.timeouts}
         self.parameters: TotemConfig = derive(settings, len(plan.node_ids))
         if plan.aged:
             self.parameters = replace(self.parameters, first_sequence=ageing.first_sequence(plan.seed))

@@ -169,6 +169,8 @@ class Network:
         """By host: what all its outgoing datagrams pass through."""
         self.ingress: dict[int, Bottleneck] = {}
         """By host: the same for incoming datagrams."""
+        self.host_loss: dict[int, float] = {}
+        """By host: the share of datagrams that are lost on all its ways, in both directions."""
         self._backpressure = conditions.backpressure
         self._damaged = damaged or _damaged
         self._carries_frames = damaged is None
@@ -266,6 +268,10 @@ class Network:
         random = self._kernel.random.random
         misfortune = conditions.loss + conditions.duplication + conditions.detour + conditions.damage + conditions.replay > 0.0
         straight: list[bytes] = []
+        if self.host_loss and (share := max(self.host_loss.get(source, 0.0), self.host_loss.get(destination, 0.0))):
+            counters.lost += len(frames)
+            frames = [frame for frame in frames if random() >= share]
+            counters.lost -= len(frames)
         for frame in frames:
             if way.size_limits and len(frame) > min(way.size_limits):
                 counters.cut += 1

@@ -14,6 +14,7 @@ from random import Random
 from typing import Final
 
 from corosyncd.totem.events import RingId
+from corosyncd.totem.health_check import NOTICE_LIFETIME
 from corosyncsim.checkers import ON_BARE_RINGS, ON_WHOLE_NODES, Property, Violation, check_history
 from corosyncsim.cluster import Cluster, wait
 from corosyncsim.injection.faults import Plan
@@ -66,11 +67,13 @@ def merge_bound(cluster: Cluster) -> float:
 
     Each round of membership may take a token timeout to be noticed and a consensus timeout to be agreed on; an idle ring shows
     itself to others once a hold and merge interval. Links of knet come up first, and a quorum device may hold up the
-    synchronisation.
+    synchronisation. With services, a quarantined node first serves its hold-down.
     """
     parameters = cluster.parameters
+    hold_down = parameters.quarantine_hold + NOTICE_LIFETIME if cluster.plan.services else 0.0
     round_time = parameters.token + parameters.consensus + parameters.hold + parameters.merge + 2 * parameters.join
-    return MEMBERSHIP_ROUNDS * round_time + (LINK_UP * parameters.token if cluster.plan.knet else 0.0) + cluster.timing.device
+    link_up = LINK_UP * parameters.token if cluster.plan.knet else 0.0
+    return MEMBERSHIP_ROUNDS * round_time + link_up + cluster.timing.device + hold_down
 
 
 def starts(plan: Plan) -> dict[int, float]:

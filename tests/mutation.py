@@ -45,6 +45,7 @@ PACKAGES = {
 DIFFERENCES: dict[str, tuple[str, ...]] = {
     **{f"corosyncd/totem/{name}.py": () for name in ("congestion", "early_gather", "loss", "pacing")},
     **{f"corosyncd/totem/{name}.py": () for name in ("connectivity", "exclusion", "node_list", "odd_node")},
+    **{f"corosyncd/totem/{name}.py": () for name in ("quarantine", "roll_call", "health", "health_check", "health_wire")},
     "corosyncd/totem/gather.py": ("_accept_exit_notice",),
     "corosyncd/totem/operational.py": (
         "request_gather",

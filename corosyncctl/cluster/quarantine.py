@@ -82,10 +82,10 @@ class Quarantine(NamedTuple):
         """Return when a held node is readmitted, as a sentence."""
         if not self.passing:
             when = f"{self.hold} s after" if self.hold else "as soon as"
-            return f"It fails the health test, and returns {when} it is repaired."
+            return f"It fails the health check, and returns {when} it is repaired."
         if self.cause in _RETRIED:
             return f"The next attempt to readmit it is in {self.left} s."
-        return f"It passes the health test, and returns in {self.left} s if it stays healthy."
+        return f"It passes the health check, and returns in {self.left} s if it stays healthy."
 
     def advice(self, node: int) -> str:
         """Return what to do, as sentences."""

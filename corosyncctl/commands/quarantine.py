@@ -14,9 +14,9 @@ from corosyncctl.cluster.snapshot import ANSWER_SECONDS, SCHEMA, Node, Snapshot,
 from corosyncctl.cluster.verdict import WARNING
 from corosyncctl.diagnose.faults import of_quarantine
 from corosyncctl.tool import Failed, listed
+from corosyncd.icmap.runtime_keys import RELEASE_KEY
 from libcmap import Cmap, Map
 
-RELEASE_KEY: Final = "runtime.release_quarantine"
 RELEASE_SECONDS: Final = 5.0
 POLL_SECONDS: Final = 0.05
 

@@ -43,7 +43,8 @@ KINDS: Final = {
 """The kind under which an event is listed. Any other event is listed under its subsystem."""
 _IMPLIED: Final = re.compile(
     r"^(?:Corosync Cluster Engine exiting|A new membership \S+ was formed\.|A processor failed, forming new configuration\.?"
-    r"|Token has not been received in|Killed by node|Node|Config reload requested by|Configuration was reloaded)"
+    r"|Token has not been received in|Killed by node|Node(?! \d+ (?:\(this node\) )?is (?:no longer )?quarantined)"
+    r"|Config reload requested by|Configuration was reloaded)"
 )
 """Openings that only repeat the kind, and are omitted from the display."""
 _LOG_LINE: Final = (

@@ -30,7 +30,7 @@ def is_safe(document: Document, nodes: list[RingNode], local: RingNode | None, u
         return False
     if all(node.links for node in nodes):
         return True
-    return document.text("totem.node_exclusion") != "no" and not _could_split(document)
+    return document.text("totem.nodelist_check") != "no" and not _could_split(document)
 
 
 def _could_split(document: Document) -> bool:

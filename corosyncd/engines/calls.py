@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Sequence
+from collections.abc import Hashable, Mapping, Sequence
 from typing import Final
 
 from corosyncd.engines.admission import RequestAdmission
@@ -126,6 +126,10 @@ class Calls:
         self._writer.ring_id = ring_id
         self.send(messages.SetQuorate(quorate, tuple(members)))
         self._writer.ring_id = self.ring_id
+
+    def set_majority(self, votes: Mapping[int, int], needed: int) -> None:
+        """See ``Host.set_majority``."""
+        self.send(messages.SetMajority(tuple(votes.items()), needed))
 
     def sync_process_done(self) -> None:
         """Ignored when no step is open: an abort overtook it."""

@@ -177,6 +177,9 @@ class Host(Protocol):
     def set_quorate(self, quorate: bool, members: Sequence[int], ring_id: RingId) -> None:
         """Publish a quorum decision; ``quorate_confirmed`` follows when the quorum engine has told its clients."""
 
+    def set_majority(self, votes: Mapping[int, int], needed: int) -> None:
+        """Tell the quarantine each node's votes, and how many are a majority; 0 without quorum."""
+
     def sync_process_done(self) -> None:
         """Complete a step for which ``sync_process`` returned False, so that the barrier can be sent."""
 

@@ -66,6 +66,7 @@ class FakeHost:
         self.key_requests: list[tuple[Hashable, list[KeyOperation]]] = []
         self.timers: dict[Hashable, float] = {}
         self.quorate: list[tuple[bool, tuple[int, ...], RingId]] = []
+        self.majority: tuple[dict[int, int], int] = ({}, 0)
         self.said: list[str] = []
         """Parameterless calls, by name: sync_process_done, sync_activated, reopen_logs."""
         self.saved_state: bytes | None = None
@@ -139,6 +140,9 @@ class FakeHost:
 
     def set_quorate(self, quorate: bool, members: Sequence[int], ring_id: RingId) -> None:
         self.quorate.append((quorate, tuple(members), ring_id))
+
+    def set_majority(self, votes: Mapping[int, int], needed: int) -> None:
+        self.majority = (dict(votes), needed)
 
     def sync_process_done(self) -> None:
         self.said.append("sync_process_done")

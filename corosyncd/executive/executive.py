@@ -27,7 +27,8 @@ from corosyncd.executive.supervision import Supervision
 from corosyncd.icmap.changes import KeyChange
 from corosyncd.icmap.config_map import ConfigMap
 from corosyncd.icmap.rules import EXPECTED_VOTES_BARRIER
-from corosyncd.icmap.values import Value, text
+from corosyncd.icmap.runtime_keys import RELEASE_KEY
+from corosyncd.icmap.values import Value, text, uint32
 from corosyncd.link import messages
 from corosyncd.link.frames import Frame
 from corosyncd.link.messages import MulticastClass
@@ -265,6 +266,8 @@ class Executive:
                     # From here on the wait is the quorum engine's, until it has confirmed.
                     engine.made_progress(state.now)
                     self._quorum_handshake.decided(engine, ring_id, quorate, members, state.running())
+            case messages.SetMajority(votes, needed):
+                state.ring.set_majority(dict(votes), needed, state.now)
             case messages.QuorumConfirmed():
                 self._quorum_handshake.confirmed(ring_id)
             case messages.SaveState(saved):
@@ -364,5 +367,8 @@ class Executive:
             elif change.name == "runtime.force_gather" and change.new.python() not in ("no", b""):
                 self.state.ring.force_gather(self.state.now)
                 self.keys.publish([("runtime.force_gather", text("no"))])
+            elif change.name == RELEASE_KEY and isinstance(node := change.new.python(), int) and node:
+                self.state.ring.release(node, self.state.now)
+                self.keys.publish([(RELEASE_KEY, uint32(0))])
             elif change.name == EXPECTED_VOTES_BARRIER and isinstance(number := change.new.python(), int):
                 self.state.act(StoreExpectedVotes(number))

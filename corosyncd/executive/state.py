@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Protocol
 
 from corosyncd.executive.actions import Action
@@ -37,6 +37,15 @@ class RingPort(Protocol):
 
     def force_gather(self, now: float) -> None:
         """Form the ring anew with unchanged members."""
+
+    def blame(self, nodes: Sequence[int], now: float) -> None:
+        """Count a fault of members that hold up a synchronisation."""
+
+    def set_majority(self, votes: Mapping[int, int], needed: int, now: float) -> None:
+        """Tell the quarantine which nodes quorum can do without."""
+
+    def release(self, node: int, now: float) -> None:
+        """Release a node from quarantine."""
 
     def leave(self, now: float) -> None:
         """Say farewell."""

@@ -233,6 +233,7 @@ class Supervision:
         for engine in state.engines.values():
             self._check_engine(engine, now, judged)
         if self._round.overdue.check(now, may_reform=self._is_enabled("totem.stall_recovery")):
+            state.ring.blame(self._round.sync.owing(), now)
             state.ring.force_gather(now)
 
     def _extend_deadlines(self, late: float, now: float) -> None:

@@ -9,6 +9,9 @@ from collections.abc import Mapping
 
 from corosyncd.icmap.values import Value, int32, text, uint8, uint32
 
+RELEASE_KEY = "runtime.release_quarantine"
+"""Writing a node id releases that node from quarantine."""
+
 Keys = list[tuple[str, Value]]
 
 RELOAD_ERROR = "config.reload_error_message"

@@ -283,6 +283,13 @@ class SetQuorate(NamedTuple):
     members: tuple[int, ...]
 
 
+class SetMajority(NamedTuple):
+    """votequorum's (node, votes) pairs, and more than half of the expected votes; 0 without quorum."""
+
+    votes: tuple[tuple[int, int], ...]
+    needed: int
+
+
 class QuorumConfirmed(NamedTuple):
     """This engine's clients know the decision for this ring."""
 
@@ -372,5 +379,6 @@ ToExecutive = (
     | ConnectionChanged
     | Alive
     | Ping
+    | SetMajority
 )
 """The place of a message, counted from 1, is its number in a frame."""

@@ -5,7 +5,9 @@ Source: Amir et al. 1995, sections 5 and 6; docs/protocol/totem.md §3.5, §3.6,
 
 from __future__ import annotations
 
-from corosyncd.totem import wire
+from typing import Final
+
+from corosyncd.totem import exclusion, wire
 from corosyncd.totem.early_gather import all_counted, count_member
 from corosyncd.totem.events import Configuration, ConfigurationKind
 from corosyncd.totem.membership import fill_entry
@@ -13,6 +15,9 @@ from corosyncd.totem.recovery import Recovery
 from corosyncd.totem.sequence import MASK, precedes
 from corosyncd.totem.state import RingState, State
 from corosyncd.totem.wire import CommitToken, Reason
+
+QUARANTINE_COUNT: Final = 1 << 16
+"""Added to the commit token's ``token_seq`` by each member that applies hold-downs. Corosync only increments that field."""
 
 
 def enter_commit(state: RingState, token: CommitToken, now: float) -> None:
@@ -22,6 +27,8 @@ def enter_commit(state: RingState, token: CommitToken, now: float) -> None:
     token = fill_entry(token, wire.CommitEntry(*queue.ring_id, queue.aru, queue.high_delivered, received))
     if state.config.early_gather_wait:
         token = count_member(token)
+    if state.config.quarantine_hold:
+        token = token._replace(token_seq=token.token_seq + QUARANTINE_COUNT)
     token = token._replace(retrans_flg=(token.retrans_flg + 1) & MASK)
     state.new_members = token.addresses
     state.target = token.addresses[token.memb_index % len(token.addresses)]
@@ -30,7 +37,7 @@ def enter_commit(state: RingState, token: CommitToken, now: float) -> None:
         state.membership.ring_sequence_max = max(state.membership.ring_sequence_max, token.ring_sequence)
         state.effects.store(token.ring_sequence)
     timers.stop_gather()
-    state.early_gather.accused = 0
+    state.early_gather.accused.clear()
     state.memb_state = State.COMMIT
     _send_commit_token(state, token)
     state.start_token_timers(now)
@@ -102,6 +109,7 @@ def _enter_recovery(state: RingState, token: CommitToken, now: float) -> None:
     _send_commit_token(state, token)
     state.recovery = Recovery(state.node_id, token, state.queue, state.membership.members, state.config.first_sequence)
     state.new_members_wait = all_counted(token)
+    state.new_members_quarantine = token.token_seq // QUARANTINE_COUNT == len(token.addresses)
     state.ordering.recover()
     state.start_token_timers(now)
     state.memb_state = State.RECOVERY
@@ -126,15 +134,17 @@ def install(state: RingState, recovery: Recovery, now: float) -> None:
         rest,
         Configuration(ConfigurationKind.REGULAR, ring, members, joined, ()),
     )
-    _announce(state, joined, left)
+    unannounced = [node for node in left if node not in membership.left_on_purpose]
+    _announce(state, joined, left, unannounced)
     state.queue = recovery.queue
     state.queue.mark_all_delivered()
     state.recovery = None
     state.ordering.operational()
+    state.quarantine.refused(membership.failed.keys() - membership.members, now)
+    departed = {node: node in membership.exited for node in unannounced}
     membership.install(members)
     state.early_gather.all_wait = state.new_members_wait
-    state.suspicions.forget()
-    state.broken_pairs.installed(members, now)
+    exclusion.installed(state, members, departed, now)
     state.diagnostics.installed(members, now)
     state.memb_state = State.OPERATIONAL
     state.statistics.operational_entered += 1
@@ -142,8 +152,7 @@ def install(state: RingState, recovery: Recovery, now: float) -> None:
     state.statistics.firewall_enabled_or_nic_failure = 0
 
 
-def _announce(state: RingState, joined: tuple[int, ...], left: tuple[int, ...]) -> None:
+def _announce(state: RingState, joined: tuple[int, ...], left: tuple[int, ...], unannounced: list[int]) -> None:
     state.effects.logger.notice("membership_formed", ring=str(state.ring_id), joined=joined, left=left)
-    unannounced = [node for node in left if node not in state.membership.left_on_purpose]
     if unannounced:
         state.effects.logger.notice("leave_not_received", nodes=unannounced)

@@ -31,8 +31,9 @@ EXTENSIONS: Final = (
     "early_gather_wait",
     "fast_failover",
     "loss_adaptation",
-    "node_exclusion",
+    "nodelist_check",
     "pause_grace",
+    "quarantine",
     "stall_recovery",
     "token_pacing",
 )
@@ -57,6 +58,7 @@ DEFAULTS: Final[Mapping[str, int]] = MappingProxyType(
         "max_network_delay": 50,
         "cancel_token_hold_on_retransmit": 0,
         "netmtu": 1500,
+        "quarantine_hold": 110_000,
         **dict.fromkeys(EXTENSIONS, 1),
     }
 )
@@ -64,9 +66,9 @@ DEFAULTS: Final[Mapping[str, int]] = MappingProxyType(
 DEVICE_KEY: Final = "quorum.device.model"
 """If set, ``fast_failover`` is off by default. corosync-qdevice.service restarts a crashed daemon, which then rejoins before the
 timeouts expire; an exit notice would have the node fenced instead."""
-ZERO_IS_A_VALUE: Final = ("token_warning", "token_coefficient", *EXTENSIONS)
+ZERO_IS_A_VALUE: Final = ("token_warning", "token_coefficient", "quarantine_hold", *EXTENSIONS)
 """For all other keys 0 asks for the default, which may be 0 itself."""
-UNPUBLISHED: Final = ("token_coefficient", "netmtu", *EXTENSIONS)
+UNPUBLISHED: Final = ("token_coefficient", "netmtu", "quarantine_hold", *EXTENSIONS)
 """Corosync has no ``runtime.config.totem`` key for these."""
 
 
@@ -93,8 +95,11 @@ class TotemConfig:
     adaptive_window: bool
     early_gather_wait: bool
     loss_adaptation: bool
-    node_exclusion: bool
+    nodelist_check: bool
     pause_grace: bool
+    quarantine: bool
+    quarantine_hold: float
+    """The longest hold-down; 0 also where the quarantine is off."""
     stall_recovery: bool
     token_pacing: bool
     net_mtu: int
@@ -201,8 +206,10 @@ def _parameters(values: Mapping[str, int]) -> TotemConfig:
         early_gather_wait=bool(values["early_gather_wait"]),
         fast_failover=bool(values["fast_failover"]),
         loss_adaptation=bool(values["loss_adaptation"]),
-        node_exclusion=bool(values["node_exclusion"]),
+        nodelist_check=bool(values["nodelist_check"]),
         pause_grace=bool(values["pause_grace"]),
+        quarantine=bool(values["quarantine"]),
+        quarantine_hold=values["quarantine_hold"] / 1000 if values["quarantine"] else 0.0,
         stall_recovery=bool(values["stall_recovery"]),
         token_pacing=bool(values["token_pacing"]),
         net_mtu=values["netmtu"] - FRAME_OVERHEAD,

@@ -1,4 +1,4 @@
-"""Partial connectivity: which pairs of nodes do not reach each other, and which node is excluded for it, for how long.
+"""Partial connectivity: which pairs of nodes do not reach each other, and which node is excluded for it.
 
 ``Suspicions`` finds the pairs. On the wire a suspicion is a node id in the failed list of a join, whatever the reason. A
 suspicion by timeout has a history: the reporter first sent sets that contain the node, waited, then sent sets without it. If the
@@ -6,22 +6,18 @@ suspected node sent those same first sets meanwhile, and this node received them
 received. Other suspicions look different: nobody hears a dead node; a node that leaves an operational ring sent no sets before;
 and in an answer to a suspicion the suspected node had other sets by then.
 
-``BrokenPairs`` decides. Totem has no answer to links that are not transitive (A and B talk, B and C talk, A and C do not): the
-node in the middle merges the two again and again, and each time they fail each other. Here the node in the middle chooses one:
+``BrokenPairs`` chooses the end to quarantine. Totem has no answer to links that are not transitive (A and B talk, B and C talk,
+A and C do not): the node in the middle merges the two again and again, and each time they fail each other.
 
 - Two suspicions by timeout in a row, while this node heard both nodes, make the two a *broken pair*.
-- The *excluded node* is the end with more broken pairs; with as many, the one with the higher id. All nodes in the middle hear
-  the same joins, so they exclude the same node.
-- If an excluded node is added again three times within a quarter of its back-off, the wrong end was excluded: another node cannot
-  reach the remaining end either. That end is excluded instead. Nodes in the middle that chose differently add each other's
-  excluded nodes again; a node that has changed its choice waits for twice as many returns before it changes it again.
-- The node is ignored for ``FIRST_BACKOFF`` seconds, then tried once; each failed trial doubles the time, up to
-  ``LONGEST_BACKOFF``. A pair that has been in one configuration is forgotten.
-- A node that is heard but never answers, because it ignores this one or cannot hear it, is ignored in the same way.
+- The *excluded node* is the end that quorum can spare, then the one with more broken pairs, then the one with the higher id. All
+  nodes in the middle hear the same joins, so they exclude the same node.
+- If others propose an excluded node three times within a quarter of its back-off, the wrong end was excluded: another node cannot
+  reach the remaining end either. That end is excluded instead. Nodes in the middle that chose differently propose each other's
+  excluded nodes; a node that has changed its choice waits for twice as many returns before it changes it again.
+- A pair that has been in one configuration is forgotten.
 
-An exclusion ends early with its cause: when a node that is not ignored asks for the excluded node in a later gather, when the
-other end stays away from the ring, and when the silent node answers. No frame changes: to an upstream node it looks as if the
-excluded node were not heard. Source: docs/protocol/totem.md §3.4.
+Source: docs/protocol/totem.md §3.4.
 """
 
 from __future__ import annotations
@@ -33,6 +29,8 @@ from math import inf
 from typing import Final, NamedTuple
 
 from corosyncd.totem.config import TotemConfig
+from corosyncd.totem.health_wire import Cause
+from corosyncd.totem.quarantine import FIRST_HOLD, MEMORY, Quarantine, Release
 from corosyncd.totem.wire import MAXIMUM_NODES, MembJoin
 
 FULL_WAIT: Final = 0.9
@@ -135,9 +133,6 @@ class Suspicions:
         return sorted(node for node in silent if node in self._seen and node not in self._answered)
 
 
-FIRST_BACKOFF: Final = 30.0
-LONGEST_BACKOFF: Final = 600.0
-"""Seconds; also how long a pair is remembered after its last back-off."""
 IN_A_ROW: Final = 2
 """Suspicions that make a broken pair; of a pair that was one already, one does."""
 SOON: Final = 0.25
@@ -146,7 +141,7 @@ RETURNS: Final = 3
 """Times in a row that an excluded node comes back so soon, until the other end is left out: a node that is new brings it back
 twice."""
 MAXIMUM_RECORDS: Final = 256
-"""Pairs, and silent nodes, that are remembered; the oldest is forgotten first."""
+"""Pairs that are remembered; the oldest is forgotten first."""
 
 
 class NodePair(NamedTuple):
@@ -160,24 +155,23 @@ class NodePair(NamedTuple):
         """In whatever order they are given."""
         return cls(min(one, other), max(one, other))
 
+    def other(self, end: int) -> int:
+        """The end that is not ``end``."""
+        return self.low if end == self.high else self.high
+
 
 @dataclass(slots=True)
 class PairRecord:
-    """What is known of a pair, or of a silent node."""
+    """What is known of a pair."""
 
     seen: int = 0
     """Suspicions in a row."""
     seen_at: float = -inf
     gather: int = -1
     """The gather in which it was seen last."""
-    backoff: float = 0.0
-    """Seconds of the last back-off; 0 if it was never broken."""
-    since: float = -inf
-    """When the back-off began."""
-    until: float = -inf
-    """When the back-off ends."""
+    broken: bool = False
     excluded: int = 0
-    """The ignored node; 0 if this node is an end of the pair and leaves the decision to others."""
+    """The quarantined end; 0 if this node is an end of the pair and leaves the decision to others."""
     apart_since: float = inf
     """When the excluded node's other end was missing from a configuration first."""
     returns: int = 0
@@ -188,28 +182,19 @@ class PairRecord:
     """The end that kept coming back; 0: neither."""
 
     def see(self, gather: int, window: float, now: float) -> bool:
-        """Count a suspicion; return whether the pair is broken. Repetitions within a gather or a back-off do not count."""
-        if gather == self.gather or now < self.until:
+        """Count a suspicion, once for each gather; return whether the pair is broken."""
+        if gather == self.gather:
             return False
-        self.seen = self.seen + 1 if now - self.seen_at <= window or self.backoff else 1
+        self.seen = self.seen + 1 if now - self.seen_at <= window else 1
         self.seen_at, self.gather = now, gather
-        return self.seen >= IN_A_ROW or self.backoff > 0.0
+        self.broken = self.broken or self.seen >= IN_A_ROW
+        return self.broken
 
-    def back_off(self, now: float) -> None:
-        """Ignore the excluded node, twice as long as the last time; the other end if this one keeps coming back."""
-        self.returns = self.returns + 1 if self.until < self.since + SOON * self.backoff else 0
+    def returned(self, soon: bool) -> None:
+        """The excluded node came back in vain; prefer the other end if that keeps happening ``soon``."""
+        self.returns = self.returns + 1 if soon else 0
         if self.returns == self.max_returns:
             self.needed, self.returns, self.max_returns = self.excluded, 0, 2 * self.max_returns
-        self.backoff = min(self.backoff * 2 or FIRST_BACKOFF, LONGEST_BACKOFF)
-        self.since, self.until = now, now + self.backoff
-
-    def end(self, now: float) -> None:
-        """Ignore the excluded node no longer."""
-        self.until = min(self.until, now)
-
-    def stale(self, window: float, now: float) -> bool:
-        """Whether the record can be dropped."""
-        return now - self.seen_at > window if not self.backoff else now - max(self.until, self.seen_at) > LONGEST_BACKOFF
 
 
 class PairStatus(NamedTuple):
@@ -227,103 +212,93 @@ class PairStatus(NamedTuple):
 
 
 class BrokenPairs:
-    """The broken pairs that one node knows of, and whom it ignores for them."""
+    """The broken pairs that one node knows of."""
 
-    __slots__ = ("_gather", "_node_id", "pairs", "silent")
+    __slots__ = ("_gather", "_node_id", "_quarantine", "pairs")
 
-    def __init__(self, node_id: int) -> None:
+    def __init__(self, node_id: int, quarantine: Quarantine) -> None:
         self._node_id = node_id
+        self._quarantine = quarantine
         self._gather = 0
         self.pairs: dict[NodePair, PairRecord] = {}
-        self.silent: dict[int, PairRecord] = {}
-        """Nodes that are heard but never answer."""
 
     def suspected(self, reporter: int, nodes: Iterable[int], window: float, now: float) -> dict[NodePair, PairRecord]:
         """Record suspicions by timeout; return the pairs now broken, or once more. Two within ``window`` seconds are in a row."""
-        _prune(self.pairs, window, now)
-        fresh = []
+        self._prune(window, now)
+        fresh = {}
         for node in nodes:
             ends = NodePair.of(reporter, node)
-            if self.pairs.setdefault(ends, PairRecord()).see(self._gather, window, now):
-                fresh.append(ends)
+            pair = self.pairs.setdefault(ends, PairRecord())
+            known = self._quarantine.holds(pair.excluded) if pair.excluded else pair.broken and now < pair.seen_at + FIRST_HOLD
+            if not known and pair.see(self._gather, window, now):
+                fresh[ends] = pair
         if fresh:
             self._choose(fresh, now)
-        return {ends: self.pairs[ends] for ends in fresh}
+        return fresh
 
-    def _choose(self, fresh: list[NodePair], now: float) -> None:
+    def _choose(self, fresh: dict[NodePair, PairRecord], now: float) -> None:
         """Choose the excluded nodes again. Pairs seen once count already, since other nodes see them in another order."""
-        count = Counter(end for ends, record in self.pairs.items() if self._node_id not in ends for end in ends)
-        for ends in fresh:
-            self.pairs[ends].back_off(now)
-        for ends, record in self.pairs.items():
-            if record.backoff and self._node_id not in ends:
-                excluded = max(ends, key=lambda end: (end != record.needed, count[end], end))
-                if excluded != record.excluded:
-                    record.excluded, record.apart_since = excluded, inf
+        quarantine = self._quarantine
+        for pair in fresh.values():
+            if (last := quarantine.records.get(pair.excluded)) is not None:
+                pair.returned(last.released_at < last.held_at + SOON * last.backoff)
+        others = {ends: pair for ends, pair in self.pairs.items() if self._node_id not in ends}
+        count = Counter(end for ends in others for end in ends)
+        active = {ends: pair for ends, pair in others.items() if ends in fresh or quarantine.holds(pair.excluded)}
+        before = {pair.excluded for pair in active.values()}
+        for ends, pair in others.items():
+            if pair.broken:
+                excluded = max(ends, key=lambda end: (end != pair.needed, quarantine.majority.spares(end), count[end], end))
+                if excluded != pair.excluded:
+                    pair.excluded, pair.apart_since = excluded, inf
+        for node in before.difference(pair.excluded for pair in active.values()):
+            quarantine.release(node, Release.TRIAL, now)
+        for ends, pair in active.items():
+            quarantine.unreachable(pair.excluded, ends.other(pair.excluded), now)
 
-    def unanswered(self, nodes: Iterable[int], window: float, now: float) -> list[PairRecord]:
-        """Consensus timed out on nodes that this one hears: return those that are ignored from now on."""
-        _prune(self.silent, window, now)
-        found = []
-        for node in nodes:
-            record = self.silent.setdefault(node, PairRecord(excluded=node))
-            if record.see(self._gather, window, now):
-                record.back_off(now)
-                found.append(record)
-        return found
+    def release(self, patience: float, now: float) -> None:
+        """Release the excluded nodes whose other ends have not been in the ring for ``patience`` seconds."""
+        self._release({ends for ends, pair in self.pairs.items() if now >= pair.apart_since + patience}, now)
 
-    def release(self, patience: float, now: float) -> list[int]:
-        """End the exclusions whose other end has not been in the ring for ``patience`` seconds; return the nodes."""
-        free = [record for record in self._records() if record.until > now >= record.apart_since + patience]
-        for record in free:
-            record.end(now)
-        return sorted({record.excluded for record in free if record.excluded})
+    def release_without(self, gone: Collection[int], now: float) -> list[int]:
+        """Release and return the excluded nodes whose other ends are ``gone``."""
+        return self._release({ends for ends, pair in self.pairs.items() if ends.other(pair.excluded) in gone}, now)
 
-    def ignored(self, now: float) -> set[int]:
-        """The nodes whose frames are dropped, unless they are of this node's own ring."""
-        return {record.excluded for record in self._records() if record.until > now and record.excluded}
-
-    def _records(self) -> list[PairRecord]:
-        return [*self.pairs.values(), *self.silent.values()]
+    def _release(self, obsolete: set[NodePair], now: float) -> list[int]:
+        nodes = {self.pairs[ends].excluded for ends in obsolete}
+        nodes.difference_update(pair.excluded for ends, pair in self.pairs.items() if ends not in obsolete)
+        records = self._quarantine.records
+        free = [node for node in sorted(nodes & self._quarantine.held()) if records[node].cause is Cause.UNREACHABLE]
+        free = [node for node in free if records[node].settled]
+        for node in free:
+            self._quarantine.release(node, Release.PEER_GONE, now)
+        return free
 
     def standing(self, now: float) -> list[PairStatus]:
-        """The pairs that were found broken and have not been in one configuration since."""
-        known = [(ends, record, False) for ends, record in self.pairs.items()]
-        known += [(NodePair.of(self._node_id, node), record, True) for node, record in self.silent.items()]
+        """The pairs that were found broken and have not been in one configuration since, and the silent nodes."""
+        known = [(ends, pair.excluded, False) for ends, pair in self.pairs.items() if pair.broken]
+        records = self._quarantine.records
+        silent = [node for node, record in records.items() if record.cause is Cause.SILENT and record.backoff]
+        known += [(NodePair.of(self._node_id, node), node, True) for node in silent]
+        left = {status.node: int(status.left) for status in self._quarantine.standing(now)}
         return [
-            PairStatus(ends, record.excluded, silent, int(record.backoff), max(0, int(record.until - now)))
-            for ends, record, silent in known
-            if record.backoff
+            PairStatus(ends, node, is_silent, int(records[node].backoff if node in records else FIRST_HOLD), left.get(node, 0))
+            for ends, node, is_silent in known
         ]
-
-    def named(self, nodes: Collection[int], now: float) -> list[int]:
-        """A node that is not ignored asks for ``nodes``: end exclusions of earlier gathers among them, and return those."""
-        tried = []
-        for record in self._records():
-            if record.until > now and record.excluded in nodes and record.gather != self._gather:
-                record.end(now)
-                tried.append(record.excluded)
-        return sorted(set(tried))
-
-    def answered(self, node: int, now: float) -> None:
-        """A node's join names this one: it hears this node and does not ignore it."""
-        if node in self.silent:
-            self.silent[node].end(now)
 
     def installed(self, members: Collection[int], now: float) -> None:
         """A configuration was installed: its members reach each other."""
         self._gather += 1
         for ends in [ends for ends in self.pairs if ends.low in members and ends.high in members]:
             del self.pairs[ends]
-        for ends, record in self.pairs.items():
-            other = ends.low if record.excluded == ends.high else ends.high
-            record.apart_since = inf if other in members else min(record.apart_since, now)
-        for node in [node for node in self.silent if node in members]:
-            del self.silent[node]
+        for ends, pair in self.pairs.items():
+            pair.apart_since = inf if ends.other(pair.excluded) in members else min(pair.apart_since, now)
 
-
-def _prune(records: dict[NodePair, PairRecord] | dict[int, PairRecord], window: float, now: float) -> None:
-    for key in [key for key, record in records.items() if record.stale(window, now)]:
-        del records[key]  # type: ignore[arg-type]
-    while len(records) >= MAXIMUM_RECORDS:
-        del records[next(iter(records))]  # type: ignore[arg-type]
+    def _prune(self, window: float, now: float) -> None:
+        for ends, pair in list(self.pairs.items()):
+            hold = self._quarantine.records.get(pair.excluded)
+            last = pair.seen_at if hold is None else now if hold.held else max(pair.seen_at, hold.released_at)
+            if now - last > (MEMORY if pair.broken else window):
+                del self.pairs[ends]
+        while len(self.pairs) >= MAXIMUM_RECORDS:
+            del self.pairs[next(iter(self.pairs))]

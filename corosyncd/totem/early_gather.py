@@ -40,8 +40,8 @@ class EarlyGather:
         """Whether every member of the installed ring follows this module's rules."""
         self.deadline = -inf
         """When a member that has lost the token gives up the ring."""
-        self.accused = 0
-        """A member that this node has failed for stalling the ring, and that may not know it."""
+        self.accused: set[int] = set()
+        """Members that this node has failed for stalling the ring, and that may not know it."""
         self.visits_left = 0
         """Token visits until a requested gather begins; 0 if none is requested."""
         self._from_operational = self._in_step = self._corosync_gathers = False
@@ -51,6 +51,11 @@ class EarlyGather:
         # After a gather that only corosyncd had reason for, Corosync would still be waiting for its timeouts.
         self._in_step = self._corosync_gathers or now >= self.deadline
         self.deadline, self._from_operational, self._corosync_gathers = deadline, operational, False
+
+    def accuse(self, member: int, gives_up_at: float) -> None:
+        """Wait for a member to separate, at least until ``gives_up_at``: after a token loss ``begin`` sets no deadline."""
+        self.accused.add(member)
+        self.deadline = max(self.deadline, gives_up_at)
 
     def node_joins(self) -> None:
         """Record a candidate from outside the ring. Corosync ignores one while it forms a ring."""
@@ -65,13 +70,13 @@ class EarlyGather:
             self.node_joins()
 
     def join_received(self, join: MembJoin, node_id: int) -> None:
-        """Stop waiting for the accused member once it has separated from this node."""
-        if join.system_from == self.accused and (node_id in join.failed or self.accused in join.failed):
-            self.accused = 0
+        """Stop waiting for an accused member once it has separated from this node."""
+        if node_id in join.failed or join.system_from in join.failed:
+            self.accused.discard(join.system_from)
 
     def delays_commit(self, now: float) -> bool:
-        """Whether the next ring must wait for the accused member to give up."""
-        return self.accused != 0 and now < self.deadline
+        """Whether the next ring must wait for an accused member to give up."""
+        return bool(self.accused) and now < self.deadline
 
     def delays_consensus(self, silent: Iterable[int], members: tuple[int, ...], now: float) -> bool:
         """Whether the consensus timer must run on until ``deadline``."""

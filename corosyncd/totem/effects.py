@@ -32,7 +32,7 @@ _deliver: Final = maker(Deliver)
 class EffectQueue:
     """Collects outputs, and the node's own frames on their way back to itself."""
 
-    __slots__ = ("_node_id", "_outputs", "logger", "loopback", "messages", "muted")
+    __slots__ = ("_node_id", "_outputs", "logger", "loopback", "messages", "muted", "parked")
 
     def __init__(self, node_id: int) -> None:
         self._node_id = node_id
@@ -44,17 +44,23 @@ class EffectQueue:
         self.logger = make_logger(self._log)
         self.muted = False
         """Whether multicasts reach nobody else: this node keeps apart from the others (see ``node_list``)."""
+        self.parked = False
+        """The same, while this node is quarantined; ``broadcast`` still reaches the others."""
 
     def multicast(self, frames: list[bytes]) -> None:
         """Frames for every other configured node: they join those of the last output, if that is a multicast."""
         outputs = self._outputs
         last = outputs[-1] if outputs else None
-        if self.muted:
+        if self.muted or self.parked:
             outputs.append(Withheld(frames))
         elif type(last) is Multicast:
             last.frames.extend(frames)
         else:
             outputs.append(_multicast((frames,)))
+
+    def broadcast(self, frame: bytes) -> None:
+        """Send a frame to every other node, even while this one is parked."""
+        self._outputs.append(_multicast(([frame],)))
 
     def multicast_and_loop(self, frame: bytes) -> None:
         """Send a frame that this node must receive as well: a join, or a hold cancel."""

@@ -1,17 +1,25 @@
-"""Exclusion of nodes from a gather, as ``connectivity`` decides it.
+"""Applies the quarantine to the membership protocol, and reports the faults that the protocol shows.
 
-Joins, merge detects and frames of an ignored node are dropped; when others ask for it, it is put into the failed set at once.
+Joins, merge detects and frames of a held node are dropped; if a gather includes it, it is put into the failed set at once.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
+from math import inf
 from typing import Final
 
-from corosyncd.totem.connectivity import LONGEST_BACKOFF, NodePair, PairRecord
+from corosyncd.totem import health_wire, roll_call
+from corosyncd.totem.connectivity import NodePair, PairRecord
+from corosyncd.totem.health_wire import FAILING, Cause, Report
+from corosyncd.totem.quarantine import FIRST_HOLD
 from corosyncd.totem.state import RingState, State
 from corosyncd.totem.wire import MembJoin, Reason
 
+IDLE_MARGIN: Final = 0.1
+"""Fraction of the token timeout by which a roll call starts later than an idle ring's token is due."""
+INVITATION_JOINS: Final = 10
+"""Join periods for which a gather waits for a held node that it needs. Meanwhile it claims a quorum that may be lost."""
 WINDOW_ROUNDS: Final = 2
 """Two suspicions are in a row if the second comes within the time in which so many rings can form and break."""
 
@@ -27,36 +35,43 @@ def _window(state: RingState) -> float:
 
 
 def _ignores(state: RingState, node: int, now: float) -> bool:
-    """Whether a node is ignored. Asked when something comes from it: it is then that it may come back."""
-    pairs = state.broken_pairs
-    if node not in pairs.ignored(now):
-        return False
-    if state.memb_state is State.OPERATIONAL:
-        for free in pairs.release(_round(state), now):
-            state.effects.logger.notice("node_readmitted", node=free)
-    return node in pairs.ignored(now)
+    """Whether to drop a node's frame, because either that node or this one is quarantined."""
+    operational = state.memb_state is State.OPERATIONAL
+    if state.health_check is not None and node not in state.membership.proc and (operational or state.effects.parked):
+        return True
+    if state.quarantine.holds(node):
+        state.quarantine.records[node].heard_at = now
+        if operational:
+            state.broken_pairs.release(_round(state), now)
+    return state.quarantine.holds(node)
 
 
 def observe(state: RingState, join: MembJoin, now: float) -> bool:
     """Learn from a join how others reach each other; False if its sender is ignored."""
-    if not state.config.node_exclusion:
+    if not state.config.quarantine:
         return True
-    pairs, sender, node = state.broken_pairs, join.system_from, state.node_id
+    quarantine, sender, node = state.quarantine, join.system_from, state.node_id
     suspected = state.suspicions.observe(join, state.config, now)
     if suspected:
         # This node's join repeats the suspicion: nodes that hear both must get the reporter's join first.
         state.no_join_before = now + state.config.join
-        _report(state, pairs.suspected(sender, suspected, _window(state), now))
-    asked_for = set(join.proc).difference(join.failed) if join.nodeid else set()
+        _report(state, state.broken_pairs.suspected(sender, suspected, _window(state), now))
+    member = sender in state.membership.members
+    late = member and join.ring_seq < state.queue.ring_id.sequence
+    asked_for = set(join.proc).difference(join.failed) if join.nodeid and not late else set()
     if node not in asked_for:
         asked_for = set()
     elif sender != node:
-        pairs.answered(sender, now)
+        quarantine.answered(sender, _window(state), now)
+        state.invited.pop(sender, None)
+        if not member and state.health_check is not None and sender in state.health_check.notice.members:
+            end_health_check(state, now)
     if _ignores(state, sender, now):
         state.statistics.drop(Reason.IGNORED_NODE)
         return False
-    for tried in pairs.named(asked_for - {sender}, now):
-        state.effects.logger.notice("node_readmitted", node=tried, requested_by=sender)
+    if join.nodeid and sender in join.failed and not late:
+        blame(state, (sender,), now)  # It has failed to receive.
+    quarantine.proposed(asked_for - {sender}, sender, now)
     return True
 
 
@@ -68,35 +83,112 @@ def observe_frame(state: RingState, node: int, now: float) -> bool:
     return True
 
 
+def end_health_check(state: RingState, now: float) -> None:
+    """The members have readmitted this node."""
+    if state.effects.parked:
+        state.suspicions.forget()  # A node that it heard long ago may be dead by now.
+    state.health_check, state.effects.parked, state.noticed_at = None, False, -inf
+    state.effects.logger.throttled(now).notice("local_node_readmitted", node=state.node_id)
+
+
+def begin_gather(state: RingState, now: float) -> None:
+    """Settle who the next ring does without, and which held nodes it needs for its quorum."""
+    quarantine, membership = state.quarantine, state.membership
+    running = set(membership.candidates())
+    if state.memb_state is State.OPERATIONAL:  # Another member's join may have failed a node just before this one would.
+        running.update(set(membership.members) - membership.left_on_purpose - membership.exited)
+    if state.memb_state is not State.GATHER:
+        blamed = verdict(state, running, now)
+        state.roll_call.forget()
+        state.general_fault = state.general_fault or state.node_id in blamed
+        if state.node_id not in blamed:
+            quarantine.lost_token(blamed, now - state.config.token, now)
+    candidates, had_majority = membership.candidates(), quarantine.majority.held_by(membership.members)
+    needed = quarantine.review(candidates, now)
+    if had_majority and not quarantine.majority.held_by(candidates):
+        needed += state.broken_pairs.release_without(membership.failed.keys() & set(membership.members), now)
+    for node in needed:
+        if membership.add(node):
+            state.invited[node] = now + INVITATION_JOINS * state.config.join
+    for node in quarantine.held().intersection(running, membership.members):
+        if quarantine.records[node].cause is not Cause.UNREACHABLE:  # Those have failed each other already.
+            state.early_gather.accuse(node, now + state.config.consensus)
+    fail_unreachable(state, now)
+
+
+def verdict(state: RingState, candidates: Collection[int], now: float) -> list[int]:
+    """The nodes that the roll call blames, if the ring can do without them; this node alone if it is among them."""
+    quarantine = state.quarantine
+    blamed = state.roll_call.verdict(candidates, now)
+    if state.node_id in blamed:
+        return [state.node_id]
+    spared = quarantine.enforcing and quarantine.majority.held_by(set(candidates) - blamed)
+    return sorted(blamed) if spared and blamed <= quarantine.testable else []
+
+
+def blame(state: RingState, nodes: Collection[int], now: float) -> None:
+    """These members keep the ring from making progress; hold those that have done so before."""
+    quarantine, members = state.quarantine, set(state.membership.members)
+    culprits = members.intersection(nodes) - {state.node_id}
+    if quarantine.enforcing and quarantine.majority.held_by(members - culprits - state.membership.failed.keys()):
+        for node in sorted(culprits):
+            if quarantine.fault(node, Cause.STALLED, now).hold:
+                quarantine.confine(node, now)
+
+
+def installed(state: RingState, members: tuple[int, ...], departed: Mapping[int, bool], now: float) -> None:
+    """A ring was installed; see ``Quarantine.installed``."""
+    quarantine = state.quarantine
+    blameless = state.general_fault or not quarantine.supported
+    state.general_fault = False
+    state.invited.clear()
+    state.suspicions.forget()
+    state.broken_pairs.installed(members, now)
+    quarantine.installed(members, {} if blameless else departed, state.new_members_quarantine, now)
+    if state.health_check is not None and not set(members).isdisjoint(state.health_check.notice.members):
+        end_health_check(state, now)
+    review(state, now)
+
+
+def review(state: RingState, now: float) -> None:
+    """Apply or suspend hold-downs after a change of the ring, the votes or the settings."""
+    quarantine, config, uptime = state.quarantine, state.config, now - state.started_at
+    quarantine.review(state.membership.members, now)
+    state.roll_call_after = max(roll_call.START, config.hold / config.token + IDLE_MARGIN) if quarantine.enforcing else inf
+    if quarantine.enforcing and uptime < quarantine.longest_hold:
+        # Members that have a record of this node learn that it has restarted.
+        state.effects.multicast([health_wire.encode(Report(state.node_id, uptime, FAILING))])
+
+
 def fail_unreachable(state: RingState, now: float, join: MembJoin | None = None) -> bool:
-    """Add ignored nodes that others ask for to the failed set; return whether that changes it.
+    """Add held and unlisted nodes, and invited ones that stay silent, to the failed set; return whether that changes it.
 
     Also add nodes that ``join`` reports as failed and this node has never heard, even if the sender is not a member: this node's
     own consensus timeout would fail them anyway.
     """
-    if not state.config.node_exclusion:
-        return False
-    membership, suspected = state.membership, state.broken_pairs.ignored(now)
-    suspected.update(state.node_list.lacks(membership.proc))
-    if join is not None and join.nodeid and state.node_id not in join.failed and join.system_from not in membership.failed:
+    membership, suspected = state.membership, state.quarantine.held()
+    suspected.update(state.node_list.lacks(membership.proc), (node for node, until in state.invited.items() if until <= now))
+    trusted = join is not None and join.nodeid and state.node_id not in join.failed and join.system_from not in membership.failed
+    if join is not None and trusted and state.config.quarantine:
         suspected.update(state.suspicions.never_heard(set(join.failed).difference(membership.members)))
     return membership.add_failed(suspected)
 
 
 def report_silent(state: RingState, silent: Sequence[int], now: float) -> None:
-    """This node has waited in vain for these nodes to agree."""
-    if not state.config.node_exclusion:
+    """This node has waited in vain for these nodes to agree. If it is quarantined, that is no fault of theirs."""
+    if not state.config.quarantine or now < state.noticed_at + state.config.quarantine_hold:
         return
-    pairs, suspicions = state.broken_pairs, state.suspicions
+    suspicions = state.suspicions
     outsiders = [node for node in silent if node not in state.membership.members]
     # Of the pairs with those that only others hear, this node is an end.
-    _report(state, pairs.suspected(state.node_id, suspicions.never_heard(outsiders), _window(state), now))
-    for record in pairs.unanswered(suspicions.unanswered(outsiders), LONGEST_BACKOFF, now):
-        state.effects.logger.warning(
-            "node_not_responding", node=record.excluded, local_node=state.node_id, seconds=record.backoff
-        )
+    _report(state, state.broken_pairs.suspected(state.node_id, suspicions.never_heard(outsiders), _window(state), now))
+    for node in suspicions.unanswered(outsiders):
+        if (record := state.quarantine.unanswered(node, now)) is not None:
+            state.effects.logger.warning("node_not_responding", node=node, local_node=state.node_id, seconds=record.backoff)
 
 
 def _report(state: RingState, broken: Mapping[NodePair, PairRecord]) -> None:
-    for (low, high), record in broken.items():
-        state.effects.logger.warning("pair_unreachable", node=low, peer=high, excluded=record.excluded, seconds=record.backoff)
+    for (low, high), pair in broken.items():
+        record = state.quarantine.records.get(pair.excluded)
+        seconds = record.backoff if record else FIRST_HOLD
+        state.effects.logger.warning("pair_unreachable", node=low, peer=high, excluded=pair.excluded, seconds=seconds)

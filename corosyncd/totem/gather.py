@@ -43,7 +43,7 @@ def enter_gather(state: RingState, reason: GatherReason, now: float) -> None:
         state.ring_id = RingId(0, state.membership.ring_sequence_max)
     state.recovery = None
     state.membership.restart()
-    exclusion.fail_unreachable(state, now)
+    exclusion.begin_gather(state, now)
     state.diagnostics.lacking.clear()
     timers, config = state.timers, state.config
     token_due = min(timers.token, timers.heartbeat)

@@ -44,6 +44,8 @@ class GatherReason(IntEnum):
     """Not in upstream: see ``operational``."""
     FORGED_FRAME = 18
     """Not in upstream: see ``operational``."""
+    QUARANTINE = 19
+    """Not in upstream: see ``health``."""
 
 
 class Verdict(Enum):

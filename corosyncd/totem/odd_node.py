@@ -123,7 +123,7 @@ def report_sender(state: RingState, sender: int, now: float) -> None:
     """Warn of a sender that is not where the node list says, or not in it."""
     nodes = state.node_list
     log = state.effects.logger.throttled(now, nodes.source)
-    if nodes.source:
+    if nodes.source in nodes.addresses:  # The transport learns of a new node before the ring does.
         address = nodes.addresses[nodes.source]
         log.warning("node_id_mismatch", node=nodes.source, address=address, claimed=sender, local_node=state.node_id)
     else:

@@ -11,7 +11,8 @@ from typing import Final
 from corosyncd.totem.commit import install
 from corosyncd.totem.congestion import even_frame_size
 from corosyncd.totem.early_gather import PROVING_VISITS
-from corosyncd.totem.events import RingId
+from corosyncd.totem.events import Queue, RingId
+from corosyncd.totem.exclusion import blame
 from corosyncd.totem.gather import enter_gather, foreign
 from corosyncd.totem.membership import GatherReason
 from corosyncd.totem.ordering import WINDOW, FrameSource, SortQueue
@@ -233,6 +234,8 @@ def token(state: RingState, frame: bytes, swapped: bool, now: float) -> None:
         return
     if ordering.standstill and state.config.stall_recovery and _stands_still(state, arrived, queue, now):
         return
+    if ordering.aru_count and state.config.stall_recovery and _waits_for_laggard(state, visitor, queue, now):
+        return
     if recovery is not None:
         visitor = recovery.visit(visitor)
     elif ordering.held and not ordering.standstill and state.delivery.awaits_stability(queue):
@@ -388,15 +391,44 @@ def _stands_still(state: RingState, token: OrfToken, queue: SortQueue, now: floa
                 return False
             _fail_to_receive(state, now)
             return True
+        senders = state.recovery.ahead if state.recovery is not None else ()
+        if state.quarantine.enforcing and state.quarantine.majority.held_by(set(queue.members).difference(senders)):
+            for sender in senders:  # Their frames reached no majority in the old ring, nor in this one.
+                _accuse(state, sender, now)
         state.diagnostics.missing_everywhere(missing.seq, token.seq, state.standstill_from, seconds, now)
     else:
         holder = token.aru_addr if token.aru != token.seq and token.aru_addr in queue.members else 0
         if holder not in (0, state.node_id):
-            state.membership.failed[holder] = None
-            state.early_gather.accused = holder
+            _accuse(state, holder, now)
         state.diagnostics.blocked(holder, state.standstill_from, seconds, now)
     enter_gather(state, GatherReason.STANDSTILL, now)
     return True
+
+
+def _waits_for_laggard(state: RingState, token: OrfToken, queue: SortQueue, now: float) -> bool:
+    """Re-form the ring without a member whose missing frame holds up a safe message or a synchronisation; True if so.
+
+    Senders are not blocked then, so new frames keep coming and ``_stands_still`` sees progress.
+    """
+    visits, config, laggard = state.ordering.aru_count, state.config, token.aru_addr
+    if visits == 1:
+        state.lagging_since = now
+    seconds = now - state.lagging_since
+    if seconds < BLOCKED_FACTOR * config.token or visits <= config.miss_count_const + STANDSTILL_VISITS:
+        return False
+    waits = state.packer.in_use is Queue.SYNC or state.delivery.awaits_stability(queue)
+    if not waits or state.recovery is not None or token.aru == queue.aru or laggard not in queue.members:
+        return False
+    _accuse(state, laggard, now)
+    state.diagnostics.blocked(laggard, laggard, seconds, now)
+    enter_gather(state, GatherReason.STANDSTILL, now)
+    return True
+
+
+def _accuse(state: RingState, member: int, now: float) -> None:
+    blame(state, (member,), now)
+    state.membership.failed[member] = None
+    state.early_gather.accuse(member, now + state.config.consensus)
 
 
 def _diagnose_losses(state: RingState, queue: SortQueue, now: float) -> None:
@@ -433,8 +465,3 @@ def hold_cancel(state: RingState, frame: bytes, swapped: bool, now: float) -> No
         timers.retransmit = now + state.config.token_retransmit
     if timers.late == timers.forward == STOPPED and state.memb_state is State.OPERATIONAL and not state.waiting_token:
         _expect_token(state, now)
-
-
-def ignore_hold_cancel(state: RingState, frame: bytes, swapped: bool, now: float) -> None:
-    """No token to let go."""
-    state.statistics.token_hold_cancel_rx += 1

@@ -144,7 +144,8 @@ class Ordering:
     the visits; frames that have come are forgotten with the gap, or when there are many."""
     _last_aru: int = 0
     _forwarded_aru: int = 0
-    _aru_count: int = 0
+    aru_count: int = 0
+    """Visits in a row on which a member has held down the token's aru."""
     _sent_last: int = 0
     backlog_reported: int = 0
 
@@ -155,13 +156,13 @@ class Ordering:
     def recover(self) -> None:
         """The token of a new ring is about to start."""
         self.token_seq_seen = (self.config.first_sequence - 1) & MASK
-        self.seq_unchanged = self._aru_count = self.standstill = 0
+        self.seq_unchanged = self.aru_count = self.standstill = 0
         self._misses.clear()
 
     def operational(self) -> None:
         """The new ring is installed."""
         self._last_aru = self.config.first_sequence
-        self._aru_count = self.standstill = 0
+        self.aru_count = self.standstill = 0
         self.failed_to_receive = False
 
     def observe_seq(self, seq: int, representative: bool) -> bool:
@@ -242,10 +243,10 @@ class Ordering:
             holder = 0 if mine == seq else self.node_id
         # G. If this node has held the aru down for thousands of visits, it does not receive.
         if holder and aru == previous_aru:
-            self._aru_count += 1
-            self.failed_to_receive = self._aru_count > self.config.fail_recv_const and holder == self.node_id
+            self.aru_count += 1
+            self.failed_to_receive = self.aru_count > self.config.fail_recv_const and holder == self.node_id
         else:
-            self._aru_count = 0
+            self.aru_count = 0
         # H.
         self.token_seq_seen = token.token_seq
         self._forwarded_aru = aru

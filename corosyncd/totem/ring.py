@@ -11,11 +11,12 @@ from dataclasses import replace
 from typing import Final
 
 from corosyncd.log.api import Logger
-from corosyncd.totem import commit, gather, odd_node, operational
+from corosyncd.totem import commit, exclusion, gather, health, odd_node, operational
 from corosyncd.totem.config import TotemConfig
 from corosyncd.totem.connectivity import BrokenPairs, PairStatus
 from corosyncd.totem.events import Group, Output, Queue, RingId
 from corosyncd.totem.membership import GatherReason
+from corosyncd.totem.quarantine import Majority, QuarantineStatus, Release
 from corosyncd.totem.sequence import precedes
 from corosyncd.totem.state import RingState, State
 from corosyncd.totem.statistics import Statistics
@@ -74,12 +75,7 @@ TRANSITIONS: Final[dict[FrameType, tuple[Handler, Handler, Handler, Handler]]] =
         commit.commit_token_commit,
         commit.commit_token_recovery,
     ),
-    FrameType.TOKEN_HOLD_CANCEL: (
-        operational.hold_cancel,
-        operational.ignore_hold_cancel,
-        operational.hold_cancel,
-        operational.hold_cancel,
-    ),
+    FrameType.TOKEN_HOLD_CANCEL: (health.hold_cancel, health.hold_cancel, health.hold_cancel, health.hold_cancel),
 }
 
 _HANDLERS: Final[tuple[dict[bytes, tuple[Handler, bool]], ...]] = tuple(
@@ -100,6 +96,7 @@ class Ring:
         """
         self._state = RingState(node_id, config, stored_sequence)
         self._state.diagnostics.may_blame_mtu = not fragmenting
+        self._state.started_at = now
         self._now = now
         self._nodes: Mapping[int, str] = {}
         self._silent = False
@@ -207,7 +204,8 @@ class Ring:
         timers.token = max(timers.token, grace)
         timers.heartbeat = max(timers.heartbeat, grace)
         timers.consensus = max(timers.consensus, grace)
-        state.standstill_since = state.blocked_since = now
+        timers.overdue = max(timers.overdue, grace)
+        state.standstill_since = state.blocked_since = state.lagging_since = now
         state.drop_joins = True
         state.statistics.pauses += 1
         state.effects.logger.throttled(now).warning(
@@ -267,11 +265,36 @@ class Ring:
         if self._state.memb_state is State.OPERATIONAL and not self._silent:
             operational.request_gather(self._state, now)
 
+    def blame(self, nodes: Sequence[int], now: float) -> None:
+        """Count a fault of members that hold up a synchronisation; a ``force_gather`` follows."""
+        if self._state.memb_state is State.OPERATIONAL and not self._silent:
+            exclusion.blame(self._state, nodes, now)
+
+    def set_majority(self, votes: Mapping[int, int], needed: int, now: float) -> None:
+        """The nodes' votes, and more than half of the expected ones, or 0 without quorum. Hold-downs need a majority."""
+        state = self._state
+        state.quarantine.majority = Majority(votes, needed)
+        if self._nodes:
+            state.quarantine.restrict(self._nodes)
+        self._review(now)
+
+    def release(self, node: int, now: float) -> None:
+        """Release a node from quarantine."""
+        self._now = now
+        health.release(self._state, node, now)
+
+    def _review(self, now: float) -> None:
+        self._now = now
+        if self._state.memb_state is State.OPERATIONAL:  # A gather reviews the holds itself.
+            exclusion.review(self._state, now)
+
     def set_nodes(self, addresses: Mapping[int, str], now: float) -> None:
         """The node list, this node in it: node id to address. Before the first call everybody may join."""
         self._now = now
         state, self._nodes = self._state, dict(addresses)
-        needs_ring = odd_node.replace_list(state, addresses if state.config.node_exclusion else {}, now)
+        if addresses:
+            state.quarantine.restrict(addresses)
+        needs_ring = odd_node.replace_list(state, addresses if state.config.nodelist_check else {}, now)
         if needs_ring and state.memb_state is State.OPERATIONAL and not self._silent:
             gather.enter_gather(state, GatherReason.INTERFACE_CHANGE, now)
 
@@ -283,9 +306,15 @@ class Ring:
         state = self._state
         previous = state.config
         state.config = state.ordering.config = replace(config, net_mtu=state.config.net_mtu)
-        if config.node_exclusion != previous.node_exclusion:
-            state.broken_pairs = BrokenPairs(state.node_id)
+        if config.nodelist_check != previous.nodelist_check:
             self.set_nodes(self._nodes, self._now)
+        state.quarantine.limit_holds(config.quarantine_hold)
+        if previous.quarantine and not config.quarantine:
+            for node in state.quarantine.held():
+                state.quarantine.release(node, Release.OPERATOR, self._now)
+            state.quarantine.records.clear()
+            state.broken_pairs = BrokenPairs(state.node_id, state.quarantine)
+        self._review(self._now)
         if not config.heartbeat:
             state.timers.heartbeat = STOPPED
         if not config.token_warning:
@@ -365,6 +394,10 @@ class Ring:
     def broken_pairs(self, now: float) -> list[PairStatus]:
         """The broken pairs that this node knows, and the nodes excluded for them."""
         return self._state.broken_pairs.standing(now)
+
+    def quarantined(self, now: float) -> list[QuarantineStatus]:
+        """The nodes that are held or have had a fault recently, including this one if it is held."""
+        return health.standing(self._state, now)
 
     @property
     def delivered(self) -> int:
@@ -453,6 +486,12 @@ def _expire(state: RingState, now: float) -> None:
         operational.warn_of_token(state, now)
     if timers.apart <= now and odd_node.try_again(state) and state.memb_state is State.OPERATIONAL:
         gather.enter_gather(state, GatherReason.INTERFACE_CHANGE, now)
+    if timers.beacon <= now:
+        health.send_beacon(state, now)
+    if timers.overdue <= now:
+        health.token_overdue(state, now)
+    if timers.quarantine <= now:
+        health.tick(state, now)
     if timers.consensus <= now:
         timers.consensus = STOPPED
         gather.expire_consensus(state, GatherReason.CONSENSUS_TIMEOUT, now)

@@ -17,13 +17,16 @@ from corosyncd.totem.diagnostics import Diagnostics
 from corosyncd.totem.early_gather import EarlyGather
 from corosyncd.totem.effects import EffectQueue
 from corosyncd.totem.events import RingId
+from corosyncd.totem.health_check import HealthCheck
 from corosyncd.totem.loss import FrameLoss, FrameSizer, RotationTimer
 from corosyncd.totem.membership import Membership
 from corosyncd.totem.node_list import NodeList
 from corosyncd.totem.ordering import Ordering, SortQueue
 from corosyncd.totem.pacing import Pacing
 from corosyncd.totem.packing import Packer
+from corosyncd.totem.quarantine import Quarantine
 from corosyncd.totem.recovery import Recovery
+from corosyncd.totem.roll_call import RollCall
 from corosyncd.totem.statistics import Statistics
 from corosyncd.totem.timers import STOPPED, Timers
 
@@ -56,6 +59,19 @@ class RingState:
     membership: Membership = field(init=False)
     suspicions: Suspicions = field(init=False)
     broken_pairs: BrokenPairs = field(init=False)
+    quarantine: Quarantine = field(init=False)
+    roll_call: RollCall = field(init=False)
+    roll_call_after: float = inf
+    """Fraction of the token timeout; infinite unless every member would answer."""
+    general_fault: bool = False
+    """Whether a roll call since the last ring showed that this node heard few others: nobody is blamed for leaving then."""
+    invited: dict[int, float] = field(default_factory=dict)
+    """Released nodes that this gather needs for its quorum, and until when they must answer."""
+    health_check: HealthCheck | None = None
+    """Present while this node is quarantined."""
+    noticed_at: float = -inf
+    """When it was last told so, unless it has been readmitted since. An outage ends the check, but not the hold."""
+    started_at: float = 0.0
     diagnostics: Diagnostics = field(init=False)
     early_gather: EarlyGather = field(default_factory=EarlyGather)
     no_join_before: float = -inf
@@ -75,6 +91,8 @@ class RingState:
     """Of the ring that is being formed."""
     new_members_wait: bool = False
     """``EarlyGather.all_wait`` of that ring."""
+    new_members_quarantine: bool = False
+    """``Quarantine.supported`` of that ring."""
     target: int = 0
     """The node to which this one passes the token, as long as the ring exists."""
     stored_token: bytes = b""
@@ -99,6 +117,8 @@ class RingState:
     blocked_since: float = 0.0
     """When the token's seq was seen to move last, since then."""
     blocked_seq: int = 0
+    lagging_since: float = 0.0
+    """Since when a member has held down the token's aru."""
 
     def __post_init__(self, stored_sequence: int) -> None:
         node_id, config = self.node_id, self.config
@@ -111,7 +131,9 @@ class RingState:
         self.ordering = Ordering(node_id, config, self.statistics)
         self.membership = Membership(node_id, self.ring_id.sequence)
         self.suspicions = Suspicions(node_id)
-        self.broken_pairs = BrokenPairs(node_id)
+        self.quarantine = Quarantine(config.quarantine_hold, self.timers, self.effects.logger)
+        self.broken_pairs = BrokenPairs(node_id, self.quarantine)
+        self.roll_call = RollCall(node_id)
         self.diagnostics = Diagnostics(node_id, self.effects)
         self.frame_sizer = FrameSizer(config.net_mtu)
         self.node_list = NodeList(node_id)
@@ -126,6 +148,7 @@ class RingState:
         """The token has been here, or ought to come."""
         timers, config = self.timers, self.config
         timers.token = now + config.token
+        timers.overdue = now + config.token * self.roll_call_after
         timers.late = STOPPED
         timers.retransmit = now + config.token_retransmit
         if config.token_warning:

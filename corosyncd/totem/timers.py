@@ -42,16 +42,22 @@ class Timers:
     """Nodes that have not agreed are failed."""
     apart: float = STOPPED
     """Nodes whose node lists differ get another chance."""
+    overdue: float = STOPPED
+    """The token is late enough for a roll call."""
+    beacon: float = STOPPED
+    """The next beacon of a roll call is sent."""
+    quarantine: float = STOPPED
+    """Notices and probes are sent, and holds expire."""
 
     def stop_all(self) -> None:
         """Stop every timer."""
-        self.apart = STOPPED
+        self.apart = self.beacon = self.quarantine = STOPPED
         self.stop_ring()
         self.stop_gather()
 
     def stop_ring(self) -> None:
         """Stop what only a rotating token needs."""
-        self.token = self.warning = self.retransmit = self.heartbeat = STOPPED
+        self.token = self.warning = self.retransmit = self.heartbeat = self.overdue = STOPPED
         self.late = self.hold = self.forward = self.pace = self.merge = STOPPED
 
     def stop_gather(self) -> None:
@@ -64,4 +70,5 @@ class Timers:
         loss = min(min(self.token, self.warning), min(self.retransmit, self.heartbeat))
         rest = min(min(self.hold, self.forward), min(self.merge, self.late))
         gather = min(min(self.join, self.send_join), min(self.consensus, self.apart))
-        return min(min(loss, rest), min(gather, self.pace))
+        health = min(min(self.overdue, self.beacon), self.quarantine)
+        return min(min(loss, rest), min(gather, min(self.pace, health)))

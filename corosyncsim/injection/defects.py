@@ -144,6 +144,15 @@ class Mutated:
     def exit_notice(self) -> bytes:
         return self.core.exit_notice()
 
+    def blame(self, nodes: Sequence[int], now: float) -> None:
+        self.core.blame(nodes, now)
+
+    def set_majority(self, votes: Mapping[int, int], needed: int, now: float) -> None:
+        self.core.set_majority(votes, needed, now)
+
+    def release(self, node: int, now: float) -> None:
+        self.core.release(node, now)
+
     def force_gather(self, now: float) -> None:
         self.core.force_gather(now)
 
@@ -350,7 +359,7 @@ class ForgivesBrokenPairs(Mutation):
     def meddle(self, core: RingCore) -> None:
         """Forget every suspicion."""
         if isinstance(core, Ring):
-            core._state.broken_pairs = BrokenPairs(core.node_id)
+            core._state.broken_pairs = BrokenPairs(core.node_id, core._state.quarantine)
 
 
 class HastyRelease(Mutation):

@@ -121,6 +121,15 @@ class Port:
     def synchronization_complete(self) -> None:
         self._core.synchronization_complete()
 
+    def blame(self, nodes: Sequence[int], now: float) -> None:
+        self._core.blame(nodes, now)
+
+    def set_majority(self, votes: Mapping[int, int], needed: int, now: float) -> None:
+        self._core.set_majority(votes, needed, now)
+
+    def release(self, node: int, now: float) -> None:
+        self._core.release(node, now)
+
     def force_gather(self, now: float) -> None:
         self._core.force_gather(now)
 

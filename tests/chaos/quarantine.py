@@ -9,13 +9,13 @@ from contextlib import suppress
 from typing import Final
 
 from coroipc.errors import LibraryError, NotExist, TimedOut, TryAgain
+from corosyncd.icmap.runtime_keys import RELEASE_KEY
 from corosyncd.totem.config import DEFAULTS
 from corosynclab import Node
 from libcmap import Cmap
 
-QUARANTINE: Final = {"quarantine_hold": 110_000} if "quarantine_hold" in DEFAULTS else {}
+QUARANTINE: Final = {"quarantine_hold": DEFAULTS["quarantine_hold"]}
 """The product's default under ``totem``, which a lab turns off."""
-RELEASE_KEY: Final = "runtime.release_quarantine"
 RELEASE_SECONDS: Final = 1.0
 """Between two releases, and the longest wait for a daemon's answer."""
 

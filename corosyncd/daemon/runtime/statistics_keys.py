@@ -8,11 +8,13 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Sequence
+from math import ceil
 from typing import Final
 
 from coroipc.map_values import ValueType
-from corosyncd.icmap.values import Value, counter32, number, uint8, uint32, uint64
+from corosyncd.icmap.values import Value, counter32, number, text, uint8, uint32, uint64
 from corosyncd.totem.connectivity import PairStatus
+from corosyncd.totem.quarantine import QuarantineStatus
 from corosyncd.totem.statistics import COUNTERS, OWN_COUNTERS, Statistics
 from corosyncd.totem.wire import Reason
 from corosyncd.transport.datagrams import Counters
@@ -81,4 +83,22 @@ def link_keys(links: Sequence[PairStatus]) -> dict[str, Value]:
             keys[f"{name}.excluded"] = uint32(link.excluded)
         keys[f"{name}.backoff"] = counter32(link.backoff)
         keys[f"{name}.left"] = counter32(link.left)
+    return keys
+
+
+def quarantine_keys(nodes: Sequence[QuarantineStatus]) -> dict[str, Value]:
+    """``stats.totem.quarantine*``, which upstream does not have."""
+    keys = {"stats.totem.quarantined": uint32(sum(status.held for status in nodes))}
+    for status in nodes:
+        values = {
+            "state": text("held" if status.held else "watched"),
+            "cause": text(status.cause.name.lower()),
+            "peer": uint32(status.peer),
+            "faults": counter32(status.faults),
+            "hold": counter32(ceil(status.hold)),
+            "healthy": counter32(int(max(status.healthy, 0.0))),
+            "passing": uint8(int(status.healthy >= 0.0)),
+            "left": counter32(ceil(status.left)),
+        }
+        keys |= {f"stats.totem.quarantine.{status.node}.{name}": value for name, value in values.items()}
     return keys

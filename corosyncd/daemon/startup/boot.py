@@ -29,7 +29,7 @@ from corosyncd.daemon.children.persistent_counter import PersistentCounter
 from corosyncd.daemon.runtime.late_names import LateNames
 from corosyncd.daemon.runtime.node import Node, Parts
 from corosyncd.daemon.runtime.reload import Reload
-from corosyncd.daemon.runtime.statistics_keys import Delays, link_keys, ring_keys, transport_keys
+from corosyncd.daemon.runtime.statistics_keys import Delays, link_keys, quarantine_keys, ring_keys, transport_keys
 from corosyncd.daemon.runtime.transports import NAMES, TransportControl, open_transport
 from corosyncd.daemon.startup import background, start_steps
 from corosyncd.daemon.system import outdated_unit, process
@@ -239,7 +239,7 @@ class Boot:
 def _own_statistics(ring: Ring, control: TransportControl, delays: Delays, now: float) -> dict[str, Value]:
     ring.statistics.refresh(now)
     ring.statistics.continuous_sendmsg_failures = control.transport.counters.multicast_failures
-    links = link_keys(ring.broken_pairs(now)) | control.link_statistics()
+    links = link_keys(ring.broken_pairs(now)) | quarantine_keys(ring.quarantined(now)) | control.link_statistics()
     return ring_keys(ring.statistics) | links | transport_keys(control.transport.counters) | delays.keys()
 
 

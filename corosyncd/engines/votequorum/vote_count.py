@@ -36,28 +36,28 @@ class QuorumNotifier:
         self._host = host
         self.contexts: dict[Client, int] = {}
         """The clients that track, each with the value that its events echo."""
-        self._held = True
+        self.held = True
         self._activating = False
         self._under_way: Votes | None = None
         self._next: Votes | None = None
 
     def hold(self) -> None:
         """A new ring: a decision counts only when every member's votes are known."""
-        self._held = True
+        self.held = True
         self._activating = False
         self._next = None
 
     def activate(self, votes: Votes) -> None:
         """The round's decision, changed or not. One of the old ring that was not confirmed by now never will be: the quorum
         service, through which confirmations come, has gone through the new ring's configuration before."""
-        self._held = False
+        self.held = False
         self._activating = True
         self._next = None
         self._publish(votes)
 
     def changed(self, votes: Votes) -> None:
         """The decision has turned."""
-        if self._held:
+        if self.held:
             return
         if self._under_way is not None:
             self._next = votes
@@ -129,6 +129,7 @@ class VoteCount:
         self._host = host
         self._notifier = notifier
         self._logged_waiting: tuple[int, int] | None = None
+        self._majority: tuple[dict[int, int], int] | None = None
 
     # Sending ----------------------------------------------------------------------------------------------------------------
 
@@ -275,6 +276,7 @@ class VoteCount:
             order = wire.Reconfigure(self.votes.own_id, self.settings.expected_votes, wire.Parameter.EXPECTED_VOTES)
             self.send(order, MulticastClass.NORMAL)
         self.recalculate()
+        self._publish_majority()
         self._notifier.activate(self.votes)
 
     def apply(self, settings: Settings, listed: Collection[int]) -> None:
@@ -312,8 +314,23 @@ class VoteCount:
         if outcome.raised_to:
             self._notifier.expected_votes_changed(outcome.raised_to)
         self._log_waiting(outcome.total)
+        if not self._notifier.held:  # Within a round, quorum may be gone only until the others have been heard.
+            self._publish_majority()
         if self.votes.quorate != was_quorate:
             self._notifier.changed(self.votes)
+
+    def _publish_majority(self) -> None:
+        """Neither two_node, a tie-breaker nor the device counts: the other side might claim them too.
+
+        Where expected votes shrink by themselves, they would drop a held node's votes, and it could form a second quorum.
+        """
+        votes = self.votes
+        shrinks = votes.rules.last_man_standing or votes.rules.allow_downscale
+        needed = max(votes.quorum, votes.us.expected_votes // 2 + 1) if votes.quorate and not shrinks else 0
+        majority = ({node.node_id: node.votes for node in votes.nodes.values()}, needed)
+        if majority != self._majority:
+            self._majority = majority
+            self._host.set_majority(*majority)
 
     def _check_last_man_standing(self, node: Node) -> None:
         if self.votes.rules.last_man_standing and node.votes > 1:

@@ -135,20 +135,37 @@ TOTEM: Final[Templates] = {
         "Nodes {node} and {peer} cannot reach each other, although ",
         If(
             "excluded",
-            "this node hears both. Node {excluded} is excluded from the ring for {seconds:.0f} s, then retried.",
+            "this node hears both. Node {excluded} is excluded from the ring; unless it can be tested, it is retried after "
+            "{seconds:.0f} s.",
             "others hear both: the ring keeps breaking up.",
         ),
         " Check the network between them: firewall rules, VLANs, switch ports, routes.",
     ),
     "node_not_responding": (
         "Node {node} is sending but does not respond: it cannot hear this node ({local_node}), or excludes it because a "
-        "third node cannot. It is ignored for {seconds:.0f} s, then retried. Check the log of node {node}, and that "
-        "datagrams from this node reach it."
+        "third node cannot. It is ignored; unless it can be tested, it is retried after {seconds:.0f} s. Check the log of "
+        "node {node}, and that datagrams from this node reach it."
     ),
     "node_readmitted": (
-        "Node {node} is no longer excluded: ",
-        If("requested_by", "node {requested_by} has proposed it.", "the node that cannot reach it has left."),
+        "Node {node} is no longer quarantined: ",
+        If("requested_by", "node {requested_by} has admitted it.", "{reason}."),
     ),
+    # Quarantine.
+    "node_quarantined": (
+        "Node {node} is quarantined (cause: {cause}",
+        If("peer", " from node {peer}"),
+        "; faults: {faults}). It is readmitted when its vote is needed, or when it ",
+        If("seconds", "has been healthy for {seconds:.0f} s.", "is healthy again."),
+        " Check its log and its network, or run: corosyncctl quarantine release {node}",
+    ),
+    "local_node_quarantined": (
+        "Node {node} (this node) is quarantined, according to node {by} (cause: {cause}",
+        If("peer", " from node {peer}"),
+        "). It is readmitted when its vote is needed, or when it ",
+        If("seconds", "has been healthy for {seconds:.0f} s.", "is healthy again."),
+        " Check its network and load, or run: corosyncctl quarantine release {node}",
+    ),
+    "local_node_readmitted": "Node {node} (this node) is no longer quarantined.",
     "node_isolated": (
         "Node {node} (this node) has been alone for {seconds:.0f} s: no ring with {nodes:nodes}. Check that they are "
         "running, that firewalls allow UDP port {port} in both directions, and that the node lists match.",

@@ -47,6 +47,7 @@ SAID: Final[tuple[messages.ToExecutive, ...]] = (
     messages.KeysConfirmed(1),
     messages.Alive(),
     messages.SetQuorate(True, (1, 2)),
+    messages.SetMajority(((1, 1), (2, 3)), 3),
     messages.QuorumConfirmed(1),
     messages.SaveState(b"kept"),
     messages.RequestStatistics(1),

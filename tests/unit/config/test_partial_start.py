@@ -44,7 +44,7 @@ WAITS = {
     "two_node": quorum("two_node: 1, wait_for_all: 0"),
     "last_man_standing": quorum("last_man_standing: 1"),
     "allow_downscale": quorum("allow_downscale: 1"),
-    "no exclusion": with_totem("node_exclusion: 'no'").replace("10.84.0.2", "late"),
+    "no exclusion": with_totem("nodelist_check: 'no'").replace("10.84.0.2", "late"),
 }
 
 

@@ -9,11 +9,11 @@ from corosyncd.link.messages import Multicast, SyncProcess
 from corosyncd.totem.config import EXTENSIONS
 from corosyncd.totem.pacing import PERIOD
 from corosyncd.totem.ring import State
-from corosyncd.totem.wire import FrameType
+from corosyncd.totem.wire import FrameType, encode_memb_join, memb_join
 from tests.support import knet_network
 from tests.support.executive_cluster import ScriptedCluster, idle_node, let_time_pass
 from tests.support.live_settings import observes
-from tests.support.totem_cluster import formed, inject, last_token
+from tests.support.totem_cluster import addresses, formed, inject, last_token
 from tests.unit.daemon.test_live_settings import File, link, reload_knet, sent, time_to_go_down
 
 TIMERS = {"token": 500, "token_coefficient": 0}
@@ -49,6 +49,12 @@ def excludes_an_end_of_a_broken_pair(cluster):
     return bool(cluster[2].ring.broken_pairs(cluster.now))
 
 
+def refuses_an_unlisted_node(cluster):
+    cluster[1].ring.set_nodes(addresses({1: 1, 2: 2, 3: 3}), cluster.now)
+    cluster[1].ring.receive(encode_memb_join(memb_join(sender=9, ring_seq=1, proc=(9,))), 0, cluster.now)
+    return cluster[1].ring.state is State.OPERATIONAL
+
+
 def keeps_the_ring_after_a_pause(cluster):
     cluster.now += 1.0
     cluster[1].ring.resume_after_pause(1.0, cluster.now, lambda: None)
@@ -77,7 +83,8 @@ EFFECTS = {
     "early_gather_wait": prepares_an_exit_notice_on_the_next_ring,
     "fast_failover": prepares_an_exit_notice_on_the_next_ring,
     "loss_adaptation": retransmits_a_token_early,
-    "node_exclusion": excludes_an_end_of_a_broken_pair,
+    "nodelist_check": refuses_an_unlisted_node,
+    "quarantine": excludes_an_end_of_a_broken_pair,
     "pause_grace": keeps_the_ring_after_a_pause,
     "stall_recovery": recovers_from_a_false_sequence_number,
     "token_pacing": holds_the_token_for_a_stream,
@@ -106,9 +113,26 @@ def test_turning_exclusion_off_releases_an_excluded_node(tmp_path):
     cluster = formed(3, TIMERS)
     assert excludes_an_end_of_a_broken_pair(cluster)
     cluster.passes = lambda *_: True
-    reload(cluster, File(tmp_path), node_exclusion="no")
+    reload(cluster, File(tmp_path), quarantine="no")
     assert cluster[2].ring.broken_pairs(cluster.now) == []
     cluster.run_until(lambda: cluster.formed((1, 2, 3)), 2.0)
+
+
+@observes("totem", "quarantine_hold")
+@pytest.mark.parametrize(("value", "back"), [("0", True), ("500", True), ("60000", False)])
+def test_a_reload_shortens_or_ends_a_hold_down(tmp_path, value, back):
+    cluster = formed(3, TIMERS)
+    for node in cluster.nodes.values():
+        node.ring.set_majority({1: 1, 2: 1, 3: 1}, 2, cluster.now)
+    for _ in range(2):
+        cluster.passes = lambda sender, receiver, _frame: 3 not in (sender, receiver)
+        cluster.run_until(lambda: cluster.formed((1, 2)), 5.0)
+        cluster.passes = lambda *_: True
+        cluster.run(2.0)
+    assert cluster.formed((1, 2))
+    reload(cluster, File(tmp_path), quarantine_hold=value)
+    cluster.run(2.0)
+    assert cluster.formed((1, 2, 3)) is back
 
 
 @observes("totem", "knet_fast_ping")

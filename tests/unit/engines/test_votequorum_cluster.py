@@ -265,6 +265,27 @@ def test_an_operator_may_cancel_waiting() -> None:
     assert ring.decisions[2][-1][0] is True
 
 
+@pytest.mark.parametrize(
+    ("count", "options", "needed"),
+    [
+        (3, {}, 2),
+        (4, {"auto_tie_breaker": 1}, 3),
+        (2, {"two_node": 1}, 2),
+        (5, {"last_man_standing": 1}, 0),
+        (5, {"allow_downscale": 1}, 0),
+    ],
+)
+def test_the_quarantine_is_told_a_strict_majority_unless_expected_votes_can_shrink(count, options, needed):
+    ring = cluster(count, **options)
+    assert ring[1].host.majority == (dict.fromkeys(range(1, count + 1), 1), needed)
+
+
+def test_the_quarantine_is_told_no_majority_without_quorum():
+    ring = cluster(3)
+    ring.form([1])
+    assert ring[1].host.majority[1] == 0
+
+
 def test_the_last_men_standing_lower_what_they_expect_after_the_window() -> None:
     ring = cluster(4, last_man_standing=1, last_man_standing_window=500)
     for members, quorum in (([1, 2, 3], 2), ([1, 2], 2)):

@@ -12,6 +12,7 @@ from corosyncd.executive.sync import REFORM_FACTOR, Phase
 from corosyncd.icmap.changes import KeyOperation
 from corosyncd.icmap.rules import EXPECTED_VOTES_BARRIER as BARRIER
 from corosyncd.icmap.rules import writable_by_clients
+from corosyncd.icmap.runtime_keys import RELEASE_KEY
 from corosyncd.icmap.values import Value, text, uint32
 from corosyncd.link.messages import (
     AdmissionClosed,
@@ -33,6 +34,7 @@ from corosyncd.link.messages import (
     Refused,
     ReloadRequested,
     RequestStatistics,
+    SetMajority,
     SetQuorate,
     Statistics,
     Stop,
@@ -514,6 +516,14 @@ def test_a_new_client_is_not_given_statistics_from_before_its_connection(under_w
     cluster.settle()
     assert [token for token, _ in cmap.received(Statistics)] == [7, 8]
     assert len(cmap.received(RequestStatistics)) == 2
+
+
+def test_the_votes_and_the_operator_s_release_reach_the_ring():
+    _cluster, node = idle_node()
+    node.send(node.engines["votequorum"], SetMajority(((1, 1), (2, 3)), 3))
+    node.send(node.engines["cmap"], ChangeKeys(1, [KeyOperation("set", RELEASE_KEY, uint32(2))]))
+    assert (node.ring.majority, node.ring.released) == (({1: 1, 2: 3}, 3), 2)
+    assert node.space.get(RELEASE_KEY) == uint32(0)
 
 
 def test_statistics_are_gathered_again_after_a_membership_change():

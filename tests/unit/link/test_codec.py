@@ -54,6 +54,7 @@ MESSAGES_TO_EXECUTIVE = [
     messages.ChangeKeys(7, [KeyOperation("set", "a.b", uint32(1)), KeyOperation("delete", "a.c", NO_VALUE)]),
     messages.KeysConfirmed(3),
     messages.SetQuorate(False, (1,)),
+    messages.SetMajority(((1, 1), (2, 3)), 3),
     messages.QuorumConfirmed(1),
     messages.SaveState(b"state"),
     messages.Reload(7),

@@ -6,10 +6,9 @@ from collections.abc import Callable
 
 import pytest
 
+from corosyncd.log.api import make_logger
 from corosyncd.totem.config import derive
 from corosyncd.totem.connectivity import (
-    FIRST_BACKOFF,
-    LONGEST_BACKOFF,
     MAXIMUM_RECORDS,
     RETURNS,
     BrokenPairs,
@@ -18,6 +17,8 @@ from corosyncd.totem.connectivity import (
     PairStatus,
     Suspicions,
 )
+from corosyncd.totem.quarantine import FIRST_HOLD, MEMORY, Majority, Quarantine
+from corosyncd.totem.timers import Timers
 from corosyncd.totem.wire import MAXIMUM_NODES, FrameType, encode_memb_join, memb_join, memb_leave
 from tests.support.totem_cluster import Cluster
 
@@ -190,9 +191,46 @@ def test_joins_are_tracked_for_as_many_senders_as_a_ring_can_have(senders, suspe
     assert told([*others, *BOTH_AGREE, (WAIT, 1, ALL, (3,))]) == suspected
 
 
-def broken(*suspicions: tuple[int, tuple[int, ...]], node: int = 2, rounds: int = 2) -> BrokenPairs:
+class Node:
+    """A node's broken pairs together with its quarantine, in a ring without hold-downs."""
+
+    def __init__(self, node):
+        self.quarantine = Quarantine(0.0, Timers(), make_logger(lambda event: None))
+        self.broken = BrokenPairs(node, self.quarantine)
+        self.standing = self.broken.standing
+
+    def ignored(self, now):
+        self.quarantine.expire(now)
+        return self.quarantine.held()
+
+    def suspected(self, reporter, nodes, window, now):
+        self.quarantine.expire(now)
+        return self.broken.suspected(reporter, nodes, window, now)
+
+    def unanswered(self, node, now):
+        """The back-off for which the node is held now, if it is."""
+        record = self.quarantine.unanswered(node, now)
+        return record and record.backoff
+
+    def installed(self, members, now):
+        self.broken.installed(members, now)
+        self.quarantine.installed(members, {}, False, now)
+
+    def named(self, nodes, now):
+        return self._released(lambda: self.quarantine.proposed(nodes, 4, now), now)
+
+    def release(self, patience, now):
+        return self._released(lambda: self.broken.release(patience, now), now)
+
+    def _released(self, action, now):
+        before = self.ignored(now)
+        action()
+        return sorted(before - self.ignored(now))
+
+
+def broken(*suspicions: tuple[int, tuple[int, ...]], node: int = 2, rounds: int = 2) -> Node:
     """What a node knows after rounds with these suspicions, one a second, from second 1 on; each ends with its ring alone."""
-    pairs = BrokenPairs(node)
+    pairs = Node(node)
     for number in range(rounds):
         for reporter, nodes in suspicions:
             pairs.suspected(reporter, nodes, ROW, number + 1.0)
@@ -231,7 +269,7 @@ def test_one_suspicion_ignores_nobody() -> None:
 
 
 def test_two_suspicions_in_one_gather_are_one() -> None:
-    pairs = BrokenPairs(2)
+    pairs = Node(2)
     assert pairs.suspected(1, [3], ROW, 1.0) == pairs.suspected(3, [1], ROW, 1.5) == {}
 
 
@@ -258,6 +296,7 @@ def test_an_old_single_suspicion_does_not_affect_which_end_is_excluded():
 @pytest.mark.parametrize(("later", "ignored"), [(600.0, {3}), (600.5, set())])
 def test_a_broken_pair_is_remembered_for_ten_minutes_after_its_backoff(later, ignored):
     pairs, now = broken((1, (3,))), 32.0 + later
+    pairs.ignored(32.0)
     pairs.suspected(1, [3], ROW, now)
     assert pairs.ignored(now) == ignored
 
@@ -271,13 +310,13 @@ def test_a_configuration_of_both_ends_forgets_the_pair() -> None:
 def test_one_failed_trial_doubles_the_backoff_up_to_its_limit() -> None:
     pairs, now, lengths = broken((1, (3,)), rounds=1), 2.0, []
     for _ in range(7):
-        (found,) = pairs.suspected(1, [3], ROW, now).values()
-        lengths.append(found.backoff)
-        assert 3 in pairs.ignored(now + found.backoff - 0.001)
-        assert 3 not in pairs.ignored(now + found.backoff)
+        pairs.suspected(1, [3], ROW, now)
+        lengths.append(backoff := pairs.quarantine.records[3].backoff)
         pairs.installed((1, 2), now)
-        now += found.backoff + 1.0
-    assert lengths == [FIRST_BACKOFF, 60.0, 120.0, 240.0, 480.0, LONGEST_BACKOFF, LONGEST_BACKOFF]
+        assert 3 in pairs.ignored(now + backoff - 0.001)
+        assert 3 not in pairs.ignored(now + backoff)
+        now += backoff + 1.0
+    assert lengths == [FIRST_HOLD, 60.0, 120.0, 240.0, 480.0, MEMORY, MEMORY]
 
 
 def test_an_excluded_node_that_another_node_asks_for_in_a_later_gather_is_tried_at_once() -> None:
@@ -289,12 +328,12 @@ def test_an_excluded_node_that_another_node_asks_for_in_a_later_gather_is_tried_
     assert 3 not in pairs.ignored(2.3)
 
 
-def excluded_nodes_after(pairs: BrokenPairs, now: float, *asked: bool) -> list[int]:
+def excluded_nodes_after(pairs: Node, now: float, *asked: bool) -> list[int]:
     """Who is left out after each failed trial of 1 and 3: somebody asks at once, or the back-off has run."""
     excluded_nodes = []
     for soon in asked:
         pairs.installed((2, 4), now)
-        now += 0.1 if soon else LONGEST_BACKOFF
+        now += 0.1 if soon else MEMORY
         pairs.named(pairs.ignored(now), now)
         (found,) = pairs.suspected(1, [3], ROW, now).values()
         excluded_nodes.append(found.excluded)
@@ -339,8 +378,8 @@ def test_an_exclusion_ends_when_the_other_end_of_the_pair_stays_away() -> None:
     assert 3 not in pairs.ignored(25.0)
 
 
-@pytest.mark.parametrize(("members", "released"), [((2, 3, 4), []), ((2, 3), [1]), ((2,), [1])])
-def test_a_lower_id_is_released_when_a_higher_end_stays_away(members, released):
+@pytest.mark.parametrize(("members", "released"), [((2, 3, 4), []), ((2, 3), []), ((2,), [1])])
+def test_a_lower_id_is_released_when_all_its_other_ends_stay_away(members, released):
     pairs = broken((1, (3, 4)))
     pairs.installed((2, 3, 4), 3.0)
     pairs.installed(members, 4.0)
@@ -355,9 +394,9 @@ def test_an_exclusion_ends_only_once():
 
 def unanswering():
     """What node 3 knows when node 2 has not answered in the gathers of seconds 1 and 2."""
-    pairs = BrokenPairs(3)
+    pairs = Node(3)
     for now in (1.0, 2.0):
-        pairs.unanswered([2], LONGEST_BACKOFF, now)
+        pairs.unanswered(2, now)
         pairs.installed((3,), now)
     return pairs
 
@@ -374,23 +413,25 @@ def test_a_silent_node_is_forgotten_when_it_becomes_a_member():
     assert (pairs.ignored(3.0), pairs.standing(3.0)) == (set(), [])
 
 
-@pytest.mark.parametrize(("later", "backoffs"), [(599.0, [60.0]), (601.0, [])])
-def test_a_silent_node_is_remembered_for_ten_minutes_after_its_backoff(later, backoffs):
-    assert [record.backoff for record in unanswering().unanswered([2], LONGEST_BACKOFF, 32.0 + later)] == backoffs
+@pytest.mark.parametrize(("later", "backoff"), [(599.0, 60.0), (601.0, None)])
+def test_a_silent_node_is_remembered_for_ten_minutes_after_its_backoff(later, backoff):
+    pairs = unanswering()
+    pairs.ignored(32.0)
+    assert pairs.unanswered(2, 32.0 + later) == backoff
 
 
 def test_a_node_that_is_heard_but_never_answers_is_ignored_until_it_does() -> None:
-    pairs = BrokenPairs(3)
-    assert pairs.unanswered([2], LONGEST_BACKOFF, 1.0) == []
+    pairs = Node(3)
+    assert pairs.unanswered(2, 1.0) is None
     pairs.installed((3,), 1.0)
-    assert [(found.excluded, found.backoff) for found in pairs.unanswered([2], LONGEST_BACKOFF, 2.0)] == [(2, FIRST_BACKOFF)]
+    assert pairs.unanswered(2, 2.0) == FIRST_HOLD
     assert 2 in pairs.ignored(3.0)
-    pairs.answered(2, 4.0)
+    pairs.quarantine.answered(2, ROW, 4.0)
     assert 2 not in pairs.ignored(4.0)
 
 
 def test_an_end_of_a_pair_names_it_but_leaves_the_decision_to_others() -> None:
-    pairs = BrokenPairs(1)
+    pairs = Node(1)
     assert not pairs.suspected(1, [3], ROW, 1.0)
     pairs.installed((1, 2), 1.0)
     ((ends, found),) = pairs.suspected(1, [3], ROW, 2.0).items()
@@ -401,16 +442,25 @@ def test_an_end_of_a_pair_names_it_but_leaves_the_decision_to_others() -> None:
 
 
 def test_more_pairs_than_the_limit_forget_the_oldest() -> None:
-    pairs = BrokenPairs(2)
+    pairs = Node(2)
     for node in range(3, 3 + 2 * MAXIMUM_RECORDS):
         pairs.suspected(1, [node], ROW, 1.0)
-    assert len(pairs.pairs) == MAXIMUM_RECORDS
+    assert len(pairs.broken.pairs) == MAXIMUM_RECORDS
 
 
 def test_the_absence_of_the_other_end_counts_from_the_choice_of_the_excluded_node():
-    pairs = BrokenPairs(2)
+    pairs = Node(2)
     pairs.suspected(1, [3], 20.0, 0.0)
     pairs.installed((1, 2), 0.0)
     pairs.suspected(1, [3], 20.0, 10.0)
     pairs.installed((2,), 10.0)
     assert (pairs.release(5.0, 14.0), pairs.release(5.0, 15.0)) == ([], [3])
+
+
+def test_the_end_whose_votes_are_needed_is_not_the_one_excluded():
+    pairs = Node(2)
+    pairs.quarantine.majority = Majority({1: 1, 2: 1, 3: 2}, 3)
+    for now in (1.0, 2.0):
+        pairs.suspected(1, [3], ROW, now)
+        pairs.installed((2,), now)
+    assert pairs.ignored(3.0) == {1}

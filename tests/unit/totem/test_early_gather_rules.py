@@ -30,7 +30,7 @@ def waits(gather, now=15.0, silent=(1,)):
 
 def test_a_new_node_waits_for_nobody():
     gather = EarlyGather()
-    assert (gather.all_wait, gather.accused, gather.visits_left) == (False, 0, 0)
+    assert (gather.all_wait, gather.accused, gather.visits_left) == (False, set(), 0)
     gather.begin(DEADLINE, 10.0, operational=True)
     assert not gather.delays_commit(15.0)
     assert not waits(gather)
@@ -83,7 +83,7 @@ def test_a_leave_does_not_end_the_wait_while_corosync_would_still_be_timing_out_
 @pytest.mark.parametrize("accused", [1, 3])
 def test_an_accused_member_delays_the_next_ring_until_the_deadline_even_in_a_mixed_ring(accused):
     gather = gathering()
-    gather.all_wait, gather.accused = False, accused
+    gather.all_wait, gather.accused = False, {accused}
     assert [gather.delays_commit(now) for now in (19.9, DEADLINE)] == [True, False]
     assert [waits(gather, now, silent=()) for now in (19.9, DEADLINE)] == [True, False]
 
@@ -93,7 +93,7 @@ def test_an_accused_member_delays_the_next_ring_until_the_deadline_even_in_a_mix
 )
 def test_only_the_accused_member_can_say_that_it_has_separated(sender, failed, separated):
     gather = gathering()
-    gather.accused = 3
+    gather.accused = {3}
     gather.join_received(join(sender, failed=failed), 2)
     assert gather.delays_commit(15.0) is not separated
 

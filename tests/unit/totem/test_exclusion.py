@@ -9,6 +9,7 @@ import pytest
 from corosyncd.log.event import LogEvent
 from corosyncd.totem import exclusion
 from corosyncd.totem.config import derive
+from corosyncd.totem.quarantine import Release
 from corosyncd.totem.state import RingState, State
 from corosyncd.totem.wire import Reason, memb_join, memb_leave
 from tests.support.totem_cluster import addresses
@@ -26,12 +27,11 @@ def join_of(sender, proc=ALL, failed=()):
 
 def install(state, members, now):
     state.membership.install(members)
-    state.suspicions.forget()
-    state.broken_pairs.installed(members, now)
+    exclusion.installed(state, members, {}, now)
 
 
 def node_in(members=(1, 2), *, enabled=True):
-    state = RingState(2, replace(CONFIG, node_exclusion=enabled), stored_sequence=7)
+    state = RingState(2, replace(CONFIG, quarantine=enabled), stored_sequence=7)
     install(state, members, 0.0)
     return state
 
@@ -63,7 +63,8 @@ def waits_in_vain(state, *, heard, times=(NOW - 5, NOW)):
 
 
 def events(state):
-    return [{"event": event.name, **event.fields} for event in state.effects.drain() if isinstance(event, LogEvent)]
+    logged = [event for event in state.effects.drain() if isinstance(event, LogEvent) and event.name != "node_quarantined"]
+    return [{"event": event.name, **event.fields} for event in logged]
 
 
 @pytest.mark.parametrize("interval", [5.0, 2 * ROUND])
@@ -96,13 +97,14 @@ def test_only_the_excluded_node_is_ignored_and_only_for_its_backoff():
     assert exclusion.observe(state, join_of(3), NOW + 29) is False
     assert exclusion.observe_frame(state, 3, NOW + 29) is False
     assert state.statistics.dropped == {Reason.IGNORED_NODE: 1}
+    state.quarantine.expire(NOW + 30)
     assert exclusion.observe(state, join_of(3), NOW + 30) is True
 
 
 def test_an_excluded_node_is_readmitted_when_another_node_proposes_it():
     state = excluding_three()
     exclusion.observe(state, join_of(4, (2, 3, 4)), NOW + 1)
-    assert events(state) == [{"event": "node_readmitted", "node": 3, "requested_by": 4}]
+    assert events(state) == [{"event": "node_readmitted", "node": 3, "reason": Release.PROPOSED, "requested_by": 4}]
     assert exclusion.observe_frame(state, 3, NOW + 1)
 
 
@@ -128,7 +130,7 @@ def test_an_excluded_node_is_readmitted_when_the_other_end_has_been_away_for_a_r
     assert exclusion.observe_frame(state, 4, NOW + ROUND)
     assert events(state) == []  # Not before a frame of the excluded node itself arrives.
     assert exclusion.observe_frame(state, 3, NOW + ROUND)
-    assert events(state) == [{"event": "node_readmitted", "node": 3}]
+    assert events(state) == [{"event": "node_readmitted", "node": 3, "reason": Release.PEER_GONE, "requested_by": 0}]
 
 
 @pytest.mark.parametrize("phase", [State.GATHER, State.COMMIT, State.RECOVERY])
@@ -201,7 +203,7 @@ def test_a_timeout_on_a_member_does_not_count_towards_an_exclusion(heard):
     assert events(state) == []
 
 
-def test_without_node_exclusion_nobody_is_reported_ignored_or_failed():
+def test_without_quarantine_nobody_is_reported_ignored_or_failed():
     state = node_in(enabled=False)
     waits_in_vain(state, heard=True, times=(NOW - 20, NOW - 15))
     one_fails_three(state, NOW - 5)

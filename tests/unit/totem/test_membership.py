@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from corosyncd.log.event import LogEvent
+from corosyncd.totem.commit import QUARANTINE_COUNT
 from corosyncd.totem.config import derive
 from corosyncd.totem.events import Configuration, ConfigurationKind, Group, RingId
 from corosyncd.totem.gather import JOIN_SPAN, JOINS_AT_MOST, REPEATED_JOINS
@@ -75,7 +76,8 @@ def test_the_commit_token_makes_two_rotations_and_the_representative_starts_the_
     commits = sorted(
         (token.token_seq, token.nodeid, receiver, token.memb_index) for receiver, token in sent if isinstance(token, CommitToken)
     )
-    assert commits == [(1, 1, 2, 1), (2, 2, 3, 2), (3, 3, 1, 3), (4, 1, 2, 3), (5, 2, 3, 3), (6, 3, 1, 3)]
+    assert [divmod(seq, QUARANTINE_COUNT) for seq, *_ in commits] == [(1, 1), (2, 2), (3, 3), (3, 4), (3, 5), (3, 6)]
+    assert [commit[1:] for commit in commits] == [(1, 2, 1), (2, 3, 2), (3, 1, 3), (1, 2, 3), (2, 3, 3), (3, 1, 3)]
     first = frames(cluster[1], OrfToken)[0][2]
     assert isinstance(first, OrfToken)
     assert (first.seq, first.token_seq, first.aru, first.aru_addr, first.retrans_flg) == (0, 0, 0xFFFFFFFF, 1, 0)

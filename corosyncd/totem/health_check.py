@@ -1,0 +1,88 @@
+"""The test that a quarantined node runs against the members, outside the ring.
+
+It sends a small and a full-size probe to one member at a time, and moves on when the full-size one is echoed. Small probes detect
+outages, pauses and heavy loss; full-size ones need only get through now and then, so that ordinary loss does not fail the test.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from math import inf
+from typing import Final
+
+from corosyncd.totem.health_wire import FAILING, Notice
+
+TICK: Final = 0.25
+"""Seconds between two notices, small probes and reports. Full-size probes are sent on every second tick."""
+NOTICE_LIFETIME: Final = 3.0
+"""Seconds without a notice after which a node no longer considers itself quarantined."""
+SMALL_ECHOES: Final = 3
+SMALL_WINDOW: Final = 2.0
+"""The test fails with fewer than SMALL_ECHOES in this many seconds."""
+LARGE_WINDOW: Final = 6.0
+"""The test fails without a full-size echo for this many seconds."""
+LEAST_EXCHANGES: Final = 8
+"""Full-size echoes before the test is passed, if there are fewer members: a lossy node should not pass by luck."""
+LARGEST_PROBE: Final = 9000
+"""Bytes: a jumbo frame. knet's much larger frames are fragmented to at most that size."""
+
+
+class HealthCheck:
+    """One test, from the first notice until the notices stop."""
+
+    __slots__ = (
+        "_began",
+        "_exchanges",
+        "_large_at",
+        "_passed_at",
+        "_small",
+        "_turn",
+        "due",
+        "notice",
+        "ticks",
+        "waived",
+    )
+
+    def __init__(self, notice: Notice, now: float) -> None:
+        self.notice = notice
+        self.due = now
+        self.ticks = 0
+        self.waived = False
+        """Whether the operator has released this node."""
+        self._turn = 0
+        self._small: deque[float] = deque([-inf] * SMALL_ECHOES, maxlen=SMALL_ECHOES)
+        self._began = self._large_at = now
+        self._exchanges = 0
+        self._passed_at = inf
+
+    @property
+    def target(self) -> int:
+        """The member to probe."""
+        return self.notice.members[self._turn % len(self.notice.members)]
+
+    def healthy(self, now: float) -> float:
+        """Seconds since every member answered, without a failure since; FAILING before that."""
+        return inf if self.waived else FAILING if self._passed_at == inf else now - self._passed_at
+
+    def tick(self, now: float) -> None:
+        """Start again if echoes are missing."""
+        self.due = now + TICK
+        self.ticks += 1
+        if now - max(self._small[0], self._began) > SMALL_WINDOW or now - self._large_at > LARGE_WINDOW:
+            self._began = self._large_at = now
+            self._exchanges = 0
+            self._passed_at = inf
+
+    def echoed(self, node: int, large: bool, now: float) -> bool:
+        """Record an echo; return whether to send the next full-size probe immediately, as in the first round."""
+        if not large:
+            self._small.append(now)
+            return False
+        if node != self.target:
+            return False
+        self._turn += 1
+        self._exchanges += 1
+        self._large_at = now
+        if self._passed_at == inf and self._exchanges >= max(len(self.notice.members), LEAST_EXCHANGES):
+            self._passed_at = now
+        return self._passed_at == inf

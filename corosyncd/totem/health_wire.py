@@ -1,0 +1,147 @@
+"""The frames of the quarantine: roll calls, notices, reports and probes.
+
+Each is a token hold cancel for ring 0.0 with more fields behind it, which Corosync and earlier releases of corosyncd ignore.
+The layout is in docs/internals/quarantine.md.
+"""
+
+from __future__ import annotations
+
+from enum import IntEnum
+from struct import Struct
+from typing import Final, NamedTuple
+
+from corosyncd.totem.wire import MAGIC, MAXIMUM_NODES, TOKEN_HOLD_CANCEL, VERSION, FrameType, MalformedFrame, Reason
+
+FAILING: Final = -1.0
+"""In place of the seconds for which a node has been healthy."""
+LONGEST_TIME: Final = 2_000_000.0
+"""Seconds; longer times are sent as this."""
+
+
+class Cause(IntEnum):
+    """What a node has done to the ring."""
+
+    DEPARTED = 1
+    """It left without notice."""
+    UNRESPONSIVE = 2
+    """The token was lost while it missed a roll call."""
+    STALLED = 3
+    """It did not receive frames, or did not finish a synchronisation."""
+    UNREACHABLE = 4
+    """It and one member cannot reach each other."""
+    SILENT = 5
+    """It transmits, but never responds."""
+
+
+class Beacon(NamedTuple):
+    """A node's part in a roll call."""
+
+    sender: int
+    left: float
+    """Seconds for which the roll call continues."""
+    ready: bool
+    """Whether the sender has listened for long enough to fill ``unheard``."""
+    unheard: tuple[int, ...]
+
+
+class Notice(NamedTuple):
+    """A member's announcement that ``node`` is held, or has been released."""
+
+    sender: int
+    ring_sequence: int
+    node: int
+    held: bool
+    cause: Cause
+    peer: int
+    faults: int
+    restarted: bool
+    hold: float
+    members: tuple[int, ...]
+
+
+class Report(NamedTuple):
+    """A node's account of itself."""
+
+    sender: int
+    uptime: float
+    healthy: float
+
+
+class Probe(NamedTuple):
+    """A request for an echo of the same ``size``, or that ``echo``."""
+
+    sender: int
+    echo: bool
+    size: int
+
+
+HealthFrame = Beacon | Notice | Report | Probe
+
+_KIND_AT: Final[int] = TOKEN_HOLD_CANCEL.size
+_RING_AT: Final[int] = TOKEN_HOLD_CANCEL.offsets["ring_representative"]
+_NO_RING: Final = bytes(_KIND_AT - _RING_AT)
+_BEACON, _NOTICE, _REPORT, _PROBE = 1, 2, 3, 4
+_FIELDS: Final = {_BEACON: Struct("<i?H"), _NOTICE: Struct("<QI?BIH?iH"), _REPORT: Struct("<ii"), _PROBE: Struct("<?")}
+"""Times are milliseconds. A final ``H`` counts the node ids that follow."""
+
+
+def is_health_frame(frame: bytes) -> bool:
+    """Whether a token hold cancel is one of these frames."""
+    return len(frame) > _KIND_AT and frame[_RING_AT:_KIND_AT] == _NO_RING
+
+
+def encode(frame: HealthFrame) -> bytes:
+    """The bytes of a frame."""
+    match frame:
+        case Beacon(sender, left, ready, unheard):
+            return _pack(sender, _BEACON, (_milliseconds(left), ready, len(unheard)), unheard)
+        case Notice():
+            fields = (*frame[1:6], min(frame.faults, 0xFFFF), frame.restarted, _milliseconds(frame.hold), len(frame.members))
+            return _pack(frame.sender, _NOTICE, fields, frame.members)
+        case Report(sender, uptime, healthy):
+            return _pack(sender, _REPORT, (_milliseconds(uptime), _milliseconds(healthy)))
+        case Probe(sender, echo, size):
+            return _pack(sender, _PROBE, (echo,)).ljust(size, b"\0")
+
+
+def decode(frame: bytes) -> HealthFrame:
+    """Raises ``MalformedFrame`` for an unknown kind or cause, a short frame, or a bad list of nodes."""
+    kind = frame[_KIND_AT]
+    if kind not in _FIELDS:
+        raise MalformedFrame(Reason.TYPE)
+    end = _KIND_AT + 1 + _FIELDS[kind].size
+    if len(frame) < end:
+        raise MalformedFrame(Reason.SHORT_FRAME)
+    sender = TOKEN_HOLD_CANCEL.little.unpack_from(frame)[4]
+    fields = _FIELDS[kind].unpack_from(frame, _KIND_AT + 1)
+    if kind == _PROBE:
+        return Probe(sender, fields[0], len(frame))
+    if kind == _REPORT:
+        return Report(sender, fields[0] / 1000, fields[1] / 1000)
+    nodes = _nodes(frame, end, fields[-1])
+    if kind == _BEACON:
+        return Beacon(sender, fields[0] / 1000, fields[1], nodes)
+    sequence, node, held, cause, peer, faults, restarted, hold, _ = fields
+    if cause not in tuple(Cause):
+        raise MalformedFrame(Reason.TYPE)
+    return Notice(sender, sequence, node, held, Cause(cause), peer, faults, restarted, max(hold, 0) / 1000, nodes)
+
+
+def _milliseconds(seconds: float) -> int:
+    return int(min(seconds, LONGEST_TIME) * 1000)
+
+
+def _pack(sender: int, kind: int, fields: tuple[int, ...], nodes: tuple[int, ...] = ()) -> bytes:
+    head = TOKEN_HOLD_CANCEL.little.pack(MAGIC, VERSION, FrameType.TOKEN_HOLD_CANCEL, 0, sender, 0, 0, 0)
+    return head + bytes((kind,)) + _FIELDS[kind].pack(*fields) + Struct(f"<{len(nodes)}I").pack(*nodes)
+
+
+def _nodes(frame: bytes, offset: int, count: int) -> tuple[int, ...]:
+    if count > MAXIMUM_NODES:
+        raise MalformedFrame(Reason.LIST_TOO_LONG)
+    if len(frame) < offset + 4 * count:
+        raise MalformedFrame(Reason.SHORT_FRAME)
+    nodes: tuple[int, ...] = Struct(f"<{count}I").unpack_from(frame, offset)
+    if 0 in nodes:
+        raise MalformedFrame(Reason.NODE_ID)
+    return nodes

@@ -1,0 +1,381 @@
+"""Which nodes are kept out of the ring, and until when. The rules are in docs/internals/quarantine.md.
+
+Every kind of harm is a *fault* of one node, and all are counted in one record. A node is *held* if it repeats a fault soon after
+it came back, or if no ring can be formed with it. Any member can end a hold for all by proposing the node, so members that
+disagree behave like Corosync.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import dataclass, field
+from enum import StrEnum
+from math import inf
+from typing import Final, NamedTuple
+
+from corosyncd.log.api import Logger
+from corosyncd.totem.health_check import NOTICE_LIFETIME
+from corosyncd.totem.health_wire import FAILING, LONGEST_TIME, Cause, Notice, Report
+from corosyncd.totem.timers import Timers
+from corosyncd.totem.wire import MAXIMUM_NODES
+
+FIRST_HOLD: Final = 30.0
+"""Seconds: the shortest hold-down, and the time until the first trial of a node that cannot be tested."""
+MEMORY: Final = 600.0
+"""Seconds after which an absent node is forgotten, and the longest time between two trials."""
+STALL_BUDGET: Final = 10.0
+"""Seconds for which a node that survives its outages may stall the ring in total. Evicting it gets it fenced."""
+REFUSALS: Final = 2
+"""Failed attempts to join after which a node is held; a single one is an ordinary race between joins."""
+RELEASE_NOTICE: Final = 1.0
+"""Seconds for which a release is announced, and other members' notices do not renew the hold."""
+BLOCKING: Final = (Cause.UNREACHABLE, Cause.SILENT)
+"""With these causes the node cannot join a ring anyway, so holding it never costs a vote."""
+
+
+class Release(StrEnum):
+    """Why a hold ended."""
+
+    HEALTHY = "it has passed the health check"
+    NEEDED = "its vote is needed"
+    UNSUPPORTED = "not every member applies hold-downs"
+    PROPOSED = "another member has admitted it"
+    ANSWERED = "it responds again"
+    PEER_GONE = "the node that cannot reach it has left"
+    TRIAL = "it gets another trial"
+    OPERATOR = "the operator has released it"
+
+
+@dataclass(slots=True)
+class Record:
+    """One node's recent faults, and its hold."""
+
+    cause: Cause
+    peer: int = 0
+    faults: int = 0
+    fault_at: float = -inf
+    fault_ring: int = -1
+    """The count of installed rings at the last fault: one incident is often seen in several ways."""
+    alive_at: float = -inf
+    """When the ring that it harmed was installed. A process that is younger was started after the fault."""
+    restarted: bool = False
+    """Whether its one free restart, as after fencing, is used up."""
+    back_since: float = inf
+    """When it was readmitted after the last fault."""
+    stalled: float = 0.0
+    """Seconds for which it has stalled the ring, without the stall that began at ``stall_began``."""
+    stall_began: float = inf
+    refusals: int = 0
+    """Rings in a row that it was proposed for, and that were formed without it."""
+    hold: float = 0.0
+    """The hold-down: seconds for which it must pass the health check."""
+    held: bool = False
+    settled: bool = False
+    """Whether a ring was installed without it. Until then, joins that propose it predate the hold."""
+    held_at: float = -inf
+    released_at: float = -inf
+    backoff: float = 0.0
+    """Seconds from ``held_at`` to the next trial, if it cannot be tested."""
+    healthy: float = FAILING
+    reported_at: float = -inf
+    passed_at: float = -inf
+    """When it last passed the health check. A member's failure fails the check too, so the current result proves less."""
+    heard_at: float = -inf
+    asking_since: float = inf
+    """Since when it has been proposing this node without sending a report."""
+    exited: bool = False
+    """Whether its last fault was a crash that its host announced, which stalls nobody."""
+    evict_at: float = inf
+    announce: bool = False
+    """Whether this member has to send a notice, even if others send the regular ones."""
+
+
+class QuarantineStatus(NamedTuple):
+    """A record, as an operator wants to see it. Times are seconds."""
+
+    node: int
+    held: bool
+    cause: Cause
+    peer: int
+    faults: int
+    hold: float
+    healthy: float
+    left: float
+
+
+@dataclass(slots=True)
+class Majority:
+    """The votes, as the quorum service last reported them."""
+
+    votes: Mapping[int, int] = field(default_factory=dict)
+    needed: int = 0
+    """More than half of the expected votes; 0 while this node is not quorate."""
+
+    def held_by(self, nodes: Collection[int]) -> bool:
+        """Whether these nodes are quorate without a tie-breaker or a device, so that no others can be."""
+        own = sum(self.votes.get(node, 0) for node in nodes)
+        return 0 < self.needed <= own and 2 * own > sum(self.votes.values())
+
+    def spares(self, node: int) -> bool:
+        """Whether the other nodes together can be quorate."""
+        return sum(votes for other, votes in self.votes.items() if other != node) >= self.needed
+
+
+class Quarantine:
+    """One node's records of the others."""
+
+    def __init__(self, longest_hold: float, timers: Timers, logger: Logger) -> None:
+        """``longest_hold`` is also the time after which a readmitted node's faults are forgotten."""
+        self.longest_hold = longest_hold
+        self.majority = Majority()
+        self.records: dict[int, Record] = {}
+        self.released: dict[int, float] = {}
+        """Nodes whose release is being announced, and until when."""
+        self.supported = False
+        """Whether every member of the installed ring applies hold-downs."""
+        self.testable: set[int] = set()
+        """Nodes that are known to answer roll calls and notices."""
+        self.enforcing = False
+        """Whether hold-downs apply: they are supported, and the ring has a majority without the held nodes."""
+        self._timers = timers
+        self._logger = logger
+        self._rings = 0
+        self._installed_at = -inf
+
+    def holds(self, node: int) -> bool:
+        """Whether the node is kept out."""
+        return node in self.records and self.records[node].held
+
+    def held(self) -> set[int]:
+        """The nodes that are kept out."""
+        return {node for node, record in self.records.items() if record.held}
+
+    # Faults
+
+    def fault(self, node: int, cause: Cause, now: float, *, again: bool = False) -> Record:
+        """Count a fault, once for each ring unless ``again``. One that follows a readmission earns a longer hold-down."""
+        self._forget(now)
+        record = self.records.setdefault(node, Record(cause))
+        if record.fault_ring == self._rings and not again:
+            if cause is not Cause.DEPARTED:
+                record.cause = cause
+            return record
+        if self.enforcing and record.back_since != inf:
+            # Longer than it has just stayed healthy, or it would be readmitted in time for the next fault.
+            record.hold = min(max(FIRST_HOLD, 2 * record.hold, 2 * (now - record.back_since)), self.longest_hold)
+        record.cause, record.peer, record.back_since, record.exited = cause, 0, inf, False
+        record.faults += 1
+        record.fault_at, record.fault_ring, record.alive_at = now, self._rings, self._installed_at
+        return record
+
+    def lost_token(self, nodes: Iterable[int], began: float, now: float) -> None:
+        """The ring has stood still since ``began`` because of these nodes; hold those that have used up their budget."""
+        for node in nodes:
+            record = self.fault(node, Cause.UNRESPONSIVE, now, again=True)
+            record.stall_began = min(record.stall_began, began)
+            if record.faults > 1 and record.stalled + now - record.stall_began >= STALL_BUDGET:
+                self.confine(node, now)
+
+    def lossy(self, members: Iterable[int], now: float) -> None:
+        """These members have delayed the token and are still losing packets; evict those that have done harm before."""
+        for node in members:
+            record = self.fault(node, Cause.UNRESPONSIVE, now, again=True)
+            record.back_since = now
+            if record.hold:
+                record.evict_at = now
+                self._wake(now)
+
+    def unanswered(self, node: int, now: float) -> Record | None:
+        """Consensus timed out on a node that this one hears; return its record if it is held for that."""
+        record = self.fault(node, Cause.SILENT, now)
+        return self.confine(node, now) if record.faults > 1 and not record.held else None
+
+    def unreachable(self, node: int, peer: int, now: float) -> None:
+        """Hold a node that cannot be in a ring with ``peer``, which is not to blame."""
+        if not self.holds(node):
+            self.fault(node, Cause.UNREACHABLE, now).peer = peer
+            self.confine(node, now)
+        if peer in self.records and self.records[peer].cause not in BLOCKING:
+            self.release(peer, Release.TRIAL, now)
+            del self.records[peer]
+
+    def refused(self, nodes: Iterable[int], now: float) -> None:
+        """A ring was formed without these candidates. One that keeps causing gathers must pass the health check first."""
+        for node in self.testable.intersection(nodes, self.records) if self.enforcing else ():
+            self.records[node].refusals += 1
+            if self.records[node].refusals >= REFUSALS:
+                self.confine(node, now)
+
+    def installed(self, members: Collection[int], departed: Mapping[int, bool], supported: bool, now: float) -> None:
+        """A ring was installed. The ``departed`` nodes had failed, with an exit notice or not, but may be members again."""
+        self.supported = supported
+        self.testable = self.testable.union(members) if supported else self.testable.difference(members)
+        self.review(members, now)
+        for node in departed if self.enforcing else ():
+            record = self.fault(node, Cause.DEPARTED, now)
+            record.exited = departed[node]
+            if record.hold and node in members:
+                record.evict_at = now + RELEASE_NOTICE  # Its report may show that this is its free restart.
+                self._wake(now)
+            elif record.hold:
+                self.confine(node, now)
+        self._rings += 1
+        self._installed_at = now
+        for node, record in list(self.records.items()):
+            record.stalled += max(now - record.stall_began, 0.0)
+            record.stall_began = inf
+            record.settled = record.announce = record.held
+            if node in members:
+                self.release(node, Release.PROPOSED, now)
+                record.back_since, record.backoff, record.refusals = min(record.back_since, now), 0.0, 0
+                if not self.enforcing:
+                    del self.records[node]
+
+    # Holds
+
+    def confine(self, node: int, now: float) -> Record:
+        """Hold a node that has a record."""
+        record = self.records[node]
+        if not record.held:
+            record.held = record.announce = True
+            record.settled, record.asking_since = False, inf
+            record.held_at, record.back_since, record.evict_at, record.healthy = now, inf, inf, FAILING
+            record.backoff = min(2 * record.backoff or FIRST_HOLD, MEMORY)
+            self.released.pop(node, None)
+            self._wake(now)
+            cause = record.cause.name.lower()
+            self._logger.warning(
+                "node_quarantined", node=node, cause=cause, peer=record.peer, faults=record.faults, seconds=record.hold
+            )
+        return record
+
+    def release(self, node: int, reason: Release, now: float, by: int = 0) -> None:
+        """End a node's hold, if it has one; ``by`` is the member that has decided so."""
+        if not self.holds(node):
+            return
+        record = self.records[node]
+        record.held, record.released_at = False, now
+        if reason is Release.HEALTHY:
+            record.back_since = now
+        if self.supported:
+            self.released[node] = now + RELEASE_NOTICE
+            self._wake(now)
+        self._logger.notice("node_readmitted", node=node, reason=reason.value, requested_by=by)
+
+    def review(self, nodes: Collection[int], now: float) -> list[int]:
+        """End all hold-downs unless ``nodes`` can do without the held ones; return the released nodes that are running."""
+        supported = self.supported and self.longest_hold > 0
+        self.enforcing = supported and self.majority.held_by([node for node in nodes if not self.holds(node)])
+        running = []
+        for node, record in [] if self.enforcing else list(self.records.items()):
+            record.hold = 0.0
+            repaired = record.passed_at > record.held_at
+            if record.cause not in BLOCKING or (record.held and repaired):
+                if record.held and now - max(record.reported_at, record.heard_at) < NOTICE_LIFETIME:
+                    running.append(node)
+                self.release(node, Release.NEEDED if supported else Release.UNSUPPORTED, now)
+                del self.records[node]
+        return running
+
+    def proposed(self, nodes: Collection[int], by: int, now: float) -> None:
+        """A node that is not held proposes a ring with ``nodes``. Refusing them would only make the ring oscillate."""
+        for node, record in self.records.items():
+            if record.settled and node in nodes:
+                self.release(node, Release.PROPOSED, now, by)
+
+    def answered(self, node: int, patience: float, now: float) -> None:
+        """A node's join names this one, so it is no longer silent. After ``patience`` seconds, it evidently cannot report."""
+        record = self.records.get(node)
+        if record is None or not record.held:
+            return
+        record.asking_since = min(record.asking_since, now)
+        if record.cause is Cause.SILENT and not record.hold:
+            self.release(node, Release.ANSWERED, now)
+        elif node in self.testable and now - record.asking_since > patience + NOTICE_LIFETIME:
+            self.testable.discard(node)  # It has been restarted as Corosync, or with the quarantine off.
+            if record.cause not in BLOCKING:
+                self.release(node, Release.UNSUPPORTED, now)
+
+    def reported(self, report: Report, now: float) -> None:
+        """Take a node's report; every member gets the same one."""
+        node, record = report.sender, self.records.get(report.sender)
+        if record is None:
+            return
+        self.testable.add(node)
+        harmless = record.exited and record.faults == 1  # Pacemaker may still fence it for that crash.
+        if not record.restarted and not harmless and now - report.uptime > record.alive_at:
+            record.restarted, record.hold, record.evict_at = True, 0.0, inf
+        if record.healthy >= max(report.healthy, 0.0) + 1.0:  # It has relapsed; a second covers reordered reports.
+            record.hold = min(2 * record.hold, self.longest_hold)
+        record.healthy, record.reported_at, record.asking_since = report.healthy, now, inf
+        if report.healthy >= 0.0:
+            record.passed_at = now
+        if report.healthy >= record.hold:
+            self.release(node, Release.OPERATOR if report.healthy == LONGEST_TIME else Release.HEALTHY, now)
+
+    def adopt(self, notice: Notice, now: float, *, settled: bool) -> None:
+        """Follow another member's hold: this node may have joined later, or missed a fault."""
+        node = notice.node
+        if not self.enforcing or node in self.released or (node not in self.records and len(self.records) >= MAXIMUM_NODES):
+            return
+        record = self.records.setdefault(node, Record(notice.cause, fault_at=now, alive_at=now))
+        if notice.restarted >= record.restarted:
+            record.restarted, record.hold = notice.restarted, min(max(record.hold, notice.hold), self.longest_hold)
+        record.faults = max(record.faults, notice.faults)
+        if not record.held or record.cause is Cause.DEPARTED:
+            record.cause, record.peer = notice.cause, notice.peer
+        if not record.held:
+            self.confine(node, now)
+            record.settled, record.announce = settled, False
+
+    def expire(self, now: float) -> None:
+        """Release the nodes whose trial is due."""
+        for node, record in self.records.items():
+            if record.held and now >= self._trial_at(node):
+                self.release(node, Release.TRIAL, now)
+        self.released = {node: until for node, until in self.released.items() if until > now}
+
+    def limit_holds(self, longest: float) -> None:
+        """Apply a new longest hold-down, also to the current ones."""
+        self.longest_hold = longest
+        for record in self.records.values():
+            record.hold = min(record.hold, longest)
+
+    def restrict(self, listed: Collection[int]) -> None:
+        """Forget the nodes that were removed from the node list."""
+        self.records = {node: record for node, record in self.records.items() if node in listed}
+        self.testable.intersection_update(listed)
+        self.majority.votes = {node: votes for node, votes in self.majority.votes.items() if node in listed}
+
+    def standing(self, now: float) -> list[QuarantineStatus]:
+        """The records that have not expired."""
+        found = []
+        for node, record in sorted(self.records.items()):
+            healthy = record.healthy if record.held and now - record.reported_at < NOTICE_LIFETIME else FAILING
+            left = record.hold - max(healthy, 0.0) if self._tests(node) else self._trial_at(node) - now
+            if not self._expired(record, now):
+                left = max(left, 0.0) if record.held else 0.0
+                found.append(
+                    QuarantineStatus(node, record.held, record.cause, record.peer, record.faults, record.hold, healthy, left)
+                )
+        return found
+
+    def _tests(self, node: int) -> bool:
+        return self.enforcing and node in self.testable
+
+    def _trial_at(self, node: int) -> float:
+        """A trial may stall the ring, so a node that can be tested gets one only if it sends no reports."""
+        record = self.records[node]
+        return max(record.held_at, record.reported_at) + MEMORY if self._tests(node) else record.held_at + record.backoff
+
+    def _expired(self, record: Record, now: float) -> bool:
+        forgotten_at = min(record.back_since + self.longest_hold, max(record.fault_at, record.released_at) + MEMORY)
+        return not record.held and now > forgotten_at
+
+    def _forget(self, now: float) -> None:
+        self.records = {node: record for node, record in self.records.items() if not self._expired(record, now)}
+        while len(self.records) >= MAXIMUM_NODES:
+            del self.records[next(iter(self.records))]
+
+    def _wake(self, now: float) -> None:
+        self._timers.quarantine = now

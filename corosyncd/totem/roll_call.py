@@ -1,0 +1,106 @@
+"""Finds the node that delays the token.
+
+When the token is late, every node multicasts beacons that list the nodes it hears poorly. All nodes thus get the
+same table, and blame the same nodes. Nobody is blamed unless all remaining nodes hear each other well.
+
+The verdict is taken when the token is lost. If the token returns instead, it is taken so much later that an outage which the
+token timeout tolerates is over, and only continuing loss shows.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, deque
+from collections.abc import Collection
+from math import inf
+from typing import Final
+
+from corosyncd.totem.health_wire import Beacon
+
+START: Final = 0.3
+"""Fraction of the token timeout after which a roll call begins."""
+DURATION: Final = 1.15
+"""Token timeouts: the last window begins after the token would have been lost."""
+PERIOD: Final = 1 / 40
+"""Fraction of the token timeout between two beacons."""
+WINDOW: Final = 16
+"""Periods over which beacons are counted."""
+ENOUGH: Final = 10
+"""Beacons that a node must have sent in the window before it judges the others."""
+WELL_HEARD: Final = 0.7
+"""Beacons received from a node, as a fraction of those sent by this one."""
+
+
+class RollCall:
+    """The beacons of the current or last roll call."""
+
+    __slots__ = ("_arrivals", "_node_id", "_period", "_unheard", "until", "verdict_at")
+
+    def __init__(self, node_id: int) -> None:
+        self._node_id = node_id
+        self.until = -inf
+        """When this node stops sending beacons."""
+        self.verdict_at = inf
+        """When to take the verdict, unless the token is lost first."""
+        self._period = 0.0
+        self._arrivals: dict[int, deque[float]] = {}
+        self._unheard: dict[int, tuple[int, ...]] = {}
+        """The table: for each node, those that it hears poorly."""
+
+    def begin(self, seconds: float, token: float, now: float) -> bool:
+        """Take part for ``seconds``, or at most for DURATION; return whether this starts a roll call."""
+        starts = now >= self.until
+        if starts:
+            self.forget()
+        self._period = PERIOD * token
+        self.until = max(self.until, now + min(seconds, DURATION * token))
+        if starts or (self.verdict_at == inf and seconds == inf):
+            self.verdict_at = self.until - 2 * self._period
+        return starts
+
+    def beacon(self, nodes: Collection[int], now: float) -> Beacon:
+        """This node's next beacon. The one after it is due at ``next_beacon``."""
+        self._arrived(self._node_id, now)
+        sent = self._count(self._node_id, now)
+        unheard = tuple(node for node in nodes if self._count(node, now) < WELL_HEARD * sent)
+        # Rounded down, so that nodes that answer each other cannot prolong the roll call by the network's delay.
+        beacon = Beacon(self._node_id, max(self.until - now - 2 * self._period, 0.0), sent >= ENOUGH, unheard)
+        self._enter(beacon)
+        return beacon
+
+    def next_beacon(self, now: float) -> float:
+        """When the next beacon is due; infinite once the roll call is over."""
+        return now + self._period if now + self._period < self.until else inf
+
+    def heard(self, beacon: Beacon, now: float) -> None:
+        """Record another node's beacon."""
+        self._arrived(beacon.sender, now)
+        self._enter(beacon)
+
+    def verdict(self, nodes: Collection[int], now: float) -> set[int]:
+        """The nodes that most others do not hear, or that do not hear most others."""
+        table = {
+            node: set(self._unheard[node]) & set(nodes) for node in nodes if node in self._unheard and self._count(node, now)
+        }
+        self.verdict_at = inf
+        most = (len(nodes) - 1) / 2
+        complaints = Counter(node for unheard in table.values() for node in unheard)
+        blamed = {node for node in nodes if complaints[node] > most or len(table.get(node, ())) > most}
+        if self._node_id in blamed or all(node in table and table[node] <= blamed for node in nodes if node not in blamed):
+            return blamed
+        return set()
+
+    def forget(self) -> None:
+        """Discard the beacons so far, so that one incident is not judged twice."""
+        self._arrivals.clear()
+        self._unheard.clear()
+
+    def _enter(self, beacon: Beacon) -> None:
+        if beacon.ready:
+            self._unheard[beacon.sender] = beacon.unheard
+
+    def _arrived(self, node: int, now: float) -> None:
+        self._arrivals.setdefault(node, deque(maxlen=WINDOW)).append(now)
+
+    def _count(self, node: int, now: float) -> int:
+        since = now - WINDOW * self._period
+        return sum(arrival > since for arrival in self._arrivals.get(node, ()))

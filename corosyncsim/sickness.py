@@ -1,0 +1,195 @@
+"""A bare ring with one sick node: the ways in which a node can be sick, and what each costs the healthy ones."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, replace
+from typing import Final, NamedTuple
+
+from corosyncd.totem.config import DEFAULTS
+from corosyncd.totem.events import Queue
+from corosyncd.totem.ring import Ring
+from corosyncsim.cluster import Cluster
+from corosyncsim.injection.faults import Load, Plan
+from corosyncsim.model.bare import Bare
+from corosyncsim.model.knet import KnetOptions
+from corosyncsim.model.node import MakeCore
+from corosyncsim.network import Conditions
+
+SHORT_TIMERS: Final = {"token": 1800, "token_coefficient": 0, "token_retransmits_before_loss_const": 10}
+"""Those of ``corosyncctl config new``."""
+STALL: Final = 1.0
+"""Seconds that a message must wait for its delay to count as a stall."""
+BLACKHOLE: Final = 500
+"""Bytes; below the smallest path MTU that knet would fall back to."""
+HEAVY_LOSS: Final = 0.6
+RETURN_LIMIT: Final = 150.0
+_SETTLED: Final = 12.0
+_IDLE: Final = Load(pause=1e6, burst=1, large=0.0, largest=1000, answers=0.0)
+
+Fault = Callable[[Cluster, int, bool], None]
+"""Turns a node's fault on or off."""
+
+
+def _cut(cluster: Cluster, ways: list[tuple[int, int]], on: bool) -> None:
+    for way in ways:
+        (cluster.network.cut if on else cluster.network.mend)(*way)
+
+
+def _inbound(cluster: Cluster, node: int) -> list[tuple[int, int]]:
+    return [(other, node) for other in cluster.nodes if other != node]
+
+
+def outage(cluster: Cluster, node: int, on: bool) -> None:
+    """The node's cable is out."""
+    _cut(cluster, [way for other, _ in _inbound(cluster, node) for way in ((other, node), (node, other))], on)
+
+
+def deafness(cluster: Cluster, node: int, on: bool) -> None:
+    """The node transmits, but receives nothing."""
+    _cut(cluster, _inbound(cluster, node), on)
+
+
+def unreachable_peer(cluster: Cluster, node: int, on: bool) -> None:
+    """The node and node 1 cannot reach each other."""
+    _cut(cluster, [(1, node), (node, 1)], on)
+
+
+def pause(cluster: Cluster, node: int, on: bool) -> None:
+    """The daemon is not scheduled."""
+    (cluster.nodes[node].pause if on else cluster.nodes[node].resume)()
+
+
+def crash(cluster: Cluster, node: int, on: bool) -> None:
+    """The daemon is killed, and started again."""
+    (cluster.nodes[node].crash if on else cluster.nodes[node].start)()
+
+
+def reboot(cluster: Cluster, node: int, on: bool) -> None:
+    """The host loses power, and boots again."""
+    (cluster.nodes[node].host_down if on else cluster.nodes[node].start)()
+
+
+def blackhole(cluster: Cluster, node: int, on: bool) -> None:
+    """The node receives no large packets."""
+    for way in _inbound(cluster, node):
+        (cluster.network.limit_size if on else cluster.network.lift_size_limit)(*way, BLACKHOLE)
+
+
+def outbound_blackhole(cluster: Cluster, node: int, on: bool) -> None:
+    """The node's large packets reach nobody."""
+    for other, _ in _inbound(cluster, node):
+        (cluster.network.limit_size if on else cluster.network.lift_size_limit)(node, other, BLACKHOLE)
+
+
+def heavy_loss(cluster: Cluster, node: int, on: bool) -> None:
+    """Most packets to and from the node are lost."""
+    cluster.network.host_loss[node] = HEAVY_LOSS if on else 0.0
+
+
+class Sickness(NamedTuple):
+    """A fault that is on for ``down`` seconds and off for ``up`` seconds, in turn; permanent if ``down`` is 0."""
+
+    fault: Fault
+    down: float = 0.0
+    up: float = 0.0
+
+    def __str__(self) -> str:
+        return self.fault.__name__.replace("_", " ") + (f" {self.down:g}/{self.up:g} s" if self.down else "")
+
+
+SICKNESSES: Final = (
+    Sickness(outage, 7, 3),
+    Sickness(outage, 7, 20),
+    Sickness(outage, 20, 60),
+    Sickness(pause, 7, 10),
+    Sickness(pause, 7, 40),
+    Sickness(crash, 3, 10),
+    Sickness(reboot, 40, 30),
+    Sickness(blackhole),
+    Sickness(heavy_loss),
+    Sickness(deafness),
+    Sickness(unreachable_peer),
+)
+
+
+class Outcome(NamedTuple):
+    """What a healthy node saw."""
+
+    stalls: int
+    delivering: float
+    """Share of the time."""
+    back_after: float
+    """Seconds from the repair until the node was a member again, at most RETURN_LIMIT."""
+
+
+@dataclass(slots=True)
+class VotingRing:
+    """A formed ring of nodes 1 to n, which know their votes as if votequorum had told them."""
+
+    cluster: Cluster
+
+    @classmethod
+    def form(
+        cls,
+        nodes: int,
+        settings: Mapping[str, int] = SHORT_TIMERS,
+        *,
+        knet: bool = False,
+        seed: int = 1,
+        votes: Mapping[int, int] | None = None,
+        prepare: Callable[[Ring], None] = lambda ring: None,
+    ) -> VotingRing:
+        """Each node has one vote unless ``votes`` says otherwise; ``prepare`` may alter every new ring."""
+        weights = dict.fromkeys(range(1, nodes + 1), 1) | dict(votes or {})
+
+        def adapt(make: MakeCore) -> MakeCore:
+            def voting(node_id: int, stored_sequence: int, now: float) -> Ring:
+                ring = make(node_id, stored_sequence, now)
+                assert isinstance(ring, Ring)
+                ring.set_majority(weights, sum(weights.values()) // 2 + 1, now)
+                prepare(ring)
+                return ring
+
+            return voting
+
+        timeouts = {"quarantine_hold": DEFAULTS["quarantine_hold"], **settings}
+        plan = Plan(seed, tuple(weights), timeouts, Conditions(delay=0.0002), _IDLE, True, (), 0.0)
+        cluster = Cluster(replace(plan, knet=KnetOptions() if knet else None), adapt=adapt)
+        cluster.start()
+        cluster.run(_SETTLED)
+        return cls(cluster)
+
+    def ring(self, node: int) -> Ring:
+        """A running node's ring."""
+        core = self.cluster.nodes[node].core
+        assert isinstance(core, Ring)
+        return core
+
+    def send(self, node: int, size: int, queue: Queue = Queue.NORMAL) -> Callable[[], bool]:
+        """Send a message; return a function that tells whether its sender has delivered it."""
+        client = self.cluster.nodes[node].upper
+        assert isinstance(client, Bare)
+        message = client.submit(size, queue)
+        return lambda: message in client.delivered
+
+    def suffer(self, sickness: Sickness, node: int, seconds: float, period: float = 0.5) -> Outcome:
+        """Make a node sick, while node 2 sends a message every ``period`` seconds; every fifth is large and safe."""
+        cluster, fault = self.cluster, sickness.fault
+        began = cluster.kernel.now
+        cycles = int(seconds // (sickness.down + sickness.up)) if sickness.down else 1
+        times = [began + cycle * (sickness.down + sickness.up) for cycle in range(cycles)]
+        spans = [(time, time + (sickness.down or seconds)) for time in times]
+        for on, off in spans:
+            cluster.kernel.at(on, fault, cluster, node, True)
+            cluster.kernel.at(off, fault, cluster, node, False)
+        repaired = spans[-1][1]
+        waits: list[tuple[float, float]] = []
+        while cluster.kernel.now < repaired:
+            sent = cluster.kernel.now
+            cluster.run_until(self.send(2, 100) if len(waits) % 5 else self.send(2, 1200, Queue.SAFE), repaired - sent)
+            waits.append((sent, cluster.kernel.now))
+            cluster.kernel.run_until(min(cluster.kernel.now + period, repaired))
+        cluster.run_until(lambda: not cluster.still_apart(), RETURN_LIMIT)
+        stalls = [end - start for start, end in waits if end - start > STALL]
+        return Outcome(len(stalls), 1 - sum(stalls) / (repaired - began), cluster.kernel.now - repaired)
