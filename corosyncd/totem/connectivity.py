@@ -30,7 +30,7 @@ from typing import Final, NamedTuple
 
 from corosyncd.totem.config import TotemConfig
 from corosyncd.totem.health_wire import Cause
-from corosyncd.totem.quarantine import FIRST_HOLD, MEMORY, Quarantine, Release
+from corosyncd.totem.quarantine import FIRST_HOLD, MEMORY, Quarantine, Record, Release
 from corosyncd.totem.wire import MAXIMUM_NODES, MembJoin
 
 FULL_WAIT: Final = 0.9
@@ -172,6 +172,10 @@ class PairRecord:
     broken: bool = False
     excluded: int = 0
     """The quarantined end; 0 if this node is an end of the pair and leaves the decision to others."""
+    hold: Record | None = None
+    """The last hold for this pair; the quarantine drops it if the node joins a ring without the other end."""
+    soon_until: float = -inf
+    """If that hold ends before this time, somebody needed the node."""
     apart_since: float = inf
     """When the excluded node's other end was missing from a configuration first."""
     returns: int = 0
@@ -240,8 +244,8 @@ class BrokenPairs:
         """Choose the excluded nodes again. Pairs seen once count already, since other nodes see them in another order."""
         quarantine = self._quarantine
         for pair in fresh.values():
-            if (last := quarantine.records.get(pair.excluded)) is not None:
-                pair.returned(last.released_at < last.held_at + SOON * last.backoff)
+            if pair.hold is not None:
+                pair.returned(pair.hold.released_at < pair.soon_until)
         others = {ends: pair for ends, pair in self.pairs.items() if self._node_id not in ends}
         count = Counter(end for ends in others for end in ends)
         active = {ends: pair for ends, pair in others.items() if ends in fresh or quarantine.holds(pair.excluded)}
@@ -254,7 +258,8 @@ class BrokenPairs:
         for node in before.difference(pair.excluded for pair in active.values()):
             quarantine.release(node, Release.TRIAL, now)
         for ends, pair in active.items():
-            quarantine.unreachable(pair.excluded, ends.other(pair.excluded), now)
+            pair.hold = quarantine.unreachable(pair.excluded, ends.other(pair.excluded), now)
+            pair.soon_until = pair.hold.held_at + SOON * pair.hold.backoff
 
     def release(self, patience: float, now: float) -> None:
         """Release the excluded nodes whose other ends have not been in the ring for ``patience`` seconds."""
@@ -296,7 +301,7 @@ class BrokenPairs:
 
     def _prune(self, window: float, now: float) -> None:
         for ends, pair in list(self.pairs.items()):
-            hold = self._quarantine.records.get(pair.excluded)
+            hold = pair.hold
             last = pair.seen_at if hold is None else now if hold.held else max(pair.seen_at, hold.released_at)
             if now - last > (MEMORY if pair.broken else window):
                 del self.pairs[ends]

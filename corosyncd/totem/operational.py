@@ -426,6 +426,7 @@ def _waits_for_laggard(state: RingState, token: OrfToken, queue: SortQueue, now:
 
 
 def _accuse(state: RingState, member: int, now: float) -> None:
+    state.effects.logger.debug("member_accused", node=member)
     blame(state, (member,), now)
     state.membership.failed[member] = None
     state.early_gather.accuse(member, now + state.config.consensus)

@@ -190,7 +190,7 @@ class Quarantine:
         record = self.fault(node, Cause.SILENT, now)
         return self.confine(node, now) if record.faults > 1 and not record.held else None
 
-    def unreachable(self, node: int, peer: int, now: float) -> None:
+    def unreachable(self, node: int, peer: int, now: float) -> Record:
         """Hold a node that cannot be in a ring with ``peer``, which is not to blame."""
         if not self.holds(node):
             self.fault(node, Cause.UNREACHABLE, now).peer = peer
@@ -198,6 +198,7 @@ class Quarantine:
         if peer in self.records and self.records[peer].cause not in BLOCKING:
             self.release(peer, Release.TRIAL, now)
             del self.records[peer]
+        return self.records[node]
 
     def refused(self, nodes: Iterable[int], now: float) -> None:
         """A ring was formed without these candidates. One that keeps causing gathers must pass the health check first."""

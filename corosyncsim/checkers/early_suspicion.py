@@ -1,7 +1,8 @@
 """Property 23: a member is suspected early only on its own word, never because of ICMP or the reporter's own pause.
 
 A node's first join after a configuration may list a member as failed only if it has read that member's leave or exit notice, or
-another node's suspicion. A node that was not scheduled for more than a fifth of the token timeout gives the others one token
+another node's suspicion, or has logged its eviction for a stall or a quarantine.
+A node that was not scheduled for more than a fifth of the token timeout gives the others one token
 retransmit interval to be heard.
 
 Once a node gathers, refusals prove nothing: a member whose host refuses, whom nobody else suspects, and who suspects nobody (or
@@ -97,6 +98,10 @@ class EarlySuspicions:
         """The node was told that ``offender`` refuses for ``peer``."""
         if peer == offender:
             self._incarnations[node_id].refusals.add(peer)
+
+    def evicts(self, node_id: int, member: int) -> None:
+        """The node evicts a member that stalls the ring, or has harmed it repeatedly."""
+        self._incarnations[node_id].told.add(member)
 
     def join_read(self, node_id: int, join: Join) -> None:
         """The node reads another's join."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import suppress
+from typing import cast
 from zlib import crc32
 
 from corosyncd.log.event import LogEvent
@@ -101,6 +102,8 @@ class Recorder:
     def logged(self, process: Process, event: LogEvent) -> None:
         """The ring or knet writes to the log."""
         self.note(process, f"{event.level}: {event.text}")
+        if event.name in ("node_quarantined", "member_accused"):
+            self.suspicions.evicts(process.node_id, cast(int, event.fields["node"]))
         if event.name in LOGGED:
             self.reached(LOGGED[event.name])
 

@@ -151,6 +151,7 @@ TOTEM: Final[Templates] = {
         If("requested_by", "node {requested_by} has admitted it.", "{reason}."),
     ),
     # Quarantine.
+    "member_accused": "Node {node} stalls the ring, and is left out of the next one.",
     "node_quarantined": (
         "Node {node} is quarantined (cause: {cause}",
         If("peer", " from node {peer}"),
