@@ -26,8 +26,8 @@ WINDOW: Final = 16
 """Periods over which beacons are counted."""
 ENOUGH: Final = 10
 """Beacons that a node must have sent in the window before it judges the others."""
-WELL_HEARD: Final = 0.7
-"""Beacons received from a node, as a fraction of those sent by this one."""
+WELL_HEARD: Final = 0.55
+"""Beacons received from a node, as a fraction of those sent by this one. A ring copes with a node that loses a third."""
 
 
 class RollCall:

@@ -305,6 +305,16 @@ def test_a_node_whose_large_frames_reach_nobody_does_not_stall_recovery_for_ever
     assert ring.cluster.run_until(ring.send(2, 100), 3 * ROUND)
 
 
+@pytest.mark.extensive
+def test_a_node_whose_loss_the_ring_copes_with_is_not_evicted():
+    ring = VotingRing.form(5)
+    ring.cluster.network.host_loss[5] = 0.3
+    for _ in range(60):
+        ring.send(2, 100)
+        ring.cluster.run(0.5)
+        assert members(ring) == ALL
+
+
 def test_short_pauses_are_tolerated_only_for_ten_seconds_in_total():
     ring = VotingRing.form(3)
     assert ring.suffer(Sickness(pause, 3.0, 3.0), 3, 42.0).stalls == 4
