@@ -14,6 +14,7 @@ from corosyncsim.injection.faults import Load, Plan
 from corosyncsim.model.bare import Bare
 from corosyncsim.model.knet import KnetOptions
 from corosyncsim.model.node import MakeCore
+from corosyncsim.model.payload import NODES_LIMIT
 from corosyncsim.network import Conditions
 
 SHORT_TIMERS: Final = {"token": 1800, "token_coefficient": 0, "token_retransmits_before_loss_const": 10}
@@ -154,7 +155,8 @@ class VotingRing:
             return voting
 
         timeouts = {"quarantine_hold": DEFAULTS["quarantine_hold"], **settings}
-        plan = Plan(seed, tuple(weights), timeouts, Conditions(delay=0.0002), _IDLE, True, (), 0.0)
+        barrier = nodes < NODES_LIMIT  # Higher ids do not fit into a message, so these rings do not synchronise.
+        plan = Plan(seed, tuple(weights), timeouts, Conditions(delay=0.0002), _IDLE, barrier, (), 0.0)
         cluster = Cluster(replace(plan, knet=KnetOptions() if knet else None), adapt=adapt)
         cluster.start()
         cluster.run(_SETTLED)
