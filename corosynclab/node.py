@@ -92,7 +92,7 @@ class Node:
         """What programs run with, so that they find the packages and this node's daemon."""
         paths = [str(self.lab.packages), *filter(None, [os.environ.get("PYTHONPATH")])]
         own = {"PYTHONPATH": os.pathsep.join(paths)} | ({"COROSYNC_INSTANCE": self.instance} if self.instance else {})
-        return os.environ | own | ({} if self.upstream else {"STATE_DIRECTORY": str(self.state)})
+        return os.environ | own
 
     def start(self) -> None:
         """Start the daemon; does not wait for it. Raises LabError where it runs already."""
@@ -101,12 +101,13 @@ class Node:
         self.forget_readiness()
         self._synchronised = False
         # Upstream's daemon would stand still where nobody reads its notices.
-        notices = {} if self.upstream else {"NOTIFY_SOCKET": f"@{self._notice_address}"}
+        # A file that cannot be parsed names no state directory, and the refused start must not be recorded in the host's.
+        own = {} if self.upstream else {"NOTIFY_SOCKET": f"@{self._notice_address}", "STATE_DIRECTORY": str(self.state)}
         with self.output.open("ab") as output:
             self.process = subprocess.Popen(
                 self.lab.network.enter(self.number, self.command("-f"), self.folder),
                 cwd=self.folder,
-                env=self.environment() | notices,
+                env=self.environment() | own,
                 stdin=subprocess.DEVNULL,
                 stdout=output,
                 stderr=output,
