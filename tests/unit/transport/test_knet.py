@@ -79,6 +79,7 @@ def test_only_the_hosts_own_refusal_says_that_its_daemon_has_ended(host: str, go
         transport.close()
 
 
+@pytest.mark.pure
 def test_frames_of_an_added_node_are_dropped_until_it_is_a_member(monkeypatch: pytest.MonkeyPatch) -> None:
     """The ring relies on every source being in its node list."""
     transport = KnetTransport(KnetConfig(1, {0: LINK}, {}), None, {0: "127.0.0.1"}, {0: 0}, time.monotonic)
