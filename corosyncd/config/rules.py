@@ -32,6 +32,8 @@ def totem_settings(document: Document) -> dict[str, int]:
         name: document.number(f"totem.{name}") for name in SETTINGS if f"totem.{name}" in document.values and name not in FLAGS
     }
     settings |= {name: int(document.text(f"totem.{name}", default) == "yes") for name, default in FLAGS.items()}
+    if "quarantine_hold" in settings:
+        settings["quarantine_hold"] = int(document.text("totem.quarantine_hold"))
     if document.text(config.DEVICE_KEY) and "totem.fast_failover" not in document.values:
         settings["fast_failover"] = 0
     if knet.used(document):

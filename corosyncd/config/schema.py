@@ -133,7 +133,8 @@ class Totem(Section):
     fast_failover = live(YesNo)
     early_gather_wait = live(YesNo)
     quarantine = live(YesNo)
-    quarantine_hold = live(Milliseconds)
+    # Text, as Corosync stores a key that it does not know: the maps of a mixed ring stay equal.
+    quarantine_hold = live(Text(pattern="[0-9]{1,9}", described="an integer number of milliseconds from 0 to 999999999"))
     nodelist_check = live(YesNo)
     stall_recovery = live(YesNo)
     pause_grace = live(YesNo)

@@ -53,6 +53,8 @@ def totem_settings(keys: Iterable[tuple[str, Value]]) -> dict[str, int]:
         if section != "totem" or name not in _TOTEM_SETTINGS:
             continue
         content = value.python()
+        if name == "quarantine_hold" and isinstance(content, str) and content.isdecimal():
+            content = int(content)
         number = content if isinstance(content, int) else _FLAGS.get(str(content))
         if number is None or number < 0:
             raise ValueError(f"{key} is {content!r}, which is neither a number nor yes or no.")
