@@ -1,6 +1,6 @@
 """What one sick node costs the healthy ones: ``python -m bench.sick_node``. Needs root.
 
-Each row is an encrypted cluster whose highest node is sick. A client on node 1 sends five small messages a second.
+Each row is an encrypted cluster whose highest node is sick. A client on node 1 sends five small messages per second.
 A stall is more than a second in which that client receives no message in a ring that has a majority.
 """
 

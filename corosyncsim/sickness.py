@@ -62,7 +62,7 @@ def pause(cluster: Cluster, node: int, on: bool) -> None:
 
 
 def crash(cluster: Cluster, node: int, on: bool) -> None:
-    """The daemon is killed, and started again."""
+    """The daemon is killed and restarted."""
     (cluster.nodes[node].crash if on else cluster.nodes[node].start)()
 
 

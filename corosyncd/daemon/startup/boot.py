@@ -60,7 +60,7 @@ class Boot:
     """Makes the parts of a node and takes them apart again, in reverse, however far it came."""
 
     def __init__(self, outcome: Outcome, config_file: str, strict: bool, lock_file: Path | None, *, waited: bool = False) -> None:
-        """``outcome`` has no errors; ``config_file`` is "" where the default is meant, which each reload chooses anew.
+        """``outcome`` has no errors; ``config_file`` is "" where the default is meant, which each reload looks up again.
 
         If the daemon has ``waited`` for its configuration, its start is logged already.
         """
