@@ -1,7 +1,7 @@
 """Shared memory of a link and the semaphores of its two rings: POSIX, or System V for containers without a usable /dev/shm.
 
 A later start can sweep what a killed node has left: POSIX names hold the pid of their creator; a System V segment has a key of
-our range, no user, and the keys of its semaphores in its first words.
+our range, a dead creator, and the keys of its semaphores in its first words.
 """
 
 from __future__ import annotations
@@ -189,8 +189,9 @@ def sweep(directory: Path = _POSIX_DIRECTORY, seconds: float = math.inf) -> None
                 path.unlink()
     for line in _SYSTEM_V_TABLE.read_text().splitlines()[1:]:
         fields = line.split()
-        key, creator, users = int(fields[0]), fields[4], int(fields[6])
-        if key & ~_KEY_MASK == KEY_PREFIX and users == 0 and is_dead(int(creator)):
+        key, creator = int(fields[0]), int(fields[4])
+        # Engines that are still exiting may have it mapped. A creator in another pid namespace shows as 0.
+        if key & ~_KEY_MASK == KEY_PREFIX and creator and is_dead(creator):
             with suppress(OSError, sysv_ipc.Error):
                 _remove_system_v(key)
 

@@ -21,26 +21,32 @@ IDLE_SHARE = 0.2
 
 
 def segments_of(node: Node) -> dict[int, tuple[int, int]]:
-    """The shared memory that the node's executive has made, by key, with the keys of its semaphores."""
+    """The shared memory that the node's executive has made, by id, with the keys of its semaphores."""
     assert node.process is not None
     found = {}
     for line in Path("/proc/sysvipc/shm").read_text().splitlines()[1:]:
         fields = line.split()
         if int(fields[4]) == node.process.pid:
             memory = sysv_ipc.SharedMemory(int(fields[0]))
-            found[int(fields[0])] = KEY_WORDS.unpack(memory.read(KEY_WORDS.size))
+            found[int(fields[1])] = KEY_WORDS.unpack(memory.read(KEY_WORDS.size))
             memory.detach()
     return found
 
 
-def keys(table: str) -> set[int]:
-    lines = Path(f"/proc/sysvipc/{table}").read_text().splitlines()[1:]
+def semaphore_keys() -> set[int]:
+    lines = Path("/proc/sysvipc/sem").read_text().splitlines()[1:]
     return {int(line.split()[0]) & 0xFFFFFFFF for line in lines}
 
 
+def ids_with_a_key() -> set[int]:
+    """A removed segment loses its key at once, but stays in the table until nobody maps it."""
+    rows = map(str.split, Path("/proc/sysvipc/shm").read_text().splitlines()[1:])
+    return {int(row[1]) for row in rows if int(row[0])}
+
+
 def assert_removed(segments: dict[int, tuple[int, int]]) -> None:
-    assert keys("shm").isdisjoint(segments)
-    assert keys("sem").isdisjoint(key for pair in segments.values() for key in pair)
+    assert ids_with_a_key().isdisjoint(segments)  # Not the keys: a new segment may draw one of those again.
+    assert semaphore_keys().isdisjoint(key for pair in segments.values() for key in pair)
 
 
 @pytest.mark.extensive
@@ -59,7 +65,7 @@ def test_links_in_system_v_memory_carry_a_ring_and_leave_no_segment_behind() -> 
         first.wait_logged("Engine cpg is back")
         successors = segments_of(first)
         assert len(successors) == ENGINES
-        assert_removed({key: pair for key, pair in segments.items() if key not in successors})
+        assert_removed({shmid: pair for shmid, pair in segments.items() if shmid not in successors})
         assert first.stop() == 0
         assert_removed(successors)
 

@@ -289,6 +289,19 @@ def precious() -> Iterator[SystemVSemaphore]:
     semaphore.unlink()
 
 
+def test_a_sweep_removes_a_dead_executives_segment_that_an_exiting_engine_still_maps() -> None:
+    memory = left_system_v_segment(8)
+    key = memory.key
+    memory.attach()
+    try:
+        segments.sweep()
+        with pytest.raises(sysv_ipc.ExistentialError):
+            sysv_ipc.SharedMemory(key)
+    finally:
+        memory.remove()
+        memory.detach()
+
+
 def test_a_sweep_leaves_a_segment_that_is_too_short_to_name_semaphores() -> None:
     memory = left_system_v_segment(4)
     try:
