@@ -122,15 +122,14 @@ def verdict(state: RingState, candidates: Collection[int], now: float) -> list[i
     blamed = state.roll_call.verdict(candidates, now)
     if state.node_id in blamed:
         return [state.node_id]
-    spared = quarantine.enforcing and quarantine.majority.held_by(set(candidates) - blamed)
-    return sorted(blamed) if spared and blamed <= quarantine.testable else []
+    return sorted(blamed) if quarantine.can_exclude(blamed, candidates) and blamed <= quarantine.testable else []
 
 
 def blame(state: RingState, nodes: Collection[int], now: float) -> None:
     """These members keep the ring from making progress; hold those that have done so before."""
     quarantine, members = state.quarantine, set(state.membership.members)
     culprits = members.intersection(nodes) - {state.node_id}
-    if quarantine.enforcing and quarantine.majority.held_by(members - culprits - state.membership.failed.keys()):
+    if quarantine.can_exclude(culprits.union(state.membership.failed), members):
         for node in sorted(culprits):
             if quarantine.fault(node, Cause.STALLED, now).hold:
                 quarantine.confine(node, now)

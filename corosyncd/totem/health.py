@@ -103,7 +103,7 @@ def _evict(state: RingState, now: float) -> None:
         return
     for node in due:
         quarantine.records[node].evict_at = inf
-    if quarantine.majority.held_by(set(members).difference(due)) and not set(due).isdisjoint(members):
+    if quarantine.can_exclude(due, members) and not set(due).isdisjoint(members):
         for node in due:
             quarantine.confine(node, now)
         enter_gather(state, GatherReason.QUARANTINE, now)

@@ -8,11 +8,11 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
+from corosyncd.totem import stall
 from corosyncd.totem.commit import install
 from corosyncd.totem.congestion import even_frame_size
 from corosyncd.totem.early_gather import PROVING_VISITS
-from corosyncd.totem.events import Queue, RingId
-from corosyncd.totem.exclusion import blame
+from corosyncd.totem.events import RingId
 from corosyncd.totem.gather import enter_gather, foreign
 from corosyncd.totem.membership import GatherReason
 from corosyncd.totem.ordering import WINDOW, FrameSource, SortQueue
@@ -30,7 +30,6 @@ from corosyncd.totem.wire import (
     MalformedFrame,
     OrfToken,
     Reason,
-    RetransmitRequest,
     TokenHoldCancel,
     decode_orf_token,
     decode_token_hold_cancel,
@@ -43,11 +42,6 @@ from corosyncd.totem.wire import (
 RETRANSMIT_NOTICE_INTERVAL: Final = 1.0
 """Seconds between two ``Retransmit List`` lines; a lossy network would write thousands."""
 CANCEL_AT_RETRY: Final = 3
-STANDSTILL_VISITS: Final = 5
-"""Visits without progress that a standstill takes at least, beyond those after which missing frames are asked for: where the
-token is slow, a token timeout alone proves nothing."""
-BLOCKED_FACTOR: Final = 1.5
-"""Of the token timeout: a node that is kept from sending waits longer than one that lacks frames, which may be the reason."""
 
 
 class _Nothing:
@@ -229,12 +223,8 @@ def token(state: RingState, frame: bytes, swapped: bool, now: float) -> None:
         state.effects.multicast(frames)
     if ordering.missing or state.diagnostics.until > now:
         _diagnose_losses(state, queue, now)
-    if ordering.failed_to_receive:
-        _fail_to_receive(state, now)
-        return
-    if ordering.standstill and state.config.stall_recovery and _stands_still(state, arrived, queue, now):
-        return
-    if ordering.aru_count and state.config.stall_recovery and _waits_for_laggard(state, visitor, queue, now):
+    suspect = ordering.failed_to_receive or ordering.standstill or ordering.aru_count
+    if suspect and stall.ends_ring(state, arrived, visitor, queue, now):
         return
     if recovery is not None:
         visitor = recovery.visit(visitor)
@@ -354,82 +344,6 @@ def warn_of_token(state: RingState, now: float) -> None:
     silence = now - (state.timers.warning - config.token_warning)
     state.effects.logger.notice("token_late", silence_ms=int(silence * 1000))
     state.timers.warning = STOPPED
-
-
-def _fail_to_receive(state: RingState, now: float) -> None:
-    state.diagnostics.failed_to_receive(state.node_id, now)
-    state.ordering.failed_to_receive = False
-    state.membership.failed_to_receive = True
-    state.membership.failed[state.node_id] = None
-    enter_gather(state, GatherReason.FAILED_TO_RECEIVE, now)
-
-
-def _stands_still(state: RingState, token: OrfToken, queue: SortQueue, now: float) -> bool:
-    """Look for the cause of visits without progress; True when the ring is formed anew for it.
-
-    Either a token has brought a false number, or a member does not receive: the rotating token alone would end neither.
-    """
-    ordering, config = state.ordering, state.config
-    lacks = queue.aru != token.seq
-    if not lacks and state.recovery is None and not ordering.backlog_reported:
-        ordering.standstill = 0  # there is nothing to do
-        return False
-    if ordering.standstill == 1:
-        state.standstill_since, state.standstill_from = now, token.nodeid
-    if ordering.standstill == 1 or token.seq != state.blocked_seq:
-        state.blocked_since, state.blocked_seq = now, token.seq
-    seconds = now - state.standstill_since
-    patience = config.token if lacks else BLOCKED_FACTOR * config.token
-    if seconds < patience or ordering.standstill <= config.miss_count_const + STANDSTILL_VISITS:
-        return False
-    if lacks:
-        missing = RetransmitRequest(*queue.ring_id, (queue.aru + 1) & MASK)
-        if missing in ordering.asked and missing not in token.rtr:
-            # It was retransmitted during this rotation, and no other node lacks it: this node does not receive. Unless it
-            # keeps others from sending, fail_recv_const says how long it may try.
-            if not token.backlog or now - state.blocked_since < config.token:
-                return False
-            _fail_to_receive(state, now)
-            return True
-        senders = state.recovery.ahead if state.recovery is not None else ()
-        if state.quarantine.enforcing and state.quarantine.majority.held_by(set(queue.members).difference(senders)):
-            for sender in senders:  # Their frames reached no majority in the old ring, nor in this one.
-                _accuse(state, sender, now)
-        state.diagnostics.missing_everywhere(missing.seq, token.seq, state.standstill_from, seconds, now)
-    else:
-        holder = token.aru_addr if token.aru != token.seq and token.aru_addr in queue.members else 0
-        if holder not in (0, state.node_id):
-            _accuse(state, holder, now)
-        state.diagnostics.blocked(holder, state.standstill_from, seconds, now)
-    enter_gather(state, GatherReason.STANDSTILL, now)
-    return True
-
-
-def _waits_for_laggard(state: RingState, token: OrfToken, queue: SortQueue, now: float) -> bool:
-    """Re-form the ring without a member whose missing frame holds up a safe message or a synchronisation; True if so.
-
-    Senders are not blocked then, so new frames keep coming and ``_stands_still`` sees progress.
-    """
-    visits, config, laggard = state.ordering.aru_count, state.config, token.aru_addr
-    if visits == 1:
-        state.lagging_since = now
-    seconds = now - state.lagging_since
-    if seconds < BLOCKED_FACTOR * config.token or visits <= config.miss_count_const + STANDSTILL_VISITS:
-        return False
-    waits = state.packer.in_use is Queue.SYNC or state.delivery.awaits_stability(queue)
-    if not waits or state.recovery is not None or token.aru == queue.aru or laggard not in queue.members:
-        return False
-    _accuse(state, laggard, now)
-    state.diagnostics.blocked(laggard, laggard, seconds, now)
-    enter_gather(state, GatherReason.STANDSTILL, now)
-    return True
-
-
-def _accuse(state: RingState, member: int, now: float) -> None:
-    state.effects.logger.debug("member_accused", node=member)
-    blame(state, (member,), now)
-    state.membership.failed[member] = None
-    state.early_gather.accuse(member, now + state.config.consensus)
 
 
 def _diagnose_losses(state: RingState, queue: SortQueue, now: float) -> None:

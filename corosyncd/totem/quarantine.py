@@ -150,6 +150,10 @@ class Quarantine:
         """The nodes that are kept out."""
         return {node for node, record in self.records.items() if record.held}
 
+    def can_exclude(self, nodes: Iterable[int], members: Iterable[int]) -> bool:
+        """Whether hold-downs apply, and the members have a majority without these nodes."""
+        return self.enforcing and self.majority.held_by(set(members).difference(nodes))
+
     # Faults
 
     def fault(self, node: int, cause: Cause, now: float, *, again: bool = False) -> Record:

@@ -1,0 +1,112 @@
+"""Detects a ring whose token rotates while nothing is delivered, and re-forms it without the member at fault.
+
+See docs/internals/membership.md, "Stalled rings".
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from corosyncd.totem.events import Queue
+from corosyncd.totem.exclusion import blame
+from corosyncd.totem.gather import enter_gather
+from corosyncd.totem.membership import GatherReason
+from corosyncd.totem.ordering import SortQueue
+from corosyncd.totem.sequence import MASK
+from corosyncd.totem.state import RingState
+from corosyncd.totem.wire import OrfToken, RetransmitRequest
+
+STANDSTILL_VISITS: Final = 5
+"""Visits without progress that a standstill takes at least, beyond those after which missing frames are asked for: where the
+token is slow, a token timeout alone proves nothing."""
+BLOCKED_FACTOR: Final = 1.5
+"""Of the token timeout: a node that is kept from sending waits longer than one that lacks frames, which may be the reason."""
+
+
+def ends_ring(state: RingState, arrived: OrfToken, leaving: OrfToken, queue: SortQueue, now: float) -> bool:
+    """Check a token visit; return whether a gather has begun."""
+    ordering = state.ordering
+    if ordering.failed_to_receive:
+        _fail_to_receive(state, now)
+        return True
+    if not state.config.stall_recovery:
+        return False
+    if ordering.standstill and _stands_still(state, arrived, queue, now):
+        return True
+    return ordering.aru_count > 0 and _waits_for_laggard(state, leaving, queue, now)
+
+
+def _fail_to_receive(state: RingState, now: float) -> None:
+    state.diagnostics.failed_to_receive(state.node_id, now)
+    state.ordering.failed_to_receive = False
+    state.membership.failed_to_receive = True
+    state.membership.failed[state.node_id] = None
+    enter_gather(state, GatherReason.FAILED_TO_RECEIVE, now)
+
+
+def _stands_still(state: RingState, token: OrfToken, queue: SortQueue, now: float) -> bool:
+    """Look for the cause of visits without progress; True when the ring is formed anew for it.
+
+    Either a token has brought a false number, or a member does not receive: the rotating token alone would end neither.
+    """
+    ordering, config = state.ordering, state.config
+    lacks = queue.aru != token.seq
+    if not lacks and state.recovery is None and not ordering.backlog_reported:
+        ordering.standstill = 0  # there is nothing to do
+        return False
+    if ordering.standstill == 1:
+        state.standstill_since, state.standstill_from = now, token.nodeid
+    if ordering.standstill == 1 or token.seq != state.blocked_seq:
+        state.blocked_since, state.blocked_seq = now, token.seq
+    seconds = now - state.standstill_since
+    patience = config.token if lacks else BLOCKED_FACTOR * config.token
+    if seconds < patience or ordering.standstill <= config.miss_count_const + STANDSTILL_VISITS:
+        return False
+    if lacks:
+        missing = RetransmitRequest(*queue.ring_id, (queue.aru + 1) & MASK)
+        if missing in ordering.asked and missing not in token.rtr:
+            # It was retransmitted during this rotation, and no other node lacks it: this node does not receive. Unless it
+            # keeps others from sending, fail_recv_const says how long it may try.
+            if not token.backlog or now - state.blocked_since < config.token:
+                return False
+            _fail_to_receive(state, now)
+            return True
+        senders = state.recovery.ahead if state.recovery is not None else ()
+        if state.quarantine.can_exclude(senders, queue.members):
+            for sender in senders:  # Their frames reached no majority in the old ring, nor in this one.
+                _accuse(state, sender, now)
+        state.diagnostics.missing_everywhere(missing.seq, token.seq, state.standstill_from, seconds, now)
+    else:
+        holder = token.aru_addr if token.aru != token.seq and token.aru_addr in queue.members else 0
+        if holder not in (0, state.node_id):
+            _accuse(state, holder, now)
+        state.diagnostics.blocked(holder, state.standstill_from, seconds, now)
+    enter_gather(state, GatherReason.STANDSTILL, now)
+    return True
+
+
+def _waits_for_laggard(state: RingState, token: OrfToken, queue: SortQueue, now: float) -> bool:
+    """Re-form the ring without a member whose missing frame holds up a safe message or a synchronisation; True if so.
+
+    Senders are not blocked then, so new frames keep coming and ``_stands_still`` sees progress.
+    """
+    visits, config, laggard = state.ordering.aru_count, state.config, token.aru_addr
+    if visits == 1:
+        state.lagging_since = now
+    seconds = now - state.lagging_since
+    if seconds < BLOCKED_FACTOR * config.token or visits <= config.miss_count_const + STANDSTILL_VISITS:
+        return False
+    waits = state.packer.in_use is Queue.SYNC or state.delivery.awaits_stability(queue)
+    if not waits or state.recovery is not None or token.aru == queue.aru or laggard not in queue.members:
+        return False
+    _accuse(state, laggard, now)
+    state.diagnostics.blocked(laggard, laggard, seconds, now)
+    enter_gather(state, GatherReason.STANDSTILL, now)
+    return True
+
+
+def _accuse(state: RingState, member: int, now: float) -> None:
+    state.effects.logger.debug("member_accused", node=member)
+    blame(state, (member,), now)
+    state.membership.failed[member] = None
+    state.early_gather.accuse(member, now + state.config.consensus)
