@@ -32,6 +32,7 @@ class KnetSettings(TypedDict):
     compression_threshold: int
     compression_level: int
     fast_ping: bool
+    eviction_ms: int
     cipher: NotRequired[str]
     hash: NotRequired[str]
 

@@ -50,3 +50,5 @@ class KnetConfig:
     """Of the nodes, for the log."""
     fast_ping: bool = True
     """Whether to ping on every tick after an unanswered ping or the loss of a host's last link."""
+    eviction: float = 6.6
+    """Seconds after which the ring continues without a silent host: the token and consensus timeouts."""

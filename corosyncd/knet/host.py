@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from corosyncd.knet.assembly import Assembly
 from corosyncd.knet.config import LinkMode
-from corosyncd.knet.link import RECONNECT, Link
+from corosyncd.knet.link import Link
 
 
 class Host:
@@ -24,13 +24,14 @@ class Host:
         self.links = links
         self.by_address = {link.address: link for _number, link in sorted(links.items(), reverse=True)}
 
-    def reconnects(self, link: Link, now: float) -> bool:
+    def reconnects(self, link: Link, eviction: float, now: float) -> bool:
         """Whether to ping the link on every tick, and to use it from the first pong on.
 
         The ping interval and the pong count keep a flapping link from displacing a good one. If the host has just lost its last
-        link, they would only use up the time that remains until it is evicted.
+        link, they would only use up the time that remains until it is evicted, ``eviction`` seconds after it fell silent.
+        After that they apply again: readmitting a flapping host sooner than Corosync would cost a stall that Corosync avoids.
         """
-        return not self.carriers and now - link.down_at < RECONNECT
+        return not self.carriers and now - link.lost_at < eviction + link.config.ping_interval
 
     def choose_carriers(self, mode: LinkMode) -> None:
         """A link has changed its state: choose anew. What is known of the host's messages ends with its last link."""

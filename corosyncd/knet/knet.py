@@ -380,7 +380,7 @@ class Knet:
             self._keyring.keep([packet], address, now)
 
     def _reconnects(self, host: Host, link: Link, now: float) -> bool:
-        return self.config.fast_ping and host.reconnects(link, now)
+        return self.config.fast_ping and host.reconnects(link, self.config.eviction, now)
 
     def _answer(self, link: Link, kind: PacketType, packet: bytes, what: str) -> None:
         """The packet itself goes back, with another type and host."""

@@ -16,8 +16,6 @@ TOLERANCE: Final = 10
 """How many times the configured timeout a new link may stay silent; it falls by 1 a second."""
 REFUSED: Final = 0.5
 """Seconds after an ICMP error in which an answered ping keeps the link up: a firewall may reject briefly while it reloads."""
-RECONNECT: Final = 10.0
-"""Seconds after a link went down for which ``Host.reconnects`` may hold."""
 NO_LATENCY: Final = 0xFFFFFFFF
 
 KINDS: Final = ("data", "ping", "pong", "pmtu")
@@ -45,7 +43,8 @@ class Link:
         self.refused_at = inf
         """When the first ICMP error arrived; infinite if anything has come since."""
         self.ping_at = now
-        self.down_at = -inf
+        self.lost_at = -inf
+        """When the last ping was answered before the link went down."""
         self.port_closed = False
         """Whether the last ICMP error was "port unreachable" from the host itself."""
         self.pongs = 0
@@ -120,7 +119,7 @@ class Link:
     def down(self, now: float) -> None:
         """The link carries nothing until pings are answered again."""
         self.connected = False
-        self.down_at = now
+        self.lost_at = self.seen_at
         self.pongs = 0
         self.down_count += 1
         self._tolerance = TOLERANCE

@@ -80,6 +80,7 @@ def config(options: KnetOptions, node_id: int, hosts: Mapping[int, int], token: 
         hosts={node: {link: address(link, host) for link in links} for node, host in hosts.items() if node != node_id},
         mode=options.mode,
         mtu=options.knet_mtu,
+        eviction=2.2 * token,
     )
 
 

@@ -53,6 +53,7 @@ def test_knet_is_the_default_and_its_timers_follow_the_token(tmp_path: Path, key
         "compression_threshold": 0,
         "compression_level": 0,
         "fast_ping": True,
+        "eviction_ms": 6600,
     }
 
 

@@ -44,14 +44,16 @@ def test_a_link_that_passes_only_pings_is_the_last_resort(unusable, expected):
     assert carriers(host, LinkMode.ACTIVE) == expected
 
 
-def test_a_link_reconnects_quickly_for_ten_seconds_and_only_if_the_host_has_no_other():
+def test_a_link_reconnects_quickly_until_the_host_is_evicted_and_only_if_the_host_has_no_other():
     host = host_with(1, 1)
+    host.links[0].seen_at = 48.0
     host.links[0].down(50.0)
     assert carriers(host) == [1]
-    assert not host.reconnects(host.links[0], 51.0)
+    assert not host.reconnects(host.links[0], 8.0, 51.0)
     host.links[1].down(52.0)
     assert carriers(host) == []
-    assert [host.reconnects(host.links[0], now) for now in (52.0, 59.9, 60.0)] == [True, True, False]
+    evicted = 56.0 + host.links[0].config.ping_interval
+    assert [host.reconnects(host.links[0], 8.0, now) for now in (52.0, evicted - 0.1, evicted)] == [True, True, False]
 
 
 def test_the_duplicate_filter_is_cleared_once_when_the_last_link_goes_down():
