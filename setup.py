@@ -19,7 +19,7 @@ HOT = {
     # Receive the token and frames, put messages in order, pack the next ones.
     "corosyncd": "wire_layout",
     "corosyncd/totem": "assembly config congestion delivery early_gather effects loss operational ordering pacing packing "
-    "ring sequence state statistics timers wire",
+    "ring sequence stall state statistics timers wire",
     # Packets, encryption, sockets.
     "corosyncd/knet": "assembly compression crypto host keyring knet link packets quality survey",
     "corosyncd/transport": "datagrams knet udp udpu",

@@ -33,6 +33,7 @@ def enter_commit(state: RingState, token: CommitToken, now: float) -> None:
     state.new_members = token.addresses
     state.target = token.addresses[token.memb_index % len(token.addresses)]
     state.ring_id = wire.ring_id(token)
+    state.recent_rings.append(state.ring_id)
     if state.membership.within_reach(token.ring_sequence):
         state.membership.ring_sequence_max = max(state.membership.ring_sequence_max, token.ring_sequence)
         state.effects.store(token.ring_sequence)
@@ -141,7 +142,8 @@ def install(state: RingState, recovery: Recovery, now: float) -> None:
     state.recovery = None
     state.ordering.operational()
     state.quarantine.refused(membership.failed.keys() - membership.members, now)
-    departed = {node: node in membership.exited for node in unannounced}
+    # If a gather interrupts the installation of a ring, its members seem to leave and rejoin each other. None has failed.
+    departed = {node: node in membership.exited for node in unannounced if recovery.old_rings.get(node) not in state.recent_rings}
     membership.install(members)
     state.early_gather.all_wait = state.new_members_wait
     exclusion.installed(state, members, departed, now)

@@ -98,11 +98,7 @@ def begin_gather(state: RingState, now: float) -> None:
     if state.memb_state is State.OPERATIONAL:  # Another member's join may have failed a node just before this one would.
         running.update(set(membership.members) - membership.left_on_purpose - membership.exited)
     if state.memb_state is not State.GATHER:
-        blamed = verdict(state, running, now)
-        state.roll_call.forget()
-        state.general_fault = state.general_fault or state.node_id in blamed
-        if state.node_id not in blamed:
-            quarantine.lost_token(blamed, now - state.config.token, now)
+        blame_for_token(state, running, now)
     candidates, had_majority = membership.candidates(), quarantine.majority.held_by(membership.members)
     needed = quarantine.review(candidates, now)
     if had_majority and not quarantine.majority.held_by(candidates):
@@ -114,6 +110,16 @@ def begin_gather(state: RingState, now: float) -> None:
         if quarantine.records[node].cause is not Cause.UNREACHABLE:  # Those have failed each other already.
             state.early_gather.accuse(node, now + state.config.consensus)
     fail_unreachable(state, now)
+
+
+def blame_for_token(state: RingState, running: Collection[int], now: float) -> None:
+    """This node has stopped waiting for a token or commit token: apply the roll call's verdict, if there was one."""
+    blamed = verdict(state, running, now)
+    state.roll_call.forget()
+    if state.node_id in blamed:
+        state.general_fault = True
+    else:
+        state.quarantine.lost_token(blamed, now - state.config.token, now)
 
 
 def verdict(state: RingState, candidates: Collection[int], now: float) -> list[int]:

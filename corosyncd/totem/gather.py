@@ -287,6 +287,7 @@ def lose_token(state: RingState, now: float) -> None:
         enter_gather(state, GatherReason.TOKEN_LOST_OPERATIONAL, now)
     elif state.memb_state is State.GATHER:
         statistics.gather_token_lost += 1
+        exclusion.blame_for_token(state, state.membership.candidates(), now)
         expire_consensus(state, GatherReason.CONSENSUS_TIMEOUT_EXPIRED, now)
     elif state.memb_state is State.COMMIT:
         statistics.commit_token_lost += 1

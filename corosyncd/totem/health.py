@@ -57,13 +57,14 @@ def _receive(state: RingState, content: bytes, now: float) -> None:
 def token_overdue(state: RingState, now: float) -> None:
     """Start or prolong a roll call."""
     state.timers.overdue = STOPPED
-    if state.roll_call.begin(inf, state.config.token, now):
-        send_beacon(state, now)
+    state.roll_call.begin(inf, state.config.token, len(state.stored_token), now)
+    send_beacon(state, now, padded=False)  # The others must take part even if this node's large packets are lost.
 
 
-def send_beacon(state: RingState, now: float) -> None:
+def send_beacon(state: RingState, now: float, *, padded: bool = True) -> None:
     """Send this node's next beacon, and take the verdict when it is due."""
-    state.effects.multicast([health_wire.encode(state.roll_call.beacon(state.membership.candidates(), now))])
+    beacon = state.roll_call.beacon(state.membership.candidates(), now)
+    state.effects.multicast([health_wire.encode(beacon).ljust(beacon.token_size if padded else 0, b"\0")])
     state.timers.beacon = state.roll_call.next_beacon(now)
     if now >= state.roll_call.verdict_at and state.memb_state is State.OPERATIONAL:
         blamed = exclusion.verdict(state, state.membership.members, now)
@@ -73,7 +74,7 @@ def send_beacon(state: RingState, now: float) -> None:
 def _beacon(state: RingState, beacon: Beacon, now: float) -> None:
     if beacon.sender not in state.membership.proc:
         return
-    starts = beacon.left > 0.0 and state.roll_call.begin(beacon.left, state.config.token, now)
+    starts = beacon.left > 0.0 and state.roll_call.begin(beacon.left, state.config.token, beacon.token_size, now)
     state.roll_call.heard(beacon, now)
     if starts or (beacon.left > 0.0 and state.timers.beacon == STOPPED):
         send_beacon(state, now)
@@ -195,6 +196,8 @@ def _check_health(state: RingState, now: float) -> None:
     state.effects.parked = check is not None and len(state.membership.proc) == 1
     if check is None or now < check.due:
         return
+    if check.blocked(now):
+        state.effects.logger.throttled(now).warning("health_check_blocked", peer=check.target, size=_full_size(state))
     check.tick(now)
     _report(state, check, now)
     _send_probe(state, check.target, SMALL_PROBE)

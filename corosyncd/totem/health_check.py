@@ -64,6 +64,10 @@ class HealthCheck:
         """Seconds since every member answered, without a failure since; FAILING before that."""
         return inf if self.waived else FAILING if self._passed_at == inf else now - self._passed_at
 
+    def blocked(self, now: float) -> bool:
+        """Whether ``target`` echoes only small probes."""
+        return now - self._small[0] <= SMALL_WINDOW and now - self._large_at > LARGE_WINDOW
+
     def tick(self, now: float) -> None:
         """Start again if echoes are missing."""
         self.due = now + TICK

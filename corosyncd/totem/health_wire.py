@@ -41,6 +41,8 @@ class Beacon(NamedTuple):
     """Seconds for which the roll call continues."""
     ready: bool
     """Whether the sender has listened for long enough to fill ``unheard``."""
+    token_size: int
+    """Bytes. Beacons are padded to the size of the late token, so a node that loses such packets misses the roll call too."""
     unheard: tuple[int, ...]
 
 
@@ -81,7 +83,7 @@ _KIND_AT: Final[int] = TOKEN_HOLD_CANCEL.size
 _RING_AT: Final[int] = TOKEN_HOLD_CANCEL.offsets["ring_representative"]
 _NO_RING: Final = bytes(_KIND_AT - _RING_AT)
 _BEACON, _NOTICE, _REPORT, _PROBE = 1, 2, 3, 4
-_FIELDS: Final = {_BEACON: Struct("<i?H"), _NOTICE: Struct("<QI?BIH?iH"), _REPORT: Struct("<ii"), _PROBE: Struct("<?")}
+_FIELDS: Final = {_BEACON: Struct("<i?HH"), _NOTICE: Struct("<QI?BIH?iH"), _REPORT: Struct("<ii"), _PROBE: Struct("<?")}
 """Times are milliseconds. A final ``H`` counts the node ids that follow."""
 
 
@@ -93,8 +95,8 @@ def is_health_frame(frame: bytes) -> bool:
 def encode(frame: HealthFrame) -> bytes:
     """The bytes of a frame."""
     match frame:
-        case Beacon(sender, left, ready, unheard):
-            return _pack(sender, _BEACON, (_milliseconds(left), ready, len(unheard)), unheard)
+        case Beacon(sender, left, ready, token_size, unheard):
+            return _pack(sender, _BEACON, (_milliseconds(left), ready, token_size, len(unheard)), unheard)
         case Notice():
             fields = (*frame[1:6], min(frame.faults, 0xFFFF), frame.restarted, _milliseconds(frame.hold), len(frame.members))
             return _pack(frame.sender, _NOTICE, fields, frame.members)
@@ -120,7 +122,7 @@ def decode(frame: bytes) -> HealthFrame:
         return Report(sender, fields[0] / 1000, fields[1] / 1000)
     nodes = _nodes(frame, end, fields[-1])
     if kind == _BEACON:
-        return Beacon(sender, fields[0] / 1000, fields[1], nodes)
+        return Beacon(sender, fields[0] / 1000, fields[1], fields[2], nodes)
     sequence, node, held, cause, peer, faults, restarted, hold, _ = fields
     if cause not in tuple(Cause):
         raise MalformedFrame(Reason.TYPE)

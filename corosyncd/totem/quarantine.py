@@ -175,8 +175,9 @@ class Quarantine:
     def lost_token(self, nodes: Iterable[int], began: float, now: float) -> None:
         """The ring has stood still since ``began`` because of these nodes; hold those that have used up their budget."""
         for node in nodes:
-            record = self.fault(node, Cause.UNRESPONSIVE, now, again=True)
-            record.stall_began = min(record.stall_began, began)
+            counted = node in self.records and self.records[node].fault_at >= began  # By a late verdict during this outage.
+            record = self.fault(node, Cause.UNRESPONSIVE, now, again=not counted)
+            record.stall_began, record.back_since = min(record.stall_began, began), inf
             if record.faults > 1 and record.stalled + now - record.stall_began >= STALL_BUDGET:
                 self.confine(node, now)
 

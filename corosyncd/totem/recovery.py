@@ -35,6 +35,7 @@ class Recovery:
         shared = {node: entry for node, entry in entries.items() if node in old_members and entry[:2] == old.ring_id}
         self.transitional = tuple(shared)
         """The members that come from the same old ring, without those that restarted meanwhile."""
+        self.old_rings = {node: RingId(entry.ring_representative, entry.ring_sequence) for node, entry in entries.items()}
         self.ahead = tuple(node for node, entry in shared.items() if precedes(old.aru, entry.aru))
         """Those of them that have old frames which this node lacks."""
         self.deliver_members: tuple[int, ...] = ()

@@ -14,6 +14,7 @@ from collections.abc import Collection
 from math import inf
 from typing import Final
 
+from corosyncd.totem.health_check import LARGEST_PROBE
 from corosyncd.totem.health_wire import Beacon
 
 START: Final = 0.3
@@ -33,7 +34,7 @@ WELL_HEARD: Final = 0.55
 class RollCall:
     """The beacons of the current or last roll call."""
 
-    __slots__ = ("_arrivals", "_node_id", "_period", "_unheard", "until", "verdict_at")
+    __slots__ = ("_arrivals", "_node_id", "_period", "_token_size", "_unheard", "until", "verdict_at")
 
     def __init__(self, node_id: int) -> None:
         self._node_id = node_id
@@ -42,15 +43,17 @@ class RollCall:
         self.verdict_at = inf
         """When to take the verdict, unless the token is lost first."""
         self._period = 0.0
+        self._token_size = 0
         self._arrivals: dict[int, deque[float]] = {}
         self._unheard: dict[int, tuple[int, ...]] = {}
         """The table: for each node, those that it hears poorly."""
 
-    def begin(self, seconds: float, token: float, now: float) -> bool:
+    def begin(self, seconds: float, token: float, token_size: int, now: float) -> bool:
         """Take part for ``seconds``, or at most for DURATION; return whether this starts a roll call."""
         starts = now >= self.until
         if starts:
             self.forget()
+        self._token_size = min(max(token_size, 0 if starts else self._token_size), LARGEST_PROBE)
         self._period = PERIOD * token
         self.until = max(self.until, now + min(seconds, DURATION * token))
         if starts or (self.verdict_at == inf and seconds == inf):
@@ -63,7 +66,7 @@ class RollCall:
         sent = self._count(self._node_id, now)
         unheard = tuple(node for node in nodes if self._count(node, now) < WELL_HEARD * sent)
         # Rounded down, so that nodes that answer each other cannot prolong the roll call by the network's delay.
-        beacon = Beacon(self._node_id, max(self.until - now - 2 * self._period, 0.0), sent >= ENOUGH, unheard)
+        beacon = Beacon(self._node_id, max(self.until - now - 2 * self._period, 0.0), sent >= ENOUGH, self._token_size, unheard)
         self._enter(beacon)
         return beacon
 

@@ -19,6 +19,9 @@ from corosyncd.totem.wire import OrfToken, RetransmitRequest
 STANDSTILL_VISITS: Final = 5
 """Visits without progress that a standstill takes at least, beyond those after which missing frames are asked for: where the
 token is slow, a token timeout alone proves nothing."""
+ALONE_FACTOR: Final = 1.25
+"""Of the token timeout: a node waits longer before it concludes that it alone lacks a frame. If the sender's frames reach nobody,
+its successor sees the same, and only the other nodes see each other's requests."""
 BLOCKED_FACTOR: Final = 1.5
 """Of the token timeout: a node that is kept from sending waits longer than one that lacks frames, which may be the reason."""
 
@@ -60,14 +63,18 @@ def _stands_still(state: RingState, token: OrfToken, queue: SortQueue, now: floa
         state.blocked_since, state.blocked_seq = now, token.seq
     seconds = now - state.standstill_since
     patience = config.token if lacks else BLOCKED_FACTOR * config.token
-    if seconds < patience or ordering.standstill <= config.miss_count_const + STANDSTILL_VISITS:
+    if ordering.standstill <= config.miss_count_const + STANDSTILL_VISITS:
+        return False
+    missing = RetransmitRequest(*queue.ring_id, (queue.aru + 1) & MASK)
+    # On a fast ring, fail_recv_const would come first, and get the sender's healthy successor quarantined.
+    urgent = state.quarantine.enforcing and 2 * ordering.standstill > config.fail_recv_const and missing in token.rtr
+    if seconds < patience and not urgent:
         return False
     if lacks:
-        missing = RetransmitRequest(*queue.ring_id, (queue.aru + 1) & MASK)
         if missing in ordering.asked and missing not in token.rtr:
-            # It was retransmitted during this rotation, and no other node lacks it: this node does not receive. Unless it
-            # keeps others from sending, fail_recv_const says how long it may try.
-            if not token.backlog or now - state.blocked_since < config.token:
+            # It was retransmitted during this rotation, and no other node has re-formed the ring for it: this node does not
+            # receive. Unless it keeps others from sending, fail_recv_const says how long it may try.
+            if not token.backlog or now - state.blocked_since < ALONE_FACTOR * config.token:
                 return False
             _fail_to_receive(state, now)
             return True

@@ -5,6 +5,7 @@ Source: docs/protocol/totem.md §3.2. ``operational``, ``gather`` and ``commit``
 
 from __future__ import annotations
 
+from collections import deque
 from dataclasses import InitVar, dataclass, field
 from enum import IntEnum
 from math import inf
@@ -89,6 +90,8 @@ class RingState:
     """Present in RECOVERY only."""
     new_members: tuple[int, ...] = ()
     """Of the ring that is being formed."""
+    recent_rings: deque[RingId] = field(default_factory=lambda: deque(maxlen=8))
+    """The last rings that this node has committed to, installed or not."""
     new_members_wait: bool = False
     """``EarlyGather.all_wait`` of that ring."""
     new_members_quarantine: bool = False

@@ -25,6 +25,7 @@ from corosyncsim.sickness import (
     pause,
     reboot,
 )
+from tests.simulation import sick_nodes
 
 ALL, HEALTHY = (1, 2, 3, 4, 5), (1, 2, 3, 4)
 ROUND = 4.2
@@ -256,11 +257,53 @@ def test_a_defect_breaks_the_rule(rule, monkeypatch):
 
 
 @pytest.mark.extensive
+@pytest.mark.parametrize("seed", [*range(1, 11), 313])
+def test_the_rules_hold_in_a_generated_run(seed):
+    assert sick_nodes.played(seed).broken == {}
+
+
+def _ignores_the_limit(reported):
+    def defect(self, report, now):
+        self.longest_hold = 1000.0
+        reported(self, report, now)
+
+    return defect
+
+
+PROPERTIES = {
+    "only_repeated_harm_is_held": (2, _patched(Quarantine, "fault", _holds_at_once)),
+    "hold_downs_are_bounded": (2, _patched(Quarantine, "reported", _ignores_the_limit)),
+    "holds_cost_no_quorum": (2, _does_nothing(Majority, "held_by", True)),
+    "members_agree": (8, _does_nothing(Quarantine, "adopt")),
+    "readmission_needs_evidence": (4, _does_nothing(health, "_full_size", 100)),
+    "repaired_nodes_return": (4, _does_nothing(Quarantine, "reported")),
+}
+"""For each property, a seed on which a defect breaks it."""
+
+
+@pytest.mark.extensive
+@pytest.mark.parametrize("name", PROPERTIES)
+def test_a_defect_breaks_the_property(name, monkeypatch):
+    seed, defect = PROPERTIES[name]
+    defect(monkeypatch)
+    assert name in sick_nodes.played(seed).broken
+
+
+@pytest.mark.extensive
 @pytest.mark.parametrize("sickness", SICKNESSES, ids=str)
 def test_a_sick_node_stalls_the_ring_at_most_twice_and_is_back_within_two_minutes(sickness):
     outcome = VotingRing.form(3).suffer(sickness, 3, max(60.0, 3 * (sickness.down + sickness.up)), period=2.0)
     assert outcome.stalls <= 2
     assert outcome.back_after < 120.0
+
+
+def test_a_held_node_names_the_member_whose_large_packets_it_misses():
+    ring, lines = holding(), []
+    ring.cluster.network.limit_size(3, 5, 500)
+    node = ring.cluster.nodes[5]
+    node.ring_event = lambda output, now, real=node.ring_event: (lines.append(output), real(output, now))
+    ring.cluster.run(10.0)
+    assert {line.fields["peer"] for line in lines if getattr(line, "name", "") == "health_check_blocked"} == {3}
 
 
 def test_a_node_that_crashed_and_was_then_fenced_rejoins_promptly():
@@ -303,6 +346,21 @@ def test_a_node_whose_large_frames_reach_nobody_does_not_stall_recovery_for_ever
     ring.send(3, 1200)
     ring.cluster.run(0.1)
     assert ring.cluster.run_until(ring.send(2, 100), 3 * ROUND)
+
+
+@pytest.mark.parametrize("inbound", [True, False], ids=["receive", "send"])
+@pytest.mark.parametrize("sick", [1, 2, 5])
+def test_a_node_that_cannot_pass_the_commit_token_is_held(sick, inbound):
+    ring = VotingRing.form(5)
+    healthy = tuple(node for node in ALL if node != sick)
+    for other in healthy:
+        ring.cluster.network.limit_size(*((other, sick) if inbound else (sick, other)), 150)  # Joins and tokens are smaller.
+    ring.ring(3).force_gather(ring.cluster.kernel.now)
+    ring.cluster.nodes[3].step()
+    assert ring.cluster.run_until(lambda: members(ring, 3) == healthy, 5 * ROUND)
+    formed = ring.ring(3).ring_id
+    ring.cluster.run(10.0)
+    assert (ring.ring(3).ring_id, held(ring, 3)) == (formed, [sick])
 
 
 @pytest.mark.extensive

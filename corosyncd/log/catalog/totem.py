@@ -159,6 +159,10 @@ TOTEM: Final[Templates] = {
         If("seconds", "has been healthy for {seconds:.0f} s.", "is healthy again."),
         " Check its log and its network, or run: corosyncctl quarantine release {node}",
     ),
+    "health_check_blocked": (
+        "This node stays quarantined: it exchanges small packets with node {peer}, but none of {size} bytes. "
+        "Check the MTU of both nodes and of the path between them."
+    ),
     "local_node_quarantined": (
         "Node {node} (this node) is quarantined, according to node {by} (cause: {cause}",
         If("peer", " from node {peer}"),

@@ -9,7 +9,7 @@ from corosyncd.totem.health_wire import FAILING, Beacon, Cause, Notice, Probe, R
 from corosyncd.totem.wire import TOKEN_HOLD_CANCEL, MalformedFrame, decode_token_hold_cancel, ring_id
 
 NOTICE = Notice(1, 1 << 40, 3, True, Cause.UNREACHABLE, 2, 4, False, 30.5, (1, 2))
-FRAMES = [Beacon(2, 1.25, True, (3, 4)), NOTICE, Report(3, 12.5, FAILING), Probe(3, True, 1400)]
+FRAMES = [Beacon(2, 1.25, True, 900, (3, 4)), NOTICE, Report(3, 12.5, FAILING), Probe(3, True, 1400)]
 
 
 @pytest.mark.parametrize("frame", FRAMES)

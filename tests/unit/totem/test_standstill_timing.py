@@ -54,10 +54,10 @@ def test_a_member_that_misses_its_retransmits_stays_while_nobody_waits_to_send()
 
 
 @pytest.mark.parametrize("sending_visits", [1, 30])
-def test_a_member_that_misses_its_retransmits_leaves_a_token_timeout_after_the_others_last_sent(sending_visits):
+def test_a_member_that_misses_its_retransmits_leaves_one_and_a_quarter_token_timeouts_after_the_others_last_sent(sending_visits):
     member = Member()
     assert all(member.visit(ROTATION, seq=member.token.seq + 1, rtr=(), backlog=5) for _ in range(sending_visits))
-    assert visits_until_gather(member, rtr=(), backlog=5) == 17
+    assert visits_until_gather(member, rtr=(), backlog=5) == 21
     assert failed(member) == (2,)
     assert not member.logged("ring_not_delivering")
 
