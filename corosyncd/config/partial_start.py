@@ -7,6 +7,7 @@ ring choose between the two (docs/internals/membership.md, "Node lists that diff
 
 from __future__ import annotations
 
+from corosyncd.config import udp
 from corosyncd.config.document import Document
 from corosyncd.config.problems import RingNode, UnresolvedLink
 from corosyncd.config.rules import expects_too_few_votes
@@ -30,6 +31,8 @@ def is_safe(document: Document, nodes: list[RingNode], local: RingNode | None, u
         return False
     if all(node.links for node in nodes):
         return True
+    if udp.used(document):
+        return False  # The peer would hear this node's multicasts and never be answered, which stalls its ring again and again.
     return document.text("totem.nodelist_check") != "no" and not _could_split(document)
 
 

@@ -39,6 +39,7 @@ WAITS = {
     "own entry": MINIMAL.replace("node1", "node3"),
     "derived id": LATE_PEER.replace(", nodeid: 2", ""),
     "multicast group": with_totem("interface: {linknumber: 0, mcastaddr: late}"),
+    "multicast": LATE_PEER.replace("udpu", "udp\n  cluster_name: demo"),
     "no provider": LATE_PEER.replace(QUORUM, ""),
     "few votes": quorum("expected_votes: 1"),
     "two_node": quorum("two_node: 1, wait_for_all: 0"),
