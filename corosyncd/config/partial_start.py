@@ -37,11 +37,13 @@ def is_safe(document: Document, nodes: list[RingNode], local: RingNode | None, u
 
 
 def _could_split(document: Document) -> bool:
-    """Whether a node that starts cut off from a quorate partition could become quorate too."""
+    """Whether a node that starts cut off from a quorate partition could become quorate too, or in its place."""
     number = document.number
     if not document.text("quorum.provider"):
         return True
     if expects_too_few_votes(document):
+        return True
+    if document.text("quorum.device.net.keep_active_partition_tie_breaker").lower() in ("off", "no", "0"):
         return True
     two_node = number("quorum.two_node")
     shrinks = two_node or number("quorum.last_man_standing") or number("quorum.allow_downscale")

@@ -24,7 +24,15 @@ def quorum(options):
 
 
 @pytest.mark.parametrize("resolver", [FakeResolver, SilentResolver])
-@pytest.mark.parametrize("text", [LATE_PEER, quorum("two_node: 1"), quorum("last_man_standing: 1, wait_for_all: 1")])
+@pytest.mark.parametrize(
+    "text",
+    [
+        LATE_PEER,
+        quorum("two_node: 1"),
+        quorum("last_man_standing: 1, wait_for_all: 1"),
+        quorum("device: {model: net, net: {host: q}}"),
+    ],
+)
 def test_an_unresolved_peer_is_left_out_but_still_counts(tmp_path, text, resolver):
     loaded = load_text(tmp_path, text, resolver=resolver(), starting=True)
     complete = load_text(tmp_path, text, resolver=FakeResolver({"late": ["10.84.0.2"]}))
@@ -45,6 +53,10 @@ WAITS = {
     "two_node": quorum("two_node: 1, wait_for_all: 0"),
     "last_man_standing": quorum("last_man_standing: 1"),
     "allow_downscale": quorum("allow_downscale: 1"),
+    **{
+        f"tie breaker {word}": quorum(f"device: {{model: net, net: {{host: q, keep_active_partition_tie_breaker: {word}}}}}")
+        for word in ("off", "'No'", "0")
+    },
     "no exclusion": with_totem("nodelist_check: 'no'").replace("10.84.0.2", "late"),
 }
 
