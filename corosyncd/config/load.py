@@ -196,7 +196,12 @@ def _check_own_addresses(document: Document, node: RingNode, nodes: list[RingNod
                 written.place, key, message, found=written.text, allowed="an address of this host", status=STATUS_TOTEM
             )
             return
-        message = f"this host does not have the address {node.links[link]} yet; link {link} will come up once it does"
+        address, waits = node.links[link], partial_start.needs_own_address(document)
+        effect = "the daemon waits for it" if waits else f"link {link} will come up once it does"
+        message = f"this host does not have the address {address} yet; {effect}"
+        if waits and document.problems.starting:
+            document.error(key, message, "an address of this host", temporary=f"this host to get the address {address}")
+            continue
         document.problems.warning(written.place, key, message, found=written.text, allowed="an address of this host")
 
 

@@ -7,7 +7,7 @@ ring choose between the two (docs/internals/membership.md, "Node lists that diff
 
 from __future__ import annotations
 
-from corosyncd.config import udp
+from corosyncd.config import knet, udp
 from corosyncd.config.document import Document
 from corosyncd.config.problems import RingNode, UnresolvedLink
 from corosyncd.config.rules import expects_too_few_votes
@@ -34,6 +34,11 @@ def is_safe(document: Document, nodes: list[RingNode], local: RingNode | None, u
     if udp.used(document):
         return False  # The peer would hear this node's multicasts and never be answered, which stalls its ring again and again.
     return document.text("totem.nodelist_check") != "no" and not _could_split(document)
+
+
+def needs_own_address(document: Document) -> bool:
+    """Whether the local node must wait for its address. With knet it need not, because Corosync starts without it too."""
+    return not knet.used(document) and len(document.nodes) > 1 and _could_split(document)
 
 
 def _could_split(document: Document) -> bool:

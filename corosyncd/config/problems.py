@@ -133,7 +133,7 @@ class Problems:
         ``starting``: temporary errors go to ``awaited`` instead of ``errors``.
         """
         self.strict = strict
-        self._starting = starting
+        self.starting = starting
         self.awaited: list[Problem] = []
         self.corosync_confs: set[str] = set()
         """Files in the format of corosync.conf: what Corosync 3.1 starts with is no error there."""
@@ -160,7 +160,7 @@ class Problems:
         What ``upstream_accepts``, and what does not endanger quorum, is a warning in a corosync.conf.
         If the error may go away without a change to the file, ``temporary`` says what a starting daemon waits for.
         """
-        if temporary and self._starting:
+        if temporary and self.starting:
             self.awaited.append(Problem(*place, key, found, allowed, temporary, status))
         elif upstream_accepts and not self.strict and place.file in self.corosync_confs:
             self.warning(place, key, message, found=found, allowed=allowed)

@@ -82,6 +82,25 @@ def test_what_time_cannot_cure_is_still_refused(tmp_path, text):
     assert load_text(tmp_path, text, starting=True).errors
 
 
+@pytest.mark.parametrize(
+    ("transport", "options", "waits"),
+    [
+        ("udpu", "two_node: 1, wait_for_all: 0", True),
+        ("udp\n  cluster_name: demo", "last_man_standing: 1", True),
+        ("udpu", "two_node: 1", False),
+        ("knet\n  crypto_cipher: none", "two_node: 1, wait_for_all: 0", False),
+    ],
+)
+def test_a_missing_address_does_not_create_a_quorum_that_corosync_would_not(tmp_path, transport, options, waits):
+    text = MINIMAL.replace("udpu", transport).replace("votequorum}", f"votequorum, {options}}}")
+    loaded = load_text(tmp_path, text, elsewhere=("10.84.0.1",), starting=True)
+    assert (loaded.errors, loaded.local is None) == ([], waits)
+    assert [problem.message for problem in loaded.awaited] == (["this host to get the address 10.84.0.1"] if waits else [])
+    checked = load_text(tmp_path, text, elsewhere=("10.84.0.1",))
+    assert checked.errors == []
+    assert any("the daemon waits for it" in warning.message for warning in checked.warnings) == waits
+
+
 def test_the_answer_to_a_reload_has_no_field_that_earlier_releases_lack(tmp_path):
     answer = msgpack.unpackb(helper._answer(str(tmp_path / "missing.yaml"), False, ""))
     assert set(answer) == {"keys", "warnings", "errors", "local", "nodes", "settings", "knet_key"}
