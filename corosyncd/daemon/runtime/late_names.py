@@ -37,6 +37,8 @@ def with_address(outcome: Outcome, late: UnresolvedLink, address: str) -> Outcom
             raise ValueError(f"{address} and {other} are of different address families")
     nodes = {node.position: node for node in outcome.nodes}
     links = {**(nodes[late.position].links if late.position in nodes else {}), late.link: address}
+    if not links.keys() & outcome.local.links.keys():  # The ring would have to choose between that node and this one.
+        raise ValueError(f"node {late.node_id} and this node have no resolved link in common yet")
     nodes[late.position] = RingNode(late.position, late.node_id, late.name, dict(sorted(links.items())))
     return replace(
         outcome,

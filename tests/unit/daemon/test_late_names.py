@@ -49,6 +49,15 @@ def test_a_node_waits_while_it_shares_no_resolved_link_with_a_peer(tmp_path):
     assert waiting.must_wait(without(tmp_path, "a0", "b1"))
 
 
+def test_a_peer_is_left_out_until_it_shares_a_resolved_link(tmp_path):
+    outcome = without(tmp_path, "a0", "b0", "b1")
+    a0, b0, b1 = outcome.unresolved
+    with pytest.raises(ValueError, match="no resolved link in common"):
+        with_address(outcome, b0, "10.0.0.2")
+    for first in (a0, b1):
+        assert with_address(with_address(outcome, first, NAMES[first.host][0]), b0, "10.0.0.2").addresses[2] == "10.0.0.2"
+
+
 @pytest.mark.parametrize(("address", "words"), [("10.0.0.1", "also has"), ("fd00::2", "families"), ("224.0.0.1", "not the")])
 def test_a_late_address_is_checked_like_any_other(tmp_path, address, words):
     outcome = without(tmp_path, "b0")
