@@ -7,9 +7,12 @@ ring choose between the two (docs/internals/membership.md, "Node lists that diff
 
 from __future__ import annotations
 
+from ipaddress import ip_address
+
 from corosyncd.config import knet, udp
 from corosyncd.config.document import Document
 from corosyncd.config.problems import RingNode, UnresolvedLink
+from corosyncd.config.resolver import is_numeric
 from corosyncd.config.rules import expects_too_few_votes
 
 
@@ -27,6 +30,8 @@ def is_safe(document: Document, nodes: list[RingNode], local: RingNode | None, u
     """Whether the local node may start without the ``unresolved`` links."""
     if local is None or not local.links or len(document.problems.awaited) > len(unresolved):
         return False
+    if _has_fallback_address(document, local):
+        return False
     if any(node.links and not node.links.keys() & local.links.keys() for node in nodes):
         return False
     if all(node.links for node in nodes):
@@ -39,6 +44,13 @@ def is_safe(document: Document, nodes: list[RingNode], local: RingNode | None, u
 def needs_own_address(document: Document) -> bool:
     """Whether the local node must wait for its address. With knet it need not, because Corosync starts without it too."""
     return not knet.used(document) and len(document.nodes) > 1 and _could_split(document)
+
+
+def _has_fallback_address(document: Document, local: RingNode) -> bool:
+    """Whether an own name has resolved as it does through nss-myhostname while DNS is down. A running node keeps its address."""
+    written = document.nodes[local.position].addresses
+    named = [ip_address(address.partition("%")[0]) for link, address in local.links.items() if not is_numeric(written[link].text)]
+    return any(address.is_loopback or address.is_link_local for address in named)
 
 
 def _could_split(document: Document) -> bool:

@@ -69,6 +69,12 @@ def test_a_start_waits_where_a_check_fails(tmp_path, case):
     assert load_text(tmp_path, WAITS[case], resolver=SilentResolver()).errors
 
 
+@pytest.mark.parametrize(("own", "waits"), [("127.0.0.2", True), ("::1", True), ("fe80::1%eth0", True), ("10.84.0.1", False)])
+def test_a_fallback_answer_for_the_own_name_is_not_kept_while_other_names_fail(tmp_path, own, waits):
+    loaded = load_text(tmp_path, LATE_PEER.replace("10.84.0.1", "node1"), resolver=FakeResolver({"node1": [own]}), starting=True)
+    assert (loaded.errors, loaded.local is None) == ([], waits)
+
+
 @pytest.mark.parametrize(
     "text",
     [
