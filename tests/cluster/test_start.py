@@ -102,6 +102,16 @@ def test_a_node_that_is_not_in_the_nodelist_yet_waits(cluster: Lab, node: Node) 
     assert [each.name for each in recorded(str(node.state))] == ["daemon_starting", "start_waiting", "daemon_exiting"]
 
 
+def test_systemd_is_told_of_a_missing_peer_until_the_daemon_stops(cluster: Lab, node: Node) -> None:
+    peer = "fe80::2%absent0"  # Fails to resolve without asking a name server.
+    cluster.configure(node, nodelist={"node": [{"ring0_addr": node.address, "nodeid": 1}, {"ring0_addr": peer, "nodeid": 2}]})
+    node.start()
+    started = {wait_until(node._next_notice, "a notice", node.log) for _ in range(2)}
+    assert started == {b"READY=1", f"STATUS=Running; waiting for {peer} (node 2, link 0) to resolve".encode()}
+    assert node.stop() == 0
+    assert list(iter(node._next_notice, None)) == [b"STOPPING=1", b"STATUS="]
+
+
 def test_a_file_in_the_format_of_corosync_conf_is_named_as_such(node: Node) -> None:
     node.file.write_text("totem {\n\tversion: 2\n}\n")
     status, lines = refusal(node)

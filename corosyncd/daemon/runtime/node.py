@@ -312,8 +312,8 @@ class Node:
         if self._status is not None:
             return
         self._status = status
+        notify(f"STATUS={one_line(reason)}")
         if reason:
-            notify(f"STATUS={one_line(reason)}")
             self._parts.log.error("daemon_exiting", status=status, reason=reason)
         else:
             self._parts.log.notice("daemon_exiting", status=0, reason="")

@@ -46,6 +46,7 @@ def wait(outcome: Outcome, read: Callable[[], Outcome], log: EarlyLog, caller: b
             folder.mkdir(parents=True, exist_ok=True)
     with ExitStack() as stack:
         stack.callback(PidLock(log.pid_file).release)
+        stack.callback(notify, "STATUS=")  # systemd shows the last status of a stopped unit too.
         for number in STOP_SIGNALS:
             stack.callback(signal.signal, number, signal.signal(number, _stop))
         try:
@@ -57,7 +58,6 @@ def wait(outcome: Outcome, read: Callable[[], Outcome], log: EarlyLog, caller: b
         except Stopped:
             log.stopped()
             raise
-    notify("STATUS=")
     return outcome
 
 

@@ -113,3 +113,14 @@ def test_each_attempt_extends_the_start_timeout_but_the_log_is_limited(tmp_path,
     assert notices == [f"STATUS=Waiting for {reason}\nEXTEND_TIMEOUT_USEC=600000000"] * 3 + ["STATUS="]
     assert capsys.readouterr().err == f"corosyncd: waiting for {reason}\n"
     assert not log.pid_file.exists()
+
+
+def test_a_stopped_unit_does_not_claim_to_be_waiting(tmp_path, monkeypatch):
+    notices = []
+    monkeypatch.setattr(waiting, "notify", notices.append)
+    monkeypatch.setattr(waiting, "time", SimpleNamespace(sleep=Mock(side_effect=waiting.Stopped)))
+    unready = without(tmp_path, "a0", "a1")
+    unready.settings["log_dir"] = str(tmp_path)
+    with pytest.raises(waiting.Stopped):
+        waiting.wait(unready, Mock(), Mock(pid_file=tmp_path / "pid"), None)
+    assert notices[-1] == "STATUS="
