@@ -6,6 +6,7 @@ Arguments: the parent's pid, ``totem.ip_version``, and the names.
 from __future__ import annotations
 
 import os
+import signal
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor, as_completed
@@ -15,6 +16,8 @@ from corosyncd.config.resolver import MAXIMUM_THREADS, RETRY_SECONDS, lookup
 from corosyncd.daemon.system import process
 
 MODULE: Final = "corosyncd.daemon.children.name_lookup"
+STUCK_SECONDS: Final = 300.0
+"""A lookup cannot be cancelled: after so long without any result, the process ends and the daemon starts another."""
 
 
 def main(parent: int, ip_version: str, names: list[str]) -> None:
@@ -22,10 +25,13 @@ def main(parent: int, ip_version: str, names: list[str]) -> None:
     process.ignore_stop_signals()
     process.die_with_parent(parent)
     os.sched_setscheduler(0, os.SCHED_OTHER, os.sched_param(0))  # The daemon may run in real time.
+    signal.signal(signal.SIGALRM, signal.SIG_DFL)
+    signal.setitimer(signal.ITIMER_REAL, STUCK_SECONDS)
     with ThreadPoolExecutor(MAXIMUM_THREADS) as pool:
         while True:
             numbers = {pool.submit(lookup, name, ip_version): number for number, name in enumerate(names)}
             for answer in as_completed(numbers):
+                signal.setitimer(signal.ITIMER_REAL, STUCK_SECONDS)
                 if address := answer.result():
                     print(numbers[answer], address, flush=True)
             time.sleep(RETRY_SECONDS)

@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import signal
+import subprocess
+import sys
 from types import SimpleNamespace
 from unittest.mock import Mock
 
@@ -15,6 +18,7 @@ from corosyncd.daemon.runtime.reload import Reload
 from corosyncd.daemon.startup import waiting
 from corosyncd.daemon.startup.early_log import EarlyLog
 from corosyncd.log.api import make_logger
+from corosynclab import DEADLINE
 from tests.support.config_files import MINIMAL, QUORUM, FakeResolver, load_text
 
 TWO_LINKS = f"""\
@@ -124,3 +128,14 @@ def test_a_stopped_unit_does_not_claim_to_be_waiting(tmp_path, monkeypatch):
     with pytest.raises(waiting.Stopped):
         waiting.wait(unready, Mock(), Mock(pid_file=tmp_path / "pid"), None)
     assert notices[-1] == "STATUS="
+
+
+def test_a_lookup_that_never_returns_ends_the_process_so_that_it_is_replaced():
+    program = """
+import os, threading
+from corosyncd.daemon.children import name_lookup
+name_lookup.STUCK_SECONDS = 0.01
+name_lookup.lookup = lambda *_: threading.Event().wait()
+name_lookup.main(os.getppid(), "ipv4", ["late"])
+"""
+    assert subprocess.run([sys.executable, "-c", program], timeout=DEADLINE, check=False).returncode == -signal.SIGALRM
