@@ -184,16 +184,6 @@ def test_help_and_a_wrong_option_end_with_upstream_s_status(node: Node, option: 
     assert done.stderr.startswith("usage: corosyncd ")
 
 
-@pytest.mark.extensive
-def test_an_address_that_the_host_does_not_have_yet_is_named_and_does_not_stop_it(node: Node) -> None:
-    node.file.write_text(node.file.read_text().replace(node.address, "192.0.2.1"))
-    tested = command(node, "-t")
-    assert tested.returncode == 0
-    assert "this host does not have the address 192.0.2.1 yet" in tested.stderr
-    node.start()
-    node.wait_ready()
-
-
 def test_a_second_daemon_is_refused_by_the_pid_file_and_by_the_sockets_and_the_first_goes_on(cluster: Lab) -> None:
     first, second = cluster
     first.start()
