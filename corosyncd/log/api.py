@@ -12,7 +12,7 @@ from collections.abc import Callable
 from types import SimpleNamespace
 from typing import Final, Self
 
-from structlog import BoundLoggerBase
+from structlog import BoundLoggerBase, DropEvent
 from structlog.processors import format_exc_info
 from structlog.typing import Processor
 
@@ -36,7 +36,7 @@ class Logger(BoundLoggerBase):
 
     def log(self, level: str, event: str, /, **fields: object) -> None:
         """Log at a level chosen at run time. An unknown level counts as ``error``."""
-        self._proxy_to_logger(WORDS[BY_WORD.get(level, Priority.ERROR)], event, **fields)
+        self._log(WORDS[BY_WORD.get(level, Priority.ERROR)], event, fields)
 
     def forward(self, event: LogEvent) -> None:
         """Pass on an event that another logger has already processed."""
@@ -44,31 +44,41 @@ class Logger(BoundLoggerBase):
 
     def alert(self, event: str, /, **fields: object) -> None:
         """Log a condition that needs immediate action."""
-        self._proxy_to_logger("alert", event, **fields)
+        self._log("alert", event, fields)
 
     def crit(self, event: str, /, **fields: object) -> None:
         """Log a failure of the node or of an engine."""
-        self._proxy_to_logger("crit", event, **fields)
+        self._log("crit", event, fields)
 
     def error(self, event: str, /, **fields: object) -> None:
         """Log a failed operation."""
-        self._proxy_to_logger("error", event, **fields)
+        self._log("error", event, fields)
 
     def warning(self, event: str, /, **fields: object) -> None:
         """Log a condition that an operator should investigate."""
-        self._proxy_to_logger("warning", event, **fields)
+        self._log("warning", event, fields)
 
     def notice(self, event: str, /, **fields: object) -> None:
         """Log a normal but significant event; the lowest level that the flight recorder keeps."""
-        self._proxy_to_logger("notice", event, **fields)
+        self._log("notice", event, fields)
 
     def info(self, event: str, /, **fields: object) -> None:
         """Log routine information."""
-        self._proxy_to_logger("info", event, **fields)
+        self._log("info", event, fields)
 
     def debug(self, event: str, /, **fields: object) -> None:
         """Log detail that is written only with ``logging.debug``."""
-        self._proxy_to_logger("debug", event, **fields)
+        self._log("debug", event, fields)
+
+    def _log(self, level: str, event: str, fields: dict[str, object]) -> None:
+        """Unlike ``_proxy_to_logger``, this passes the fields as a dict, so that none can collide with a parameter."""
+        if "event" in fields or "event" in self._context:
+            fields["event_"] = fields.pop("event", self._context.get("event"))
+        try:
+            arguments, _ = self._process_event(level, event, fields)
+        except DropEvent:
+            return
+        getattr(self._logger, level)(*arguments)
 
 
 def make_logger(emit: Emit, *, enabled: Callable[[str, str], bool] | None = None, burst: int = 1) -> Logger:

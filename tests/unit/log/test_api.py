@@ -106,3 +106,12 @@ def test_any_field_becomes_valid_json_and_leaves_the_standard_keys_alone():
 def test_fields_are_limited():
     entry = as_json({f"field{number}": "x" * 10_000 for number in range(100)})
     assert [len(value) for name, value in entry.items() if name.startswith("field")] == [MAXIMUM_FIELD_LENGTH] * MAXIMUM_FIELDS
+
+
+def test_fields_may_have_the_names_of_structlog_parameters(log, events):
+    log.notice("lock_changed", event="released", method_name="unlock", self=1)
+    log.bind(event="taken").log("info", "lock_changed")
+    assert [(each.name, each.fields) for each in events] == [
+        ("lock_changed", {"event_": "released", "method_name": "unlock", "self": 1}),
+        ("lock_changed", {"event_": "taken"}),
+    ]
