@@ -10,12 +10,12 @@ from typing import ClassVar, Final
 
 from coroipc.errors import CorosyncError, NameTooLong, Status
 from coroipc.layouts import decode, encode, layout, status_response
-from corosyncd.engines.cpg import rejoin, wire
+from corosyncd.engines.cpg import rejoin, tracing, wire
 from corosyncd.engines.cpg.connection import Connection
 from corosyncd.engines.cpg.iteration import ITERATIONS_OF_ONE_CLIENT, ITERATIONS_OF_ONE_USER, listing
 from corosyncd.engines.cpg.membership import Membership
 from corosyncd.engines.cpg.wire import Function
-from corosyncd.engines.engine import Client, Description, Engine, Host, MulticastClass
+from corosyncd.engines.engine import Client, Description, Engine, Host, KeyChange, MulticastClass
 from corosyncd.engines.quota import Quota
 from corosyncd.engines.wire import CPG_NAME_MAX
 from corosyncd.totem.events import RingId
@@ -76,14 +76,15 @@ class CpgEngine(Engine):
         ),
         one_way=frozenset({Request.MCAST}),
         synchronised=True,
-        tracked=rejoin.TRACKED,
+        tracked=(*rejoin.TRACKED, *tracing.TRACKED),
         confirms_lazily=True,  # After a restart it ignores all messages until its first synchronisation.
     )
 
     def __init__(self, host: Host, saved_state: bytes | None = None) -> None:
         """A restarted engine ignores ring messages until its first synchronisation."""
         super().__init__(host, saved_state)
-        self._membership = Membership(host, saved_state)
+        self._tracer = tracing.Tracer(host)
+        self._membership = Membership(host, self._tracer, saved_state)
         self._groups = self._membership.processes.groups
         self._hears_ring = False
         self._iterations = Quota(ITERATIONS_OF_ONE_USER)
@@ -101,6 +102,15 @@ class CpgEngine(Engine):
             Request.ZERO_COPY_EXECUTE: self._zero_copy_mcast,
             Request.PARTIAL_MCAST: self._partial_mcast,
         }
+
+    def start(self) -> None:
+        """Read the log level."""
+        self._tracer.configure()
+
+    def keys_changed(self, changes: list[KeyChange]) -> None:
+        """Follow a change of the log level or of the addresses."""
+        if any(change.name.startswith(tracing.TRACKED) for change in changes):
+            self._tracer.configure()
 
     # Clients.
 
@@ -120,6 +130,8 @@ class CpgEngine(Engine):
         """Answer at once; a message (MCAST) has no answer."""
         connection: Connection = client.state
         if request_id == _MCAST:
+            if self._tracer.trace:
+                self._tracer.request(connection)
             self._mcast(connection, body)
             return
         try:
@@ -161,6 +173,8 @@ class CpgEngine(Engine):
         return first
 
     def _partial_mcast(self, connection: Connection, body: bytes) -> bytes:
+        if self._tracer.trace:
+            self._tracer.request(connection, fragment=True)
         status = self._send_fragment(connection, decode(messages.PartialMcastRequest, body))
         return status_response(Response.PARTIAL_MCAST, status)
 
@@ -199,6 +213,8 @@ class CpgEngine(Engine):
 
     def _zero_copy_mcast(self, connection: Connection, body: bytes) -> bytes:
         """Admission has seen a request of a few bytes: whether there is room for the message is judged here."""
+        if self._tracer.trace:
+            self._tracer.request(connection, zero_copy=True)
         address = decode(ExecuteRequest, body).address
         try:
             mcast = connection.buffers.mcast(address)
@@ -285,10 +301,11 @@ class CpgEngine(Engine):
             self._deliver_mcast(source, message)
         elif function == Function.PARTIAL_MCAST:
             self._deliver_partial(source, message)
-        elif function == Function.PROCESS_JOIN:
-            self._membership.joined(source, wire.decode_process(message))
-        elif function == Function.PROCESS_LEAVE:
-            self._membership.left(source, wire.decode_process(message))
+        elif function in (Function.PROCESS_JOIN, Function.PROCESS_LEAVE):
+            process, joined = wire.decode_process(message), function == Function.PROCESS_JOIN
+            if self._tracer.debug:
+                self._tracer.process(source, process, joined)
+            (self._membership.joined if joined else self._membership.left)(source, process)
         elif function == Function.JOIN_LIST:
             self._membership.join_list(source, wire.decode_join_list(message))
         elif function == Function.DOWN_LIST:

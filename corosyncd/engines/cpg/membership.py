@@ -15,6 +15,7 @@ from corosyncd.engines.cpg.confchg import configuration_changes
 from corosyncd.engines.cpg.connection import JOIN, LEAVE, Connection, State
 from corosyncd.engines.cpg.processes import Place, ProcessList
 from corosyncd.engines.cpg.rejoin import Rejoin
+from corosyncd.engines.cpg.tracing import Tracer
 from corosyncd.engines.cpg.wire import Function
 from corosyncd.engines.engine import Client, Host, MulticastClass
 from corosyncd.totem.events import NO_RING, RingId
@@ -70,9 +71,10 @@ class Round:
 class Membership:
     """The groups of the whole ring, as this node's clients see them."""
 
-    def __init__(self, host: Host, saved_state: bytes | None = None) -> None:
+    def __init__(self, host: Host, tracer: Tracer, saved_state: bytes | None = None) -> None:
         """Nobody is known, and nobody listens."""
         self._host = host
+        self._tracer = tracer
         self._rejoin = Rejoin(host, saved_state)
         self.processes = ProcessList()
         # Connections that get events, in order of arrival.
@@ -296,12 +298,18 @@ class Membership:
         self._members, self._ring_id = completed.members, completed.ring_id
         self._transitional = frozenset(completed.members)
         for name, left in completed.downs(self.processes):
+            if self._tracer.debug:
+                self._tracer.synchronised(name, left, joined=False)
             self._announce(name, left=left, reason=Reason.NODE_DOWN)
             for node_id, pid in left:
                 self.processes.remove(node_id, pid, name)
         for name, joined in completed.ups(self.processes, own_node):
+            if self._tracer.debug:
+                self._tracer.synchronised(name, joined, joined=True)
             self._announce(name, joined=joined, reason=Reason.NODE_UP)
         for node_id, pid, name in completed.zombies(self.processes, own_node):
+            if self._tracer.debug:
+                self._tracer.synchronised(name, [(node_id, pid)], joined=False)
             self.left(node_id, wire.Process(name, pid, Reason.PROCESS_DOWN))
         event = self._totem_event()
         for connection in reversed(self._connections.values()):

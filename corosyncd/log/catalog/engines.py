@@ -16,6 +16,17 @@ ENGINES: Final[Templates] = {
     "quorum_members": "{row}",
     "quorum_waiting_for_all": "Waiting for all cluster members. Current votes: {votes} expected_votes: {expected_votes}",
     "quorum_device_lost": "Lost contact with quorum device {device}",
+    # Upstream's texts, followed by what they omit.
+    "cpg_joined": "got procjoin message from cluster node {node} ({address}) for pid {client_pid}, group:{group}",
+    "cpg_left": "got procleave message from cluster node {node} ({address}) for pid {client_pid}, group:{group}",
+    "cpg_joined_with_node": "joinlist_messages[{index}] group:{group}, ip:{address}, pid:{client_pid}, node:{node}",
+    "cpg_left_with_node": "left_list[{index}] group:{group}, ip:{address}, pid:{client_pid}, node:{node}",
+    "cpg_mcast_requested": (
+        "got ",
+        If("fragment", "fragmented "),
+        If("zero_copy", "ZC "),
+        "mcast request on {connection:#x}, pid:{client_pid}, group:{group}",
+    ),
     # Any engine.
     "engine_crashed": "the engine has failed and is exiting",
     "engine_not_found": "{reason}",
