@@ -12,7 +12,7 @@ import zlib
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
-from typing import Final
+from typing import IO, Final
 
 from coroipc.errors import CorosyncError
 from corosyncctl.change.edits import REDACTED, redacted, secrets_in
@@ -20,9 +20,11 @@ from corosyncctl.change.files import read_text
 from corosyncctl.cluster.snapshot import ANSWER_SECONDS, Snapshot, time_limit
 from corosyncctl.diagnose import doctor, facts
 from corosyncctl.diagnose.case import Case
-from corosyncctl.diagnose.events import parse
+from corosyncctl.diagnose.events import Event, events_in, parse, report_skipped
 from corosyncctl.diagnose.faults import Network, Peer
 from corosyncctl.diagnose.gathering import observe_or_nothing
+from corosyncctl.logs.files import lines_of
+from corosyncctl.logs.reader import Reader
 from corosyncctl.tool import Failed, printable
 from corosyncd.config import source
 from libcmap import Cmap, Map
@@ -31,7 +33,9 @@ LOG_BYTES: Final = 2 << 20
 """Of each log, from its end."""
 LARGEST_MEMBER: Final = 16 << 20
 LARGEST_BUNDLE: Final = 1 << 30
-"""Bytes after decompression that ``explain`` reads of one file, and of all."""
+"""Bytes after decompression that ``explain`` reads of one JSON file, and of all files."""
+KEPT_BYTES: Final = 128 << 20
+"""The reader's limit for a node's events. Earlier releases wrote a whole log; 16 MiB of that fit."""
 _MAP: Final = ("config.", "logging.", "nodelist.", "quorum.", "resources.", "runtime.", "system.", "totem.", "uidgid.")
 """The daemon's keys. Those of applications are left out, since they may hold anything."""
 _COMMANDS: Final = {
@@ -71,7 +75,7 @@ def collect(config: str) -> dict[str, str]:
     observed |= {"snapshot": case.snapshot and case.snapshot.as_json(), "heard": list(case.heard), "network": case.network}
     files = {
         "observed.json": json.dumps(observed),
-        "events.jsonl": "".join(f"{each.as_json()}\n" for each in case.records.get(case.here, [])),
+        "events.jsonl": _exported(case.records.get(case.here, [])),
         "doctor.txt": doctor.report(doctor.examine(found)) + "\n",
         "map.txt": "".join(
             f"{key} = {value!s}\n" for key, value in found.running.items() if key.startswith(_MAP) and key != "totem.key"
@@ -98,11 +102,25 @@ def collect(config: str) -> dict[str, str]:
     return files
 
 
-def case_of(files: dict[str, str]) -> Case:
-    """Return one node's case from its files."""
+def _exported(events: list[Event]) -> str:
+    """Return the newest events that fit into LOG_BYTES. Routine ones give way first."""
+    lines, room = {}, LOG_BYTES
+    for place in sorted(range(len(events)), key=lambda place: (bool(events[place].name), events[place].is_notable(), place))[
+        ::-1
+    ]:
+        line = f"{events[place].as_json()}\n"
+        if (room := room - len(line)) < 0:
+            break
+        lines[place] = line
+    return "".join(lines[place] for place in sorted(lines))
+
+
+def case_of(files: dict[str, str], events: list[Event] | None = None) -> Case:
+    """Return one node's case from its files. ``events`` stands in for events.jsonl."""
     observed = json.loads(files["observed.json"])
     here, (peers, mtus, duplicates) = int(observed["node"]), observed["network"]
-    events = list(parse(files["events.jsonl"].split("\n")))
+    if events is None:
+        events = list(parse(files["events.jsonl"].split("\n")))
     return Case(
         here=here,
         names={int(node): printable(name) for node, name in observed["names"].items()},
@@ -121,21 +139,32 @@ def case_of(files: dict[str, str]) -> Case:
     )
 
 
+def _events_of(file: IO[bytes], name: str) -> list[Event]:
+    reader = Reader(kept_bytes=KEPT_BYTES)
+    log = reader.read(lines_of(file, name, reader.skipped))
+    report_skipped(name, log)
+    return events_in([log])
+
+
 def read_bundle(path: str) -> Case:
     """Return the case as the bundle's author saw it. Nothing is extracted to disk. Raises Failed, OSError."""
     folders: dict[str, dict[str, str]] = {}
+    records: dict[str, list[Event]] = {}
     try:
         with tarfile.open(path, "r|*") as archive:
             for entry in archive:
                 folder, _, name = entry.name.removeprefix("corosync-report/").rpartition("/")
-                wanted = entry.isfile() and name in ("manifest.json", "observed.json", "events.jsonl")
+                wanted = entry.isfile() and name in ("manifest.json", "observed.json")
                 if entry.offset_data + entry.size > LARGEST_BUNDLE or (wanted and entry.size > LARGEST_MEMBER):
                     raise Failed(f"{path} is too large for a support bundle")
                 if wanted and (file := archive.extractfile(entry)):
                     folders.setdefault(folder, {})[name] = file.read().decode(errors="replace")
+                elif entry.isfile() and name == "events.jsonl" and (file := archive.extractfile(entry)):
+                    records[folder] = _events_of(file, f"{path}: {folder}/{name}")
         manifest = json.loads(folders.pop("")["manifest.json"])
-        case = case_of(folders.pop(f"node-{manifest['node']}"))
-        for other in map(case_of, folders.values()):
+        cases = {folder: case_of(files, records[folder]) for folder, files in folders.items()}
+        case = cases.pop(f"node-{manifest['node']}")
+        for other in cases.values():
             if other.here in case.names and other.here != case.here:
                 case.records.update(other.records)
                 case.hung.update(other.hung)

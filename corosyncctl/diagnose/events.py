@@ -4,17 +4,21 @@ import argparse
 import json
 import os
 import re
+import sys
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
+from itertools import chain
 from pathlib import Path
 from typing import Final
 
-from corosyncctl.cluster.flight_record import FILES, read_entry, state_directory
-from corosyncctl.diagnose.text_logs import recognise, validated
-from corosyncctl.tool import Failed, printable
+from corosyncctl.cluster.flight_record import FILES, state_directory
+from corosyncctl.logs.levels import ROUTINE
+from corosyncctl.logs.reader import Log, Reader, distinct, read_file, same_host
+from corosyncctl.logs.texts import recognise, validated
+from corosyncctl.tool import Failed, listed, printable
 from corosyncd.log.event import NO_FIELDS, Fields
 
 POLL_SECONDS: Final = 0.5
@@ -47,12 +51,6 @@ _IMPLIED: Final = re.compile(
     r"|Config reload requested by|Configuration was reloaded)"
 )
 """Openings that only repeat the kind, and are omitted from the display."""
-_LOG_LINE: Final = (
-    r"(?P<time>\w{3} [ \d]\d \d\d:\d\d:\d\d(?:\.\d+)?|\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d\S*) "
-    r"(?:\S+ corosyncd?\[\d+\]: |\[\d+\] \S+ corosync )?(?:(?P<json>\{.*)|"
-    r" *(?P<level>\w*) *\[(?P<subsystem>\w+) *\] (?:\w+\.(?:c|py):(?:\S+:)?\d+ )?(?P<text>.*))"
-)
-"""A line of a log file, of syslog or of the journal, with a traditional or an ISO 8601 time."""
 RECENT_BYTES: Final = 128 << 10
 """How much of each flight record file ``recent`` reads: some 400 events."""
 
@@ -71,24 +69,28 @@ class Event:
     """The part of it that ``kind`` does not say."""
     ring: str | None = None
     boot: str = ""
-    """Names the time since the host was started, in the flight recorder only."""
+    """Names the time since the host was started, in the flight recorder and the journal only."""
     name: str = ""
     """The event name (``corosyncd.log.catalog``); empty for unrecognised text."""
     fields: Fields = field(default_factory=dict, compare=False)
+    host: str = ""
+    """Set only when events of several hosts are listed together."""
 
     def is_notable(self) -> bool:
         """Whether it is of a known kind, or a warning or worse."""
-        return self.name in KINDS or self.level not in ("notice", "info", "debug")
+        return self.name in KINDS or self.level not in ROUTINE
 
     def line(self) -> str:
         """For people."""
         kind = f"{self.kind} {self.ring}" if self.ring else self.kind
-        return printable(f"{self.time:%m-%d %H:%M:%S}.{self.time.microsecond // 100_000}  {kind:12} {self.detail}".rstrip())
+        head = f"{self.time:%m-%d %H:%M:%S}.{self.time.microsecond // 100_000}{self.host and '  '}{self.host}"
+        return printable(f"{head}  {kind:12} {self.detail}".rstrip())
 
     def as_json(self) -> str:
         """For programs; ``parse`` reads it."""
         entry = {"time": self.time.isoformat(), "kind": self.kind, "ring": self.ring, "text": self.text}
         entry |= {"subsystem": self.subsystem, "level": self.level, "boot": self.boot, "event": self.name or None}
+        entry |= {"host": self.host} if self.host else {}
         return json.dumps(entry | {name: value for name, value in self.fields.items() if name not in entry})
 
 
@@ -110,50 +112,58 @@ def event(
 
 
 def parse(lines: Iterable[str]) -> Iterator[Event]:
-    """Events from lines of the flight recorder or of a log file; a line that is neither, or was cut short, is skipped."""
-    for line in lines:
-        if line.startswith("{"):
-            if entry := read_entry(line):
-                yield event(*entry)
-        elif match := re.match(_LOG_LINE, line):
-            if match["json"]:
-                yield from parse([match["json"]])
-            elif moment := _log_time(match["time"]):
-                yield event(moment, match["subsystem"], match["level"] or "notice", match["text"])
+    """Yield the events in lines of a log or flight record. Other lines are skipped."""
+    return (event(*line.entry) for line in Reader().read(enumerate(lines, 1)).lines)
 
 
-def _log_time(text: str) -> datetime | None:
-    """Parse a timestamp. One without a year is the latest such date that is not in the future."""
-    with suppress(ValueError, OverflowError):
-        return datetime.fromisoformat(text).astimezone()
-    tomorrow = datetime.now().astimezone() + timedelta(days=1)
-    form = "%Y %b %d %H:%M:%S.%f" if "." in text else "%Y %b %d %H:%M:%S"
-    for year in range(tomorrow.year, tomorrow.year - 5, -1):  # February 29 needs a leap year.
-        with suppress(ValueError):
-            if (moment := datetime.strptime(f"{year} {text}", form).astimezone()) <= tomorrow:
-                return moment
-    return None
+def events_in(logs: Iterable[Log], *, with_hosts: bool = False) -> list[Event]:
+    """Merge logs chronologically. ``with_hosts`` names each event's host, if there are several."""
+    # Rotated files may meet within one second.
+    ordered = sorted((log.lines for log in logs if log.lines), key=lambda lines: (lines[0].entry.time, lines[-1].entry.time))
+    lines = sorted(chain.from_iterable(ordered), key=lambda line: line.entry.time)
+    if with_hosts and len(distinct({line.host for line in lines})) > 1:
+        return [replace(event(*line.entry), host=line.host) for line in lines]
+    return [event(*line.entry) for line in lines]
 
 
 def read(paths: Iterable[Path]) -> list[Event]:
-    """Everything in these logs and flight records, in the order of time. Raises OSError."""
-    return sorted((each for path in paths for each in _events_of(path)), key=lambda each: each.time)
+    """Everything in these logs and flight records, in the order of time. Raises Failed, OSError."""
+    return events_in(map(read_file, paths))
 
 
-def _events_of(path: Path) -> Iterator[Event]:
-    with path.open(errors="replace", newline="\n") as file:
-        yield from parse(line.rstrip("\r\n") for line in file)
+def read_named(paths: Iterable[Path], names: Collection[str] = (), others: Collection[str] = ()) -> list[Event]:
+    """Read one node's events from files that the user named, and report what was skipped. Raises Failed, OSError.
+
+    ``names`` are the node's names and addresses, and ``others`` those of the other nodes.
+    """
+    return events_in(_one_host(path, names, others) for path in paths)
 
 
-def read_named(paths: Iterable[Path]) -> list[Event]:
-    """As ``read``, for files that the user named. Raises Failed for one that has text but no events."""
-    found = []
-    for path in paths:
-        events = read([path])
-        if not events and path.stat().st_size:
-            raise Failed(f"{path}: no line is a Corosync log message with a timestamp (logging.timestamp must not be off)")
-        found += events
-    return sorted(found, key=lambda each: each.time)
+def _one_host(path: Path, names: Collection[str], others: Collection[str]) -> Log:
+    log = read_file(path, names)
+    own = [host for host in log.hosts if any(same_host(host, name) for name in names)]
+    if len(log.hosts) > 1 and len(own) != 1:
+        raise Failed(
+            f"{path} has lines of several hosts ({listed(log.hosts, 8)}), and it is unclear which is the node's; "
+            f"extract them with: corosyncctl events --json --host HOST {path}"
+        )
+    if not own and any(same_host(host, name) for host in log.hosts for name in others):
+        raise Failed(f"{path} is the log of another node, {log.hosts[0]}")
+    return _reported(path, log)
+
+
+def _reported(path: Path, log: Log) -> Log:
+    """Raises Failed for a file that has text but no events."""
+    if not log.lines and (notes := log.skipped.notes()):
+        raise Failed(f"{path}: no line is a Corosync log message with a timestamp: {'; '.join(notes)}")
+    report_skipped(str(path), log)
+    return log
+
+
+def report_skipped(source: str, log: Log) -> None:
+    """Print to standard error what the reader left out."""
+    for note in log.skipped.notes():
+        print(printable(f"corosyncctl: {source}: {note}"), file=sys.stderr)
 
 
 def recent(folder: str) -> list[Event]:
@@ -194,6 +204,9 @@ def add_events(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--since", type=since, metavar="TIME", help="show only later events: 10:00, 2026-12-17 10:00, 30m, 2h or 1d"
     )
+    parser.add_argument(
+        "--host", action="append", default=[], metavar="NAME", help="read only this host's lines of the files; may be repeated"
+    )
     parser.add_argument("--follow", action="store_true", help="keep printing new events until interrupted")
     parser.add_argument("--all", action="store_true", help="show all recorded events, not only notable ones")
     parser.add_argument("--json", action="store_true", help="print all events as JSON, one object per line")
@@ -203,17 +216,54 @@ def add_events(parser: argparse.ArgumentParser) -> None:
 def events(options: argparse.Namespace) -> int:
     """Print what has happened; 1 where there is no record."""
     folder = "" if options.files else state_directory()
-    found = read_named(options.files) if options.files else recorded(folder)
+    sizes = _sizes(options.files or Path(folder).glob(FILES))
+    if options.files:
+        logs = [_reported(path, _of_hosts(path, options.host)) for path in options.files]
+    else:
+        logs = [read_file(path) for path in sizes]
+    found = events_in(logs, with_hosts=True)
     if not found and not options.files and not options.follow:
         raise Failed(f"there is no flight record in {folder}; specify a daemon log file instead")
-    earliest = options.since
-    while True:
-        for each in found:
-            if (earliest is None or each.time >= earliest) and (options.all or options.json or each.is_notable()):
-                print(each.as_json() if options.json else each.line(), flush=options.follow)
-        if not options.follow:
-            return 0
-        if found:
-            earliest = found[-1].time + timedelta(microseconds=1)
+    _print(found, options)
+    newest = _newest(found)
+    while options.follow:
         time.sleep(POLL_SECONDS)
-        found = read(options.files) if options.files else recorded(folder)
+        before, sizes = sizes, _sizes(options.files or Path(folder).glob(FILES))
+        grown = {path: before.get(path, 0) for path in sizes if sizes[path] != before.get(path)}
+        with suppress(FileNotFoundError):  # It is being rotated.
+            logs = [read_file(path, options.host, size if size < sizes[path] else 0) for path, size in grown.items()]
+            found = _unseen(events_in(logs, with_hosts=True), newest)
+            _print(found, options)
+            newest = _newest(newest + found)
+    return 0
+
+
+def _of_hosts(path: Path, hosts: Collection[str]) -> Log:
+    log = read_file(path, hosts)
+    if hosts and log.hosts and not any(same_host(host, name) for host in log.hosts for name in hosts):
+        raise Failed(f"{path} has no lines of {listed(hosts)}, only of {listed(log.hosts, 8)}")
+    return log
+
+
+def _print(found: list[Event], options: argparse.Namespace) -> None:
+    for each in found:
+        if (options.since is None or each.time >= options.since) and (options.all or options.json or each.is_notable()):
+            print(each.as_json() if options.json else each.line(), flush=options.follow)
+
+
+def _sizes(paths: Iterable[Path]) -> dict[Path, int]:
+    found = {}
+    for path in paths:
+        with suppress(FileNotFoundError):
+            found[path] = path.stat().st_size
+    return found
+
+
+def _newest(found: list[Event]) -> list[Event]:
+    return [each for each in found if each.time == found[-1].time]
+
+
+def _unseen(found: list[Event], newest: list[Event]) -> list[Event]:
+    """Return the events after ``newest``, the last ones seen, with which they may share a timestamp."""
+    seen = {(each.time, each.text) for each in newest}
+    return [each for each in found if not newest or (each.time >= newest[0].time and (each.time, each.text) not in seen)]

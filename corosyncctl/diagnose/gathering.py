@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import json
 import sys
-from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
+from datetime import timedelta
+from itertools import chain
 from pathlib import Path
 from typing import Final
 
@@ -15,15 +16,19 @@ from corosyncctl.cluster.flight_record import state_directory
 from corosyncctl.cluster.node_list import setting
 from corosyncctl.cluster.snapshot import NOT_RESPONDED, Hung, Snapshot, take_probed
 from corosyncctl.diagnose.case import Case
-from corosyncctl.diagnose.events import Event, parse, read, recorded
+from corosyncctl.diagnose.events import Event, events_in, parse, read_named, recorded, report_skipped
 from corosyncctl.diagnose.network import examine
-from corosyncctl.ssh import Host, Reply, Ssh
+from corosyncctl.logs.hosts import fetch
+from corosyncctl.logs.reader import Log
+from corosyncctl.ssh import Host, Ssh
 from corosyncctl.tool import Failed, printable
 from corosyncd.config.load import load
 from libcmap import Cmap
 
 _EVENTS: Final = ("corosyncctl", "events", "--json")
 _STATUS: Final = ("corosyncctl", "status", "--json")
+_LOG_DELAY: Final = timedelta(seconds=2)
+"""How much later the journal may date an event than the flight record does."""
 
 
 def observe(config: str = "", *, ssh: bool = False, need_daemon: bool = False) -> Case:
@@ -57,10 +62,12 @@ def observe_or_nothing(config: str) -> Case:
 
 def _upstream_log() -> list[Event]:
     """Upstream has no flight record; one that is there dates from when corosyncd ran."""
+    file = ""
     with suppress(OSError), Cmap() as cmap:
-        if setting(cmap, "logging.to_logfile") == "yes" and (path := setting(cmap, "logging.logfile")):
-            return read([Path(str(path))])
-    return []
+        usable = setting(cmap, "logging.to_logfile") == "yes" and setting(cmap, "logging.timestamp") != "off"
+        file = str(setting(cmap, "logging.logfile") or "") if usable else ""
+    (log,) = fetch(Ssh(), [Host("this host", local=True)], file).values()
+    return events_in([log]) if isinstance(log, Log) else []
 
 
 def _without_daemon(config: str, hung: bool) -> tuple[Case, str]:
@@ -79,22 +86,43 @@ def other_hosts(case: Case) -> list[Host]:
     return [Host(name, node, case.addresses.get(node, "")) for node, name in case.names.items() if node != case.here]
 
 
+def read_record(case: Case, node: int, path: Path) -> list[Event]:
+    """Read a node's events from a file that the user named, which may have other hosts' lines too. Raises Failed, OSError."""
+    aliases = {each: list(filter(None, (name, case.addresses.get(each)))) for each, name in case.names.items()}
+    return read_named([path], aliases.pop(node), list(chain.from_iterable(aliases.values())))
+
+
 def _ask_others(case: Case) -> None:
     ssh = Ssh()
     replies = ssh.run(dict.fromkeys(other_hosts(case), _EVENTS))
-    case.records.update(_records(replies))
-    for host, reply in ssh.run({host: _STATUS for host in replies if not replies[host].unreachable}).items():
+    reachable = [host for host, reply in replies.items() if not reply.unreachable]
+    for host, reply in ssh.run(dict.fromkeys(reachable, _STATUS)).items():
         if NOT_RESPONDED in reply.error:
             case.hung.add(host.id)
         with suppress(ValueError, KeyError, TypeError):  # Its daemon is down.
             view = Snapshot.from_json(json.loads(reply.output))
             if view.node == host.id:
                 case.views[host.id] = view
-
-
-def _records(replies: Mapping[Host, Reply]) -> Iterator[tuple[int, list[Event]]]:
-    for host, reply in replies.items():
-        if events := list(parse(reply.output.splitlines())):
-            yield host.id, events
+    records = {host: list(parse(reply.output.split("\n"))) for host, reply in replies.items()}
+    current = {host for host in reachable if records[host] and host.id in case.views and case.views[host.id].corosyncd}
+    logs = fetch(ssh, (host for host in reachable if host not in current))
+    for host, events in records.items():
+        log = logs.get(host, "")
+        if host.id in case.views and not case.views[host.id].corosyncd:
+            events = []  # They date from when corosyncd ran there.
+        if isinstance(log, Log) and _supersedes(logged := events_in([log]), events):
+            report_skipped(f"the log of {host.name}", log)
+            events = logged
+        if events:
+            case.records[host.id] = events
         else:
-            print(f"corosyncctl: no record of {host.name}: {reply.error or 'it has none'}", file=sys.stderr)
+            reasons = dict.fromkeys(filter(None, (replies[host].error, log if isinstance(log, str) else "")))
+            print(f"corosyncctl: no record of {host.name}: {'; '.join(reasons) or 'it has none'}", file=sys.stderr)
+
+
+def _supersedes(logged: list[Event], recorded: list[Event]) -> bool:
+    """Return whether the log has a start that the flight record lacks, which means that upstream has run since."""
+    if not recorded:
+        return True
+    known = max([recorded[-1].time, *(each.time + _LOG_DELAY for each in recorded if each.kind == "start")])
+    return any(each.kind == "start" and each.time > known for each in logged)

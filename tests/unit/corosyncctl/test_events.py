@@ -58,7 +58,7 @@ def test_flight_records_log_files_and_syslog_are_read_and_other_lines_skipped() 
     assert [(each.subsystem, each.level, each.text) for each in found] == [
         ("TOTEM", "notice", "one"),
         ("MAIN", "notice", "two"),
-        ("QUORUM", "notice", "three"),
+        ("QUORUM", "unknown", "three"),
     ]
     assert (found[1].time.month, found[1].time.microsecond) == (11, 418_000)
 

@@ -7,7 +7,7 @@ from string import Formatter
 
 import pytest
 
-from corosyncctl.diagnose.text_logs import PATTERNS, recognise
+from corosyncctl.logs.texts import PATTERNS, recognise
 from corosyncd.log.catalog import CATALOG, SECTIONS
 from corosyncd.log.event import RESERVED
 from corosyncd.log.levels import WORDS

@@ -54,6 +54,8 @@ _PATTERNS: Final = (
 )
 PATTERNS: Final = tuple((name, re.compile(pattern)) for name, pattern in _PATTERNS)
 """Matched against the start of a text; the first match wins. The groups are the fields that the diagnosis may rely on."""
+_VERSION_MISMATCH: Final = "Received config version ("
+_ANY: Final = re.compile("|".join(re.sub(r"\(\?P<\w+>", "(?:", pattern) for _, pattern in _PATTERNS))
 _REQUIRED: Final = {name: tuple(pattern.groupindex) for name, pattern in PATTERNS}
 
 
@@ -76,9 +78,16 @@ def validated(name: str, fields: Fields) -> dict[str, Any] | None:
         return None
 
 
+def is_known(text: str) -> bool:
+    """Return whether a text begins like a known one. This is much faster than ``recognise``."""
+    return text.startswith(_VERSION_MISMATCH) or _ANY.match(text) is not None
+
+
 def recognise(text: str) -> tuple[str, dict[str, Any]] | None:
     """Return the event name and the fields of a known text."""
-    if text.startswith("Received config version ("):  # Its template is only "{reason}".
+    if not is_known(text):
+        return None
+    if text.startswith(_VERSION_MISMATCH):  # Its template is only "{reason}".
         return "config_version_mismatch", {"reason": text}
     for name, pattern in PATTERNS:
         if (match := pattern.match(text)) and (fields := validated(name, match.groupdict())) is not None:

@@ -1,0 +1,161 @@
+"""Parses one line of a log: a JSON entry, or a message in the layout of a log file, of syslog or of the journal.
+
+Sources: docs/protocol/configuration.md §18.1, RFC 3164, RFC 5424, journalctl(1).
+"""
+
+from __future__ import annotations
+
+import json
+import re
+import time
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from typing import Any, Final, NamedTuple
+
+from corosyncctl.cluster.flight_record import Entry, read_entry
+from corosyncctl.logs.skipped import Reason
+from corosyncctl.logs.times import split_time
+from corosyncd.log.levels import BY_WORD, FACILITIES, WORDS
+
+_LEVELS: Final = {word: WORDS[number] for word, number in BY_WORD.items()} | {"warn": "warning"}
+_LEVEL: Final = "|".join(_LEVELS)
+_PROGRAM: Final = r"corosyncd?"
+_HOST: Final = r"(?P<host>\w[\w.:%-]{0,254})"
+_PRIORITY: Final = re.compile(r"<(\d{1,3})>(1 )?")
+_RFC_5424: Final = re.compile(rf'(?:-|{_HOST}) {_PROGRAM} \S++ \S++ (?:-|(?:\[(?:[^]"]|"(?:[^"\\]|\\.)*+")*+\])++) \ufeff?')
+_SYSLOG: Final = re.compile(
+    rf"(?:{_HOST} +)??(?:(?:{'|'.join(FACILITIES)})\.(?P<level>{_LEVEL}) +)?"  # BusyBox adds the priority.
+    rf"(?:\S{{1,255}}/)?{_PROGRAM}(?:\.service)?(?:\[\d+\])?:"
+)
+_LOG_FILE: Final = re.compile(rf"\[\d+\] {_HOST} corosync(?= |{_LEVEL})")
+_MESSAGE: Final = re.compile(
+    rf"\s*+(?P<level>{_LEVEL})?\s*+\[(?P<subsystem>\w{{1,32}}) *+\] "
+    r"(?P<origin>[\w./-]{1,255}\.(?:c|py):(?:[\w<>]{1,64}:)?\d+ )?"
+)
+_REPEATED: Final = re.compile(r" *message repeated \d+ times: \[(.*)\]")
+_BOOT: Final = re.compile(r"-- Boot ([0-9a-f]{32}) --")
+_COLOUR: Final = re.compile(r"\x1b\[[\d;:]{0,32}m")
+_OURS: Final = re.compile(rf"\b{_PROGRAM}(?:\[\d+\]| +(?:{_LEVEL}) )|\[(?:TOTEM|QUORUM|KNET|MAIN|SERV|VOTEQ|CPG|CFG) *\]")
+_BOOT_ID: Final = Path("/proc/sys/kernel/random/boot_id")
+
+
+class Line(NamedTuple):
+    """A parsed line. The entry's time may lack the zone and the year, and its level may be empty."""
+
+    entry: Entry
+    host: str = ""
+    ambiguous: bool = False
+    """The text may begin with a function name."""
+    channel: str = ""
+    """How the line reached syslog or the journal: ``syslog`` or ``stderr``."""
+
+
+class Parser:
+    """Parses the lines of one log, in order."""
+
+    def __init__(self) -> None:
+        self._boot = ""
+        self._booted: datetime | None = None
+
+    def parse(self, line: str) -> Line | Reason | None:
+        """Return the line's content or why it is skipped; None for a line without content."""
+        if "\x1b[0m" in line:
+            line = _COLOUR.sub("", line)
+        line = line.strip().removeprefix("data: ")  # The whitespace includes the separator of json-seq.
+        if line.startswith("{"):
+            return _json(line)
+        if not line or line.startswith("-- "):
+            if boot := _BOOT.match(line):
+                self._enter(_boot_id(boot[1]))
+            return None
+        found = self._text(line)
+        return found if isinstance(found, Line) or _OURS.search(line) else Reason.OTHER_PROGRAM
+
+    def _enter(self, boot: str) -> None:
+        current = _BOOT_ID.exists() and boot == _BOOT_ID.read_text().strip()
+        self._boot, self._booted = boot, datetime.now(UTC) - timedelta(seconds=time.monotonic()) if current else None
+
+    def _text(self, line: str) -> Line | Reason:
+        level, envelope = "", _SYSLOG
+        if priority := _PRIORITY.match(line):
+            level, envelope, line = WORDS[int(priority[1]) % 8], _RFC_5424 if priority[2] else _SYSLOG, line[priority.end() :]
+        moment, rest = split_time(line, self._booted)
+        if head := envelope.match(rest):
+            level = level or _LEVELS.get(head.groupdict().get("level") or "", "")
+            return _relayed(rest[head.end() :], moment, head["host"] or "", level, self._boot)
+        if found := _written(rest, moment, ""):
+            return found
+        # A container runtime puts its own timestamp before the daemon's.
+        inner, rest = split_time(rest)
+        if isinstance(moment, datetime) and isinstance(inner, datetime):
+            return _written(rest, moment, "") or Reason.MALFORMED
+        return _json(rest) if rest.startswith("{") else Reason.MALFORMED
+
+
+def _written(text: str, moment: datetime | Reason, boot: str) -> Line | Reason | None:
+    """Parse what the daemon writes after the timestamp; None if it is something else."""
+    head = _LOG_FILE.match(text)
+    message = _MESSAGE.match(text, head.end() if head else 0)
+    if message is None:
+        return None
+    if isinstance(moment, Reason):
+        return moment
+    entry = Entry(moment, message["subsystem"], _LEVELS.get(message["level"], ""), text[message.end() :], boot)
+    return Line(entry, head["host"] if head else "", ambiguous=not message["origin"])
+
+
+def _relayed(message: str, moment: datetime | Reason, host: str, level: str, boot: str) -> Line | Reason:
+    """Parse a message that syslog or the journal has received from the daemon, directly or from its standard error."""
+    message = (repeated[1] if (repeated := _REPEATED.match(message)) else message).strip()
+    if message.startswith("{"):
+        found = _own_json(message)
+        return found._replace(host=found.host or host) if isinstance(found, Line) else found
+    own, rest = split_time(message)
+    if isinstance(moment, Reason) and isinstance(own, datetime):
+        moment = own
+    if isinstance(moment, Reason):
+        return moment
+    line = _written(rest, moment, boot)
+    if not isinstance(line, Line):  # Printed before the log was set up, like a configuration error.
+        return Line(Entry(moment, "MAIN", "", message, boot), host, channel="stderr")
+    if line.entry.level:
+        return Line(line.entry, line.host or host, line.ambiguous, "stderr")
+    return Line(line.entry._replace(level=level) if level else line.entry, host, line.ambiguous, "syslog")
+
+
+def _json(text: str) -> Line | Reason:
+    return _journal(text) if '"__REALTIME_TIMESTAMP"' in text and read_entry(text) is None else _own_json(text)
+
+
+def _own_json(text: str) -> Line | Reason:
+    entry = read_entry(text)
+    if entry is None:
+        return Reason.MALFORMED
+    return Line(entry, str(json.loads(text).get("host") or "")[:255] if '"host"' in text else "")
+
+
+def _journal(text: str) -> Line | Reason:
+    try:
+        fields = json.loads(text)
+        if not re.fullmatch(_PROGRAM, _field(fields, "SYSLOG_IDENTIFIER") or _field(fields, "_COMM") or "corosync"):
+            return Reason.OTHER_PROGRAM
+        microseconds = int(_field(fields, "_SOURCE_REALTIME_TIMESTAMP") or fields["__REALTIME_TIMESTAMP"])
+        moment = datetime.fromtimestamp(microseconds / 1e6, UTC)
+        level = WORDS[int(priority) % 8] if (priority := _field(fields, "PRIORITY")) else ""
+        message, host, boot = (_field(fields, name) for name in ("MESSAGE", "_HOSTNAME", "_BOOT_ID"))
+    except (ValueError, KeyError, TypeError, OverflowError, OSError, RecursionError):
+        return Reason.MALFORMED
+    return _relayed(message, moment, host[:255], level, _boot_id(boot)) if message else Reason.MALFORMED
+
+
+def _field(fields: dict[str, Any], name: str) -> str:
+    """The journal writes binary data as a list of bytes, and a repeated field as a list of values."""
+    value = fields.get(name) or ""
+    if isinstance(value, list):
+        value = bytes(value).decode(errors="replace") if isinstance(value[0], int) else value[0]
+    return str(value)
+
+
+def _boot_id(digits: str) -> str:
+    """Format a boot id as the kernel and the flight record do."""
+    return "-".join((digits[:8], digits[8:12], digits[12:16], digits[16:20], digits[20:32])) if digits else ""

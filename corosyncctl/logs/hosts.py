@@ -1,0 +1,79 @@
+"""Fetches the end of Corosync's log from hosts, which need only a POSIX shell and its utilities."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from datetime import datetime
+from typing import Final
+
+from corosyncctl.logs.reader import Log, Reader
+from corosyncctl.ssh import Host, Reply, Ssh
+
+FETCHED_LINES: Final = 10_000
+SEARCHED_BYTES: Final = 64 << 20
+"""Of a log file, from its end."""
+
+# Prints the host's name and UTC offset, then the log. $1, if given, replaces the log file that the configuration names.
+_SCRIPT: Final = rf"""
+export LC_ALL=C
+configured() {{
+    awk '{{ sub(/^[ \t]+/, ""); sub(/[ \t\r]+$/, "") }}
+        /^#/ {{ next }}
+        /[{{]$/ {{ if (depth++ == 0) logging = /^logging[ \t]*[{{]/; next }}
+        /^[}}]/ {{ depth--; next }}
+        logging && depth == 1 {{ key = $0; sub(/[ \t]*:.*/, "", key); sub(/^[^:]*:[ \t]*/, ""); value[key] = $0 }}
+        END {{ if ((value["to_logfile"] value["to_file"]) ~ /yes|on/ && value["timestamp"] != "off") print value["logfile"] }}
+    ' "${{COROSYNC_MAIN_CONFIG_FILE:-/etc/corosync/corosync.conf}}"
+}}
+with_predecessor() {{
+    [ -f "$1" ] && [ -r "$1" ] || return
+    old=$(ls -td -- "$1".[0-9]* "$1"-[0-9]* | head -n 1)
+    if [ -f "$old" ] && [ $(wc -c <"$1") -lt {SEARCHED_BYTES // 8} ] && [ $(wc -c <"$old") -lt {SEARCHED_BYTES // 8} ]; then
+        case $old in *.gz) gzip -dc;; *.xz) xz -dc;; *.bz2) bzip2 -dc;; *.zst) zstd -dc;; *) cat;; esac <"$old"
+        echo
+    fi
+    tail -c {SEARCHED_BYTES} <"$1"
+}}
+ending() {{
+    tr -s '\000' '\n' | grep -E "$1" | grep -Ev 'Retransmit List: | (debug|trace) +\[' | tail -n {FETCHED_LINES} | cut -b 1-2048
+}}
+journal() {{
+    journalctl -q --no-pager -t corosync -n {5 * FETCHED_LINES} -o json "$@"
+}}
+{{
+    file=${{1-$(configured)}}
+    log=$(with_predecessor "$file" | ending .)
+    [ -n "$log" ] || log=$({{ journal --output-fields=MESSAGE,PRIORITY,_SOURCE_REALTIME_TIMESTAMP || journal; }} | ending .)
+    for syslog in /var/log/syslog /var/log/messages; do
+        [ -n "$log" ] || log=$(with_predecessor $syslog | ending ' corosync\[')
+    done
+}} </dev/null 2>/dev/null
+if [ -z "$log" ]; then
+    echo "found no readable Corosync log in ${{file:+$file, }}the journal or syslog" >&2
+    exit 1
+fi
+printf '%s %s\n%s\n' "$(uname -n)" "$(date +%z)" "$log"
+"""
+
+
+def fetch(ssh: Ssh, hosts: Iterable[Host], file: str | None = None) -> dict[Host, Log | str]:
+    """Return each host's log, or why there is none. Retransmit lists and debug messages are left out.
+
+    It is the first of these that has lines: the log file with its last rotated file, the journal, and syslog.
+    ``file`` overrides the log file in the host's corosync.conf; an empty one means that there is none.
+    """
+    command = ("sh", "-s", "--", *(() if file is None else (file,)))
+    replies = ssh.run(dict.fromkeys(hosts, command), _SCRIPT.encode())
+    return {host: reply.error or _log(reply) for host, reply in replies.items()}
+
+
+def _log(reply: Reply) -> Log | str:
+    head, *lines = reply.output.split("\n")
+    name, _, offset = head.rpartition(" ")
+    try:
+        zone = datetime.strptime(offset, "%z").tzinfo
+    except ValueError:
+        return "its date command does not print the UTC offset"
+    # The local zone has the rules for daylight saving time, which an offset lacks.
+    same_zone = offset == f"{datetime.now().astimezone():%z}"
+    return Reader([name]).read(enumerate(lines, 1), zone=None if same_zone else zone)

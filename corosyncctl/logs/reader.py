@@ -1,0 +1,203 @@
+"""Reads one log in a single pass and in bounded memory, and settles what a line alone cannot tell.
+
+That is its year, whether its text begins with a function name, whether its host is wanted, and whether it is a duplicate.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from collections import deque
+from collections.abc import Collection, Iterable, Iterator
+from datetime import datetime, timedelta, tzinfo
+from heapq import merge
+from itertools import pairwise
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from corosyncctl.logs.files import lines_of
+from corosyncctl.logs.formats import Line, Parser
+from corosyncctl.logs.levels import ROUTINE, UNKNOWN, level_of
+from corosyncctl.logs.skipped import Reason, Skipped
+from corosyncctl.logs.texts import is_known
+from corosyncctl.logs.times import NO_YEAR, Years
+
+KEPT_BYTES: Final = 32 << 20
+"""Memory for each of three classes of lines: known events, other problems, and routine. A flood displaces only its own class."""
+MAXIMUM_HOSTS: Final = 1024
+_FUNCTION: Final = re.compile(r"(?:[a-z_][a-z0-9_]{0,63}|<\w{1,16}>) ")
+_OVERLAP: Final = 64 << 10
+_PLAUSIBLE: Final = datetime(2010, 1, 1)
+"""An earlier modification time was set by an archiver or a build tool."""
+_ECHO: Final = timedelta(seconds=2)
+"""The longest delay between the copies of a message that went to both syslog and standard error."""
+
+
+class Log(NamedTuple):
+    """The lines of a log in the order of writing, with local times and levels."""
+
+    lines: list[Line]
+    hosts: list[str]
+    """All hosts that have lines in it, including unwanted ones."""
+    skipped: Skipped
+
+
+class _Kept(NamedTuple):
+    number: int
+    cost: int
+    year: int
+    """Relative to the first line's."""
+    named: bool | None
+    """Whether the host logged function names at that point; None if no earlier line tells."""
+    line: Line
+
+
+def read_file(path: Path, hosts: Collection[str] = (), known: int = 0) -> Log:
+    """Read a log file or a pipe. Raises Failed, OSError.
+
+    If ``known`` bytes were read before, reading begins shortly before their end, which may have been in the middle of a line.
+    """
+    reader = Reader(hosts)
+    with path.open("rb") as file:
+        if known > _OVERLAP:
+            file.seek(known - _OVERLAP)
+        written = datetime.fromtimestamp(min(os.fstat(file.fileno()).st_mtime, datetime.now().timestamp()))
+        return reader.read(lines_of(file, str(path), reader.skipped), written if written > _PLAUSIBLE else None)
+
+
+def same_host(one: str, other: str) -> bool:
+    """Return whether two host names are equal, or one is the other without its domain."""
+    short, long = sorted((one.lower(), other.lower()), key=len)
+    return short == long or (not short.isdigit() and short == long.partition(".")[0])
+
+
+def distinct(hosts: Collection[str]) -> list[str]:
+    """Return the names without those that abbreviate another."""
+    names = {host.lower() for host in hosts if host}
+    return sorted(names - {name.partition(".")[0] for name in names if "." in name})
+
+
+class Reader:
+    """Reads one log."""
+
+    def __init__(self, hosts: Collection[str] = (), kept_bytes: int = KEPT_BYTES) -> None:
+        """If a log has several hosts, only the lines of ``hosts`` are kept; of all, if that is empty."""
+        self.skipped = Skipped()
+        self._wanted = hosts
+        self._limit = kept_bytes
+        self._hosts: dict[str, bool] = {}
+        """Whether each host is wanted."""
+        self._named: dict[str, bool] = {}
+        self._first_named: dict[str, bool] = {}
+        self._years = Years()
+        self._kept: tuple[deque[_Kept], ...] = (deque(), deque(), deque())
+        self._sizes = [0, 0, 0]
+
+    def read(self, lines: Iterable[tuple[int, str]], written: datetime | None = None, zone: tzinfo | None = None) -> Log:
+        """``written`` is when the log last changed (default: now), and ``zone`` that of its times (default: the local one)."""
+        parser = Parser()
+        for number, text in lines:
+            line = parser.parse(text)
+            if isinstance(line, Reason):
+                self.skipped.add(line, number)
+            elif line and self._admits(line.host):
+                self._keep(number, _cost(text), line)
+            elif line:
+                self.skipped.add(Reason.OTHER_HOST, number)
+        hosts = distinct(self._hosts)
+        found = list(self._settled(self._years.first(written or datetime.now()), zone, len(hosts) > 1))
+        steps = sum((one.entry.time < two.entry.time) - (one.entry.time > two.entry.time) for one, two in pairwise(found))
+        if steps < 0 and all(line.channel for line in found):  # journalctl --reverse
+            found.reverse()
+        return Log(_without_echoes(found), hosts, self.skipped)
+
+    def _admits(self, host: str) -> bool:
+        """The first host is admitted even if it is unwanted: if it stays the only one, the log is taken to be the wanted one."""
+        if host not in self._hosts:
+            if len(self._hosts) >= MAXIMUM_HOSTS:
+                return False
+            self._hosts[host] = not self._wanted or any(same_host(host, name) for name in self._wanted)
+        return self._hosts[host] or not host or same_host(host, next(filter(None, self._hosts)))
+
+    def _keep(self, number: int, cost: int, line: Line) -> None:
+        entry = line.entry
+        named = self._has_function(line.host, entry.text) if line.ambiguous else False
+        text = entry.text.partition(" ")[2] if named else entry.text
+        rank = 0 if entry.event or is_known(text) else 2 if (entry.level or level_of(text)) in ROUTINE else 1
+        year = self._years.follow(entry.time) if entry.time.year == NO_YEAR and not entry.time.tzinfo else 0
+        kept = self._kept[rank]
+        kept.append(_Kept(number, cost, year, named, line))
+        self._sizes[rank] += cost
+        while self._sizes[rank] > self._limit:
+            oldest = kept.popleft()
+            self._sizes[rank] -= oldest.cost
+            self.skipped.add(Reason.OVER_LIMIT, oldest.number)
+
+    def _has_function(self, host: str, text: str) -> bool | None:
+        """A function name looks like any lower-case word, so a line that could be either follows the last that could not."""
+        word = _FUNCTION.match(text)
+        if word is None or is_known(text) or level_of(text) != UNKNOWN:
+            named = False
+        elif is_known(rest := text[word.end() :]) or level_of(rest) != UNKNOWN:
+            named = True
+        else:
+            return self._named.get(host)
+        self._named[host] = named
+        self._first_named.setdefault(host, named)
+        return named
+
+    def _settled(self, first_year: int, zone: tzinfo | None, several_hosts: bool) -> Iterator[Line]:
+        previous: datetime | None = None
+        for number, _, year, named, line in merge(*map(_drained, self._kept), key=lambda kept: kept.number):
+            if several_hosts and not self._hosts[line.host]:
+                self.skipped.add(Reason.OTHER_HOST, number)
+                continue
+            moment, text = line.entry.time, line.entry.text
+            try:
+                if moment.year == NO_YEAR and not moment.tzinfo:
+                    moment = moment.replace(year=first_year + year)
+                previous = _local(moment, zone, previous)
+            except (ValueError, OverflowError):
+                self.skipped.add(Reason.BAD_TIME, number)
+                continue
+            if self._first_named.get(line.host) if named is None else named:
+                text = text.partition(" ")[2]
+            yield line._replace(entry=line.entry._replace(time=previous, text=text, level=line.entry.level or level_of(text)))
+
+
+def _cost(text: str) -> int:
+    """Estimate the bytes that a parsed line occupies. In JSON, each bracket becomes an object."""
+    return 500 + 2 * len(text) + 80 * (text.count("{") + text.count("["))
+
+
+def _drained(kept: deque[_Kept]) -> Iterator[_Kept]:
+    while kept:
+        yield kept.popleft()
+
+
+def _local(moment: datetime, zone: tzinfo | None, previous: datetime | None) -> datetime:
+    """When daylight saving time ends, a local time occurs twice. It is the second if the log has already passed the first."""
+    if moment.tzinfo or zone:
+        return moment.replace(tzinfo=moment.tzinfo or zone).astimezone()
+    first = moment.astimezone()
+    return moment.replace(fold=1).astimezone() if previous and previous - first > timedelta(minutes=1) else first
+
+
+def _without_echoes(lines: list[Line]) -> list[Line]:
+    """With ``to_stderr`` and ``to_syslog``, the journal has every message twice. Keep the first copy, with a known level."""
+    if len({line.channel for line in lines} - {""}) < 2:
+        return lines
+    found: list[Line] = []
+    unpaired: dict[tuple[str, str, str], deque[int]] = {}
+    for line in lines:
+        places = unpaired.setdefault((line.host, line.entry.subsystem, line.entry.text), deque())
+        while places and abs(line.entry.time - found[places[0]].entry.time) > _ECHO:
+            places.popleft()
+        if places and found[places[0]].channel != line.channel:
+            first = found[place := places.popleft()]
+            if line.channel == "stderr":
+                found[place] = first._replace(entry=first.entry._replace(level=line.entry.level))
+        else:
+            places.append(len(found))
+            found.append(line)
+    return found

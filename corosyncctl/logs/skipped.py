@@ -1,0 +1,46 @@
+"""The account of what the reader left out of a log."""
+
+from __future__ import annotations
+
+from collections import Counter
+from enum import Enum
+
+from corosyncctl.tool import counted
+
+
+class Reason(Enum):
+    """Why a line was skipped. The value follows "3 lines"."""
+
+    MALFORMED = "in an unknown format"
+    NO_TIME = "without a timestamp, which logging.timestamp turns on"
+    BAD_TIME = "with an invalid date or an unknown month name"
+    UNKNOWN_ZONE = "with an ambiguous time zone, which journalctl -o short-iso-precise avoids"
+    MONOTONIC = "with only the time since boot, which journalctl -o short-iso-precise avoids"
+    TOO_LONG = "over the length limit"
+    OVER_LIMIT = "over the memory limit, which splitting the log avoids"
+    OTHER_HOST = "of other hosts"
+    OTHER_PROGRAM = "not from Corosync"
+
+
+class Skipped:
+    """Counts skipped lines by reason."""
+
+    def __init__(self) -> None:
+        self.counts: Counter[Reason] = Counter()
+        self.damage = ""
+        """Why the rest of the file could not be read."""
+        self._first: dict[Reason, int] = {}
+
+    def add(self, reason: Reason, number: int) -> None:
+        """Count the line with this number."""
+        self.counts[reason] += 1
+        self._first[reason] = min(number, self._first.get(reason, number))
+
+    def notes(self) -> list[str]:
+        """Return one message for each reason."""
+        found = [
+            f"skipped {counted(self.counts[reason], 'line')} {reason.value} (first: line {self._first[reason]})"
+            for reason in Reason
+            if self.counts[reason]
+        ]
+        return [*found, f"skipped the rest of the file, which is damaged: {self.damage}"] if self.damage else found

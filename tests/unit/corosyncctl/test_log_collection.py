@@ -1,0 +1,85 @@
+"""Logs of Corosync nodes reach ``explain --ssh`` and support bundles."""
+
+import gzip
+import json
+import os
+from datetime import UTC, datetime, timedelta, timezone
+
+import pytest
+
+from corosyncctl.diagnose import bundle, gathering
+from corosyncctl.diagnose.case import Case
+from corosyncctl.diagnose.events import event
+
+START = "Corosync Cluster Engine 3.1.7 starting up"
+KILLED = "Killed by node 1 : sick"
+NOW = datetime.now(UTC).replace(microsecond=0)
+
+
+@pytest.fixture
+def peer(tmp_path, monkeypatch):
+    """Make this host node 2, five hours east; the function installs a command there."""
+
+    def install(name, script):
+        (tmp_path / name).write_text(f"#!/bin/sh\n{script}\n")
+        (tmp_path / name).chmod(0o755)
+
+    install("ssh", 'while [ $# -gt 1 ]; do shift; done; TZ=XXX-5 exec sh -c "$1"')
+    install("sudo", 'shift 2; exec "$@"')
+    install("corosyncctl", "exit 127")
+    monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
+    monkeypatch.setenv("COROSYNC_MAIN_CONFIG_FILE", str(tmp_path / "conf"))
+    (tmp_path / "conf").write_text(
+        f"logging {{\n\tto_logfile: yes\n\tlogfile: {tmp_path}/a log\n\t# logfile: /old\n"
+        "\tlogger_subsys {\n\t\tlogfile: /other\n\t}\n}\n"
+    )
+    return install
+
+
+def logged(text, moment=NOW):
+    return f"{moment.astimezone(timezone(timedelta(hours=5))):%b %d %H:%M:%S} notice  [MAIN  ] {text}\n"
+
+
+def fetched():
+    case = Case(1, {1: "node1", 2: "node2"}, None)
+    gathering._ask_others(case)
+    return case.records[2]
+
+
+def test_the_configured_file_and_its_predecessor_are_read_past_a_flood(peer, tmp_path):
+    (tmp_path / "a log.1.gz").write_bytes(gzip.compress(logged(START).encode()))
+    (tmp_path / "a log").write_text("\0" * 100 + logged(KILLED) + logged("Retransmit List: 1a") * 20_000)
+    assert [(each.time, each.text) for each in fetched()] == [(NOW, START), (NOW, KILLED)]
+
+
+def test_the_journal_is_read_if_there_is_no_file(peer):
+    entry = {"__REALTIME_TIMESTAMP": f"{NOW.timestamp():.0f}000000", "PRIORITY": "3", "MESSAGE": f"  [CFG   ] {KILLED}"}
+    peer("journalctl", f"echo '{json.dumps(entry)}'")
+    assert [(each.time, each.level, each.name) for each in fetched()] == [(NOW, "error", "node_killed")]
+
+
+@pytest.mark.parametrize(("age", "source"), [(1, "flight record"), (3600, "log")])
+def test_a_flight_record_is_used_unless_corosync_has_started_since(peer, tmp_path, age, source):
+    recorded = event(NOW - timedelta(seconds=age), "MAIN", "notice", f"{START}: flight record")
+    peer("corosyncctl", f"[ $1 = events ] && echo '{recorded.as_json()}'")
+    (tmp_path / "a log").write_text(logged(f"{START}: log"))
+    assert [each.text for each in fetched()] == [f"{START}: {source}"]
+
+
+def test_a_bundle_gets_the_newest_events_and_keeps_those_that_matter(monkeypatch):
+    monkeypatch.setattr(bundle, "LOG_BYTES", 2000)
+    texts = [KILLED, *(f"routine {number}" for number in range(100))]
+    written = bundle._exported([event(NOW, "MAIN", "notice", text) for text in texts])
+    kept = [json.loads(line)["text"] for line in written.splitlines()]
+    assert 1800 < len(written) <= 2000
+    assert kept == [KILLED, *texts[1 - len(kept) :]]
+
+
+def test_an_older_bundle_with_a_whole_log_opens(tmp_path, monkeypatch):
+    monkeypatch.setattr(bundle, "LARGEST_MEMBER", 1000)
+    observed = {"node": 1, "names": {1: "node1"}, "time": NOW.isoformat(), "boot": "", "hung": False}
+    observed |= {"snapshot": None, "heard": [], "network": [None, {}, None]}
+    events = [event(NOW, "MAIN", "notice", f"routine {number}") for number in range(100)]
+    members = {"node-1/observed.json": json.dumps(observed), "node-1/events.jsonl": "\n".join(each.as_json() for each in events)}
+    bundle.write_bundle(str(tmp_path / "bundle"), members | {"manifest.json": '{"node": 1}'})
+    assert bundle.read_bundle(str(tmp_path / "bundle")).records == {1: events}
