@@ -156,6 +156,8 @@ def _reported(path: Path, log: Log) -> Log:
     """Raises Failed for a file that has text but no events."""
     if not log.lines and (notes := log.skipped.notes()):
         raise Failed(f"{path}: no line is a Corosync log message with a timestamp: {'; '.join(notes)}")
+    if not log.lines:
+        print(printable(f"corosyncctl: {path} has no entries"), file=sys.stderr)
     report_skipped(str(path), log)
     return log
 

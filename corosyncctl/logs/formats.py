@@ -68,6 +68,7 @@ class Parser:
             if boot := _BOOT.match(line):
                 self._enter(_boot_id(boot[1]))
             return None
+        line = line.replace("\xa0", " ")  # From a copy out of a web page or a mail.
         found = self._text(line)
         return found if isinstance(found, Line) or _OURS.search(line) else Reason.OTHER_PROGRAM
 

@@ -103,6 +103,7 @@ CONTAINERS = {
     "bzip2": bz2.compress(LINE),
     "CRLF and BOM": b"\xef\xbb\xbf" + LINE.replace(b"\n", b"\r\n"),
     "CR": b"\r" + LINE.replace(b"\n", b"\r"),
+    "no-break spaces": LINE.decode().replace(" ", "\xa0"),
     "UTF-16": LINE.decode().encode("utf-16"),
     "copytruncate": bytes(2 * files.LONGEST_LINE) + LINE,
     "crash": b"Oct 12 09:\0\0\0" + LINE,
@@ -231,6 +232,11 @@ def test_unsupported_damaged_and_endless_files(saved, monkeypatch):
     monkeypatch.setattr(files, "LARGEST_LOG", 1 << 20)
     with pytest.raises(Failed, match="extract the lines of interest"):
         read([Path("/dev/zero")])
+
+
+def test_an_empty_file_is_mentioned(saved, capsys):
+    assert read_named([saved("")]) == []
+    assert capsys.readouterr().err.endswith("has no entries\n")
 
 
 def test_a_pipe_without_events_is_an_error():
