@@ -5,13 +5,14 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
+from functools import cached_property
 from pathlib import Path
 from typing import Final
 
 from corosyncctl.cluster.quarantine import reason
 from corosyncctl.cluster.snapshot import Node, Snapshot
 from corosyncctl.diagnose import faults
-from corosyncctl.diagnose.causes import MARGIN, Cause, Confidence, Explanation, aligned, members_changed, why_down, why_left
+from corosyncctl.diagnose.causes import MARGIN, Cause, Confidence, Explanation, aligned, departure, members_changed, why_down
 from corosyncctl.diagnose.events import Event
 from corosyncctl.diagnose.faults import Fault, Kind, Network, quarantine_history, since_start
 from corosyncctl.tool import Failed
@@ -29,7 +30,7 @@ _LOOKALIKES: Final = (Cause.SILENCE, Cause.NETWORK, Cause.UNRESPONSIVE, Cause.NO
 _ERRORS: Final = ("error", "crit", "alert", "emerg")
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Case:
     """Everything that a diagnosis is made from."""
 
@@ -51,6 +52,11 @@ class Case:
     boot: str = field(default_factory=lambda: BOOT_ID.read_text().strip())
     addresses: Mapping[int, str] = field(default_factory=dict)
     """Each node's first address, for ssh."""
+
+    @cached_property
+    def timeline(self) -> dict[int, list[Event]]:
+        """The records by this node's clock. They must be complete before the first use."""
+        return aligned(self.records, self.here)
 
     def node(self, name: str) -> int:
         """The node with this name or id. Raises Failed."""
@@ -91,7 +97,7 @@ def why(case: Case, node: int) -> Explanation:
         down = why_down(case.records[node], node, case.boot, case.now)
         if down is not None:
             return _with_last_error(case, down)
-    found = _with_last_error(case, why_left(case.records, case.here, node))
+    found = _with_last_error(case, departure(case.timeline, case.here, node))
     if case.snapshot is None:
         return _once_quarantined(case, found)
     missing = next((each for each in case.snapshot.missing if each.id == node), None)
@@ -143,7 +149,7 @@ def _last_line(case: Case, node: int) -> tuple[tuple[int, Event], ...]:
 
 def _with_last_error(case: Case, found: Explanation) -> Explanation:
     """Quote the last error before a daemon's exit, which may be the real cause of what looks like a clean shutdown."""
-    events = aligned(case.records, case.here).get(found.node, [])
+    events = case.timeline.get(found.node, [])
     if found.cause not in _EXITS or not events:
         return found
     stops = [place for place, each in enumerate(events) if each.kind == "stop"]

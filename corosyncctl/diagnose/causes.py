@@ -106,7 +106,11 @@ def why_left(records: Records, here: int, node: int) -> Explanation:
 
     A single record makes nothing certain.
     """
-    records = aligned(records, here)
+    return departure(aligned(records, here), here, node)
+
+
+def departure(records: Records, here: int, node: int) -> Explanation:
+    """As ``why_left``, for records that are already aligned."""
     witnesses = [here, *records] if node != here else [other for other in records if other != here]
     separation = next(filter(None, (_separation(records, witness, node) for witness in witnesses)), None)
     found = _by_key(records, separation, node) or (_of(records, separation, node) if separation else _alone(records, node))

@@ -15,7 +15,7 @@ from corosyncctl.cluster.verdict import verdict, way_back
 from corosyncctl.diagnose import gathering
 from corosyncctl.diagnose.case import Case, answering, why
 from corosyncctl.diagnose.causes import Cause, Confidence, Explanation, members_changed
-from corosyncctl.diagnose.events import Event, read_named
+from corosyncctl.diagnose.events import Event
 from corosyncctl.diagnose.faults import Fault, Kind
 from corosyncctl.diagnose.wording import NEVER_JOINED, words_for
 from corosyncctl.diagnose.wording import WORDS as WORDS
@@ -106,7 +106,7 @@ def gather(options: argparse.Namespace) -> Case:
         name, _, file = word.partition("=")
         if not file:
             raise Failed(f"--record needs NODE=FILE, not {word}")
-        if events := read_named([Path(file)]):
+        if events := gathering.read_record(case, case.node(name), Path(file)):
             case.records[case.node(name)] = events
     if not case.records and case.snapshot is None and not case.hung:
         raise Failed(f"there is no flight record; specify a daemon log: --record {case.names[case.here]}=FILE")

@@ -7,6 +7,7 @@ from datetime import UTC, datetime, timedelta, timezone
 
 import pytest
 
+from corosyncctl.__main__ import main
 from corosyncctl.diagnose import bundle, gathering
 from corosyncctl.diagnose.case import Case
 from corosyncctl.diagnose.events import event
@@ -83,3 +84,13 @@ def test_an_older_bundle_with_a_whole_log_opens(tmp_path, monkeypatch):
     members = {"node-1/observed.json": json.dumps(observed), "node-1/events.jsonl": "\n".join(each.as_json() for each in events)}
     bundle.write_bundle(str(tmp_path / "bundle"), members | {"manifest.json": '{"node": 1}'})
     assert bundle.read_bundle(str(tmp_path / "bundle")).records == {1: events}
+
+
+def test_explain_takes_a_nodes_lines_from_a_central_syslog_file(tmp_path, monkeypatch, capsys):
+    lines = {"node1": "A new membership (1.d) was formed. Members left: 2", "10.0.0.2": KILLED, "node3": "Killed by node 3 : no"}
+    log = tmp_path / "syslog"
+    log.write_text("".join(f"{NOW.isoformat()} {host} corosync[7]:   [MAIN  ] {lines[host]}\n" for host in sorted(lines)[::-1]))
+    case = Case(1, {1: "node1", 2: "node2"}, None, addresses={2: "10.0.0.2"})
+    monkeypatch.setattr(gathering, "observe", lambda *_, **__: case)
+    assert main(["explain", "node2", "--record", f"node1={log}", f"node2={log}"]) == 0
+    assert "node1 killed its daemon (sick)" in capsys.readouterr().out
