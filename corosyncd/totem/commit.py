@@ -9,7 +9,7 @@ from typing import Final
 
 from corosyncd.totem import exclusion, wire
 from corosyncd.totem.early_gather import all_counted, count_member
-from corosyncd.totem.events import Configuration, ConfigurationKind
+from corosyncd.totem.events import Configuration, ConfigurationKind, RingId
 from corosyncd.totem.membership import fill_entry
 from corosyncd.totem.recovery import Recovery
 from corosyncd.totem.sequence import MASK, precedes
@@ -137,13 +137,12 @@ def install(state: RingState, recovery: Recovery, now: float) -> None:
     )
     unannounced = [node for node in left if node not in membership.left_on_purpose]
     _announce(state, joined, left, unannounced)
+    departed = {node: node in membership.exited for node in unannounced if not _kept_up(state, recovery.old_rings.get(node))}
     state.queue = recovery.queue
     state.queue.mark_all_delivered()
-    state.recovery = None
+    state.recovery, state.failed_attempts = None, 0
     state.ordering.operational()
     state.quarantine.refused(membership.failed.keys() - membership.members, now)
-    # If a gather interrupts the installation of a ring, its members seem to leave and rejoin each other. None has failed.
-    departed = {node: node in membership.exited for node in unannounced if recovery.old_rings.get(node) not in state.recent_rings}
     membership.install(members)
     state.early_gather.all_wait = state.new_members_wait
     exclusion.installed(state, members, departed, now)
@@ -152,6 +151,11 @@ def install(state: RingState, recovery: Recovery, now: float) -> None:
     state.statistics.operational_entered += 1
     state.statistics.continuous_gather = 0
     state.statistics.firewall_enabled_or_nic_failure = 0
+
+
+def _kept_up(state: RingState, old_ring: RingId | None) -> bool:
+    """Whether a member only seems to have left and rejoined, because one of the two nodes missed the installation of a ring."""
+    return old_ring is not None and (old_ring in state.recent_rings or old_ring.sequence < state.queue.ring_id.sequence)
 
 
 def _announce(state: RingState, joined: tuple[int, ...], left: tuple[int, ...], unannounced: list[int]) -> None:

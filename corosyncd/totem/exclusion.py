@@ -20,6 +20,8 @@ IDLE_MARGIN: Final = 0.1
 """Fraction of the token timeout by which a roll call starts later than an idle ring's token is due."""
 INVITATION_JOINS: Final = 10
 """Join periods for which a gather waits for a held node that it needs. Meanwhile it claims a quorum that may be lost."""
+ACCUSATION_JOINS: Final = 4
+"""Join periods for which a member delays its answer when another one excludes it."""
 WINDOW_ROUNDS: Final = 2
 """Two suspicions are in a row if the second comes within the time in which so many rings can form and break."""
 
@@ -69,6 +71,10 @@ def observe(state: RingState, join: MembJoin, now: float) -> bool:
     if _ignores(state, sender, now):
         state.statistics.drop(Reason.IGNORED_NODE)
         return False
+    accused = join.nodeid and member and not late and node in join.failed and state.memb_state is not State.GATHER
+    if accused and quarantine.enforcing:
+        # This node's answer fails the accuser, and so would a member that has missed the accusation: let that be repeated first.
+        state.no_join_before = now + ACCUSATION_JOINS * state.config.join
     if join.nodeid and sender in join.failed and not late:
         blame(state, (sender,), now)  # It has failed to receive.
     quarantine.proposed(asked_for - {sender}, sender, now)

@@ -30,6 +30,7 @@ PARTING_JOINS: Final = 10
 GOLDEN_RATIO: Final = 0x9E3779B1
 """Of 2**32: its multiples, modulo 2**32, are spread evenly."""
 
+_ATTEMPT_FAILED: Final = (GatherReason.TOKEN_LOST_COMMIT, GatherReason.TOKEN_LOST_RECOVERY, GatherReason.STANDSTILL)
 _SENDER: Final = slice(wire.MEMB_JOIN.offsets["system_from"], wire.MEMB_JOIN.offsets["system_from"] + 4)
 
 
@@ -41,6 +42,7 @@ def enter_gather(state: RingState, reason: GatherReason, now: float) -> None:
     elif state.ring_id.sequence > state.membership.ring_sequence_max:
         # The ring was not formed, and its number was doubted: forget it, or all later ones would be too low.
         state.ring_id = RingId(0, state.membership.ring_sequence_max)
+    state.failed_attempts += state.memb_state is not State.OPERATIONAL and reason in _ATTEMPT_FAILED
     state.recovery = None
     state.membership.restart()
     exclusion.begin_gather(state, now)

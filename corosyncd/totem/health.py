@@ -57,7 +57,7 @@ def _receive(state: RingState, content: bytes, now: float) -> None:
 def token_overdue(state: RingState, now: float) -> None:
     """Start or prolong a roll call."""
     state.timers.overdue = STOPPED
-    state.roll_call.begin(inf, state.config.token, len(state.stored_token), now)
+    state.roll_call.begin(inf, state.config.token, len(state.stored_token) if state.tests_packet_size() else 0, now)
     send_beacon(state, now, padded=False)  # The others must take part even if this node's large packets are lost.
 
 
@@ -68,7 +68,8 @@ def send_beacon(state: RingState, now: float, *, padded: bool = True) -> None:
     state.timers.beacon = state.roll_call.next_beacon(now)
     if now >= state.roll_call.verdict_at and state.memb_state is State.OPERATIONAL:
         blamed = exclusion.verdict(state, state.membership.members, now)
-        state.quarantine.lossy([node for node in blamed if node != state.node_id], now)
+        lossy = [node for node in blamed if node != state.node_id and not state.roll_call.fell_silent(node, now)]
+        state.quarantine.lossy(lossy, now)
 
 
 def _beacon(state: RingState, beacon: Beacon, now: float) -> None:

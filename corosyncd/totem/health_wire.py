@@ -26,7 +26,7 @@ class Cause(IntEnum):
     UNRESPONSIVE = 2
     """The token was lost while it missed a roll call."""
     STALLED = 3
-    """It did not receive frames, or did not finish a synchronisation."""
+    """Frames to or from it were lost, or it did not finish a synchronisation."""
     UNREACHABLE = 4
     """It and one member cannot reach each other."""
     SILENT = 5

@@ -199,7 +199,7 @@ class Ordering:
         allowed = self._allowed(token, backlog, release)
         requests, frames = token.rtr, []
         self.retransmitted_bytes = self.new_bytes = 0
-        if requests:
+        if requests and not self._yields_retransmits(token, queue):
             copies = 2 if self.sends_copies else 1
             requests, frames = self._retransmit(requests, queue, (allowed + copies - 1) // copies, budget // copies)
             budget -= copies * self.retransmitted_bytes
@@ -255,6 +255,15 @@ class Ordering:
                                  token.ring_representative, token.ring_sequence, total_backlog, fcc, token.retrans_flg, requests))
         # fmt: on
         return frames, onward
+
+    def _yields_retransmits(self, token: OrfToken, queue: SortQueue) -> bool:
+        """Whether to leave the requests to the next node, as on every other visit while the predecessor makes no progress.
+
+        This node sees the predecessor's requests first. If its own frames are lost, the predecessor would be blamed.
+        """
+        config = self.config
+        stuck = token.aru_addr == token.nodeid and self.aru_count > config.miss_count_const + 2
+        return stuck and config.stall_recovery and self.aru_count % 2 == 1 and len(queue.members) > 2
 
     def _correct_sums(self, token: OrfToken) -> OrfToken:
         """Nobody has sent anything for a rotation, and nobody lacks anything: only this node's own part of the sums can be true.

@@ -29,6 +29,8 @@ REFUSALS: Final = 2
 """Failed attempts to join after which a node is held; a single one is an ordinary race between joins."""
 RELEASE_NOTICE: Final = 1.0
 """Seconds for which a release is announced, and other members' notices do not renew the hold."""
+REPORT_DELAY: Final = 1.0
+"""Seconds by which a report may be delayed or reordered."""
 BLOCKING: Final = (Cause.UNREACHABLE, Cause.SILENT)
 """With these causes the node cannot join a ring anyway, so holding it never costs a vote."""
 
@@ -309,9 +311,9 @@ class Quarantine:
             return
         self.testable.add(node)
         harmless = record.exited and record.faults == 1  # Pacemaker may still fence it for that crash.
-        if not record.restarted and not harmless and now - report.uptime > record.alive_at:
+        if not record.restarted and not harmless and now - report.uptime > record.alive_at + REPORT_DELAY:
             record.restarted, record.hold, record.evict_at = True, 0.0, inf
-        if record.healthy >= max(report.healthy, 0.0) + 1.0:  # It has relapsed; a second covers reordered reports.
+        if record.healthy >= max(report.healthy, 0.0) + REPORT_DELAY:  # It has relapsed.
             record.hold = min(2 * record.hold, self.longest_hold)
         record.healthy, record.reported_at, record.asking_since = report.healthy, now, inf
         if report.healthy >= 0.0:

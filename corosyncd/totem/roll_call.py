@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from collections import Counter, deque
 from collections.abc import Collection
+from itertools import pairwise
 from math import inf
 from typing import Final
 
@@ -27,6 +28,8 @@ WINDOW: Final = 16
 """Periods over which beacons are counted."""
 ENOUGH: Final = 10
 """Beacons that a node must have sent in the window before it judges the others."""
+SILENCE: Final = 7
+"""Periods without a beacon that suggest an outage or a pause rather than packet loss."""
 WELL_HEARD: Final = 0.55
 """Beacons received from a node, as a fraction of those sent by this one. A ring copes with a node that loses a third."""
 
@@ -91,6 +94,12 @@ class RollCall:
         if self._node_id in blamed or all(node in table and table[node] <= blamed for node in nodes if node not in blamed):
             return blamed
         return set()
+
+    def fell_silent(self, node: int, now: float) -> bool:
+        """Whether the node was silent for long at a stretch. The window may have caught a new outage, which is not loss."""
+        moments = (-inf, *self._arrivals.get(node, ()), now)
+        since = now - WINDOW * self._period
+        return any(later > since and later - earlier > SILENCE * self._period for earlier, later in pairwise(moments))
 
     def forget(self) -> None:
         """Discard the beacons so far, so that one incident is not judged twice."""

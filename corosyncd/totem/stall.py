@@ -5,8 +5,10 @@ See docs/internals/membership.md, "Stalled rings".
 
 from __future__ import annotations
 
+from math import inf
 from typing import Final
 
+from corosyncd.totem.config import FRAME_OVERHEAD
 from corosyncd.totem.events import Queue
 from corosyncd.totem.exclusion import blame
 from corosyncd.totem.gather import enter_gather
@@ -14,6 +16,7 @@ from corosyncd.totem.membership import GatherReason
 from corosyncd.totem.ordering import SortQueue
 from corosyncd.totem.sequence import MASK
 from corosyncd.totem.state import RingState
+from corosyncd.totem.timers import STOPPED
 from corosyncd.totem.wire import OrfToken, RetransmitRequest
 
 STANDSTILL_VISITS: Final = 5
@@ -65,6 +68,10 @@ def _stands_still(state: RingState, token: OrfToken, queue: SortQueue, now: floa
     patience = config.token if lacks else BLOCKED_FACTOR * config.token
     if ordering.standstill <= config.miss_count_const + STANDSTILL_VISITS:
         return False
+    if lacks and state.recovery is not None and state.tests_packet_size() and state.timers.beacon == STOPPED:
+        # Full-size beacons show whose large packets are lost, even in both directions. The next gather takes the verdict.
+        state.roll_call.begin(inf, config.token, config.net_mtu + FRAME_OVERHEAD, now)
+        state.timers.beacon = now
     missing = RetransmitRequest(*queue.ring_id, (queue.aru + 1) & MASK)
     # On a fast ring, fail_recv_const would come first, and get the sender's healthy successor quarantined.
     urgent = state.quarantine.enforcing and 2 * ordering.standstill > config.fail_recv_const and missing in token.rtr

@@ -92,6 +92,8 @@ class RingState:
     """Of the ring that is being formed."""
     recent_rings: deque[RingId] = field(default_factory=lambda: deque(maxlen=8))
     """The last rings that this node has committed to, installed or not."""
+    failed_attempts: int = 0
+    """Rings since the last installation that lost their token or stood still while they were being formed."""
     new_members_wait: bool = False
     """``EarlyGather.all_wait`` of that ring."""
     new_members_quarantine: bool = False
@@ -141,6 +143,10 @@ class RingState:
         self.frame_sizer = FrameSizer(config.net_mtu)
         self.node_list = NodeList(node_id)
         self.queue = SortQueue(self.ring_id, (node_id,), node_id, config.first_sequence)
+
+    def tests_packet_size(self) -> bool:
+        """Whether to pad beacons: only in every third attempt to form a ring, from the second, as they can congest a link."""
+        return self.quarantine.enforcing and self.failed_attempts % 3 == 1
 
     def send_stored_token(self) -> None:
         """Send the stored token again; a node that has seen it drops it by its number."""

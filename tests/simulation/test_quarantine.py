@@ -357,10 +357,67 @@ def test_a_node_that_cannot_pass_the_commit_token_is_held(sick, inbound):
         ring.cluster.network.limit_size(*((other, sick) if inbound else (sick, other)), 150)  # Joins and tokens are smaller.
     ring.ring(3).force_gather(ring.cluster.kernel.now)
     ring.cluster.nodes[3].step()
-    assert ring.cluster.run_until(lambda: members(ring, 3) == healthy, 5 * ROUND)
+    assert ring.cluster.run_until(lambda: members(ring, 3) == healthy, 6 * ROUND)
     formed = ring.ring(3).ring_id
     ring.cluster.run(10.0)
     assert (ring.ring(3).ring_id, held(ring, 3)) == (formed, [sick])
+
+
+def test_a_late_commit_token_causes_no_padded_beacons_that_could_congest_a_slow_link():
+    ring = VotingRing.form(5)
+    ring.ring(3).force_gather(ring.cluster.kernel.now)
+    ring.cluster.nodes[3].step()
+    ring.cluster.kernel.run_until(ring.cluster.kernel.now + 0.0005)
+    strike(ring, pause, [5], 0.9, 0.0)
+    roll_call = ring.ring(1)._state.roll_call
+    assert roll_call.until > ring.cluster.kernel.now
+    assert roll_call.beacon(ALL, ring.cluster.kernel.now).token_size == 0
+
+
+@pytest.mark.extensive
+def test_a_node_whose_large_packets_are_lost_in_both_directions_is_held():
+    ring = VotingRing.form(3)
+    ring.cluster.network.conditions = replace(ring.cluster.network.conditions, delay=0.005)
+    blackhole(ring.cluster, 3, True)
+    outbound_blackhole(ring.cluster, 3, True)
+    for _ in range(15):
+        for node in (1, 2, 3):
+            ring.send(node, 1200)
+        ring.cluster.run(2.0)
+    assert (members(ring), held(ring)) == ((1, 2), [3])
+
+
+@pytest.mark.extensive
+def test_a_node_whose_retransmits_are_lost_does_not_get_its_predecessor_blamed():
+    ring = VotingRing.form(3)
+    network = ring.cluster.network
+    network.conditions = replace(network.conditions, delay=0.005)
+    outbound_blackhole(ring.cluster, 3, True)
+    network.limit_size(1, 2, 500)
+    delivered = ring.send(1, 1200, Queue.SAFE)
+    ring.cluster.run(0.3)
+    network.lift_size_limit(1, 2, 500)
+    assert ring.cluster.run_until(delivered, ROUND)
+    assert members(ring) == (1, 2, 3)
+
+
+@pytest.mark.extensive
+@pytest.mark.parametrize("fault", [pause, outage])
+@pytest.mark.parametrize(("down", "up"), [(0.8, 1.2), (0.9, 1.2), (1.0, 1.0)])
+def test_frequent_interruptions_within_the_token_timeout_are_not_taken_for_packet_loss(fault, down, up):
+    ring = VotingRing.form(3)
+    for _ in range(8):
+        ring.send(1, 100)
+        strike(ring, fault, [3], down, up)
+        assert (members(ring), held(ring)) == ((1, 2, 3), [])
+
+
+def test_a_delayed_report_is_not_taken_for_a_restart():
+    ring = VotingRing.form(3)
+    ring.cluster.network.conditions = replace(ring.cluster.network.conditions, delay=0.08)
+    for _ in range(2):
+        strike(ring, outage, [3], 7.0, 8.0)
+    assert not ring.ring(1)._state.quarantine.records[3].restarted
 
 
 @pytest.mark.extensive
