@@ -185,8 +185,11 @@ def _own_notice(state: RingState, notice: Notice, now: float) -> None:
             seconds=notice.hold,
         )
     state.health_check.notice, state.noticed_at = notice, now
-    if member and operating:
-        enter_gather(state, GatherReason.QUARANTINE, now)  # The members wait until this node has given up their ring.
+    if operating and len(members) > 1:
+        # The members wait until this node has given up their ring. It also parts from other outsiders: once readmitted, it would
+        # propose them, and share their fate if they are held.
+        state.membership.add_failed(set(members).difference(notice.members, (state.node_id,)))
+        enter_gather(state, GatherReason.QUARANTINE, now)
 
 
 def _check_health(state: RingState, now: float) -> None:

@@ -14,7 +14,7 @@ from corosyncd.totem.events import RingId
 from corosyncd.totem.packing import UNLIMITED
 from corosyncd.totem.sequence import BEFORE_ZERO, MASK, lower, precedes
 from corosyncd.totem.statistics import Statistics
-from corosyncd.totem.wire import MAXIMUM_RETRANSMIT_ENTRIES, OrfToken, RetransmitRequest, make_orf_token
+from corosyncd.totem.wire import MAXIMUM_RETRANSMIT_ENTRIES, OrfToken, RetransmitRequest, make_orf_token, originator
 
 WINDOW: Final = 16384
 """Frames in a sort queue, from the first that is not released. Upstream's arrays have this size: its tokens must fit it."""
@@ -23,6 +23,8 @@ NEW_FRAMES: Final = WINDOW // 2
 """Half of the window is for new frames of an operational ring. All that a member lacks may have to pass the recovery of the next
 ring, where nothing is released: the rest is room for the copies that several members send there, without which it would not end.
 """
+YIELD_VISITS: Final = 8
+"""One in so many visits leaves the retransmits to the next node. More often, ``FrameLoss`` would not see persistent loss."""
 QUIET_VISITS: Final = 2
 """Visits in a row that found the token's seq unchanged: beyond them nobody has sent anything for a whole rotation."""
 
@@ -257,13 +259,17 @@ class Ordering:
         return frames, onward
 
     def _yields_retransmits(self, token: OrfToken, queue: SortQueue) -> bool:
-        """Whether to leave the requests to the next node, as on every other visit while the predecessor makes no progress.
+        """Whether to leave the requests to the next node, as it does now and then while the predecessor makes no progress.
 
         This node sees the predecessor's requests first. If its own frames are lost, the predecessor would be blamed.
+        It never yields for its own frames, which nobody else may have.
         """
         config = self.config
         stuck = token.aru_addr == token.nodeid and self.aru_count > config.miss_count_const + 2
-        return stuck and config.stall_recovery and self.aru_count % 2 == 1 and len(queue.members) > 2
+        if not (stuck and config.stall_recovery and self.aru_count % YIELD_VISITS == 0):
+            return False
+        frames = [queue.frames.get(request.seq) for request in token.rtr]
+        return all(frame is None or originator(frame) != self.node_id for frame in frames)
 
     def _correct_sums(self, token: OrfToken) -> OrfToken:
         """Nobody has sent anything for a rotation, and nobody lacks anything: only this node's own part of the sums can be true.

@@ -210,8 +210,11 @@ class Quarantine:
     def refused(self, nodes: Iterable[int], now: float) -> None:
         """A ring was formed without these candidates. One that keeps causing gathers must pass the health check first."""
         for node in self.testable.intersection(nodes, self.records) if self.enforcing else ():
-            self.records[node].refusals += 1
-            if self.records[node].refusals >= REFUSALS:
+            record = self.records[node]
+            record.refusals += 1
+            if record.refusals > REFUSALS and not record.held:  # Passing once was not enough, and takes only milliseconds.
+                record.hold = min(max(2 * record.hold, RELEASE_NOTICE), self.longest_hold)
+            if record.refusals >= REFUSALS:
                 self.confine(node, now)
 
     def installed(self, members: Collection[int], departed: Mapping[int, bool], supported: bool, now: float) -> None:

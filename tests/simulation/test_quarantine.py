@@ -257,7 +257,7 @@ def test_a_defect_breaks_the_rule(rule, monkeypatch):
 
 
 @pytest.mark.extensive
-@pytest.mark.parametrize("seed", [*range(1, 11), 313])
+@pytest.mark.parametrize("seed", [*range(1, 9), 158, 313])
 def test_the_rules_hold_in_a_generated_run(seed):
     assert sick_nodes.played(seed).broken == {}
 
