@@ -13,6 +13,7 @@ from types import FrameType
 from typing import Any, Final, NamedTuple, NoReturn
 
 from coroipc.errors import CorosyncError, NotExist, TryAgain
+from corosyncctl.cluster.interfaces import Interface, inspect
 from corosyncctl.cluster.node_list import ConfiguredNode, node_list, setting
 from corosyncctl.cluster.quarantine import HELD_COUNT, Quarantine
 from corosyncctl.cluster.quarantine import read as read_quarantine
@@ -29,6 +30,7 @@ ANSWER_SECONDS: Final = 10.0
 """Within which a daemon answers, also while a membership is formed."""
 LISTEN_SECONDS: Final = 5.0
 NOT_RESPONDED: Final = "the daemon has not responded"
+VOTING: Final = "voting"
 
 
 class Link(NamedTuple):
@@ -58,6 +60,8 @@ class Node(NamedTuple):
     config_version: int | None = None
     """As of its last membership."""
     quarantine: Quarantine | None = None
+    device: str | None = None
+    """The quorum device on a member: "voting", "not voting" or "not registered". None without a device."""
 
     @property
     def held(self) -> bool:
@@ -111,6 +115,10 @@ class Snapshot(NamedTuple):
     """How the daemon resolves the addresses that are names."""
     cpg_refused: bool = False
     """Whether the connection for the test message was refused."""
+    interfaces: tuple[Interface, ...] = ()
+    """This node's, for the links that could be inspected."""
+    device_host: str | None = None
+    """The server of the configured quorum device; empty if it has none, and None without a device."""
 
     @property
     def missing(self) -> list[Node]:
@@ -127,7 +135,7 @@ class Snapshot(NamedTuple):
         return next((each.name for each in self.nodes if each.id == node), f"node {node}")
 
     def problems(self) -> list[str]:
-        """What an administrator should look at, a sentence each."""
+        """Summarise the state for the JSON field ``problems``. The diagnosis has the causes."""
         found = [] if self.quorate else ["this partition is not quorate"]
         if self.stalled:
             found.append("the ring is stalled: messages are not being delivered")
@@ -140,6 +148,9 @@ class Snapshot(NamedTuple):
                 found.append(f"{node.name} is not a member")
             elif node.member and node.id != self.node:
                 found += [f"link {link.number} to {node.name} is down" for link in node.links if not link.connected]
+        found += [
+            f"the quorum device is {node.device} on {node.name}" for node in self.nodes if node.device not in (None, VOTING)
+        ]
         return found + [f"engine {name} is disabled after repeated failures" for name in self.disabled_engines]
 
     def find(self, name: str) -> Node | None:
@@ -187,6 +198,8 @@ class Snapshot(NamedTuple):
             "cpg_refused": self.cpg_refused,
             "fixed_mtu": self.fixed_mtu,
             "corosyncd": self.corosyncd,
+            "interfaces": [each._asdict() for each in self.interfaces],
+            "device_host": self.device_host,
             "problems": self.problems(),
         }
 
@@ -204,8 +217,9 @@ class Snapshot(NamedTuple):
 
         nodes = map(node, data["nodes"])
         votes = data["votes"] and known(Votes, data["votes"], features=tuple(data["votes"]["features"]))
-        disabled = tuple(data.get("disabled_engines", ()))
-        snapshot: Snapshot = known(cls, {**data, **data["ring"]}, nodes=tuple(nodes), votes=votes, disabled_engines=disabled)
+        lists = {"nodes": tuple(nodes), "disabled_engines": tuple(data.get("disabled_engines", ()))}
+        lists["interfaces"] = tuple(known(Interface, each) for each in data.get("interfaces", ()))
+        snapshot: Snapshot = known(cls, {**data, **data["ring"]}, votes=votes, **lists)
         return snapshot
 
 
@@ -306,6 +320,7 @@ class Reader:
         configured |= {node: ConfiguredNode(node, "", {}) for node in ring.members if node not in configured}
         engines = (entry.key for entry in self.cmap.iterate("runtime.engines."))
         own = self._info(self._local)
+        device = setting(self.cmap, "quorum.device.model") is not None
         return Snapshot(
             cluster=printable(str(setting(self.cmap, "totem.cluster_name") or "")),
             node=self._local,
@@ -313,7 +328,7 @@ class Reader:
             representative=ring.ring_nodeid,
             sequence=ring.ring_sequence,
             votes=own and _votes(own),
-            nodes=tuple(self._node(configured[node], node in ring.members) for node in sorted(configured)),
+            nodes=tuple(self._node(configured[node], node in ring.members, device) for node in sorted(configured)),
             token_timeout_seconds=(number(self.cmap, "runtime.config.totem.token") or 0) / 1000,
             frames_sent=number(self.statistics, "stats.srp.mcast_tx"),
             frames_resent=number(self.statistics, "stats.srp.mcast_retx"),
@@ -321,7 +336,17 @@ class Reader:
             fixed_mtu=bool(number(self.cmap, "runtime.config.totem.knet_mtu")),
             corosyncd=number(self.statistics, "stats.totem.pauses") is not None,
             ip_version=self._ip_version,
+            interfaces=inspect(self._own_addresses(configured.get(self._local))),
+            device_host=printable(str(setting(self.cmap, "quorum.device.net.host") or "")) if device else None,
         )
+
+    def _own_addresses(self, node: ConfiguredNode | None) -> dict[int, str]:
+        """The daemon knows what names resolved to; asking the resolver again could block."""
+        written = node.addresses if node else {}
+        with contextlib.suppress(CorosyncError, ValueError):
+            if not all(map(_is_numeric, written.values())):
+                return dict(zip(written, self._cfg.node_addresses(self._local), strict=True))
+        return {link: address for link, address in written.items() if _is_numeric(address)}
 
     def _info(self, node: int) -> Info | None:
         try:
@@ -329,14 +354,15 @@ class Reader:
         except CorosyncError:
             return None  # It was never a member.
 
-    def _node(self, node: ConfiguredNode, member: bool) -> Node:
+    def _node(self, node: ConfiguredNode, member: bool, device: bool) -> Node:
         name = printable(node.name or node.addresses.get(0, "")) or f"node {node.id}"
         addresses = node.addresses or self._multicast_addresses(node.id)
         links = tuple(self._link(node.id, link, printable(address), member) for link, address in addresses.items())
         version = number(self.cmap, f"runtime.members.{node.id}.config_version")
         info = self._info(node.id) if member or version is not None else None
         entry = read_quarantine(self.statistics, node.id) if self._quarantines else None
-        return Node(node.id, name, member, info.votes if info else None, links, node.votes, version, entry)
+        state = _device(info, device) if info and member else None
+        return Node(node.id, name, member, info.votes if info else None, links, node.votes, version, entry, state)
 
     def _multicast_addresses(self, node: int) -> dict[int, str]:
         """A ring over multicast needs no nodelist."""
@@ -367,6 +393,16 @@ def number(cmap: Cmap, key: str) -> int | None:
     except NotExist:
         return None
     return value if isinstance(value, int) else None
+
+
+def _is_numeric(address: str) -> bool:
+    return ":" in address or address.replace(".", "").isdecimal()
+
+
+def _device(info: Info, configured: bool) -> str | None:
+    if not info.flags & InfoFlag.QDEVICE_REGISTERED:
+        return "not registered" if configured else None
+    return VOTING if info.flags & InfoFlag.QDEVICE_CAST_VOTE and info.flags & InfoFlag.QDEVICE_ALIVE else "not voting"
 
 
 def _votes(info: Info) -> Votes:

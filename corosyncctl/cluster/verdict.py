@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from corosyncctl.cluster.snapshot import Node, Snapshot
+from corosyncctl.cluster.snapshot import VOTING, Node, Snapshot, Votes
 from corosyncctl.tool import counted, listed
 
 WARNING: Final = 1
-CRITICAL: Final = 2
-"""Exit statuses, by the Nagios convention."""
+"""Exit status, by the Nagios convention."""
+_DO_NOT: Final = "do not lower the expected votes (risk of split brain)."
 
 
 def verdict(snapshot: Snapshot) -> str:
@@ -23,7 +23,7 @@ def verdict(snapshot: Snapshot) -> str:
 
 
 def way_back(snapshot: Snapshot, running: Sequence[Node] | None = ()) -> str:
-    """Which nodes would restore quorum, and what to do if they never return.
+    """Which voters would restore quorum, and what to do if they never return.
 
     ``running`` are missing nodes that still answer, besides those whose links are up; None if that was not checked.
     Lowering the expected votes while one of them runs could leave two quorate partitions.
@@ -31,13 +31,31 @@ def way_back(snapshot: Snapshot, running: Sequence[Node] | None = ()) -> str:
     absent, votes = snapshot.missing, snapshot.votes
     if votes is None or not absent:
         return "Quorum returns when the quorum device or more nodes vote."
-    if votes.total >= votes.needed:
-        return "There are enough votes, but all nodes must first be seen together (wait_for_all): start the missing ones."
-    lacking = votes.needed - votes.total
+    ways = _ways(snapshot, votes)
+    if alive := [node.name for node in absent if node.reachable or node in (running or ())]:
+        return f"{ways} {listed(alive)} still {'answers' if len(alive) == 1 else 'answer'}: {_DO_NOT}"
+    if held := [node.name for node in snapshot.quarantined]:
+        return (
+            f"{ways} {listed(held)} {'is' if len(held) == 1 else 'are'} quarantined, so missing nodes may be running: {_DO_NOT}"
+        )
+    if running is None:
+        return f"{ways} To check whether the missing nodes are still running: corosyncctl explain quorum"
+    either = "it is" if len(absent) == 1 else "they are"
+    return (
+        f"{ways} Only if you have confirmed that {either} powered off (risk of split brain):\n"
+        f"  corosyncctl quorum expect {sum(node.votes or 0 for node in snapshot.nodes if node.member) + votes.device_votes or 1}"
+    )
+
+
+def _ways(snapshot: Snapshot, votes: Votes) -> str:
+    absent, lacking = snapshot.missing, votes.needed - votes.total
+    if lacking <= 0:
+        return f"After a start, all nodes must first be seen together (wait_for_all): start {listed(n.name for n in absent)}."
+    device = ", or perhaps with the quorum device" if any(node.device not in (None, VOTING) for node in snapshot.nodes) else ""
     weights = [node.configured_votes if node.votes is None else node.votes for node in absent]
-    if sum(weights) < lacking:
-        return "All configured nodes together have too few votes: compare quorum.expected_votes with the nodes' votes."
     sufficient = [node.name for node, weight in zip(absent, weights, strict=True) if weight >= lacking]
+    if sum(weights) < lacking:
+        return "The missing nodes alone have too few votes to restore quorum."
     if 0 < len(sufficient) <= 3:
         ways = " or with ".join(sufficient)
     elif sum(weights) == lacking and all(weights):
@@ -46,20 +64,4 @@ def way_back(snapshot: Snapshot, running: Sequence[Node] | None = ()) -> str:
         ways = f"any {counted(-(-lacking // weights[0]), 'more node')}"
     else:
         ways = counted(lacking, "more vote")
-    if alive := [node.name for node in absent if node.reachable or node in (running or ())]:
-        return (
-            f"Quorum returns with {ways}. {listed(alive)} still {'answers' if len(alive) == 1 else 'answer'}: "
-            "do not lower the expected votes (risk of split brain)."
-        )
-    if held := [node.name for node in snapshot.quarantined]:
-        return (
-            f"Quorum returns with {ways}. {listed(held)} {'is' if len(held) == 1 else 'are'} quarantined, so missing nodes "
-            "may be running: do not lower the expected votes (risk of split brain)."
-        )
-    if running is None:
-        return f"Quorum returns with {ways}. corosyncctl explain quorum checks whether the missing nodes are still running."
-    either = "it is" if len(absent) == 1 else "they are"
-    return (
-        f"Quorum returns with {ways}. Only if you have confirmed that {either} powered off (risk of split brain):\n"
-        f"  corosyncctl quorum expect {sum(node.votes or 0 for node in snapshot.nodes if node.member) or 1}"
-    )
+    return f"Quorum returns with {ways}{device}."

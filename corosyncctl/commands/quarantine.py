@@ -12,7 +12,8 @@ from coroipc.errors import TryAgain
 from corosyncctl.cluster.quarantine import read
 from corosyncctl.cluster.snapshot import ANSWER_SECONDS, SCHEMA, Node, Snapshot, take, time_limit
 from corosyncctl.cluster.verdict import WARNING
-from corosyncctl.diagnose.faults import of_quarantine
+from corosyncctl.diagnose.observe import of_snapshot
+from corosyncctl.diagnose.ring import quarantines
 from corosyncctl.tool import Failed, listed
 from corosyncd.icmap.runtime_keys import RELEASE_KEY
 from libcmap import Cmap, Map
@@ -42,13 +43,13 @@ def _list(options: argparse.Namespace) -> int:
     """Print every entry; return 1 if a node is quarantined or unstable."""
     snapshot = _snapshot()
     entries = [(node, node.quarantine) for node in snapshot.nodes if node.quarantine]
-    found = of_quarantine(snapshot)
+    found = list(quarantines(of_snapshot(snapshot, []).vantages[snapshot.node]))
     if options.json:
         nodes = [{"id": node.id, "name": node.name, **entry._asdict()} for node, entry in entries]
         print(json.dumps({"schema": SCHEMA, "nodes": nodes}))
     else:
         parts = [] if snapshot.quarantined else ["No node is quarantined."]
-        parts += [f"{each.cause}\n{each.next_step}" for each in found]
+        parts += [f"{each.summary}\n{each.next_step}" for each in found]
         parts += [entry.why(node.name, snapshot.name) for node, entry in entries if not entry.is_problem]
         print("\n\n".join(parts))
     return WARNING if found else 0

@@ -10,6 +10,9 @@ from typing import Any, Final
 from coroipc.errors import InvalidParameter
 from corosyncctl.cluster.prediction import Partition, keys_from, voting_values
 from corosyncctl.cluster.snapshot import ANSWER_SECONDS, Node, Snapshot, take, time_limit
+from corosyncctl.commands.status import show_findings
+from corosyncctl.diagnose import observe
+from corosyncctl.diagnose.diagnosis import diagnose
 from corosyncctl.tool import Failed, counted
 from libcmap import Cmap
 from libvotequorum import Votequorum
@@ -47,28 +50,33 @@ def quorum(options: argparse.Namespace) -> int:
                 raise Failed(
                     f"{options.votes} is not valid with the {counted(present, 'vote')} present; expect {fitting}"
                 ) from None
-    snapshot = decided() if options.action == "expect" else take()
+        decided()
+    case = observe.quickly()
+    if (snapshot := case.snapshot) is None:
+        observe.fail_without_daemon(case)
     if snapshot.votes is None:
         raise Failed("votequorum is not the quorum provider here, so nodes have no votes")
     partition = partition_of(snapshot)
     cases = [count(partition, [])]
     if options.without:
         cases.append(count(partition, snapshot.members_named(options.without)))
+    found = diagnose(case).findings
     if options.json:
-        print(json.dumps({"schema": 1, "cases": cases}))
+        print(json.dumps({"schema": 1, "cases": cases, "diagnosis": [each.as_json() for each in found]}))
     else:
         show(snapshot, cases)
+        show_findings(found)
     return 0 if cases[-1]["quorate"] else 2
 
 
-def decided() -> Snapshot:
-    """The cluster once quorum has followed the votes: a changed number has to go round the ring first."""
+def decided() -> None:
+    """Wait until quorum has followed the votes: a changed number has to go round the ring first."""
     deadline = time.monotonic() + DECISION_SECONDS
     while True:
         snapshot = take()
         votes = snapshot.votes
         if votes is None or snapshot.quorate == (votes.total >= votes.needed) or time.monotonic() > deadline:
-            return snapshot
+            return
         time.sleep(POLL_SECONDS)
 
 

@@ -12,7 +12,9 @@ from urllib.parse import urlsplit
 from coroipc.errors import CorosyncError
 from corosyncctl.cluster.probe import STALL_SECONDS
 from corosyncctl.cluster.snapshot import ANSWER_SECONDS, Hung, time_limit
-from corosyncctl.monitor.readings import Connection, InForce, compare_files
+from corosyncctl.diagnose.diagnosis import diagnose
+from corosyncctl.monitor.overview import case_of
+from corosyncctl.monitor.readings import Connection, compare_files
 from corosyncctl.monitor.sampler import Sampler
 from corosyncctl.tool import Failed, patiently
 from corosyncd.extras import needs
@@ -32,12 +34,13 @@ def _metrics(options: argparse.Namespace) -> int:
     with needs("metrics"):
         from corosyncctl.monitor.metrics import render
 
-    reading, in_force = None, InForce()
+    reading, files, found = None, None, []
     with suppress(CorosyncError, Hung), time_limit(ANSWER_SECONDS), closing(patiently(Connection, 3)) as connection:
         connection.probe(start=True, timeout=STALL_SECONDS)
         reading = patiently(connection.read, 3)
-        in_force, _ = compare_files(options.config, reading.snapshot)
-    sys.stdout.write(render(reading, in_force).decode())
+        files, _ = compare_files(options.config, reading.snapshot)
+        found = diagnose(case_of(reading, connection.state_directory, files)).findings
+    sys.stdout.write(render(reading, files, found).decode())
     return 0
 
 

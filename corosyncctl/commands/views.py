@@ -9,6 +9,7 @@ import signal
 import time
 from collections import Counter
 from collections.abc import Callable, Iterable
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext, suppress
 from typing import Any, Final, NamedTuple
 
@@ -18,11 +19,16 @@ from rich.table import Table
 from rich.text import Text
 
 from corosyncctl.change.edits import shared_settings
-from corosyncctl.change.hosts import Agents, Host, State
+from corosyncctl.change.hosts import Host, State
 from corosyncctl.cluster.snapshot import SCHEMA, Link, Snapshot
-from corosyncctl.cluster.verdict import CRITICAL, WARNING, verdict
+from corosyncctl.cluster.verdict import verdict
 from corosyncctl.commands.dry_run import KEY
-from corosyncctl.monitor.overview import margin, problems
+from corosyncctl.diagnose import findings
+from corosyncctl.diagnose.diagnosis import diagnose
+from corosyncctl.diagnose.files import survey, with_states
+from corosyncctl.diagnose.findings import Finding, Severity
+from corosyncctl.diagnose.observe import quickly
+from corosyncctl.monitor import overview
 from corosyncctl.monitor.sampler import Sampler
 from corosyncctl.terminal import console, table, text
 from corosyncctl.tool import UNREACHABLE, listed
@@ -44,13 +50,12 @@ class Screen(NamedTuple):
 
 def show(options: argparse.Namespace) -> int:
     """Print the view once, or until interrupted."""
-    agents = Agents(options.config)
     if not options.watch:
-        screen = _cluster(agents)
+        screen = _cluster(options.config)
         _print(screen, options.json)
         return screen.status
     if options.ssh:
-        return _watch(lambda: _cluster(agents), WATCH_SSH_SECONDS, options.json)
+        return _watch(lambda: _cluster(options.config), WATCH_SSH_SECONDS, options.json)
     sampler = Sampler(options.config)
     sampler.start()
     return _watch(lambda: _local(sampler), WATCH_SECONDS, options.json)
@@ -105,51 +110,61 @@ def _links(views: Iterable[Snapshot]) -> Table:
     return result
 
 
+def _lines(found: list[Finding]) -> list[Text]:
+    return [text(line, "yellow" if each.severity is Severity.WARN else "red") for each in found for line in ("", *each.lines())]
+
+
+def _essence(found: list[Finding]) -> list[str]:
+    return [re.sub(r"\bin \d+ s\b|\d\d:\d\d:\d\d", "", each.summary + each.next_step) for each in found]  # Time is no change.
+
+
 def _local(sampler: Sampler) -> Screen:
     reading = sampler.current(READING_AGE)
     if reading is None:
-        error = sampler.error or "the daemon does not respond"
-        return Screen(text(error, "red"), {"schema": SCHEMA, "error": error}, UNREACHABLE, error)
-    view, found = reading.snapshot, problems(sampler, reading)
-    head = f"{view.cluster} · {len(view.nodes) - len(view.missing)} of {len(view.nodes)} nodes · {verdict(view)} · {margin(view)}"
-    lines = [text(f"{each.cause} {each.next_step}", "yellow") for each in found]
-    content = Group(
-        text(head, "bold" if view.quorate else "bold red"), text(""), _links([view]), *([text("")] * bool(lines)), *lines
-    )
-    essence = [re.sub(r"\bin \d+ s\b", "", each.cause + each.next_step) for each in found]  # A countdown is not a change.
-    return Screen(content, view.as_json(), 0, (head, view.sequence, view.problems(), essence))
+        error, found = sampler.error or "the daemon does not respond", overview.outage(sampler)
+        data = {"schema": SCHEMA, "error": error} | findings.as_json(found)
+        return Screen(Group(text(error, "red"), *_lines(found)), data, UNREACHABLE, (error, _essence(found)))
+    view, found = reading.snapshot, overview.findings(sampler, reading)
+    members = f"{len(view.nodes) - len(view.missing)} of {len(view.nodes)} nodes"
+    head = f"{view.cluster} · {members} · {verdict(view)} · {overview.margin(view)}"
+    content = Group(text(head, "bold" if view.quorate else "bold red"), text(""), _links([view]), *_lines(found))
+    return Screen(content, view.as_json() | findings.as_json(found), 0, (head, view.sequence, view.problems(), _essence(found)))
 
 
-def _cluster(agents: Agents) -> Screen:
-    local = agents.local_state()
-    if local.snapshot:
-        nodes = local.snapshot.nodes
-        hosts = [Host(node.name, node.id, node.links[0].address if node.links else "", node.id == local.node) for node in nodes]
-    else:
-        hosts = local.hosts()
-    states = agents.states(hosts, probe=True)
+def _cluster(config: str) -> Screen:
+    with ThreadPoolExecutor(1) as pool:
+        asked = pool.submit(survey, config, probe=True)
+        case = quickly(config)
+    states = asked.result()
+    found, own = diagnose(with_states(case, states)).findings, case.snapshot
     known = {host: state for host, state in states.items() if isinstance(state, State)}
     rows = [_row(host, state, known) for host, state in states.items()]
+    split = {node for each in found if each.id == "split-brain" for node in each.nodes}
     result = table("NODE", "VERSION", "QUORUM", "RING", "MEMBERS", "CONFIGURATION")
     for row, state in zip(rows, states.values(), strict=True):
-        view = state.snapshot if isinstance(state, State) else None
-        cells = [text(f"daemon {row['daemon']}" if row["daemon"] else "unreachable", "red"), text("-"), text("-")]
-        if view:
-            cells[0] = text("quorate", "green") if view.quorate else text("NO QUORUM", "red")
-            cells[1:] = (
-                text(f"{view.representative:x}.{view.sequence:x}"),
-                text(f"{len(view.nodes) - len(view.missing)} of {len(view.nodes)}"),
-            )
         agreement = text(row["configuration"], "" if row["configuration"].startswith("same") else "red")
-        result.add_row(text(row["name"]), text(row["version"] or "-"), *cells, agreement)
-    views = [state.snapshot for state in known.values() if state.snapshot]
-    notes = [text(f"{row['name']}: {'; '.join(row['problems'])}", "yellow") for row in rows if row["problems"]]
-    own = next((state.snapshot for host, state in known.items() if host.local), None)
-    status = UNREACHABLE if own is None else CRITICAL if not own.quorate else WARNING if notes else 0
-    head = text(f"{own.cluster} · {verdict(own)}" if own else "the local daemon is not responding", "bold")
-    content = Group(head, text(""), result, text(""), _links(views), *([text("")] * bool(notes)), *notes)
-    data = (own.as_json() if own else {"schema": SCHEMA}) | {"views": rows}
-    return Screen(content, data, status, [(row["problems"], row["configuration"], row["version"]) for row in rows])
+        result.add_row(text(row["name"]), text(row["version"] or "-"), *_ring_cells(state, row["id"] in split), agreement)
+    notes = [text(f"{host.name}: {state}", "yellow") for host, state in states.items() if isinstance(state, str)]
+    head = f"{own.cluster} · {'SPLIT BRAIN · ' * bool(split)}{verdict(own)}" if own else "the local daemon is not responding"
+    links = _links(state.snapshot for state in known.values() if state.snapshot)
+    content = Group(text(head, "bold"), text(""), result, *notes, text(""), links, *_lines(found))
+    status = UNREACHABLE if own is None else max(findings.exit_status(found), any(row["problems"] for row in rows))
+    data = (own.as_json() if own else {"schema": SCHEMA}) | {"views": rows} | findings.as_json(found)
+    return Screen(
+        content, data, int(status), ([(row["problems"], row["configuration"], row["version"]) for row in rows], _essence(found))
+    )
+
+
+def _ring_cells(state: State | str, split: bool) -> list[Text]:
+    if isinstance(state, str) or (view := state.snapshot) is None:
+        return [text("unreachable" if isinstance(state, str) else f"daemon {state.daemon}", "red"), text("-"), text("-")]
+    quorum = "NO QUORUM" if not view.quorate else "quorate (split)" if split else "quorate"
+    members = f"{len(view.nodes) - len(view.missing)} of {len(view.nodes)}"
+    return [
+        text(quorum, "green" if quorum == "quorate" else "red"),
+        text(f"{view.representative:x}.{view.sequence:x}"),
+        text(members),
+    ]
 
 
 def _row(host: Host, state: State | str, known: dict[Host, State]) -> dict[str, Any]:

@@ -20,6 +20,8 @@ from corosyncctl.diagnose.events import Event
 
 Records = Mapping[int, list[Event]]
 """By node id, each in the order of time."""
+Evidence = tuple[tuple[int, Event], ...]
+"""Lines of the records, each with its node."""
 
 
 class Cause(Enum):
@@ -37,6 +39,10 @@ class Cause(Enum):
     KEY = "other key"
     """It left for any reason, and cannot come back: its key or cipher is not that of the others."""
     NODE_LIST = "node list"
+    SETTINGS = "other settings"
+    """It runs with another port or transport."""
+    CUT_OFF = "cut off"
+    """It, or the node that misses it, has no working interface or address."""
     SILENCE = "silence"
     """Nothing came from the node any more: its host, power, a cable or a firewall."""
     CONFIG_VERSION = "config version"
@@ -78,7 +84,7 @@ class Explanation:
     """Whom the cause lies with: a pair that does not reach each other, or the node that killed it or was not scheduled."""
     detail: str = ""
     """What the record says of it: a reason, how long."""
-    evidence: tuple[tuple[int, Event], ...] = ()
+    evidence: Evidence = ()
     """The lines that it rests on, by node, in the order of time."""
 
 
@@ -192,7 +198,7 @@ def aligned(records: Records, here: int) -> dict[int, list[Event]]:
     for node, events in records.items():
         offsets = [(rings[each.ring] - each.time).total_seconds() for each in events if each.ring in rings]
         offset = timedelta(seconds=median(offsets)) if offsets else timedelta()
-        found[node] = [replace(each, time=each.time + offset) for each in events]
+        found[node] = [replace(each, time=each.time + offset) for each in events] if offset else events
     return found
 
 

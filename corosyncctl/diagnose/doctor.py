@@ -11,8 +11,8 @@ from typing import Final
 
 from corosyncctl.cluster.snapshot import SCHEMA
 from corosyncctl.diagnose.facts import Facts, gather
-from corosyncctl.diagnose.findings import Finding, Severity
-from corosyncctl.diagnose.rules import RULES
+from corosyncctl.diagnose.findings import IDS, Severity, worst
+from corosyncctl.diagnose.rules import RULES, Result
 from corosyncctl.tool import UNREACHABLE, counted, printable
 
 WIDTH: Final = 110
@@ -36,18 +36,27 @@ def doctor(options: argparse.Namespace) -> int:
     facts = gather(options.config)
     found = examine(facts)
     if options.json:
-        print(json.dumps({"schema": SCHEMA, "findings": [as_json(name, finding) for name, finding in found.items()]}))
+        checks = [as_json(name, result) for name, result in found.items()]
+        print(json.dumps({"schema": SCHEMA, "findings": checks, "diagnosis": [each.as_json() for each in facts.findings]}))
     else:
         print(report(found))
     return UNREACHABLE if facts.snapshot is None else max(0, *(finding.severity for finding in found.values()))
 
 
-def examine(facts: Facts) -> dict[str, Finding]:
-    """What every rule finds."""
-    return {name: rule.check(facts) for name, rule in RULES.items()}
+def examine(facts: Facts) -> dict[str, Result]:
+    """Return each check's findings from the diagnosis, or else its own result."""
+    return {name: _findings(facts, name) or rule.check(facts) for name, rule in RULES.items()}
 
 
-def as_json(name: str, finding: Finding) -> dict[str, str]:
+def _findings(facts: Facts, check: str) -> Result | None:
+    found = [each for each in facts.findings if IDS[each.id] == check]
+    if not found:
+        return None
+    steps = (f"{each.doubt}\n{each.next_step}".strip() for each in found)
+    return Result(min(worst(found), Severity.FAIL), "\n".join(f"{each.summary} [{each.id}]" for each in found), "\n".join(steps))
+
+
+def as_json(name: str, finding: Result) -> dict[str, str]:
     """A finding with what its rule says, for programs."""
     return {
         "rule": name,
@@ -66,15 +75,17 @@ def label(severity: Severity) -> str:
     return "UNKNOWN" if severity is Severity.SKIP else severity.name
 
 
-def report(found: dict[str, Finding]) -> str:
+def report(found: dict[str, Result]) -> str:
     """A line for each finding with the next step below it, and the sum."""
     width = max(map(len, found))
     margin = max(len(label(finding.severity)) for finding in found.values())
     lines = []
     for name, finding in found.items():
-        lines.append(f"{label(finding.severity):{margin}}  {name:{width}}  {finding.measured}")
+        first, *others = finding.measured.split("\n")
+        lines.append(f"{label(finding.severity):{margin}}  {name:{width}}  {first}")
+        lines += [f"{'':{margin + width + 4}}{line}" for line in others]
         if advice := finding.next_step or (finding.suggestion and f"Suggestion: {finding.suggestion}"):
-            lines.append(f"{'':{margin + width + 4}}{advice}")
+            lines += [f"{'':{margin + width + 4}}{line}" for line in advice.split("\n")]
     counts = Counter(finding.severity for finding in found.values())
     troubles = {"problem": counts[Severity.FAIL], "warning": counts[Severity.WARN]}
     words = [counted(number, word) for word, number in troubles.items() if number] or ["no problems"]

@@ -5,29 +5,27 @@ from __future__ import annotations
 import argparse
 import json
 from collections.abc import Iterable, Iterator
-from datetime import datetime
-from itertools import groupby
 from pathlib import Path
 from typing import Any, Final
 
 from corosyncctl.cluster.snapshot import SCHEMA
-from corosyncctl.cluster.verdict import verdict, way_back
-from corosyncctl.diagnose import gathering
-from corosyncctl.diagnose.case import Case, answering, why
-from corosyncctl.diagnose.causes import Cause, Confidence, Explanation, members_changed
-from corosyncctl.diagnose.events import Event
-from corosyncctl.diagnose.faults import Fault, Kind
-from corosyncctl.diagnose.wording import NEVER_JOINED, words_for
-from corosyncctl.diagnose.wording import WORDS as WORDS
+from corosyncctl.cluster.verdict import verdict
+from corosyncctl.diagnose import findings, gathering, observe
+from corosyncctl.diagnose.absence import why
+from corosyncctl.diagnose.case import Case
+from corosyncctl.diagnose.causes import Cause, Explanation, members_changed
+from corosyncctl.diagnose.diagnosis import diagnose
+from corosyncctl.diagnose.faults import down_by_record
+from corosyncctl.diagnose.findings import IDS, Finding, Severity
+from corosyncctl.diagnose.wording import findings_of, moment
 from corosyncctl.tool import Failed, listed, printable_lines
 
-OF_THE_NETWORK: Final = (
-    *(Cause.BROKEN_PAIR, Cause.KEY, Cause.NETWORK, Cause.NODE_LIST, Cause.SILENCE),
-    *(Cause.FIREWALL, Cause.UNRESPONSIVE, Cause.NOT_JOINING),
-)
-"""What ``explain links`` is about."""
-LINKS_NEXT: Final = "Next: check cables, switch ports and firewalls of that network."
 WIDTH: Final = 160
+_OF_THE_NETWORK: Final = (
+    *("broken-pair", "key-mismatch", "network-failed", "nodelist-mismatch", "node-silent", "not-joining", "settings-mismatch"),
+    *("ring-stalled", "ring-unstable", "quarantined", "split-brain"),
+)
+_NETWORK_CHECKS: Final = ("network", "addresses", "path-mtu", "firewall", "losses")
 
 
 def add_explain(parser: argparse.ArgumentParser) -> None:
@@ -61,34 +59,44 @@ def add_explain(parser: argparse.ArgumentParser) -> None:
 
 
 def explain(options: argparse.Namespace) -> int:
-    """Explain what was asked for; 1 where the records do not tell."""
+    """Explain what was asked for; 1 if neither the observations nor the records tell why a node left."""
     if options.what.endswith(".tar.gz"):
         options.report, options.what = options.what, ""
-    case = gather(options)
-    general = options.what in ("", "links")
-    faults = case.faults() if general else quarantines(case, options.what)
-    found = (
-        []
-        if general and faults and case.snapshot and not case.snapshot.missing
-        else [why(case, node) for node in subjects(case, options.what)]
-    )
-    down = list(links_down(case)) if general else []
-    if options.what == "links":
-        found = [each for each in found if each.cause in OF_THE_NETWORK]
+    case, what = gather(options), options.what
+    found, explanations = answer(case, what)
     if options.json:
-        print(json.dumps(as_json(case, found, down) | {"faults": [{"node": node, **each.as_json()} for node, each in faults]}))
+        print(json.dumps(as_json(case, explanations) | findings.as_json(each for each in found if each.severity)))
         return 0
-    parts = [about_quorum(case)] if options.what == "quorum" else []
-    parts += [fault_in_words(case, node, each) for node, each in faults if each.kind is not Kind.LINK]
-    if down:
-        specific = any(each.kind in (Kind.DUPLICATE, Kind.BLOCKED, Kind.LOSS) for _, each in faults)
-        parts.append("\n".join(down if specific else [*down, "", LINKS_NEXT]))
-    held = {node for _, each in faults if each.kind is Kind.QUARANTINE for node in each.nodes}
-    untold = [each for each in found if each.cause is not Cause.QUARANTINED or each.culprits[0] not in held]
-    parts += [in_words(case, list(group)) for _, group in groupby(untold, together)]
-    good = "All members reach each other" if options.what == "links" else "No node is missing, and none has left"
-    print(printable_lines("\n\n".join(parts) or f"{good}{since(case)}."))
-    return int(any(each.cause is Cause.UNKNOWN for each in found))
+    parts = [in_words(case, each) for each in found]
+    if what == "quorum" and case.snapshot and case.snapshot.quorate:
+        parts.insert(0, f"{case.snapshot.cluster} is {verdict(case.snapshot)}.")
+    nothing = {"": "No node is missing, and none has left", "links": "All members reach each other"}
+    print(printable_lines("\n\n".join(parts) or f"{nothing.get(what, f'{what}: no departure is recorded')}{since(case)}."))
+    return int(any(each.cause is Cause.UNKNOWN for each in explanations))
+
+
+def answer(case: Case, what: str) -> tuple[list[Finding], list[Explanation]]:
+    """Return the findings that bear on a question, then earlier departures, and the explanations of the nodes concerned."""
+    found, absences = diagnose(case)
+    if what == "links":
+        found = [each for each in found if each.links or each.id in _OF_THE_NETWORK or IDS[each.id] in _NETWORK_CHECKS]
+        return found, [each for each in absences if any(each.node in finding.nodes for finding in found)]
+    if what == "quorum":
+        return found, absences
+    if what:
+        node = case.node(what)
+        found = [each for each in found if _concerns(case, each, node)]
+        absences = [each for each in absences if each.node == node]
+    present = absences or any(each.id == "quarantined" for each in found)
+    past = [] if present else [why(case, each) for each in ([case.node(what)] if what else last_to_leave(case))]
+    past = [each for each in past if what or not found or any(each.node in finding.nodes for finding in found)]
+    return found + findings_of(case, (each for each in past if each.cause is not Cause.UNKNOWN)), absences + past
+
+
+def _concerns(case: Case, finding: Finding, node: int) -> bool:
+    keeps_out_all = finding.id == "quarantined" and case.here in finding.nodes
+    own = finding.observer == node and not finding.nodes
+    return own or keeps_out_all or node in (*finding.nodes, *(peer for peer, _ in finding.links))
 
 
 def gather(options: argparse.Namespace) -> Case:
@@ -101,37 +109,24 @@ def gather(options: argparse.Namespace) -> Case:
         if need_daemon and case.snapshot is None:
             raise Failed(f"no daemon was responding when {bundle} was written")
     else:
-        case = gathering.observe(options.config, ssh=options.ssh, need_daemon=need_daemon)
+        case = observe.thoroughly(options.config, ssh=options.ssh)
+        if need_daemon and case.snapshot is None:
+            observe.fail_without_daemon(case)
     for word in options.record:
         name, _, file = word.partition("=")
         if not file:
             raise Failed(f"--record needs NODE=FILE, not {word}")
         if events := gathering.read_record(case, case.node(name), Path(file)):
             case.records[case.node(name)] = events
-    if not case.records and case.snapshot is None and not case.hung:
+    if not case.records and case.snapshot is None and not case.hung and not any(each.errors for each in case.files.values()):
         raise Failed(f"there is no flight record; specify a daemon log: --record {case.names[case.here]}=FILE")
     return case
 
 
-def quarantines(case: Case, what: str) -> list[tuple[int, Fault]]:
-    """Return the quarantined and unstable nodes that bear on ``quorum`` or on one node, with their observers."""
-    wanted = case.names.keys() if what == "quorum" else {case.node(what)}
-    return [
-        (observer, each)
-        for observer, each in case.faults()
-        if any(node in wanted or (node == case.here and each.kind is Kind.QUARANTINE) for node in each.nodes)
-    ]
-
-
-def subjects(case: Case, what: str) -> list[int]:
-    """Whom to explain: the node that was named, or every node that is missing; by default, at least who left last."""
-    if what not in ("", "quorum", "links"):
-        return [case.node(what)]
-    if case.snapshot is None:
-        return [case.here]
-    absent = [node.id for node in case.snapshot.nodes if not node.member]
-    if absent or what or not case.records or any(links_down(case)):
-        return absent
+def last_to_leave(case: Case) -> list[int]:
+    """Return the nodes of the latest recorded departure, which may be this node's own restart."""
+    if not case.records:
+        return []
     witness = case.here if case.here in case.records else next(iter(case.records))
     for each in reversed(case.records[witness][1:]):
         if each.kind == "start":
@@ -141,19 +136,6 @@ def subjects(case: Case, what: str) -> list[int]:
     return []
 
 
-def together(found: Explanation) -> tuple[object, ...]:
-    """What nodes have in common that are explained in one sentence."""
-    return (
-        found.cause in (Cause.KEY, Cause.NODE_LIST, Cause.NOT_JOINING) or found.at,
-        found.cause,
-        found.confidence,
-        found.culprits,
-    )
-
-
-# What is shown
-
-
 def since(case: Case) -> str:
     """Since when there are records, for the end of a sentence."""
     if not case.records:
@@ -161,112 +143,41 @@ def since(case: Case) -> str:
     return f" since the start of the record ({moment(min(events[0].time for events in case.records.values()))})"
 
 
-def moment(time: datetime) -> str:
-    """The time, with its date where that is not today."""
-    time = time.astimezone()
-    return f"{time:%H:%M:%S}" if time.date() == datetime.now().astimezone().date() else f"{time:%Y-%m-%d %H:%M:%S}"
+def in_words(case: Case, finding: Finding) -> str:
+    """A finding in full: how certain it is, what it rests on, and what to do."""
+    lines = [finding.summary + f" [{finding.id}]" * (finding.severity > Severity.PASS), _certainty(case, finding)]
+    width = max((len(case.name(node)) for node, _ in finding.evidence), default=0)
+    quoted = [f"{case.name(node):{width}}  {event.line()}" for node, event in finding.evidence]
+    lines += [""] * bool(quoted) + [line if len(line) <= WIDTH else f"{line[: WIDTH - 1]}…" for line in quoted]
+    return "\n".join(lines + ["", f"Next: {finding.next_step}"] * bool(finding.next_step))
 
 
-def in_words(case: Case, group: list[Explanation]) -> str:
-    """The cause of which these nodes left at once: in a sentence, how sure it is, what it rests on, and what to do."""
-    found = group[0]
-    names = listed(case.names[each.node] for each in group)
-    member = case.snapshot and any(node.member for node in case.snapshot.nodes if node.id == found.node)
-    if found.cause is Cause.UNKNOWN or found.at is None:
-        if case.snapshot and not member:
-            started = [each.time for each in case.records.get(case.here, []) if each.kind == "start"]
-            when = f" since this node started ({moment(started[-1])})" if started else since(case)
-            state = "have not been members" if len(group) > 1 else "has not been a member"
-            return f"{names} {state}{when}.\n\nNext: {NEVER_JOINED}."
-        return f"{names}: no departure is recorded{since(case)}. More records may help: --ssh or --record."
-    left = f"between {moment(found.since)} and {moment(found.at)}" if found.since else f"at {moment(found.at)}"
-    back = f" and {'were' if len(group) > 1 else 'was'} back at {moment(found.back)}" if found.back else ""
-    because, next_step = words_for(case, group)
-    state = {Cause.HUNG: "is not responding", Cause.WAITING: "has not started"}.get(found.cause, f"left {left}{back}")
-    head = f"{names} {state}"
-    lines = [f"{head}: {because}.", confidence(case, found), *quoted(case, (line for each in group for line in each.evidence))]
-    if not (member and found.cause in (Cause.STOPPED, Cause.KILLED)):  # Else it was started again.
-        lines += ["", f"Next: {next_step}."]
-    return "\n".join(lines)
-
-
-def fault_in_words(case: Case, observer: int, fault: Fault) -> str:
-    """A fault between members, what it rests on, and what to do."""
-    where = "" if observer == case.here else f"As seen from {case.names[observer]}: "
-    lines = quoted(case, ((observer, each) for each in fault.evidence))
-    return "\n".join([where + fault.cause, *lines, "", f"Next: {fault.next_step[0].lower()}{fault.next_step[1:]}"])
-
-
-def quoted(case: Case, evidence: Iterable[tuple[int, Event]]) -> list[str]:
-    """Log lines with their nodes, after an empty line."""
-    events = dict.fromkeys(evidence)
-    width = max((len(case.names.get(node, "")) for node, _ in events), default=0)
-    lines = [f"{case.names.get(node, ''):{width}}  {event.line()}" for node, event in events]
-    return ["", *(line if len(line) <= WIDTH else f"{line[: WIDTH - 1]}…" for line in lines)] if lines else []
-
-
-def confidence(case: Case, found: Explanation) -> str:
-    """How sure an explanation is, and what would make it surer."""
-    if found.confidence is Confidence.CERTAIN:
+def _certainty(case: Case, finding: Finding) -> str:
+    if not finding.candidates:
         return "This is certain."
-    lacking = [name for node, name in case.names.items() if node not in case.records]
-    first = case.names[found.node] if found.node not in case.records else (lacking or [""])[0]
-    ways = f"{'' if case.asked else '--ssh, or '}--record {first}=FILE"
-    more = f": there is no record of {listed(lacking)} here; add {ways}" if lacking else ""
-    return f"This is likely, not certain{more}."
-
-
-def about_quorum(case: Case) -> str:
-    """The votes, since when they are too few, and what would be enough."""
-    snapshot = case.snapshot
-    assert snapshot is not None
-    if snapshot.quorate:
-        return f"{snapshot.cluster} is {verdict(snapshot)}."
-    changes = [each for each in case.records.get(case.here, []) if each.kind in ("quorate", "no quorum")]
-    lost = f" since {moment(changes[-1].time)}" if changes and changes[-1].kind == "no quorum" else ""
-    running = answering(snapshot, case.records.get(case.here, []), case.heard, case.network)
-    running += [node for node in snapshot.missing if node not in running and (node.id in case.views or node.id in case.hung)]
-    return f"{snapshot.cluster} has {verdict(snapshot)}{lost}.\n{way_back(snapshot, running)}"
+    lacking = [case.name(node) for node in finding.nodes if node not in case.records]
+    more = f": there is no record of {listed(lacking)} here (--record {lacking[0]}=FILE)" if lacking else ""
+    return f"This is likely, not certain{more}.\n{finding.doubt}"
 
 
 def links_down(case: Case) -> Iterator[str]:
-    """A sentence for each link between members that is down, by each node's view or, failing that, by its record."""
-    if case.snapshot is None:
-        return
-    members = {node.id for node in case.snapshot.nodes if node.member}
-    views = {**case.views, case.here: case.snapshot}
-    down = {
-        (witness, node.id, link.number)
-        for witness, view in views.items()
-        for node in view.nodes
-        for link in node.links
-        if not link.connected
-    }
-    times = {}
-    for witness, events in case.records.items():
-        recorded: set[tuple[int, int, int]] = set()
-        for each in events:
-            if each.name in ("link_down", "link_up"):
-                link = (witness, each.fields["node"], each.fields["link"])
-                times[link] = each.time
-                (recorded.add if each.name == "link_down" else recorded.discard)(link)
-            elif each.kind in ("start", "ring"):  # Older flight records do not have the links that came up.
-                recorded = {link for link in recorded if each.kind == "ring" and link[1] not in members_changed(each)[0]}
-        if witness not in views:
-            down |= recorded
-    for witness, node, number in sorted(down):
-        if node != witness and {node, witness} <= members:
-            begun = f" since {moment(times[witness, node, number])}" if (witness, node, number) in times else ""
-            yield f"{case.names[witness]} has been unable to reach {case.names[node]} on link {number}{begun}."
+    """A sentence for each direction of a link between members that is down."""
+    yield from (each.summary for each in down_by_record(case))
+    for seen in case.vantages.values():
+        times = {(each.fields["node"], each.fields["link"]): each.time for each in seen.run if each.name == "link_down"}
+        for node, link in seen.links:
+            if node.member and not link.connected:
+                begun = f" since {moment(times[key])}" if (key := (node.id, link.number)) in times else ""
+                yield f"{seen.name} has been unable to reach {node.name} on link {link.number}{begun}."
 
 
-def as_json(case: Case, found: Iterable[Explanation], down: list[str]) -> dict[str, Any]:
+def as_json(case: Case, found: Iterable[Explanation]) -> dict[str, Any]:
     """One object for programs."""
     return {
         "schema": SCHEMA,
         "quorate": case.snapshot and case.snapshot.quorate,
         "records": sorted(case.records),
-        "links_down": down,
+        "links_down": list(links_down(case)),
         "explanations": [
             {
                 "node": each.node,

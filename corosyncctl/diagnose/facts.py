@@ -6,27 +6,25 @@ Sources: proc(5), adjtimex(2), ping(8), firewall-cmd(1), the kernel's Documentat
 from __future__ import annotations
 
 import ctypes
-import fcntl
 import os
 import shutil
 import socket
-import struct
 import subprocess
 import time
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from corosyncctl.cluster import programs
 from corosyncctl.cluster.snapshot import Snapshot
-from corosyncctl.commands.dry_run import DryRun, predict
 from corosyncctl.diagnose import restart_policy
-from corosyncctl.diagnose.case import Case
-from corosyncctl.diagnose.faults import Fault, Network, Peer
-from corosyncctl.diagnose.gathering import observe_or_nothing
+from corosyncctl.diagnose.case import Case, Network, Peer
+from corosyncctl.diagnose.diagnosis import diagnose
+from corosyncctl.diagnose.files import files_of
+from corosyncctl.diagnose.findings import Finding
 from corosyncctl.diagnose.network import PINGS_AT_ONCE, ping_all
-from corosyncctl.diagnose.wording import Absence, absences
+from corosyncctl.diagnose.observe import thoroughly, without_daemon
 from corosyncctl.tool import printable
 from corosyncd.config import source
 from corosyncd.config.addresses import interface_of
@@ -38,8 +36,6 @@ from libcmap import Cmap, Map, Plain
 
 COMMAND_SECONDS: Final = 5.0
 _COUNTERS: Final = ("stats.srp.", "stats.totem.", "stats.schedmiss.")
-_GET_FLAGS: Final = 0x8913
-_RUNNING: Final = 0x40
 _TIME_ERROR: Final = 5
 """What adjtimex(2) returns where nothing keeps the clock right."""
 
@@ -65,12 +61,10 @@ class Facts:
     file: str = source.DEFAULT_FILES[0]
     written: Mapping[str, Plain] = field(default_factory=dict)
     """The file's keys, as a daemon would put them into its map."""
-    pending: DryRun = field(default_factory=DryRun)
-    """How the file differs from what is in force."""
-    errors: tuple[str, ...] = ()
-    """Why a daemon would not start with the file, ..."""
+    unknown: str = ""
+    """Why the file's settings are not known; empty if they are."""
     warnings: tuple[str, ...] = ()
-    """... and what is doubtful in it, but for a lack of encryption."""
+    """What is doubtful in the file, except for a lack of encryption."""
     transport: str = "knet"
     encrypted: bool = True
     node_count: int = 3
@@ -80,8 +74,6 @@ class Facts:
     peers: tuple[Peer, ...] | None = ()
     """None where this host has no ping."""
     bonds: tuple[Bond, ...] = ()
-    unplugged: tuple[str, ...] = ()
-    """Interfaces of the ring without a carrier."""
     clock_kept: bool = True
     """Whether something keeps this host's clock right."""
     closed_zone: str = ""
@@ -104,9 +96,7 @@ class Facts:
     """Whether the daemon runs in real time; None where its process is not known."""
     now: float = 0.0
     """Seconds since the epoch."""
-    faults: tuple[Fault, ...] = ()
-    absences: tuple[Absence, ...] = ()
-    """Why nodes are missing; without a daemon, why this one is."""
+    findings: tuple[Finding, ...] = ()
     network: Network = Network(duplicates={})  # noqa: RUF009  # It is immutable.
 
 
@@ -115,28 +105,13 @@ def gather(path: str = "", case: Case | None = None) -> Facts:
 
     Raises CorosyncError where a daemon is there but cannot be asked.
     """
-    case = case or observe_or_nothing(path)
+    case = case or thoroughly(path)
+    case = case if case.names else without_daemon(path)
     snapshot = case.snapshot
     running, statistics = (_map(Map.ICMAP, ""), _map(Map.STATS, *_COUNTERS)) if snapshot else ({}, {})
-    # A daemon that runs knows which node it is.
-    loaded = load(path, hint=str(snapshot.node) if snapshot else "")
-    known: dict[str, Any] = {"disk": None}
-    if not loaded.errors:
-        settings = loaded.settings
-        times = derive(settings["totem"], settings["node_count"]).published
-        known = {
-            "transport": settings["transport"],
-            "encrypted": settings["knet"] is not None and settings["knet"]["hash"] != "none",
-            "node_count": settings["node_count"],
-            "token": times["token"] / 1000,
-            "consensus": times["consensus"] / 1000,
-            "peers": case.network.peers if case.network.peers and settings["knet"] else ping(loaded),
-            "log_disk": _log_disk(loaded),
-            "real_time": _real_time(Path(settings["run_dir"])) if snapshot else None,
-        }
-        interfaces = list(_interfaces(loaded))
-        known |= {"bonds": tuple(_bonds(interfaces)), "closed_zone": closed_zone(interfaces, settings["port"])}
-        known |= {"unplugged": tuple(name for name in interfaces if not has_carrier(name)), "disk": _free(settings["state_dir"])}
+    loaded = load(path, hint=str(snapshot.node) if snapshot else "")  # A running daemon knows which node it is.
+    files = files_of(loaded, snapshot)
+    known = _from_file(loaded, case) if not loaded.errors else _from_daemon(case, running, readable=files is not None)
     for name in ("token", "consensus"):
         if isinstance(value := running.get(f"runtime.config.totem.{name}"), int):
             known[name] = value / 1000
@@ -146,8 +121,6 @@ def gather(path: str = "", case: Case | None = None) -> Facts:
         statistics=statistics,
         file=source.choose(path)[0],
         written={name: value.python() for name, value in loaded.keys},
-        pending=predict(loaded) if snapshot else DryRun(),
-        errors=tuple(map(str, loaded.errors)),
         warnings=tuple(str(each) for each in loaded.warnings if each.key != "totem.crypto_cipher"),
         clock_kept=ctypes.CDLL(None).adjtimex(ctypes.create_string_buffer(512)) != _TIME_ERROR,
         shared_memory=_free("/dev/shm") or 0,
@@ -156,11 +129,39 @@ def gather(path: str = "", case: Case | None = None) -> Facts:
         relying_on_fencing=programs.relying_on_fencing(),
         needing_corosync_conf=programs.needing_corosync_conf(),
         now=time.time(),
-        faults=tuple(fault for _, fault in case.faults()),
-        absences=tuple(absences(case)) if case.names else (),
+        findings=tuple(diagnose(replace(case, files={case.here: files} if files else {})).findings),
         network=case.network,
         **known,
     )
+
+
+def _from_file(loaded: Outcome, case: Case) -> dict[str, Any]:
+    settings = loaded.settings
+    times = derive(settings["totem"], settings["node_count"]).published
+    interfaces = list(_interfaces(loaded))
+    return {
+        "transport": settings["transport"],
+        "encrypted": settings["knet"] is not None and settings["knet"]["hash"] != "none",
+        "node_count": settings["node_count"],
+        "token": times["token"] / 1000,
+        "consensus": times["consensus"] / 1000,
+        "peers": case.network.peers if case.network.peers and settings["knet"] else ping(loaded),
+        "log_disk": _log_disk(loaded),
+        "real_time": _real_time(Path(settings["run_dir"])) if case.snapshot else None,
+        "bonds": tuple(_bonds(interfaces)),
+        "closed_zone": closed_zone(interfaces, settings["port"]),
+        "disk": _free(settings["state_dir"]),
+    }
+
+
+def _from_daemon(case: Case, running: Mapping[str, Plain], *, readable: bool) -> dict[str, Any]:
+    return {
+        "unknown": "the configuration has errors" if readable else "this user may not inspect the daemon's files",
+        "transport": str(running.get("totem.transport", "knet")),
+        "node_count": len(case.names),
+        "peers": case.network.peers or (),
+        "disk": None,
+    }
 
 
 def _map(which: Map, *prefixes: str) -> dict[str, Plain]:
@@ -208,13 +209,6 @@ def _interfaces(loaded: Outcome) -> Iterator[str]:
     for address in loaded.local.links.values() if loaded.local else ():
         if number := interface_of(address):
             yield socket.if_indextoname(number)
-
-
-def has_carrier(interface: str) -> bool:
-    """Whether a network card has a link. Source: netdevice(7), SIOCGIFFLAGS."""
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as any_socket:
-        answer = fcntl.ioctl(any_socket, _GET_FLAGS, struct.pack("16sH14x", interface.encode(), 0))
-    return bool(struct.unpack("16sH14x", answer)[1] & _RUNNING)
 
 
 def _bonds(interfaces: Iterable[str]) -> Iterator[Bond]:

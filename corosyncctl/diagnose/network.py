@@ -1,11 +1,10 @@
 """Probes the network between the nodes, independently of the daemons: ping, and ARP for duplicate addresses.
 
-Sources: ping(8), packet(7), netdevice(7), RFC 5227.
+Sources: ping(8), packet(7), RFC 5227.
 """
 
 from __future__ import annotations
 
-import fcntl
 import re
 import select
 import shutil
@@ -14,14 +13,13 @@ import struct
 import subprocess
 import time
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from ipaddress import ip_address
 from typing import Final
 
 from corosyncctl.cluster.snapshot import Snapshot, listen
-from corosyncctl.diagnose.faults import Network, Peer
-from corosyncd.config.addresses import interface_of
+from corosyncctl.diagnose.case import Network, Peer
 from corosyncd.config.resolver import is_numeric, lookup
 
 PINGS: Final = 5
@@ -35,7 +33,6 @@ HEADERS: Final = {4: 28, 6: 48}
 """Bytes that IP and ICMP add to ping's payload, by IP version."""
 _ETH_P_ARP: Final = 0x0806
 _ARP: Final = struct.Struct("!HHBBH6s4s6s4s")
-_GET_MTU: Final = 0x8921
 _ETHERNET: Final = 1
 
 
@@ -48,8 +45,8 @@ def examine(snapshot: Snapshot) -> tuple[Snapshot, set[tuple[int, int]], Network
 
 def survey(snapshot: Snapshot) -> Network:
     """Probe every address of the cluster. Loopback addresses are skipped, since they always answer."""
-    cards = interfaces(snapshot)
-    mtus = interface_mtus(cards)
+    usable = [each for each in snapshot.interfaces if each.carrier and each.name != "lo"]
+    cards, mtus = {each.link: each.name for each in usable}, {each.link: each.mtu for each in usable}
     links = [(node, link) for node in snapshot.nodes for link in node.links if link.number in cards]
     targets = [(node.name, link.address, mtus[link.number]) for node, link in links if node.id != snapshot.node]
     with ThreadPoolExecutor(1 + len(cards)) as pool:
@@ -64,23 +61,9 @@ def survey(snapshot: Snapshot) -> Network:
     return Network(pinged.result(), mtus, found if found or (answers and None not in answers) else None)
 
 
-def interfaces(snapshot: Snapshot) -> dict[int, str]:
-    """Return this node's interface for each link number, except for loopback."""
-    own = next(node for node in snapshot.nodes if node.id == snapshot.node)
-    found = {link.number: interface_of(_numeric(link.address, snapshot.ip_version)) for link in own.links}
-    return {link: name for link, index in found.items() if index and (name := socket.if_indextoname(index)) != "lo"}
-
-
 def _numeric(address: str, ip_version: str) -> str:
     """The address that the daemon would use; empty if the name does not resolve."""
     return str(ip_address(address)) if is_numeric(address) else lookup(address, ip_version) or ""
-
-
-def interface_mtus(cards: Mapping[int, str]) -> dict[int, int]:
-    """Return the MTU of each link's interface."""
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as any_socket:
-        replies = {link: fcntl.ioctl(any_socket, _GET_MTU, struct.pack("16s24x", name.encode())) for link, name in cards.items()}
-    return {link: struct.unpack_from("16xi", reply)[0] for link, reply in replies.items()}
 
 
 def ping_all(
@@ -121,7 +104,8 @@ def duplicates(
 ) -> dict[str, tuple[str, ...]] | None:
     """Return the MAC addresses of each address that several cards claim. None unless IPv4, Ethernet and CAP_NET_RAW.
 
-    The probes have the sender address 0.0.0.0, so they change no host's ARP cache.
+    The probes have the sender address 0.0.0.0, so they change no host's ARP cache. Linux answers for an address on every card, so
+    each node may have as many cards on the segment as this host has.
     """
     claims: dict[str, set[bytes]] = defaultdict(set)
     try:
@@ -139,8 +123,20 @@ def duplicates(
                 *_, operation, sender_mac, sender, _, _ = _ARP.unpack(sock.recv(_ARP.size).ljust(_ARP.size, b"\0"))
                 if operation == 2 and sender in wanted:
                     claims[wanted[sender]].add(sender_mac)
+        local = {_mac(name) for _, name in socket.if_nameindex()}
     except OSError:
         return None
     for address in own.intersection(addresses):
         claims[address].add(mac)
-    return {address: tuple(sorted(each.hex(":") for each in macs)) for address, macs in claims.items() if len(macs) > 1}
+    cards = max([1, *(len(macs & local) for macs in claims.values())])
+    return {
+        address: tuple(sorted(each.hex(":") for each in macs))
+        for address, macs in claims.items()
+        if (macs - local if address in own else len(macs) > cards)
+    }
+
+
+def _mac(interface: str) -> bytes:
+    with socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM) as sock:
+        sock.bind((interface, 0))
+        return bytes(sock.getsockname()[-1])

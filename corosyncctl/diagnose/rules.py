@@ -1,19 +1,21 @@
-"""The rules of ``corosyncctl doctor``: each is a function from facts to a finding, and its docstring is the reasoning."""
+"""The checks of ``corosyncctl doctor``. Each docstring is the reasoning that ``doctor RULE`` prints.
+
+A check runs only if the diagnosis has no finding for it. It reports its measurement, and what may cause trouble later.
+"""
 
 from __future__ import annotations
 
-from typing import Final
+from collections.abc import Callable
+from typing import Final, NamedTuple
 
 from corosyncctl.cluster.quarantine import UNSTABLE_FAULTS
 from corosyncctl.cluster.snapshot import Link, Node
 from corosyncctl.cluster.verdict import verdict
-from corosyncctl.commands.dry_run import KEY
 from corosyncctl.commands.new_cluster import FAILURE_TIMERS
-from corosyncctl.diagnose.causes import Cause
 from corosyncctl.diagnose.facts import Facts
-from corosyncctl.diagnose.faults import UNDISCOVERED_MTU, Kind
-from corosyncctl.diagnose.findings import Finding, Rule, Severity
-from corosyncctl.tool import listed, printable
+from corosyncctl.diagnose.faults import UNDISCOVERED_MTU
+from corosyncctl.diagnose.findings import IDS, Severity
+from corosyncctl.tool import counted, listed, printable
 from corosyncd.config import source
 from corosyncd.icmap.runtime_keys import RELOAD_REPORTS
 
@@ -40,11 +42,22 @@ _FORMER_TIMERS: Final = {"totem.token": 1700, "totem.token_coefficient": 0}
 """What ``config new`` of 0.1.0 wrote."""
 
 
-def _fault(facts: Facts, severity: Severity, *kinds: Kind | Cause) -> Finding | None:
-    """The first fault or absence of one of these kinds, as a finding."""
-    found = [(each.cause, each.next_step) for each in facts.faults if each.kind in kinds]
-    found += [(each.cause, each.next_step) for each in facts.absences if each.kind in kinds]
-    return Finding(severity, found[0][0].removesuffix("."), found[0][1]) if found else None
+class Result(NamedTuple):
+    """The outcome of a check."""
+
+    severity: Severity
+    measured: str
+    next_step: str = ""
+    suggestion: str = ""
+    """An improvement that does not affect the severity."""
+
+
+class Rule(NamedTuple):
+    """A check with its limits and where they come from."""
+
+    check: Callable[[Facts], Result]
+    limit: str
+    source: str
 
 
 def _links(facts: Facts) -> list[tuple[Node, Link]]:
@@ -52,92 +65,65 @@ def _links(facts: Facts) -> list[tuple[Node, Link]]:
     return [(node, link) for node in snapshot.nodes if node.id != snapshot.node for link in node.links] if snapshot else []
 
 
-def _blind(facts: Facts) -> Finding | None:
+def _blind(facts: Facts) -> Result | None:
     """Neither the daemon nor the file has told the settings."""
-    return Finding(Severity.SKIP, "the configuration has errors") if facts.errors and facts.snapshot is None else None
+    return Result(Severity.SKIP, facts.unknown) if facts.unknown and facts.snapshot is None else None
 
 
-def cluster(facts: Facts) -> Finding:
+def cluster(facts: Facts) -> Result:
     """Programs such as Pacemaker stop their services where there is no quorum.
 
-    A missing node or a stalled ring is a problem. A link that is down is a warning, since the next failure may cost a node.
+    A failed node or a stalled ring is a problem. A stopped node, a link that is down or a quorum device that does not vote is a
+    warning, since the next failure may cost quorum.
     """
     snapshot = facts.snapshot
-    if snapshot is None:
-        if found := _fault(facts, Severity.FAIL, *(set(Cause) - {Cause.UNKNOWN})):
-            return found._replace(measured=f"no daemon is responding on this host: {found.measured.partition(': ')[2]}")
-        advice = "Start it: systemctl start corosync. corosyncctl explain shows why it exited."
-        return Finding(Severity.FAIL, "no daemon is responding on this host", advice)
-    problems = snapshot.problems()
-    if not snapshot.quorate:
-        return Finding(Severity.FAIL, verdict(snapshot), "corosyncctl explain quorum shows why, and how to restore it.")
-    if found := _fault(facts, Severity.FAIL, Kind.STALL, *Cause):
-        return found
-    if problems:
-        return Finding(Severity.WARN, "; ".join(problems), "corosyncctl explain shows why.")
-    return _fault(facts, Severity.WARN, Kind.UNSTABLE) or Finding(Severity.PASS, verdict(snapshot))
+    cause = next((each for each in facts.findings if each.nodes or each.links), None)
+    if cause and (snapshot is None or snapshot.problems()):
+        text = "; ".join(snapshot.problems()) if snapshot else "no daemon is responding on this host"
+        return Result(min(cause.severity, Severity.FAIL), text, f"See the check {IDS[cause.id]}.")
+    return Result(Severity.PASS, verdict(snapshot)) if snapshot else Result(Severity.SKIP, "no daemon is responding")
 
 
-def quarantine(facts: Facts) -> Finding:
+def quarantine(facts: Facts) -> Result:
     """A node that repeatedly disrupts the ring is kept out until it has proved healthy, which leaves the cluster a node short."""
     if facts.snapshot is None:
-        return Finding(Severity.SKIP, "no daemon is responding")
-    found = _fault(facts, Severity.FAIL, Kind.QUARANTINE) or _fault(facts, Severity.WARN, Kind.UNSTABLE_NODE)
-    return found or Finding(Severity.PASS, "no node is quarantined or unstable")
+        return Result(Severity.SKIP, "no daemon is responding")
+    return Result(Severity.PASS, "no node is quarantined or unstable")
 
 
-def configuration(facts: Facts) -> Finding:
+def configuration(facts: Facts) -> Result:
     """With an error in the file, the daemon goes on until it is restarted, and then does not come back.
 
     A setting that was changed in the file and not brought into force surprises at the next restart in the same way.
     """
-    if facts.errors:
-        more = f" (and {len(facts.errors) - 1} more)" if len(facts.errors) > 1 else ""
-        text = f"{facts.errors[0]}{more}"
-        return Finding(Severity.FAIL, text, "A start or a reload would be refused; corosyncctl config check lists all problems.")
-    if found := _fault(facts, Severity.FAIL, Cause.CONFIG_VERSION, Cause.NODE_LIST):
-        return found
-    pending = facts.pending
-    if pending.refused:
-        return Finding(Severity.FAIL, f"a reload would be refused: {pending.refused[0]}", "Run corosyncctl reload --dry-run.")
-    for changes, advice in (
-        (pending.after_restart, "A reload does not apply this setting. Restore the old value, or restart every node."),
-        (pending.at_once, "Run corosyncctl reload --dry-run, then corosyncctl reload."),
-    ):
-        for name, running, written in changes:
-            text = f"the daemon runs with {name} {running or 'unset'}, the file has {written or 'unset'}"
-            return Finding(Severity.WARN, printable(text), advice)
+    if facts.unknown:
+        return Result(Severity.SKIP, facts.unknown)
     for node in facts.snapshot.nodes if facts.snapshot else ():
         if facts.running.get(f"{RELOAD_REPORTS}{node.id}.status") == "refused" and node.member:
-            return Finding(Severity.WARN, f"{printable(node.name)} refused the last reload", "Correct its file, then reload.")
-    if found := _fault(facts, Severity.WARN, Cause.NOT_JOINING):
-        return found
-    if facts.snapshot and len({node.config_version for node in facts.snapshot.nodes if node.member} - {None}) > 1:
-        advice = "Compare them with corosyncctl status --ssh, then run corosyncctl config sync."
-        return Finding(Severity.WARN, "the members run with different values of config_version", advice)
+            return Result(Severity.WARN, f"{printable(node.name)} refused the last reload", "Correct its file, then reload.")
     if facts.warnings:
-        return Finding(Severity.WARN, facts.warnings[0], "corosyncctl config check lists all problems.")
-    return Finding(Severity.PASS, f"{facts.file} is valid" + (", and in effect" if facts.snapshot else ""))
+        return Result(Severity.WARN, facts.warnings[0], "corosyncctl config check lists all problems.")
+    return Result(Severity.PASS, f"{facts.file} is valid" + (", and in effect" if facts.snapshot else ""))
 
 
-def file_format(facts: Facts) -> Finding:
+def file_format(facts: Facts) -> Result:
     """pcs, crmsh and pmxcfs read and write only corosync.conf.
 
     Without it, pcs and crmsh can stop a node but not start it, and pmxcfs runs in local mode. If both files exist, these programs
     change only one of them, and the daemon then refuses to start.
     """
     if not facts.needing_corosync_conf:
-        return Finding(Severity.PASS, "no installed program needs corosync.conf")
+        return Result(Severity.PASS, "no installed program needs corosync.conf")
     tools, conf = listed(facts.needing_corosync_conf), source.DEFAULT_FILES[1]
     if not facts.written:
-        return Finding(Severity.SKIP, "the configuration cannot be read")
+        return Result(Severity.SKIP, "the configuration cannot be read")
     if not facts.file.endswith((".yaml", ".yml")):
-        return Finding(Severity.PASS, f"the configuration has the format of {tools}")
+        return Result(Severity.PASS, f"the configuration has the format of {tools}")
     advice = f"On every node, run corosyncctl config convert {facts.file} -o {conf}, and remove the YAML file."
-    return Finding(Severity.WARN, f"{tools} cannot read {facts.file}", advice)
+    return Result(Severity.WARN, f"{tools} cannot read {facts.file}", advice)
 
 
-def restart(facts: Facts) -> Finding:
+def restart(facts: Facts) -> Result:
     """Where nodes are fenced, a failed daemon must stay down.
 
     systemd restarts sbd together with the daemon. That disarms the watchdog while the node's resources keep running, and the
@@ -145,19 +131,19 @@ def restart(facts: Facts) -> Finding:
     """
     policy = facts.restart
     if policy is None:
-        return Finding(Severity.PASS, "a failed daemon stays down")
+        return Result(Severity.PASS, "a failed daemon stays down")
     text = printable(f"{policy.setting} in {policy.file or 'the unit that systemd has loaded'} restarts a failed daemon")
     if not facts.relying_on_fencing:
-        return Finding(Severity.PASS, f"{text}; neither sbd nor Pacemaker is installed")
+        return Result(Severity.PASS, f"{text}; neither sbd nor Pacemaker is installed")
     advice = "Run systemctl daemon-reload."
     if policy.file.endswith("/corosync.service"):
         advice = "Run corosyncctl install to replace the unit of 0.1.0, or remove the setting and run systemctl daemon-reload."
     elif policy.file:
         advice = "Remove the setting" + (", then run systemctl daemon-reload." if policy.file.endswith(".conf") else ".")
-    return Finding(Severity.FAIL, f"{text}, which defeats fencing for {listed(facts.relying_on_fencing)}", advice)
+    return Result(Severity.FAIL, f"{text}, which defeats fencing for {listed(facts.relying_on_fencing)}", advice)
 
 
-def timeouts(facts: Facts) -> Finding:
+def timeouts(facts: Facts) -> Result:
     """A host that goes down is noticed after the token timeout, and left out after the consensus timeout behind it.
 
     Until then no message is delivered. Both grow with the number of nodes. Where Proxmox's HA services are active, a watchdog
@@ -170,15 +156,15 @@ def timeouts(facts: Facts) -> Finding:
     tuned = "totem.token_coefficient" in facts.written
     advice = "Lower totem.token, or totem.token_coefficient, which adds to it for each node." if tuned else _QUICK_TIMERS
     if seconds >= FENCING_SECONDS and facts.fencing_watchdog:
-        return Finding(Severity.FAIL, f"{text}; the HA watchdog resets hosts after 60 s", advice)
+        return Result(Severity.FAIL, f"{text}; the HA watchdog resets hosts after 60 s", advice)
     if seconds >= TOKEN_AND_CONSENSUS:
-        return Finding(Severity.WARN, text, advice)
+        return Result(Severity.WARN, text, advice)
     if _FORMER_TIMERS.items() <= facts.written.items():
-        return Finding(Severity.PASS, text, suggestion=f"To survive a cable that is pulled for 2.5 s, set {_NEW_TIMERS}.")
-    return Finding(Severity.PASS, text, suggestion="" if tuned or seconds <= QUICK_FAILOVER else advice)
+        return Result(Severity.PASS, text, suggestion=f"To survive a cable that is pulled for 2.5 s, set {_NEW_TIMERS}.")
+    return Result(Severity.PASS, text, suggestion="" if tuned or seconds <= QUICK_FAILOVER else advice)
 
 
-def token(facts: Facts) -> Finding:
+def token(facts: Facts) -> Result:
     """A busy host, a snapshot or the migration of a virtual machine holds a daemon up for longer than a short token timeout.
 
     Then the others go on without it, although nothing has failed. Corosync raised its default from 1 s to 3 s for that reason.
@@ -187,11 +173,11 @@ def token(facts: Facts) -> Finding:
         return blind
     text = f"the token timeout is {facts.token * 1000:.0f} ms"
     if facts.token >= SHORT_TOKEN:
-        return Finding(Severity.PASS, text)
-    return Finding(Severity.WARN, text, "Raise totem.token, unless these hosts never pause for as long.")
+        return Result(Severity.PASS, text)
+    return Result(Severity.WARN, text, "Raise totem.token, unless these hosts never pause for as long.")
 
 
-def consensus(facts: Facts) -> Finding:
+def consensus(facts: Facts) -> Result:
     """With three nodes and more, nodes must have the time to agree who is left before one of them begins anew.
 
     With a shorter consensus timeout, memberships change more often than the nodes do.
@@ -200,48 +186,46 @@ def consensus(facts: Facts) -> Finding:
         return blind
     text = f"the consensus timeout is {facts.consensus / facts.token:.1f} times the token timeout"
     if facts.node_count < SMALL_CLUSTER or facts.consensus >= CONSENSUS_FACTOR * facts.token - 0.001:
-        return Finding(Severity.PASS, text)
-    return Finding(Severity.WARN, text, "Remove totem.consensus: the default follows the token timeout.")
+        return Result(Severity.PASS, text)
+    return Result(Severity.WARN, text, "Remove totem.consensus: the default follows the token timeout.")
 
 
-def network(facts: Facts) -> Finding:
+def network(facts: Facts) -> Result:
     """The token visits one node after the other, so each message waits for several trips through the network."""
-    if facts.unplugged:
-        text = f"{' and '.join(facts.unplugged)} {'has' if len(facts.unplugged) == 1 else 'have'} no link"
-        return Finding(Severity.FAIL, text, "Check the cable and the switch port.")
     mute = {peer.address for peer in facts.peers or () if peer.round_trip is None}
     if dead := [(node, link) for node, link in _links(facts) if not link.connected and link.address in mute]:
         text = f"no reply to ping or on the ring from {listed(f'{node.name} ({link.address})' for node, link in dead)}"
-        severity = Severity.WARN if all(node.member for node, _ in dead) else Severity.FAIL
-        return Finding(severity, text, "Check the power of that host, its cables and its switch ports.")
+        return Result(Severity.WARN, text, "See the other findings for the cause.")
     if not facts.peers:
         return _without_peers(facts)
     times = [(peer.round_trip, peer.name) for peer in facts.peers if peer.round_trip is not None]
     silent = ", ".join(dict.fromkeys(peer.name for peer in facts.peers if peer.round_trip is None))
     if not times:
-        return Finding(Severity.SKIP, f"no ping reply from {silent}")
+        return Result(Severity.SKIP, f"no ping reply from {silent}")
     seconds, name = max(times)
     text = f"round trip {seconds * 1000:.2f} ms at most ({name})" + (f"; no ping reply from {silent}" if silent else "")
     advice = "Use a network without slow or busy links between the nodes; a cluster should not span distant sites."
     if seconds > TOO_SLOW_ROUND_TRIP and facts.node_count > SMALL_CLUSTER:
-        return Finding(Severity.FAIL, text, advice)
+        return Result(Severity.FAIL, text, advice)
     if seconds > SLOW_ROUND_TRIP:
-        return Finding(Severity.WARN, text, advice)
-    return Finding(Severity.SKIP if silent else Severity.PASS, text)
+        return Result(Severity.WARN, text, advice)
+    return Result(Severity.SKIP if silent else Severity.PASS, text)
 
 
-def addresses(facts: Facts) -> Finding:
+def addresses(facts: Facts) -> Result:
     """A second host with a node's address, such as a clone, receives some of that node's traffic and destabilises the ring."""
     if facts.network.duplicates is None:
-        return Finding(Severity.SKIP, "ARP probes need a running daemon, root, IPv4 and Ethernet")
-    return _fault(facts, Severity.FAIL, Kind.DUPLICATE) or Finding(Severity.PASS, "no address is claimed twice on its segment")
+        return Result(Severity.SKIP, "ARP probes need a running daemon, root, IPv4 and Ethernet")
+    return Result(Severity.PASS, "no address is claimed twice on its segment")
 
 
-def path_mtu(facts: Facts) -> Finding:
+def path_mtu(facts: Facts) -> Result:
     """Where a switch or a tunnel drops large packets, the token passes and the messages do not.
 
     With udpu and udp, frames are as long as totem.netmtu. knet adapts to the path, but the ring stalls until it has.
     """
+    if facts.unknown and facts.transport != "knet":
+        return Result(Severity.SKIP, facts.unknown)
     if facts.transport == "knet":
         return _knet_mtu(facts)
     if not facts.peers:
@@ -249,92 +233,84 @@ def path_mtu(facts: Facts) -> Finding:
     blocked = [peer.name for peer in facts.peers if peer.long_passes is False]
     if blocked:
         advice = "Correct the MTU of the interfaces and switches along the path, or lower totem.netmtu on every node."
-        return Finding(Severity.FAIL, f"datagrams of totem.netmtu bytes cannot reach {', '.join(blocked)}", advice)
+        return Result(Severity.FAIL, f"datagrams of totem.netmtu bytes cannot reach {', '.join(blocked)}", advice)
     if untested := [peer.name for peer in facts.peers if not peer.long_passes]:
-        return Finding(Severity.SKIP, f"no ping reply from {listed(untested)}")
-    return Finding(Severity.PASS, "datagrams of totem.netmtu bytes pass")
+        return Result(Severity.SKIP, f"no ping reply from {listed(untested)}")
+    return Result(Severity.PASS, "datagrams of totem.netmtu bytes pass")
 
 
-def _knet_mtu(facts: Facts) -> Finding:
+def _knet_mtu(facts: Facts) -> Result:
     if facts.snapshot is None:
-        return Finding(Severity.SKIP, "no daemon is responding")
-    if found := _fault(facts, Severity.FAIL if facts.snapshot.stalled else Severity.WARN, Kind.MTU):
-        return found
+        return Result(Severity.SKIP, "no daemon is responding")
     if facts.snapshot.stalled:
-        return Finding(Severity.SKIP, "the ring is stalled, so knet's last measurement may be outdated")
+        return Result(Severity.SKIP, "the ring is stalled, so knet's last measurement may be outdated")
     links = _links(facts)
     if unmeasured := [
         node.name for node, link in links if not link.connected or (link.mtu or UNDISCOVERED_MTU + 1) <= UNDISCOVERED_MTU
     ]:
-        return Finding(Severity.SKIP, f"not measured on every link to {listed(unmeasured)}")
+        return Result(Severity.SKIP, f"not measured on every link to {listed(unmeasured)}")
     smallest = min((link.mtu for _, link in links if link.mtu), default=0)
-    return Finding(Severity.PASS, f"knet sends up to {smallest} bytes of payload per packet" if smallest else "no path is narrow")
+    return Result(Severity.PASS, f"knet sends up to {smallest} bytes of payload per packet" if smallest else "no path is narrow")
 
 
-def _without_peers(facts: Facts) -> Finding:
+def _without_peers(facts: Facts) -> Result:
     if facts.peers is None:
-        return Finding(Severity.SKIP, "ping is not installed", "Install iputils-ping (or iputils).")
-    return (
-        Finding(Severity.PASS, "there is no other node")
-        if not facts.errors
-        else Finding(Severity.SKIP, "the nodes are not known")
-    )
+        return Result(Severity.SKIP, "ping is not installed", "Install iputils-ping (or iputils).")
+    return Result(Severity.SKIP, facts.unknown) if facts.unknown else Result(Severity.PASS, "there is no other node")
 
 
-def bonds(facts: Facts) -> Finding:
+def bonds(facts: Facts) -> Result:
     """Several cards as one help only where they notice a dead port before the token timeout ends, and keep frames in order.
 
     With the LACP rate slow, a dead port is noticed after 90 s. Modes that spread the frames of one connection over several cards
     bring them out of order, or need the switch to know of it.
     """
-    if facts.errors:
-        return Finding(Severity.SKIP, "the configuration has errors")
+    if facts.unknown:
+        return Result(Severity.SKIP, facts.unknown)
     for bond in facts.bonds:
         if bond.lacp_rate == "slow":
             text = f"{bond.name}: LACP rate is slow: a dead port is detected after 90 s"
-            return Finding(Severity.WARN, text, "Set the rate to fast on this host and on the switch.")
+            return Result(Severity.WARN, text, "Set the rate to fast on this host and on the switch.")
         if any(word in bond.mode for word in DOUBTFUL_BONDS):
-            return Finding(Severity.WARN, f"{bond.name}: the mode is {bond.mode}", "Use active-backup or LACP (802.3ad).")
+            return Result(Severity.WARN, f"{bond.name}: the mode is {bond.mode}", "Use active-backup or LACP (802.3ad).")
     names = ", ".join(bond.name for bond in facts.bonds)
-    return Finding(Severity.PASS, f"{names}: a dead port is detected quickly" if names else "the ring uses none")
+    return Result(Severity.PASS, f"{names}: a dead port is detected quickly" if names else "the ring uses none")
 
 
-def clock(facts: Facts) -> Finding:
+def clock(facts: Facts) -> Result:
     """The ring needs no common time. Whoever compares the logs of several nodes does."""
     if facts.clock_kept:
-        return Finding(Severity.PASS, "synchronised")
-    return Finding(Severity.WARN, "the clock is not synchronised", "Run chrony or systemd-timesyncd.")
+        return Result(Severity.PASS, "synchronised")
+    return Result(Severity.WARN, "the clock is not synchronised", "Run chrony or systemd-timesyncd.")
 
 
-def firewall(facts: Facts) -> Finding:
+def firewall(facts: Facts) -> Result:
     """A node that hears nobody, or whom nobody hears, cannot form a ring."""
-    if found := _fault(facts, Severity.FAIL, Cause.FIREWALL) or _fault(facts, Severity.WARN, Cause.UNRESPONSIVE, Kind.BLOCKED):
-        return found
-    explained = _fault(facts, Severity.FAIL, Cause.KEY, Cause.NODE_LIST, Cause.NOT_JOINING, Kind.DUPLICATE, Kind.QUARANTINE)
+    explained = any(each.nodes and not each.candidates for each in facts.findings)
     if facts.statistics.get("stats.srp.firewall_enabled_or_nic_failure") and not explained:
         text = "the daemon has repeatedly failed to form a ring"
-        return Finding(
+        return Result(
             Severity.FAIL, text, "Allow the ring's UDP port (5405 by default) in both directions, here and on the other nodes."
         )
     if facts.closed_zone:
         zone = facts.closed_zone
         advice = f"firewall-cmd --permanent --zone={zone} --add-service=high-availability && firewall-cmd --reload"
-        return Finding(Severity.WARN, f"firewalld's zone {zone} blocks cluster traffic", advice)
+        return Result(Severity.WARN, f"firewalld's zone {zone} blocks cluster traffic", advice)
     if facts.snapshot is None:
-        return Finding(Severity.SKIP, "no daemon is responding")
+        return Result(Severity.SKIP, "no daemon is responding")
     if untested := [node.name for node, link in _links(facts) if not link.connected]:
-        return Finding(Severity.SKIP, f"cannot tell while links to {listed(untested)} are down")
-    return Finding(Severity.PASS, "every link carries traffic in both directions")
+        return Result(Severity.SKIP, f"cannot tell while links to {listed(untested)} are down")
+    return Result(Severity.PASS, "every link carries traffic in both directions")
 
 
-def memory(facts: Facts) -> Finding:
+def memory(facts: Facts) -> Result:
     """Programs talk to the daemon through /dev/shm, with about 3 MB for a connection. Where it is full, they cannot connect."""
     text = f"{facts.shared_memory >> 20} MiB of /dev/shm are free"
     advice = "Free some space, or enlarge it: mount -o remount,size=512M /dev/shm"
     return _room(facts.shared_memory, LITTLE_MEMORY, TOO_LITTLE_MEMORY, text, advice)
 
 
-def disk(facts: Facts) -> Finding:
+def disk(facts: Facts) -> Result:
     """The daemon keeps the number of the ring there, and its flight record. Where the disk is full, it does not start again.
 
     With a full log disk the daemon keeps running, but its log stops.
@@ -344,19 +320,19 @@ def disk(facts: Facts) -> Finding:
         text = f"{free >> 20} MiB are free for the log in {printable(folder)}"
         return _room(free, LITTLE_DISK, TOO_LITTLE_DISK, text, "Free some space on that disk: log messages are being lost.")
     if facts.disk is None:
-        return Finding(Severity.SKIP, "the state directory is not known, or does not exist")
+        return Result(Severity.SKIP, "the state directory is not known, or does not exist")
     text = f"{facts.disk >> 20} MiB are free for the daemon's state"
     advice = "Free some space on the disk of system.state_dir (/var/lib/corosync by default)."
     return _room(facts.disk, LITTLE_DISK, TOO_LITTLE_DISK, text, advice)
 
 
-def _room(free: int, little: int, too_little: int, text: str, advice: str) -> Finding:
+def _room(free: int, little: int, too_little: int, text: str, advice: str) -> Result:
     if free >= little:
-        return Finding(Severity.PASS, text)
-    return Finding(Severity.FAIL if free < too_little else Severity.WARN, text, advice)
+        return Result(Severity.PASS, text)
+    return Result(Severity.FAIL if free < too_little else Severity.WARN, text, advice)
 
 
-def priority(facts: Facts) -> Finding:
+def priority(facts: Facts) -> Result:
     """On a busy host, other programs keep a daemon waiting that does not run in real time, until the others give it up.
 
     Corosync always asks for real time, corosyncd with ``system.sched_rr: yes``. By default corosyncd takes it only while the
@@ -365,14 +341,14 @@ def priority(facts: Facts) -> Finding:
     upstream = bool(facts.statistics) and "stats.totem.pauses" not in facts.statistics
     wanted = facts.written.get("system.sched_rr", "yes" if upstream else "auto") == "yes"
     if facts.real_time is None:
-        return Finding(Severity.SKIP, "the daemon's process is not known")
+        return Result(Severity.SKIP, "the daemon's process is not known")
     if wanted and not facts.real_time:
         advice = "Allow it: kernel.sched_rt_runtime_us, or cpu.rt_runtime_us of the daemon's control group."
-        return Finding(Severity.WARN, "the daemon was denied real-time priority", advice)
-    return Finding(Severity.PASS, "real time" if facts.real_time else "real-time priority when the host is overloaded")
+        return Result(Severity.WARN, "the daemon was denied real-time priority", advice)
+    return Result(Severity.PASS, "real time" if facts.real_time else "real-time priority when the host is overloaded")
 
 
-def pauses(facts: Facts) -> Finding:
+def pauses(facts: Facts) -> Result:
     """A daemon that does not run for longer than the token timeout has lost its place in the ring when it comes back."""
     delays = []
     for key, at in facts.statistics.items():
@@ -381,43 +357,36 @@ def pauses(facts: Facts) -> Finding:
             if facts.now - at / 1000 <= PAUSES_SECONDS and isinstance(delay, (int, float)):
                 delays.append(delay / 1000)
     if facts.snapshot is None:
-        return Finding(Severity.SKIP, "no daemon is responding")
+        return Result(Severity.SKIP, "no daemon is responding")
     if not delays:
-        return Finding(Severity.PASS, "none in the last 24 h")
-    text = f"the daemon was not scheduled {len(delays)} times in 24 h, for {max(delays):.1f} s at most"
+        return Result(Severity.PASS, "none in the last 24 h")
+    text = f"the daemon was not scheduled {counted(len(delays), 'time')} in 24 h, for {max(delays):.1f} s at most"
     advice = "Look for snapshots, migrations, swapping or an overloaded host; corosyncctl events shows when."
-    return Finding(Severity.WARN, text, advice)
+    return Result(Severity.WARN, text, advice)
 
 
-def losses(facts: Facts) -> Finding:
+def losses(facts: Facts) -> Result:
     """Frames that are lost on the way are sent again. Many of them slow down the cluster, and can break the ring."""
     snapshot = facts.snapshot
     if snapshot is None or snapshot.frames_sent is None or snapshot.frames_resent is None:
-        return Finding(Severity.SKIP, "no daemon is responding" if snapshot is None else "the daemon does not count them")
+        return Result(Severity.SKIP, "no daemon is responding" if snapshot is None else "the daemon does not count them")
     text = f"{snapshot.frames_resent:,} of {snapshot.frames_sent:,} frames were retransmitted"
-    if found := _fault(facts, Severity.WARN, Kind.LOSS):
-        return found
     if snapshot.frames_resent <= max(FEW_RETRANSMITS, LOST_SHARE * snapshot.frames_sent):
-        if snapshot.stalled or _fault(facts, Severity.WARN, Kind.UNSTABLE):
-            return Finding(Severity.SKIP, "this node's retransmits say little while the ring is stalled or unstable")
-        return Finding(Severity.PASS, text)
+        if snapshot.stalled or any(each.id == "ring-unstable" for each in facts.findings):
+            return Result(Severity.SKIP, "this node's retransmits say little while the ring is stalled or unstable")
+        return Result(Severity.PASS, text)
     advice = "Look for errors and drops on the interfaces (ip -s link) and in full receive buffers (nstat UdpRcvbufErrors)."
-    return Finding(Severity.WARN, text, advice)
+    return Result(Severity.WARN, text, advice)
 
 
-def encryption(facts: Facts) -> Finding:
+def encryption(facts: Facts) -> Result:
     """Without encryption, whoever reaches the ring's network can read all messages, and can stop every node with one packet."""
-    if facts.errors:
-        return Finding(Severity.SKIP, "the configuration has errors")
-    if any(change.name == KEY for change in facts.pending.at_once):
-        text = "the key file, cipher or hash is not the one in force: this node could not rejoin after a restart"
-        return Finding(Severity.FAIL, text, "Rerun an interrupted 'corosyncctl key rotate --ssh', or run corosyncctl reload.")
-    if found := _fault(facts, Severity.FAIL, Cause.KEY):
-        return found
+    if facts.unknown:
+        return Result(Severity.SKIP, facts.unknown)
     if facts.encrypted:
-        return Finding(Severity.PASS, "the ring's packets are encrypted")
+        return Result(Severity.PASS, "the ring's packets are encrypted")
     advice = "Use the transport knet with crypto_cipher and crypto_hash, or an isolated network."
-    return Finding(Severity.WARN, f"the ring's packets are not encrypted ({facts.transport})", advice)
+    return Result(Severity.WARN, f"the ring's packets are not encrypted ({facts.transport})", advice)
 
 
 RULES: Final = {

@@ -1,142 +1,206 @@
-"""The sentences for each cause of a node's absence."""
+"""Turns the explanations of absences into findings."""
 
 from __future__ import annotations
 
 import re
-from itertools import groupby
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+from datetime import datetime
 from typing import Final, NamedTuple
 
-from corosyncctl.diagnose.case import Case, why
-from corosyncctl.diagnose.causes import Cause, Explanation
-from corosyncctl.tool import listed, printable
+from corosyncctl.diagnose.absence import EXITS
+from corosyncctl.diagnose.case import Case, Daemon
+from corosyncctl.diagnose.causes import Cause, Confidence, Explanation
+from corosyncctl.diagnose.findings import Finding, Severity
+from corosyncctl.tool import listed
 
 
 class Words(NamedTuple):
-    """A cause as a sentence, and what to do; both are formats."""
+    """The finding for a cause. The texts are formats."""
 
+    id: str
     because: str
     next: str
+    candidates: str = ""
+    """What else would look the same, separated by semicolons."""
 
 
+_START: Final = "run on {culprits}: systemctl start corosync"
+_LOG: Final = "See the log on {culprits} for the reason: journalctl -u corosync"
+_PORTS: Final = "the ring's UDP ports (5405 plus the link number)"
+_CABLES: Final = "Check the cables, switch ports and firewall of {culprits}."
+_DARK: Final = "the host is off or hung; its network has failed; a firewall drops its packets"
+_SYNC: Final = "On a node with the correct file, run corosyncctl config sync, then restart the daemon of {culprits}."
+_RESTARTED: Final = "the daemon is still down; it has been restarted, but a firewall, another port or another key keeps it out"
+_UNRECORDED: Final = "the one named; one that only the node's own log shows"
 WORDS: Final = {
-    Cause.STOPPED: Words("it was shut down cleanly", "to bring it back, run on that node: systemctl start corosync"),
-    Cause.KILLED: Words("{culprits} killed its daemon ({detail})", "once fixed, run on that node: systemctl start corosync"),
+    Cause.STOPPED: Words("daemon-stopped", "it was shut down cleanly", f"To bring it back, {_START}"),
+    Cause.KILLED: Words(
+        "daemon-killed", "{culprits} killed its daemon ({detail})", "Once fixed, run on {nodes}: systemctl start corosync"
+    ),
     Cause.DAEMON_FAILED: Words(
-        "its daemon crashed or was killed; the host stayed up", "see its log for the reason: journalctl -u corosync"
+        "daemon-crashed", "its daemon crashed or was killed", _LOG, "the daemon crashed or was killed; its host was reset"
     ),
-    Cause.ENDED: Words("its daemon exited; the host stayed up", "see its log for the reason: journalctl -u corosync"),
-    Cause.HOST_FAILED: Words("its host failed or was restarted", "check its power, fencing history and kernel log for that time"),
-    Cause.NOT_SCHEDULED: Words(
-        "{culprits} was not scheduled for {detail}", "look for a snapshot, a migration or host overload on {culprits}"
-    ),
-    Cause.NETWORK: Words(
-        "the network between {culprits} and the others failed", "check cables, switch ports and firewalls there"
-    ),
-    Cause.BROKEN_PAIR: Words(
-        "{culprits} cannot reach each other, although others reach both",
-        "check firewall rules, VLANs and switch ports between these two",
-    ),
-    Cause.KEY: Words(
-        "packets cannot be read, since the key, the cipher or the hash differs",
-        "compare crypto_cipher, crypto_hash and the key file of the nodes, and restart the one that is wrong",
-    ),
-    Cause.NODE_LIST: Words(
-        "the node list of {culprits} differs from that of the other nodes",
-        "on a node with the correct file, run corosyncctl config sync",
+    Cause.ENDED: Words("daemon-down", "its daemon is not running", f"See the log for the reason, then {_START}"),
+    Cause.START_FAILED: Words(
+        "daemon-failed", "its daemon exited with an error (status {detail})", f"Fix the error, then {_START}"
     ),
     Cause.CONFIG_VERSION: Words(
-        "its daemon exited because its config_version is older than the cluster's",
-        "on a member, run corosyncctl config sync; then on that node: systemctl start corosync",
+        "config-version", "its daemon exited because its config_version is older than the cluster's", _SYNC
     ),
     Cause.WAITING: Words(
-        "its daemon is waiting for {detail}", "check name resolution, the addresses and the nodelist there: corosyncd -t"
-    ),
-    Cause.START_FAILED: Words(
-        "its daemon exited with an error (status {detail})", "fix the logged error, then run there: systemctl start corosync"
+        "daemon-waiting",
+        "its daemon is waiting for {detail}",
+        "Repair name resolution, the address or the nodelist on {culprits}; the daemon retries by itself. Details: corosyncd -t",
     ),
     Cause.HUNG: Words(
+        "daemon-hung",
         "its daemon exists but is stopped, hung, or starved of CPU time",
-        "check its state there (ps axo stat,args | grep corosync) and the host's load; if it persists, restart it",
+        "Check the load of {culprits}, and restart the daemon if this persists. Its state: ps axo stat,args",
     ),
+    Cause.HOST_FAILED: Words(
+        "host-failed", "its host failed or was restarted", "Check the power, fencing history and kernel log of {culprits}."
+    ),
+    Cause.NOT_SCHEDULED: Words(
+        "node-paused", "{culprits} was not scheduled for {detail}", "Look for a snapshot, a migration or overload on {culprits}."
+    ),
+    Cause.CUT_OFF: Words("network-failed", "{detail}", _CABLES),
+    Cause.NETWORK: Words("network-failed", "the network between {culprits} and the others failed", _CABLES, _DARK),
+    Cause.BROKEN_PAIR: Words(
+        "broken-pair",
+        "{culprits} cannot reach each other, although others reach both",
+        "Check firewall rules, VLANs and switch ports between these two.",
+        "the path between the two is blocked; one of them was paused or restarted meanwhile",
+    ),
+    Cause.KEY: Words(
+        "key-mismatch",
+        "packets cannot be read, since the key, the cipher or the hash differs",
+        "Compare crypto_cipher, crypto_hash and the key file of {culprits} with those of another node, and restart {culprits}.",
+        "the key still differs; the daemon there has been stopped since",
+    ),
+    Cause.NODE_LIST: Words(
+        "nodelist-mismatch",
+        "the node list of {culprits} differs from that of the other nodes",
+        _SYNC,
+        "its node list is outdated; this node's is",
+    ),
+    Cause.SETTINGS: Words("settings-mismatch", "the daemons are running, but {culprits} has another {detail}", _SYNC),
     Cause.FIREWALL: Words(
+        "firewall",
         "a firewall blocks the ring: the daemon is running, and {detail}",
-        "allow the ring's UDP ports (5405 plus the link number) in both directions, on both nodes",
+        f"Allow {_PORTS} in both directions, on both nodes.",
+        "a firewall on either host; a filter in the network between them",
     ),
     Cause.UNRESPONSIVE: Words(
-        "its host answers ping, but its daemon does not: a firewall blocks the ring, or the daemon is hung or down",
-        "check the firewalls for the ring's UDP ports (5405 plus the link number), or add --ssh to see its daemon",
+        "node-unresponsive",
+        "its host answers ping, but its daemon does not",
+        f"Check that the daemon is running there, and that the firewalls allow {_PORTS}.",
+        "the daemon is down or hung; a firewall blocks the ring; the two nodes use different ports or keys",
     ),
     Cause.NOT_JOINING: Words(
-        "its daemon answers on the links but does not join the ring, usually because the node lists differ",
-        "compare the configurations with corosyncctl status --ssh, and check its log",
+        "not-joining",
+        "its daemon answers on the links but does not join the ring",
+        "Check its log, and compare the configurations: corosyncctl status --ssh",
+        "the node lists differ; it cannot reach another member; the members have quarantined one of the two",
     ),
     Cause.QUARANTINED: Words(
-        "{culprits} was quarantined, because {detail}", "run corosyncctl doctor on {culprits}, and check its log"
+        "quarantined",
+        "{culprits} was quarantined, because {detail}",
+        "Check the log of {culprits}, and run corosyncctl doctor there.",
     ),
     Cause.SILENCE: Words(
+        "node-silent",
         "it stopped responding (host, power, cable or firewall)",
-        "check that the host is up, and run corosyncctl explain --ssh",
+        "Check that the host is up, then its network.",
+        _DARK,
+    ),
+    Cause.UNKNOWN: Words(
+        "node-missing",
+        "nothing has come from it, and no departure is recorded",
+        "Check that the host is up, and that its daemon is running with the same file: corosyncctl config diff",
+        f"its daemon is not running; {_DARK}",
     ),
 }
+_DEPARTURES: Final = (*EXITS, Cause.HOST_FAILED, Cause.NOT_SCHEDULED, Cause.NETWORK, Cause.SILENCE, Cause.BROKEN_PAIR)
+"""The causes that happened at a moment, as opposed to states."""
+_OWN_SIDE: Final = (Cause.SILENCE, Cause.NETWORK, Cause.FIREWALL, Cause.UNRESPONSIVE, Cause.UNKNOWN)
+"""If all other nodes are missing for one of these, the local node is the likelier culprit."""
 
 
-NEVER_JOINED: Final = (
-    "check that the daemon is running there (systemctl status corosync), and with the same file (corosyncctl config diff)"
-)
+def moment(time: datetime) -> str:
+    """Return a time, with its date if that is not today."""
+    time = time.astimezone()
+    return f"{time:%H:%M:%S}" if time.date() == datetime.now().astimezone().date() else f"{time:%Y-%m-%d %H:%M:%S}"
 
 
-class Absence(NamedTuple):
-    """Nodes that are missing for one reason, with that reason and the next step as sentences."""
+def findings_of(case: Case, explanations: Iterable[Explanation]) -> list[Finding]:
+    """Return one finding for each group of nodes that share a cause."""
+    groups: dict[tuple[object, ...], list[Explanation]] = defaultdict(list)
+    for each in explanations:
+        at = each.at if each.cause in _DEPARTURES else None
+        groups[each.cause, each.confidence, each.culprits, each.detail, at, case.daemon(each.node)].append(each)
+    return [_finding(case, group) for group in groups.values()]
 
-    nodes: tuple[int, ...]
-    kind: Cause
-    cause: str
-    next_step: str
 
-
-def words_for(case: Case, group: list[Explanation]) -> Words:
-    """Return the cause that these nodes share, and the next step."""
-    found = group[0]
-    if found.cause is Cause.UNKNOWN:
-        return Words("no cause is recorded on this node", NEVER_JOINED)
-    names = listed(case.names.get(node, f"node {node}") for node in found.culprits or [each.node for each in group])
-    because, next_step = (text.format(culprits=names, detail=printable(found.detail)) for text in WORDS[found.cause])
-    if found.cause is Cause.SILENCE and case.asked:
-        next_step = "check that the host is up, then its cables, switch ports and firewall"
+def _finding(case: Case, group: Sequence[Explanation]) -> Finding:
+    found, nodes = group[0], tuple(each.node for each in group)
+    words, names = WORDS[found.cause], listed(map(case.name, nodes))
+    culprits = listed(map(case.name, found.culprits or nodes))
+    because, step = (text.format(nodes=names, culprits=culprits, detail=found.detail) for text in (words.because, words.next))
     if len(group) > 1 and re.search(r"\bits?\b", because):
         because = f"in each case, {because}"
-    if 1 < len(group) == len(case.names) - 1:
-        here = case.names[case.here]
-        if found.cause in (Cause.SILENCE, Cause.NETWORK):
-            next_step = f"check the network of {here} itself first, since all others went silent at the same time"
-        elif found.cause in (Cause.FIREWALL, Cause.UNRESPONSIVE):
-            next_step = f"check the firewall of {here} itself first: it must allow UDP port 5405 plus the link number"
-        elif found.cause is Cause.KEY:
-            next_step = (
-                f"compare crypto_cipher, crypto_hash and the key file of {here} with those of another node, and restart {here}"
-            )
-    return Words(because, next_step)
+    if 1 < len(group) == len(case.names) - 1 and found.cause in _OWN_SIDE:
+        step = f"Check the network and firewall of {case.name(case.here)} itself first, since it reaches no other node."
+    severity = _severity(case, found)
+    candidates = _candidates(case, found, absent=severity > Severity.PASS)
+    if severity is Severity.PASS and found.cause in (Cause.STOPPED, Cause.KILLED):
+        step = ""  # It was started again.
+    elif candidates == _RESTARTED:
+        step = f"If the daemon is still down: {step[0].lower()}{step[1:]}"
+    return Finding(
+        words.id,
+        severity,
+        f"{_subject(case, found, names, len(group) > 1)}: {because}.",
+        step,
+        nodes,
+        evidence=tuple(dict.fromkeys(line for each in group for line in each.evidence)),
+        candidates=tuple(filter(None, candidates.split("; "))),
+        command=_command(case, found) if candidates else "",
+        observer=case.here,
+    )
 
 
-def absences(case: Case) -> list[Absence]:
-    """Summarise why the missing nodes, or this node if its daemon is down, are not members.
+def _severity(case: Case, found: Explanation) -> Severity:
+    """PASS for a node that is a member again."""
+    if case.snapshot is None:
+        return Severity.CRITICAL if found.node == case.here else Severity.PASS
+    if all(node.id != found.node for node in case.snapshot.missing):
+        return Severity.PASS
+    return Severity.WARN if found.cause in (Cause.STOPPED, Cause.ENDED, Cause.UNKNOWN, Cause.UNRESPONSIVE) else Severity.FAIL
 
-    A quarantine is left out, since it is reported as a fault.
-    """
-    nodes = [node.id for node in case.snapshot.missing] if case.snapshot else [case.here]
 
-    def shared(each: Explanation) -> tuple[object, ...]:
-        return each.cause.value, each.culprits, each.detail
+def _subject(case: Case, found: Explanation, names: str, several: bool) -> str:
+    if found.cause in (Cause.HUNG, Cause.WAITING):
+        return f"{names} {'are' if several else 'is'} {'not responding' if found.cause is Cause.HUNG else 'not started yet'}"
+    if found.at is None or (found.cause not in _DEPARTURES and _severity(case, found) > Severity.PASS):
+        return f"{names} {'are not members' if several else 'is not a member'}"
+    left = f"between {moment(found.since)} and {moment(found.at)}" if found.since else f"at {moment(found.at)}"
+    return f"{names} left {left}" + (f" and {'were' if several else 'was'} back at {moment(found.back)}" if found.back else "")
 
-    found = []
-    for _, alike in groupby(sorted((why(case, node) for node in nodes), key=shared), shared):
-        group = list(alike)
-        if group[0].cause is Cause.QUARANTINED and case.snapshot and case.snapshot.quarantined:
-            continue
-        because, step = words_for(case, group)
-        subject = (
-            f"{listed(case.names[each.node] for each in group)} {'are not members' if len(group) > 1 else 'is not a member'}"
-        )
-        nodes_of = tuple(each.node for each in group)
-        found.append(Absence(nodes_of, group[0].cause, f"{subject}: {because}.", f"{step[0].upper()}{step[1:]}."))
-    return found
+
+def _candidates(case: Case, found: Explanation, *, absent: bool) -> str:
+    """A record tells how a daemon ended, but not that it is still down."""
+    if absent and found.cause in EXITS and case.daemon(found.node) is Daemon.UNKNOWN:
+        return _RESTARTED
+    if found.confidence is Confidence.CERTAIN:
+        return ""
+    return WORDS[found.cause].candidates or _UNRECORDED
+
+
+def _command(case: Case, found: Explanation) -> str:
+    name = case.name(found.node)
+    if not case.asked and found.node != case.here:
+        return "corosyncctl explain --ssh"
+    if found.cause is Cause.FIREWALL:
+        return f"nft list ruleset, here and on {name}"
+    return f"uptime and journalctl -u corosync, on {name}" if found.cause in EXITS else f"corosyncctl doctor, on {name}"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
@@ -9,13 +10,17 @@ from prometheus_client import CollectorRegistry, generate_latest
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 
 from corosyncctl.cluster.snapshot import Node
-from corosyncctl.monitor.readings import InForce, Reading
+from corosyncctl.diagnose.case import Files
+from corosyncctl.diagnose.findings import Finding, exit_status
+from corosyncctl.monitor.readings import Reading
 from corosyncctl.tool import printable
 
 CONTENT_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 _LINK: Final = ("peer", "peer_id", "link")
 METRICS: Final[dict[str, tuple[str, Sequence[str]]]] = {
     "info": ("The local node and its daemon.", ("node_name", "node_id", "daemon")),
+    "finding": ("Findings of the diagnosis, as corosyncctl status shows them.", ("id", "severity")),
+    "health": ("The exit status of corosyncctl status for these findings: 0 healthy, 1 degraded, 2 critical.", ()),
     "quorate": ("Whether this partition has quorum.", ()),
     "votes": ("Votes in this partition.", ()),
     "votes_needed": ("Votes needed for quorum.", ()),
@@ -58,12 +63,12 @@ METRICS: Final[dict[str, tuple[str, Sequence[str]]]] = {
 Value = tuple[str, float | None, Sequence[str]]
 
 
-def render(reading: Reading | None, in_force: InForce, stalls: int | None = None) -> bytes:
+def render(reading: Reading | None, files: Files | None, found: Sequence[Finding] = (), stalls: int | None = None) -> bytes:
     """Return the text exposition format. Without a reading there is only ``corosync_up 0``."""
     families: dict[str, GaugeMetricFamily | CounterMetricFamily] = {
         "up": GaugeMetricFamily("corosync_up", "Whether the daemon is running and responds.", int(reading is not None))
     }
-    for name, value, labels in _values(reading, in_force, stalls) if reading else ():
+    for name, value, labels in (*_values(reading, files, stalls), *_diagnosis(found)) if reading else ():
         if value is not None and reading:
             if name not in families:
                 kind = CounterMetricFamily if name.endswith("_total") else GaugeMetricFamily
@@ -79,7 +84,13 @@ def render(reading: Reading | None, in_force: InForce, stalls: int | None = None
     return generate_latest(registry)
 
 
-def _values(reading: Reading, in_force: InForce, stalls: int | None) -> Iterator[Value]:
+def _diagnosis(found: Sequence[Finding]) -> Iterator[Value]:
+    yield "health", exit_status(found), ()
+    for labels, count in Counter((each.id, each.severity.name.lower()) for each in found).items():
+        yield "finding", count, labels
+
+
+def _values(reading: Reading, files: Files | None, stalls: int | None) -> Iterator[Value]:
     snapshot, votes, counter = reading.snapshot, reading.snapshot.votes, reading.counters.get
 
     def seconds(key: str) -> float | None:
@@ -88,7 +99,7 @@ def _values(reading: Reading, in_force: InForce, stalls: int | None) -> Iterator
     yield "info", 1, (snapshot.name(snapshot.node), str(snapshot.node), "corosyncd" if snapshot.corosyncd else "Corosync")
     plain = {
         "quorate": snapshot.quorate,
-        "qdevice_configured": reading.device_configured,
+        "qdevice_configured": snapshot.device_host is not None,
         "membership_changes_total": counter("srp.operational_entered"),
         "token_timeout_seconds": snapshot.token_timeout_seconds,
         "token_rotation_seconds": seconds("srp.mtt_rx_token"),
@@ -102,8 +113,8 @@ def _values(reading: Reading, in_force: InForce, stalls: int | None) -> Iterator
         "pauses_total": counter("totem.pauses"),
         "last_long_pause_timestamp_seconds": seconds("schedmiss.0.timestamp") or 0,
         "config_version": next(node.config_version for node in snapshot.nodes if node.id == snapshot.node),
-        "config_in_force": in_force.configuration,
-        "key_in_force": in_force.key,
+        "config_in_force": not (files.errors or files.pending or files.needs_restart) if files else None,
+        "key_in_force": files.key_in_force if files else None,
         "reload_refused": reading.reload_refused if snapshot.corosyncd or reading.reload_refused else None,
     }
     if votes is not None:

@@ -2,48 +2,46 @@
 
 from __future__ import annotations
 
-from typing import Any, NamedTuple
+from dataclasses import replace
+from typing import Any
 
 from corosyncctl.cluster.snapshot import Snapshot
-from corosyncctl.cluster.verdict import verdict, way_back
-from corosyncctl.diagnose.case import Case
+from corosyncctl.cluster.verdict import verdict
+from corosyncctl.diagnose.case import Case, Files
+from corosyncctl.diagnose.diagnosis import diagnose
 from corosyncctl.diagnose.events import recent
-from corosyncctl.diagnose.faults import Network
-from corosyncctl.diagnose.network import interface_mtus, interfaces
-from corosyncctl.diagnose.wording import absences
+from corosyncctl.diagnose.explain import answer
+from corosyncctl.diagnose.findings import Finding, Severity
+from corosyncctl.diagnose.observe import of_snapshot, without_daemon
 from corosyncctl.monitor.readings import Reading
-from corosyncctl.monitor.sampler import BACKGROUND_SECONDS, HISTORY_SECONDS, LATENCIES_KEPT, Sampler
+from corosyncctl.monitor.sampler import BACKGROUND_SECONDS, HISTORY_SECONDS, HUNG, LATENCIES_KEPT, NOT_RUNNING, Sampler
 from corosyncctl.tool import counted
 
 
-class Problem(NamedTuple):
-    """Something that is wrong, as sentences, and the nodes and links that it concerns."""
-
-    cause: str
-    next_step: str
-    nodes: tuple[int, ...] = ()
-    links: tuple[tuple[int, int], ...] = ()
+def case_of(reading: Reading, state_directory: str, files: Files | None) -> Case:
+    """Return the observations of a reading. Nothing is sent over the network."""
+    case = of_snapshot(reading.snapshot, recent(state_directory) if state_directory else [])
+    return replace(case, files={case.here: files} if files else {})
 
 
-def problems(sampler: Sampler, reading: Reading) -> list[Problem]:
-    """Diagnose a reading, without sending anything over the network."""
-    snapshot = reading.snapshot
-    events = recent(sampler.state_directory) if sampler.state_directory else []
-    names = {node.id: node.name for node in snapshot.nodes}
-    network = Network(mtus=interface_mtus(interfaces(snapshot)))
-    case = Case(snapshot.node, names, snapshot, {snapshot.node: events} if events else {}, heard=sampler.heard, network=network)
-    found = []
-    if not snapshot.quorate:
-        found.append(Problem("This partition has no quorum.", way_back(snapshot, None)))
-    found += [Problem(each.cause, each.next_step, each.nodes) for each in absences(case)]
-    found += [Problem(each.cause, each.next_step, each.nodes, each.links) for _, each in case.faults()]
-    if reading.device_configured and snapshot.votes and not snapshot.votes.device_votes:
-        found.append(Problem("The quorum device is not voting.", "Run corosync-qdevice-tool -s on this node."))
-    if sampler.in_force.key is False:
-        found.append(Problem("The key file is not the one in force.", "Run corosyncctl doctor before restarting this node."))
-    if sampler.in_force.configuration is False:
-        found.append(Problem("The configuration file is not in force.", "Run corosyncctl reload --dry-run."))
-    return found
+def _case(sampler: Sampler, reading: Reading) -> Case:
+    return replace(case_of(reading, sampler.state_directory, sampler.files), heard=sampler.heard)
+
+
+def findings(sampler: Sampler, reading: Reading) -> list[Finding]:
+    """Diagnose a reading."""
+    return diagnose(_case(sampler, reading)).findings
+
+
+def outage(sampler: Sampler) -> list[Finding]:
+    """Diagnose a daemon that is down or hung."""
+    error = sampler.error
+    return diagnose(without_daemon(sampler.config, hung=error == HUNG)).findings if error in (NOT_RUNNING, HUNG) else []
+
+
+def problem(finding: Finding) -> dict[str, Any]:
+    """Return a finding for the page, which names two of its fields differently."""
+    return finding.as_json() | {"cause": finding.summary, "links": finding.links, "doubt": finding.doubt}
 
 
 def margin(snapshot: Snapshot) -> str:
@@ -61,6 +59,7 @@ def as_json(sampler: Sampler, reading: Reading) -> dict[str, Any]:
     """Return the page's data."""
     snapshot = reading.snapshot
     memberships, history = sampler.past()
+    found, _ = answer(_case(sampler, reading), "")
     latencies: dict[str, list[tuple[int, float | None]]] = {}
     for each in (*history, reading):
         for node in each.snapshot.nodes:
@@ -72,9 +71,11 @@ def as_json(sampler: Sampler, reading: Reading) -> dict[str, Any]:
         "daemon": "corosyncd" if snapshot.corosyncd else "Corosync",
         "verdict": verdict(snapshot).partition(": ")[2],
         "margin": margin(snapshot),
-        "problems": [each._asdict() for each in problems(sampler, reading)],
+        "problems": [problem(each) for each in found if each.severity > Severity.PASS],
+        "last_incident": " ".join(each.summary for each in found if each.severity is Severity.PASS),
         "latencies": latencies,
         "latency_seconds": BACKGROUND_SECONDS * LATENCIES_KEPT,
         "memberships": [(each.time, None if each.members is None else sorted(each.members)) for each in memberships],
+        "quorum": [(each.time, each.quorate) for each in memberships],
         "history_seconds": HISTORY_SECONDS,
     }

@@ -2,21 +2,22 @@
 
 from __future__ import annotations
 
-import os
 import time
 from contextlib import ExitStack, closing
 from typing import Final, NamedTuple
 
-from coroipc.errors import CorosyncError
+from coroipc.errors import CorosyncError, TryAgain
 from corosyncctl.cluster.flight_record import DEFAULT_FOLDER
 from corosyncctl.cluster.node_list import ConfiguredNode, node_list, setting
 from corosyncctl.cluster.probe import STALL_SECONDS, Probe
 from corosyncctl.cluster.snapshot import Reader, Snapshot, number
-from corosyncctl.commands.dry_run import KEY, predict
+from corosyncctl.diagnose.case import Files
+from corosyncctl.diagnose.files import files_of
 from corosyncd.config import source
 from corosyncd.config.load import load
 from corosyncd.icmap.runtime_keys import RELOAD_ERROR, engine_deaths
 from corosyncd.knet.key import KEY_FILE
+from libcpg import Cpg
 from libquorum import Quorum, Track
 
 _COUNTERS: Final = (
@@ -37,15 +38,7 @@ class Reading(NamedTuple):
     """knet's heartbeats sent and answered, by node and link."""
     engine_deaths: dict[str, int]
     """Empty on upstream."""
-    device_configured: bool
     reload_refused: bool
-
-
-class InForce(NamedTuple):
-    """Whether the files are what the daemon runs with; None if that cannot be known."""
-
-    configuration: bool | None = None
-    key: bool | None = None
 
 
 class Connection:
@@ -69,6 +62,8 @@ class Connection:
         self._nodelist: list[ConfiguredNode] | None = None
         self._probe: Probe | None = None
         self._stalled: bool | None = None
+        self.refused = False
+        """Whether cpg refused the last new connection."""
         self.reloads = 0
         """Rises whenever the configuration in force may have changed."""
 
@@ -83,9 +78,9 @@ class Connection:
 
     def probe(self, *, start: bool, timeout: float = 0.0) -> bool | None:
         """Follow the test message in flight, or ``start`` another. Return whether the ring is stalled; None if unknown."""
+        if start:
+            self._connect()
         try:
-            if self._probe is None and start:
-                self._probe = Probe()
             if self._probe is not None:
                 if start:
                     self._probe.start()
@@ -95,12 +90,23 @@ class Connection:
             self._close_probe()
         return self._stalled
 
+    def _connect(self) -> None:
+        """The probe's own connection outlives an exhaustion of descriptors or of /dev/shm, so another one is tried."""
+        try:
+            if self._probe is None:
+                self._probe = Probe()
+            else:
+                Cpg().close()
+            self.refused = False
+        except CorosyncError as error:
+            self.refused = not isinstance(error, TryAgain)
+
     def read(self) -> Reading:
         """Take a reading."""
         cmap, statistics = self._reader.cmap, self._reader.statistics
         if self._nodelist is None:
             self._nodelist = node_list(cmap)
-        snapshot = self._reader.snapshot(self._nodelist)._replace(stalled=self._stalled)
+        snapshot = self._reader.snapshot(self._nodelist)._replace(stalled=self._stalled, cpg_refused=self.refused)
         pings = {}
         for node, link in [(peer, each) for peer in snapshot.nodes for each in peer.links if each.mtu is not None]:
             prefix = f"stats.knet.node{node.id}.link{link.number}."
@@ -112,7 +118,6 @@ class Connection:
             counters={key: value for key in _COUNTERS if (value := number(statistics, f"stats.{key}")) is not None},
             pings=pings,
             engine_deaths={name: number(cmap, engine_deaths(name)) or 0 for name in self._engines if snapshot.corosyncd},
-            device_configured=setting(cmap, "quorum.device.model") is not None,
             reload_refused=bool(setting(cmap, RELOAD_ERROR)),
         )
 
@@ -127,15 +132,9 @@ class Connection:
         self._resources.close()
 
 
-def compare_files(config: str, snapshot: Snapshot) -> tuple[InForce, list[str]]:
+def compare_files(config: str, snapshot: Snapshot) -> tuple[Files | None, list[str]]:
     """Compare the configuration and key file with the daemon. Return the result, and the paths of the files."""
     loaded = load(config, hint=str(snapshot.node))
     key_file = str(next((value.python() for key, value in loaded.keys if key == "totem.keyfile"), KEY_FILE))
     paths = [*filter(None, source.choose(config)), key_file]
-    if any(os.path.exists(path) and not os.access(path, os.R_OK) for path in paths):
-        return InForce(), paths
-    pending = predict(loaded, try_ports=False)
-    if pending.refused:
-        return InForce(configuration=False), paths
-    changes = {change.name for change in (*pending.at_once, *pending.after_restart)}
-    return InForce(not changes - {KEY}, KEY not in changes if snapshot.corosyncd and loaded.knet_key else None), paths
+    return files_of(loaded, snapshot), paths

@@ -14,9 +14,10 @@ from typing import Final, NamedTuple
 
 from coroipc.errors import AccessDenied, CorosyncError, LibraryError, TryAgain
 from corosyncctl.cluster.snapshot import heard_between
+from corosyncctl.diagnose.case import Files
 from corosyncctl.diagnose.causes import members_changed
 from corosyncctl.diagnose.events import recent
-from corosyncctl.monitor.readings import Connection, InForce, Reading, compare_files
+from corosyncctl.monitor.readings import Connection, Reading, compare_files
 from corosyncctl.tool import printable
 
 BACKGROUND_SECONDS: Final = 5.0
@@ -30,16 +31,19 @@ HISTORY_SECONDS: Final = 3600.0
 MEMBERSHIPS_KEPT: Final = 500
 LATENCIES_KEPT: Final = 60
 _STARTING: Final = "the daemon has not replied yet"
-_REASONS: Final[dict[type, str]] = {LibraryError: "the daemon is not running", AccessDenied: "the daemon denies this user access"}
+NOT_RUNNING: Final = "the daemon is not running"
+HUNG: Final = "the daemon does not respond: it is hung, or this host is overloaded"
+_REASONS: Final[dict[type, str]] = {LibraryError: NOT_RUNNING, AccessDenied: "the daemon denies this user access"}
 _TICK_SECONDS: Final = 0.1
 _RECONNECT_SECONDS: Final = 0.5
 
 
 class Membership(NamedTuple):
-    """The members from a moment on; None while they are not known."""
+    """The members and their quorum from a moment on; None while they are not known."""
 
     time: float
     members: frozenset[int] | None
+    quorate: bool | None = None
 
 
 class Sampler:
@@ -47,7 +51,7 @@ class Sampler:
 
     def __init__(self, config: str = "") -> None:
         """``config`` is the file to compare with the daemon."""
-        self._config = config
+        self.config = config
         self._updated = threading.Condition()
         self._wanted = threading.Event()
         self._asked_at: float | None = None
@@ -57,7 +61,7 @@ class Sampler:
         self.last: Reading | None = None
         """The latest reading, however old; see ``error``."""
         self.state_directory = ""
-        self.in_force = InForce()
+        self.files: Files | None = None
         self.stalls = 0
         self.heard: set[tuple[int, int]] = set()
         self.memberships: deque[Membership] = deque(maxlen=MEMBERSHIPS_KEPT)
@@ -73,7 +77,7 @@ class Sampler:
         """Why ``last`` is not current; empty if it is."""
         asked_at = self._asked_at
         if asked_at is not None and time.monotonic() - asked_at >= PATIENCE_SECONDS:
-            return "the daemon does not respond: it is hung, or this host is overloaded"
+            return HUNG
         return self._error
 
     def request(self, age: float) -> bool:
@@ -139,30 +143,31 @@ class Sampler:
             self.heard = heard_between(earlier.snapshot, snapshot) if earlier else set()
             if not self.history or not 0 <= reading.time - self.history[-1].time < BACKGROUND_SECONDS - 1:
                 self.history.append(reading)
-            self._remember(reading.time, frozenset(node.id for node in snapshot.nodes if node.member))
+            self._remember(reading.time, frozenset(node.id for node in snapshot.nodes if node.member), snapshot.quorate)
             self.last, self._error, self._asked_at, self._read_at = reading, "", None, time.monotonic()
             self._wanted.clear()
             self._updated.notify_all()
 
-    def _remember(self, moment: float, members: frozenset[int] | None) -> None:
-        if not self.memberships or self.memberships[-1].members != members:
-            self.memberships.append(Membership(moment, members))
+    def _remember(self, moment: float, members: frozenset[int] | None, quorate: bool | None = None) -> None:
+        if not self.memberships or self.memberships[-1][1:] != (members, quorate):
+            self.memberships.append(Membership(moment, members, quorate))
         while len(self.memberships) > 1 and self.memberships[1].time < moment - HISTORY_SECONDS:
             self.memberships.popleft()
 
     def _recall(self) -> None:
         """Fill the history from the flight record, so that it outlasts a restart of this process."""
         members: frozenset[int] | None = None
+        quorate = False
         with self._updated:
             self.memberships.clear()
             for each in recent(self.state_directory):
                 if each.kind in ("start", "stop"):
-                    members = frozenset() if each.kind == "start" else None
+                    members, quorate = frozenset() if each.kind == "start" else None, False
                     self._remember(each.time.timestamp(), None)
-                elif each.kind == "ring" and members is not None:
+                elif each.kind in ("ring", "quorate", "no quorum") and members is not None:
                     joined, left = members_changed(each)
-                    members = members - left | joined
-                    self._remember(each.time.timestamp(), members)
+                    members, quorate = members - left | joined, quorate if each.kind == "ring" else each.kind == "quorate"
+                    self._remember(each.time.timestamp(), members, quorate)
 
     def past(self) -> tuple[list[Membership], list[Reading]]:
         """Return copies of the memberships and of the readings for plots."""
@@ -175,14 +180,16 @@ class Sampler:
         compared: object = None
         while True:
             time.sleep(_RECONNECT_SECONDS)
-            period = RECHECK_SECONDS if False in self.in_force else COMPARE_SECONDS
+            period = (
+                RECHECK_SECONDS if self.files and (any(self.files[:3]) or self.files.key_in_force is False) else COMPARE_SECONDS
+            )
             state = (self._reloads, [_modified(path) for path in paths], time.monotonic() // period)
             if self.last is not None and not self.error and state != compared:
                 try:
-                    self.in_force, paths = compare_files(self._config, self.last.snapshot)
+                    self.files, paths = compare_files(self.config, self.last.snapshot)
                     compared = state
                 except (CorosyncError, OSError):
-                    self.in_force = InForce()
+                    self.files = None
 
 
 def _modified(path: str) -> int | None:

@@ -50,32 +50,45 @@ _FILES: Final = {
 }
 
 
+class _Cache:
+    """One value, computed once for each key, so that more clients cost no more diagnoses."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._entry: tuple[object, Any] = (None, None)
+
+    def get(self, key: object, compute: Callable[[], Any]) -> Any:
+        with self._lock:
+            if self._entry[0] != key:
+                self._entry = (key, compute())
+            return self._entry[1]
+
+
 def metrics_route(sampler: Sampler) -> Route:
     """``/metrics``."""
 
+    cache = _Cache()
+
     def scrape(_request: Request) -> Response:
-        content = metrics.render(sampler.current(SCRAPE_AGE), sampler.in_force, sampler.stalls)
-        return Response(content, headers={"Content-Type": metrics.CONTENT_TYPE})
+        reading, compared = sampler.current(SCRAPE_AGE), sampler.files
+        found = cache.get((reading.time, compared), lambda: overview.findings(sampler, reading)) if reading else []
+        return Response(metrics.render(reading, compared, found, sampler.stalls), headers={"Content-Type": metrics.CONTENT_TYPE})
 
     return Route("/metrics", scrape)
 
 
 def page_routes(sampler: Sampler) -> list[Route]:
     """The page's files, and ``/state.json``, which leaves out the view if the client has ``seen`` it."""
-    lock = threading.Lock()
-    cached: dict[str, Any] = {"time": None}
+    views, outages = _Cache(), _Cache()
 
     def state(request: Request) -> Response:
-        nonlocal cached
         sampler.request(PAGE_AGE)
         reading, error = sampler.last, sampler.error
-        reply = {"now": time.time(), "host": socket.gethostname(), "error": error}
+        found = outages.get((error, time.monotonic() // PAGE_AGE), lambda: overview.outage(sampler))
+        reply = {"now": time.time(), "host": socket.gethostname(), "error": error, "outage": list(map(overview.problem, found))}
         if reading is None or request.query_params.get("seen") == (version := repr(reading.time)):
             return JSONResponse(reply)
-        with lock:
-            if cached["time"] != reading.time:
-                cached = overview.as_json(sampler, reading)
-            return JSONResponse(reply | {"version": version, "view": cached})
+        return JSONResponse(reply | {"version": version, "view": views.get(version, lambda: overview.as_json(sampler, reading))})
 
     def static(name: str, media_type: str) -> Callable[[Request], Awaitable[Response]]:
         content = (files("corosyncctl") / "data" / "page" / name).read_bytes()

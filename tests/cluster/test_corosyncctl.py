@@ -21,8 +21,8 @@ from libcpg import Cpg
 NODES = [("node1", True, 1), ("node2", True, 1), ("node3", True, 1)]
 NO_KEY = "corosyncctl: there is no key example.answer; corosyncctl map list shows all\n"
 NEXT_STEP = """\
-Quorum returns with node2 or with node3. Only if you have confirmed that they are powered off (risk of split brain):
-  corosyncctl quorum expect 1
+  Next: Quorum returns with node2 or with node3. Only if you have confirmed that they are powered off (risk of split brain):
+    corosyncctl quorum expect 1
 """
 
 
@@ -110,7 +110,10 @@ def test_the_doctor_compares_the_file_with_the_daemon(cluster: Lab) -> None:
     assert found["timeouts"]["measured"] == "a failed host stalls the cluster for 8.0 s"
     assert found["encryption"]["severity"] == "pass"
     cluster.configure(node, totem={"token": 2000})
-    assert findings(node)[1]["configuration"]["measured"] == "the daemon runs with totem.token unset, the file has 2000"
+    assert (
+        findings(node)[1]["configuration"]["measured"]
+        == "The file is not in force: totem.token (unset → 2000). [config-not-in-force]"
+    )
     cluster.configure(node)
 
 
@@ -187,7 +190,7 @@ def test_without_one_node_and_then_without_two(cluster: Lab) -> None:
     status, text = ctl(node, "status")
     assert status == 1
     assert "○ node3             -  127.0.0.3  down" in text
-    assert text.endswith("\n\ncorosyncctl explain shows why.\n")
+    assert "\n\nFAIL daemon-killed: node3 left at " in text
     assert ctl(node, "wait --members all --timeout 0") == (1, "corosyncctl: after 0 s node3 is missing\n")
     assert ctl(node, "leave") == (
         1,
@@ -240,12 +243,10 @@ def test_why_the_others_left(cluster: Lab) -> None:
     status, text = ctl(node, "explain")
     assert status == 0
     assert "node2 left at " in text
-    assert (
-        ": it was shut down cleanly.\nThis is likely, not certain: there is no record of node2 and node3 here; add --ssh" in text
-    )
-    assert ": node1 killed its daemon (an administrator ran corosyncctl expel).\n" in text
-    status, text = ctl(node, f"explain node3 {record_of(cluster[3])}")
-    assert "This is certain.\n" in text
+    assert ": it was shut down cleanly. [daemon-stopped]\nThis is likely, not certain: there is no record of node2 here" in text
+    assert ": node1 killed its daemon (an administrator ran corosyncctl expel). [daemon-killed]\n" in text
+    status, text = ctl(node, f"explain node3 {record_of(cluster[3])} --json")
+    assert [(each["cause"], each["confidence"]) for each in json.loads(text)["explanations"]] == [("killed", "certain")]
     status, text = ctl(cluster[3], f"explain node3 --config {cluster[3].file}")
     assert "node1 killed its daemon" in text
     assert ctl(node, "explain node9") == (1, "corosyncctl: unknown node node9; the nodes are node1, node2, node3\n")
@@ -299,9 +300,10 @@ def test_a_caller_that_has_closed_its_output_gets_the_status(cluster: Lab) -> No
 
 
 def test_where_no_daemon_runs(cluster: Lab) -> None:
-    status, text = ctl(cluster[3], "status")
+    status, text = ctl(cluster[3], f"status --config {cluster[3].file}")
     assert status == 3
-    assert f"no daemon for instance {cluster[3].instance} is responding on this host; start it" in text
+    assert f"no daemon for instance {cluster[3].instance} is responding on this host" in text
+    assert "systemctl start corosync" in text
     status, found = findings(cluster[3])
     assert status == 3
     assert (found["cluster"]["severity"], found["configuration"]["severity"]) == ("fail", "pass")

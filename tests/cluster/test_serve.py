@@ -61,7 +61,8 @@ def test_metrics_and_the_page_describe_the_partition(addresses):
     assert [found[name, ""] for name in ("up", "quorate", "votes", "votes_needed", "key_in_force")] == [1, 0, 1, 2, 1]
     assert {key[1]: value for key, value in found.items() if key[0] == "link_up"} == {'n"\\<b>\\x1b[7m': 0}
     view = json.loads(request(addresses[0], "/state.json")[1])["view"]
-    assert (view["margin"], [each["nodes"] for each in view["problems"]]) == ("1 vote short", [[], [2]])
+    assert (view["margin"], [each["nodes"] for each in view["problems"]]) == ("1 vote short", [[2], []])
+    assert (found["health", ""], [each["id"] for each in view["problems"]]) == (2, ["node-missing", "no-quorum"])
 
 
 def test_the_server_is_read_only_and_checks_the_host(addresses):

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import json
 import os
 import signal
 import socket
 import subprocess
+import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -13,7 +15,8 @@ from typing import Any
 import pytest
 import yaml
 
-from corosyncctl.diagnose.case import Case, why
+from corosyncctl.diagnose.absence import why
+from corosyncctl.diagnose.case import Case
 from corosyncctl.diagnose.causes import Cause
 from corosyncctl.diagnose.events import recorded
 from corosynclab import DEADLINE, Lab, Node, wait_until
@@ -97,6 +100,9 @@ def test_a_node_that_is_not_in_the_nodelist_yet_waits(cluster: Lab, node: Node) 
     node.start()
     wait_until(lambda: any(each.name == "start_waiting" for each in recorded(str(node.state))), "the wait")
     assert diagnosis(node) is Cause.WAITING
+    for name in ("status", "explain", "doctor"):
+        done = node.run(sys.executable, "-m", "corosyncctl", name, "--json", "--config", node.file, check=False)
+        assert [each["id"] for each in json.loads(done.stdout)["diagnosis"]] == ["daemon-waiting"], name
     assert command(node, "-f").returncode == RUNNING
     assert node.stop() == 0
     assert [each.name for each in recorded(str(node.state))] == ["daemon_starting", "start_waiting", "daemon_exiting"]

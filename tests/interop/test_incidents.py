@@ -57,7 +57,7 @@ def shown(cluster, number, line):
     return status, text
 
 
-def explain(cluster, number, options, *right, wrong=("check cables", "shut down cleanly", "No node is missing")):
+def explain(cluster, number, options, *right, wrong=("Check the cables", "shut down cleanly", "No node is missing")):
     text = shown(cluster, number, f"explain {options}")[1]
     assert [each for each in right if each not in text] == []
     assert [each for each in wrong if each in text] == []
@@ -110,7 +110,7 @@ def test_host_gone(cluster):
     (cluster[3].folder / "off").touch()
     lose_node3(cluster)
     explain(cluster, 1, "--ssh", "stopped responding (host, power")
-    doctor(cluster, 1, cluster=("fail", "node3"), network=("fail", "no reply to ping or on the ring from node3"))
+    doctor(cluster, 1, cluster=("fail", "node3"), network=("warn", "no reply to ping or on the ring from node3"))
 
 
 @on_demand
@@ -199,8 +199,8 @@ def test_one_link_lost(cluster):
             cluster[number].faults._rule(f"ip {side} {cluster[3].address} drop")
     wait_until(lambda: links_up(cluster, 1) == links_up(cluster, 2) == 3, "link 0 to go down")
     assert shown(cluster, 1, "status")[0] == 1
-    explain(cluster, 1, "--ssh", "node1 has been unable to reach node3 on link 0", "check cables", wrong=["link 1"])
-    doctor(cluster, 1, cluster=("warn", "link 0 to node3 is down"), network=("warn", "node3"))
+    explain(cluster, 1, "--ssh", "Link 0 to node3 is down", "Check the cables", wrong=["link 1"])
+    doctor(cluster, 1, cluster=("warn", "Link 0 to node3 is down"), network=("warn", "node3"))
 
 
 @on_demand
@@ -212,7 +212,7 @@ def test_packet_loss(cluster):
     )
     assert shown(cluster, 3, "status")[0] != 0
     for number, options in ((3, ""), (1, "--ssh")):
-        explain(cluster, number, options, "acket loss", wrong=("check cables", "No node is missing", "firewall"))
+        explain(cluster, number, options, "acket loss", wrong=("Check the cables", "No node is missing", "firewall"))
     doctor(cluster, 3, losses=("warn", "acket loss"))
     cluster[3].faults.clear()
 
@@ -238,7 +238,7 @@ def test_clone(cluster):
     impersonate_node3(cluster, links=2)
     cluster[4].start()
     cluster[4].wait_ready()
-    explain(cluster, 1, "", "Duplicate IP address", "a clone of it", wrong=("check cables", "power", "No node is missing"))
+    explain(cluster, 1, "", "Duplicate IP address", "a clone of it", wrong=("Check the cables", "power", "No node is missing"))
     doctor(cluster, 1, addresses=("fail", "of node3"))
     cluster[4].kill()
 

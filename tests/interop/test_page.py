@@ -48,7 +48,7 @@ def test_the_page_follows_the_cluster_and_survives_restarts(tmp_path):
             print(f"the page showed the change after {time.monotonic() - changed:.2f} s")
             assert time.monotonic() - changed < 2
             lab[5].wait_end()
-            shows(page, "node5 is not a member: it was shut down cleanly")
+            shows(page, "it was shut down cleanly")
             for number in (1, 3):
                 lab[number].faults._rule(f"ip saddr {lab.network.addresses(4 - number)[1]} drop")
             shows(page, "Link 1 to node3 is down")

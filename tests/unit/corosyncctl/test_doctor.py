@@ -10,16 +10,15 @@ import pytest
 
 from corosyncctl.__main__ import main
 from corosyncctl.cluster.snapshot import Link, Node, Snapshot, Votes
-from corosyncctl.commands.dry_run import KEY, Change, DryRun
 from corosyncctl.diagnose import doctor, facts
-from corosyncctl.diagnose.causes import Cause
+from corosyncctl.diagnose.diagnosis import diagnose
 from corosyncctl.diagnose.facts import Bond, Facts, Peer, closed_zone, read_bond
-from corosyncctl.diagnose.faults import Fault, Kind
-from corosyncctl.diagnose.findings import Severity
+from corosyncctl.diagnose.files import files_of
+from corosyncctl.diagnose.findings import CHECKS, Finding, Severity
 from corosyncctl.diagnose.restart_policy import RestartPolicy
 from corosyncctl.diagnose.rules import RULES
-from corosyncctl.diagnose.wording import Absence
-from corosyncd.config.problems import Outcome, RingNode
+from corosyncd.config.problems import Outcome, Problem, RingNode
+from tests.unit.corosyncctl.observations import case
 
 DAY = 86400.0
 NOW = 1_000_000_000.0
@@ -41,46 +40,25 @@ SOUND = Facts(
     real_time=True,
     now=NOW,
 )
+NO_QUORUM = Finding("no-quorum", Severity.CRITICAL, "There is no quorum.", "Start node2.")
 UDPU = replace(SOUND, transport="udpu", encrypted=False)
 SLOW = (Peer("node2", "192.0.2.2", 0.0002), Peer("node3", "192.0.2.3", 0.012))
 RESTARTS = replace(SOUND, restart=RestartPolicy("Restart=always", "/etc/a.conf"))
 SICK = [
     ("format", replace(SOUND, needing_corosync_conf=("pcs",)), Severity.WARN, "pcs cannot read /etc/corosync/corosync.yaml"),
     ("restart", replace(RESTARTS, relying_on_fencing=("sbd",)), Severity.FAIL, "Restart=always in /etc/a.conf"),
-    ("cluster", replace(SOUND, snapshot=None), Severity.FAIL, "no daemon is responding on this host"),
-    ("cluster", replace(SOUND, snapshot=ALONE), Severity.FAIL, "NO QUORUM: 1 vote of 3, 2 needed"),
-    ("cluster", replace(SOUND, snapshot=ALONE._replace(quorate=True)), Severity.WARN, "node2 is not a member"),
-    ("configuration", replace(SOUND, errors=("a.yaml:4: totem.token: no", "b")), Severity.FAIL, "totem.token: no (and 1 more)"),
     ("configuration", replace(SOUND, warnings=("a.yaml:4: totem.tokn: unknown",)), Severity.WARN, "unknown"),
-    (
-        "configuration",
-        replace(SOUND, pending=DryRun(at_once=(Change("totem.token", "3000", "1000"),))),
-        Severity.WARN,
-        "runs with totem.token 3000, the file has 1000",
-    ),
-    (
-        "configuration",
-        replace(SOUND, pending=DryRun(after_restart=(Change("totem.netmtu", "900", ""),))),
-        Severity.WARN,
-        "has unset",
-    ),
-    ("configuration", replace(SOUND, pending=DryRun(refused=("address",))), Severity.FAIL, "would be refused: address"),
-    ("encryption", replace(SOUND, pending=DryRun(at_once=(Change(KEY, "a", "b"),))), Severity.FAIL, "not the one in force"),
     ("timeouts", replace(SOUND, token=23.0, consensus=27.6, fencing_watchdog=True), Severity.FAIL, "for 50.6 s; the HA watchdog"),
     ("timeouts", replace(SOUND, token=23.0, consensus=27.6), Severity.WARN, "stalls the cluster for 50.6 s"),
     ("token", replace(SOUND, token=0.5), Severity.WARN, "the token timeout is 500 ms"),
     ("consensus", replace(SOUND, consensus=3.65), Severity.WARN, "1.0 times the token timeout"),
     ("network", replace(SOUND, peers=SLOW, node_count=4), Severity.FAIL, "round trip 12.00 ms at most (node3)"),
     ("network", replace(SOUND, peers=SLOW), Severity.WARN, "round trip 12.00 ms at most (node3)"),
-    ("network", replace(SOUND, unplugged=("eth0",)), Severity.FAIL, "eth0 has no link"),
     ("network", replace(SOUND, peers=None), Severity.SKIP, "ping is not installed"),
     ("network", replace(SOUND, peers=(Peer("node2", "192.0.2.2", None),)), Severity.SKIP, "no ping reply from node2"),
     ("path-mtu", replace(UDPU, peers=(Peer("node2", "192.0.2.2", 0.001, False),)), Severity.FAIL, "cannot reach node2"),
     ("bonds", replace(SOUND, bonds=(Bond("bond0", "IEEE 802.3ad", "slow"),)), Severity.WARN, "bond0: LACP rate is slow"),
     ("bonds", replace(SOUND, bonds=(Bond("bond0", "load balancing (round-robin)", ""),)), Severity.WARN, "round-robin"),
-    ("addresses", replace(SOUND, faults=(Fault(Kind.DUPLICATE, "Duplicate IP.", "Disconnect it."),)), Severity.FAIL, "Duplicate"),
-    ("quarantine", replace(SOUND, faults=(Fault(Kind.QUARANTINE, "node2 is kept out.", "Look."),)), Severity.FAIL, "kept out"),
-    ("cluster", replace(SOUND, absences=(Absence((2,), Cause.SILENCE, "node2 is gone.", "Look."),)), Severity.FAIL, "is gone"),
     ("firewall", replace(SOUND, snapshot=None), Severity.SKIP, "no daemon"),
     ("firewall", replace(SOUND, snapshot=LINK_DOWN), Severity.SKIP, "links to node3 are down"),
     ("path-mtu", replace(SOUND, snapshot=LINK_DOWN), Severity.SKIP, "not measured on every link to node3"),
@@ -92,7 +70,12 @@ SICK = [
         "node3 (192.0.2.3)",
     ),
     ("network", replace(SOUND, peers=(SLOW[0], Peer("node3", "192.0.2.3", None))), Severity.SKIP, "no ping reply from node3"),
-    ("timeouts", replace(SOUND, snapshot=None, errors=("bad",)), Severity.SKIP, "the configuration has errors"),
+    (
+        "timeouts",
+        replace(SOUND, snapshot=None, unknown="the configuration has errors"),
+        Severity.SKIP,
+        "the configuration has errors",
+    ),
     ("losses", replace(SOUND, snapshot=SNAPSHOT._replace(frames_sent=81, frames_resent=24)), Severity.WARN, "24 of 81"),
     ("disk", replace(SOUND, log_disk=(0, "/var/log")), Severity.FAIL, "for the log in /var/log"),
     ("disk", replace(SOUND, disk=None), Severity.SKIP, "not known"),
@@ -105,7 +88,7 @@ SICK = [
     ("disk", replace(SOUND, disk=0), Severity.FAIL, "0 MiB are free"),
     ("priority", replace(SOUND, real_time=False), Severity.WARN, "the daemon was denied real-time priority"),
     ("priority", replace(SOUND, real_time=False, written={}, statistics={"stats.srp.mcast_tx": 1}), Severity.WARN, "denied"),
-    ("pauses", replace(SOUND, now=NOW - 1.5 * DAY), Severity.WARN, "not scheduled 1 times in 24 h, for 4.0 s at most"),
+    ("pauses", replace(SOUND, now=NOW - 1.5 * DAY), Severity.WARN, "not scheduled 1 time in 24 h, for 4.0 s at most"),
     ("losses", replace(SOUND, snapshot=SNAPSHOT._replace(frames_resent=1001)), Severity.WARN, "1,001 of 100,000 frames"),
     ("encryption", UDPU, Severity.WARN, "the ring's packets are not encrypted (udpu)"),
 ]
@@ -136,7 +119,7 @@ esac
 def test_a_sound_host_passes_and_each_rule_has_a_host_that_does_not(name: str) -> None:
     finding = RULES[name].check(SOUND)
     assert (finding.severity, finding.next_step) == (Severity.PASS, "")
-    assert any(rule == name and severity >= Severity.WARN for rule, _, severity, _ in SICK)
+    assert name in CHECKS or any(rule == name and severity >= Severity.WARN for rule, _, severity, _ in SICK)
 
 
 @pytest.mark.parametrize(("name", "sick", "severity", "text"), SICK, ids=lambda value: value if isinstance(value, str) else "")
@@ -147,7 +130,7 @@ def test_a_rule_finds_what_is_wrong(name: str, sick: Facts, severity: Severity, 
     assert finding.next_step or severity is Severity.SKIP
 
 
-@pytest.mark.parametrize(("found", "status"), [(SOUND, 0), (UDPU, 1), (replace(SOUND, snapshot=ALONE), 2)])
+@pytest.mark.parametrize(("found", "status"), [(SOUND, 0), (UDPU, 1), (replace(SOUND, snapshot=ALONE, findings=(NO_QUORUM,)), 2)])
 def test_the_exit_status_is_that_of_the_worst_finding(found: Facts, status: int, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(doctor, "gather", lambda _path: found)
     assert main(["doctor"]) == status
@@ -156,12 +139,23 @@ def test_the_exit_status_is_that_of_the_worst_finding(found: Facts, status: int,
 def test_without_a_daemon_the_host_is_examined_and_the_status_is_3(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    monkeypatch.setattr(doctor, "gather", lambda _path: replace(UDPU, snapshot=None, running={}, statistics={}))
+    down = tuple(diagnose(case(None)).findings)
+    monkeypatch.setattr(doctor, "gather", lambda _path: replace(UDPU, snapshot=None, running={}, statistics={}, findings=down))
     assert main(["doctor", "--json"]) == 3
     findings = {each["rule"]: each for each in json.loads(capsys.readouterr().out)["findings"]}
-    assert findings["cluster"]["next_step"].startswith("Start it: systemctl start corosync")
+    assert findings["cluster"]["next_step"].endswith("systemctl start corosync")
     assert (findings["memory"]["severity"], findings["pauses"]["severity"]) == ("pass", "skip")
     assert all(each["limit"] and each["source"] for each in findings.values())
+
+
+@pytest.mark.parametrize("reason", ["Permission denied", "it is not writable by this user", "No such file or directory"])
+@pytest.mark.parametrize("user", [0, 1000])
+def test_what_an_ordinary_user_may_not_inspect_is_unknown(user, reason, monkeypatch):
+    monkeypatch.setattr("os.geteuid", lambda: user)
+    found = files_of(Outcome(errors=[Problem("a.yaml", 1, 1, "totem.keyfile", "", "", reason, 8)]), SNAPSHOT)
+    assert (found is None) == (user != 0 and "No such" not in reason)
+    results = doctor.examine(replace(SOUND, unknown="this user may not"))
+    assert {results[name].severity for name in ("configuration", "encryption", "bonds")} == {Severity.SKIP}
 
 
 def test_a_restart_policy_or_fencing_alone_is_no_problem():

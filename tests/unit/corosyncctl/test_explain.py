@@ -8,11 +8,15 @@ from string import Formatter
 import pytest
 
 from corosyncctl.cluster.snapshot import Link, Node, Snapshot
+from corosyncctl.diagnose.absence import why
+from corosyncctl.diagnose.case import Case
 from corosyncctl.diagnose.causes import Cause, Confidence, Explanation, why_down, why_left
 from corosyncctl.diagnose.events import Event, event, parse
-from corosyncctl.diagnose.explain import WORDS, Case, in_words, links_down, subjects, together, why
+from corosyncctl.diagnose.explain import answer, in_words, last_to_leave, links_down
+from corosyncctl.diagnose.wording import WORDS
 
 BEGINNING = datetime(2026, 3, 1, 10, 0, 0).astimezone()
+NOW = BEGINNING + timedelta(seconds=60)
 NAMES = {1: "node1", 2: "node2", 3: "node3"}
 
 
@@ -20,10 +24,14 @@ def line(seconds: float, text: str, subsystem: str = "TOTEM") -> Event:
     return event(BEGINNING + timedelta(seconds=seconds), subsystem, "notice", text, "one boot")
 
 
+def text_of(records, *members, here=1, what="", **more):
+    case = Case(here, NAMES, snapshot(*members)._replace(node=here) if members else None, records, now=NOW, **more)
+    return "\n\n".join(in_words(case, each) for each in answer(case, what)[0])
+
+
 def test_every_cause_has_words_that_can_be_filled_in() -> None:
-    assert set(WORDS) == set(Cause) - {Cause.UNKNOWN}
     fields = {name for words in WORDS.values() for text in words for _, name, _, _ in Formatter().parse(text) if name}
-    assert fields == {"culprits", "detail"}
+    assert fields == {"culprits", "detail", "nodes"}
 
 
 def test_a_cause_with_its_confidence_evidence_and_next_step() -> None:
@@ -34,18 +42,17 @@ def test_a_cause_with_its_confidence_evidence_and_next_step() -> None:
         ],
     }
     records[1].append(line(9.1, "A new membership (1.d) was formed. Members left: 3"))
-    text = in_words(Case(1, NAMES, None, records), [why_left(records, 1, 3)])
-    assert text == (
-        "node3 left at 2026-03-01 10:00:09: it was shut down cleanly.\n"
-        "This is likely, not certain: there is no record of node2 and node3 here; add --ssh, or --record node3=FILE.\n"
+    assert text_of(records, 1, 2) == (
+        "node3 left at 2026-03-01 10:00:09: it was shut down cleanly. [daemon-stopped]\n"
+        "This is likely, not certain: there is no record of node3 here (--record node3=FILE).\n"
+        "Possible causes: the daemon is still down; it has been restarted, but a firewall, another port or another key keeps it "
+        "out. To tell them apart: corosyncctl explain --ssh\n"
         "\n"
         "node1  03-01 10:00:09.0  left         3 was shut down by sysadmin\n"
         "node1  03-01 10:00:09.1  ring 1.d     Members left: 3\n"
         "\n"
-        "Next: to bring it back, run on that node: systemctl start corosync."
+        "Next: If the daemon is still down: to bring it back, run on node3: systemctl start corosync"
     )
-    asked = in_words(Case(1, NAMES, None, records, asked=True), [why_left(records, 1, 3)])
-    assert "no record of node2 and node3 here; add --record node3=FILE." in asked
 
 
 def test_a_node_that_loses_all_others_at_once_looks_at_itself_first() -> None:
@@ -56,9 +63,9 @@ def test_a_node_that_loses_all_others_at_once_looks_at_itself_first() -> None:
         line(9, "A new membership (1.d) was formed. Members left: 2 3"),
         line(9, "Failed to receive the leave message. failed: 2 3"),
     ]
-    text = in_words(Case(1, NAMES, None, records), [why_left(records, 1, node) for node in (2, 3)])
+    text = text_of(records, 1)
     assert text.startswith("node2 and node3 left at ")
-    assert "Next: check the network of node1 itself first" in text
+    assert "Next: Check the network and firewall of node1 itself first" in text
 
 
 def test_an_order_to_end_explains_the_closed_port_that_was_noticed_before_it() -> None:
@@ -89,9 +96,7 @@ def test_a_record_without_a_departure_says_so() -> None:
     records = {1: [line(0, "A new membership (1.9) was formed. Members joined: 1 2 3")]}
     found = why_left(records, 1, 3)
     assert found == Explanation(3, Cause.UNKNOWN, Confidence.UNKNOWN)
-    assert in_words(Case(1, NAMES, None, records), [found]).startswith(
-        "node3: no departure is recorded since the start of the record"
-    )
+    assert text_of(records, 1, 2, 3, what="node3") == ""
 
 
 START = "Corosync Cluster Engine 3.1.7 starting up"
@@ -108,14 +113,10 @@ def test_a_node_that_was_back_is_not_missing_for_the_old_reason() -> None:
     """Node 2 lost node 3 and had it back; then node 2 was started again, and has not met it."""
     records = {2: [line(0, ALL), line(9, "A new membership (1.d) was formed. Members left: 3")]}
     records[2] += [line(12, "A new membership (1.11) was formed. Members joined: 3"), line(20, START)]
-    case = Case(2, NAMES, snapshot(1, 2), records)
-    found = why_left(records, 2, 3)
-    assert found.cause is Cause.UNKNOWN
-    assert in_words(case, [found]).startswith("node3 has not been a member since this node started (2026-03-01 10:00:20).")
+    assert why_left(records, 2, 3).cause is Cause.UNKNOWN
+    assert text_of(records, 1, 2, here=2).startswith("node3 is not a member: nothing has come from it")
     records[2] += [line(21, UNREADABLE.format(1)), line(22, UNREADABLE.format(3))]
-    others = [why_left(records, 2, node) for node in (1, 3)]
-    assert together(others[0]) == together(others[1])
-    assert in_words(case, others).startswith("node1 and node3 left at 2026-03-01 10:00:21: packets cannot be read, since the key")
+    assert text_of(records, 2, here=2).startswith("node1 and node3 are not members: packets cannot be read, since the key")
 
 
 def test_another_key_explains_nothing_once_both_nodes_were_in_one_ring() -> None:
@@ -125,7 +126,6 @@ def test_another_key_explains_nothing_once_both_nodes_were_in_one_ring() -> None
 
 def test_a_node_whose_daemon_does_not_run_looks_at_its_own_record() -> None:
     records = {3: [line(0, START), line(1, ALL)]}
-    assert subjects(Case(3, NAMES, None, records), "") == [3]
     now = BEGINNING + timedelta(seconds=60)
     found = why_down(records[3], 3, "one boot", now)
     assert found is not None
@@ -133,7 +133,7 @@ def test_a_node_whose_daemon_does_not_run_looks_at_its_own_record() -> None:
     restarted = why_down(records[3], 3, "another boot", now)
     assert restarted is not None
     assert restarted.cause is Cause.HOST_FAILED
-    assert in_words(Case(3, NAMES, None, records), [found]).startswith("node3 left between 2026-03-01 10:00:01 and ")
+    assert text_of(records, here=3, boot="one boot").startswith("node3 left between 2026-03-01 10:00:01 and ")
     records[3].append(line(2, "Corosync Cluster Engine exiting normally"))
     assert why_down(records[3], 3, "one boot", now) is None
 
@@ -142,20 +142,20 @@ def test_a_node_whose_packets_name_another_id_has_another_node_list() -> None:
     text = "packets from 10.0.0.3 name node 4, which the node list does not have at that address: compare the node lists"
     records = {1: [line(0, START), line(1, "A new membership (1.9) was formed. Members joined: 1 2"), line(5, text)]}
     nodes = tuple(Node(node, name, node != 3, 1, (Link(0, f"10.0.0.{node}", connected=False),)) for node, name in NAMES.items())
-    case = Case(1, NAMES, Snapshot("test", 1, True, 1, 9, None, nodes, 1.0, None, None), records)
+    case = Case(1, NAMES, Snapshot("test", 1, True, 1, 9, None, nodes, 1.0, None, None), records, now=NOW)
     assert why(case, 3).cause is Cause.NODE_LIST
     assert why(case, 2).cause is Cause.UNKNOWN
 
 
 def test_a_node_that_was_taken_out_of_the_configuration_is_not_explained() -> None:
     records = {1: [line(0, ALL), line(9, "A new membership (1.d) was formed. Members left: 3")]}
-    assert subjects(Case(1, NAMES, snapshot(1, 2, 3), records), "") == [3]
-    assert subjects(Case(1, {1: "node1", 2: "node2"}, snapshot(1, 2, 3), records), "") == []
+    assert last_to_leave(Case(1, NAMES, snapshot(1, 2, 3), records)) == [3]
+    assert last_to_leave(Case(1, {1: "node1", 2: "node2"}, snapshot(1, 2, 3), records)) == []
 
 
 def test_a_node_that_crashed_and_runs_again_is_the_one_that_left_last() -> None:
     records = {3: [line(0, START), line(1, ALL), line(60, START), line(62, ALL.replace("1.9", "1.d"))]}
-    assert subjects(Case(3, NAMES, snapshot(1, 2, 3), records), "") == [3]
+    assert last_to_leave(Case(3, NAMES, snapshot(1, 2, 3), records)) == [3]
     found = why_left(records, 3, 3)
     assert (found.cause, found.since, found.at) == (Cause.DAEMON_FAILED, records[3][1].time, records[3][2].time)
 
@@ -176,7 +176,6 @@ def test_links_between_members_that_are_down(texts: list[str], expected: list[st
     snapshot = Snapshot("test", 1, True, 1, 9, None, nodes, 1.0, None, None)
     records = {2: [line(place, text, "KNET") for place, text in enumerate(texts)]}
     case = Case(1, NAMES, snapshot, records)
-    assert subjects(case, "") == []
     found = list(links_down(case))
     assert [text[: len(start)] for text, start in zip(found, expected, strict=True)] == expected
 

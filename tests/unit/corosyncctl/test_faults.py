@@ -2,44 +2,21 @@
 
 import json
 import tarfile
-from datetime import datetime, timedelta
 
 import pytest
 
 from corosyncctl.__main__ import main
-from corosyncctl.cluster.snapshot import Link, Node, Snapshot, Votes
-from corosyncctl.commands.status import way_back
-from corosyncctl.diagnose.case import Case, why
+from corosyncctl.cluster.verdict import way_back
+from corosyncctl.diagnose.absence import why
+from corosyncctl.diagnose.case import Case, Network
 from corosyncctl.diagnose.causes import Cause
-from corosyncctl.diagnose.events import event, parse
+from corosyncctl.diagnose.events import parse
 from corosyncctl.diagnose.explain import links_down
-from corosyncctl.diagnose.faults import Kind, Network, Peer, find
+from tests.unit.corosyncctl.observations import ALL, BACK, LEFT, NAMES, SAME, case, ids, pings, record, view
 
-NOW = datetime.now().astimezone()
-NAMES = {1: "n1", 2: "n2", 3: "n3"}
-ALL = "A new membership (1.9) was formed. Members joined: 1 2 3"
-LEFT = "A new membership (1.d) was formed. Members left: 3"
-BACK = "A new membership (1.11) was formed. Members joined: 3"
-SAME = "A new membership (1.15) was formed. Members"
 DOWN = "link 0 to node 3 (n3) (192.0.2.3) is down: no response for 1.8 s"
 LOSSY = "link 0 to node 3 (n3) (192.0.2.3) is losing packets"
 LATE = "20 frames from node 3 in 0.8 s reached node 1 (this node) only as retransmits."
-
-
-def record(*lines):
-    """Each line has its age in seconds."""
-    return [event(NOW - timedelta(seconds=age), "TOTEM", "error" if "rror" in text else "notice", text) for age, text in lines]
-
-
-def view(count=3, members=(1, 2, 3), up=(1, 2, 3), mtu=1397, weights=()):
-    votes = dict(enumerate(weights or [1] * count, 1))
-    nodes = tuple(
-        Node(id, f"n{id}", id in members, None, (Link(0, f"192.0.2.{id}", id in up, mtu=mtu),), votes[id]) for id in votes
-    )
-    total, expected = sum(votes[id] for id in members), sum(votes.values())
-    return Snapshot(
-        "test", 1, total > expected // 2, 1, 4, Votes(total, expected // 2 + 1, expected, None, 0, ()), nodes, 3, 0, 0
-    )
 
 
 @pytest.mark.parametrize(
@@ -47,33 +24,32 @@ def view(count=3, members=(1, 2, 3), up=(1, 2, 3), mtu=1397, weights=()):
     [
         ([(90, DOWN)], []),
         ([(90, DOWN), (89.5, DOWN.replace("link 0", "link 1"))], []),
-        ([(90, DOWN), (60, DOWN)], [Kind.LOSS]),
+        ([(90, DOWN), (60, DOWN)], ["packet-loss"]),
         ([(900, DOWN), (60, DOWN)], []),
         ([(90, DOWN), (80, LEFT), (70, BACK), (60, DOWN), (50, LEFT), (40, BACK)], []),
-        ([(900, LOSSY)], [Kind.LOSS]),
+        ([(900, LOSSY)], ["packet-loss"]),
         ([(90, LOSSY), (30, LOSSY.replace("is losing", "no longer loses"))], []),
-        ([(90, LATE)], [Kind.LOSS]),
+        ([(90, LATE)], ["packet-loss"]),
         ([(900, LATE)], []),
         ([(91, LATE), (90, DOWN)], []),
-        ([(90, SAME), (80, SAME), (70, SAME)], [Kind.UNSTABLE]),
+        ([(90, SAME), (80, SAME), (70, SAME)], ["ring-unstable"]),
         ([(90, LOSSY), (80, "Corosync Cluster Engine 3.1.7 starting up")], []),
     ],
 )
 def test_history_counts_only_while_it_indicates_trouble(lines, kinds):
-    assert [each.kind for each in find(view(), record((1000, ALL), *lines), NOW)] == kinds
+    assert ids(case(view(), (1000, ALL), *lines)) == kinds
 
 
 @pytest.mark.parametrize(
     ("mtu", "interface", "narrow"), [(1397, 1500, 0), (1093, 1500, 1), (1173, 1280, 0), (1397, 9000, 1), (469, 1500, 0)]
 )
 def test_the_path_mtu_is_judged_against_the_interface(mtu, interface, narrow):
-    assert [each.kind for each in find(view(mtu=mtu), [], NOW, Network(mtus={0: interface}))] == [Kind.MTU] * narrow
+    assert ids(case(view(mtu=mtu), network=Network(mtus={0: interface}))) == ["path-mtu"] * narrow
 
 
-@pytest.mark.parametrize(("age", "kind"), [(1, Kind.LINK), (60, Kind.BLOCKED)])
+@pytest.mark.parametrize(("age", "kind"), [(1, "link-down"), (60, "link-blocked")])
 def test_a_firewall_is_blamed_only_for_a_link_that_stays_down(age, kind):
-    network = Network((Peer("n3", "192.0.2.3", 0.001),))
-    assert [each.kind for each in find(view(up=(1, 2)), record((age, DOWN)), NOW, network)] == [kind]
+    assert ids(case(view(up=(1, 2)), (age, DOWN), network=pings(3))) == [kind]
 
 
 @pytest.mark.parametrize(
@@ -92,12 +68,12 @@ def test_the_way_back_to_quorum(snapshot, text):
 
 
 def test_loss_that_ends_in_a_lower_mtu_is_an_mtu_fault():
-    lowered = event(NOW - timedelta(seconds=80), "KNET", "notice", "", "", "link_mtu_low", {"node": 3, "link": 0})
-    assert [each.kind for each in find(view(), [*record((90, LATE)), lowered], NOW)] == [Kind.MTU]
+    lowered = (80, "link_mtu_low", {"node": 3, "link": 0})
+    assert ids(case(view(), (90, LATE), lowered)) == ["path-mtu"]
 
 
 def test_failed_attempts_to_join_do_not_make_the_ring_unstable():
-    assert find(view(members=(1, 2)), record((90, SAME), (80, SAME), (70, SAME)), NOW) == []
+    assert ids(case(view(members=(1, 2), up=(1, 2, 3)), (90, SAME), (80, SAME), (70, SAME))) == ["not-joining"]
 
 
 def test_an_old_record_without_link_up_calls_no_healed_link_broken():
@@ -120,7 +96,7 @@ def test_the_last_error_before_an_exit_is_quoted(last, status, cause):
 
 def test_a_missing_node_whose_links_are_up_is_not_a_network_failure():
     records = {1: record((99, ALL), (95, "Token has not been received in 750 ms"), (90, LEFT))}
-    assert why(Case(1, NAMES, view(members=(1, 2)), records), 3).cause is Cause.NOT_JOINING
+    assert why(Case(1, NAMES, view(members=(1, 2), up=(1, 2, 3)), records), 3).cause is Cause.NOT_JOINING
 
 
 @pytest.mark.parametrize(

@@ -1,14 +1,13 @@
 """A daemon that refuses the connection for the test message is not healthy."""
 
-from datetime import datetime
 from unittest.mock import Mock
 
 import pytest
 
 from coroipc.errors import LibraryError, NoSpace, TryAgain
 from corosyncctl.cluster import probe, snapshot
-from corosyncctl.commands.status import exit_status
-from corosyncctl.diagnose import faults
+from corosyncctl.monitor import readings
+from tests.unit.corosyncctl.observations import case, ids
 
 HEALTHY = snapshot.Snapshot("lab", 1, True, 1, 4, None, (snapshot.Node(1, "node1", True, 1, ()),), 3.0, 0, 0)
 
@@ -18,5 +17,13 @@ def test_status_fails_if_cpg_refuses_the_probe(monkeypatch, error, status):
     monkeypatch.setattr(probe, "Cpg", Mock(side_effect=error("connect")))
     monkeypatch.setattr(snapshot, "take", lambda: HEALTHY)
     found = snapshot.Snapshot.from_json(snapshot.take_probed().as_json())
-    assert exit_status(found) == status
-    assert [each.kind for each in faults.find(found, [], datetime.now().astimezone())] == [faults.Kind.REFUSED] * status
+    assert ids(case(found)) == ["clients-refused"] * status
+
+
+@pytest.mark.parametrize(("error", "refused"), [(LibraryError, True), (TryAgain, False)])
+def test_the_monitor_notices_refusals_although_its_own_connection_lives(monkeypatch, error, refused):
+    connection = readings.Connection.__new__(readings.Connection)
+    connection._probe, connection._stalled = Mock(waiting=lambda _timeout: 0.0), None
+    monkeypatch.setattr(readings, "Cpg", Mock(side_effect=[error("connect"), Mock()]))
+    assert (connection.probe(start=True), connection.refused) == (False, refused)
+    assert (connection.probe(start=True), connection.refused) == (False, False)

@@ -12,18 +12,19 @@ from corosyncctl.cluster.quarantine import Quarantine, read
 from corosyncctl.cluster.snapshot import Snapshot
 from corosyncctl.cluster.verdict import way_back
 from corosyncctl.commands import quarantine as command
-from corosyncctl.commands import status, views
-from corosyncctl.diagnose import gathering
-from corosyncctl.diagnose.case import Case, why
+from corosyncctl.commands import views
+from corosyncctl.diagnose import observe
+from corosyncctl.diagnose.absence import why
+from corosyncctl.diagnose.case import Case
 from corosyncctl.diagnose.causes import Cause
+from corosyncctl.diagnose.diagnosis import diagnose
 from corosyncctl.diagnose.doctor import examine
 from corosyncctl.diagnose.events import event
 from corosyncctl.diagnose.facts import Facts
 from corosyncctl.diagnose.findings import Severity
-from corosyncctl.diagnose.wording import absences
 from corosyncctl.monitor import metrics, overview
-from corosyncctl.monitor.readings import InForce, Reading
-from tests.unit.corosyncctl.test_faults import ALL, BACK, LEFT, NAMES, record, view
+from corosyncctl.monitor.readings import Reading
+from tests.unit.corosyncctl.observations import ALL, BACK, LEFT, NAMES, record, view
 
 HELD = Quarantine("held", "stalled", 0, 3, 60, 18, 42, True)
 WHY = "is quarantined after 3 recent faults: it stalled the ring"
@@ -31,16 +32,16 @@ UNTIL = "returns in 42 s if it stays healthy"
 
 
 def having(entry, node=3, **arguments):
-    snapshot = view(**{"members": (1, 2), **arguments})
+    snapshot = view(**{"members": (1, 2), "up": (1, 2, 3), **arguments})
     return snapshot._replace(nodes=tuple(each._replace(quarantine=entry) if each.id == node else each for each in snapshot.nodes))
 
 
 def reading(snapshot):
-    return Reading(0, snapshot, {}, {}, {}, False, False)
+    return Reading(0, snapshot, {}, {}, {}, False)
 
 
 def sampler(snapshot):
-    return SimpleNamespace(state_directory="", heard=(), in_force=InForce(), current=lambda _age: reading(snapshot))
+    return SimpleNamespace(state_directory="", heard=(), files=None, current=lambda _age: reading(snapshot))
 
 
 class Daemon:
@@ -66,10 +67,8 @@ def ctl(monkeypatch, capsys):
         monkeypatch.setattr(command, "take", lambda: snapshot)
         monkeypatch.setattr(command, "Cmap", lambda *_: nullcontext(daemon))
         monkeypatch.setattr(command, "POLL_SECONDS", 0)
-        monkeypatch.setattr(status, "take_probed", lambda: snapshot)
-        monkeypatch.setattr(status, "state_directory", lambda: "")
-        monkeypatch.setattr(status, "recent", lambda _: events)
-        monkeypatch.setattr(gathering, "observe", lambda *_, **__: Case(1, NAMES, snapshot, {1: events} if events else {}))
+        for name in ("quickly", "thoroughly"):
+            monkeypatch.setattr(observe, name, lambda *_, **__: Case(1, NAMES, snapshot, {1: events} if events else {}))
         return main(line.split()), "".join(capsys.readouterr())
 
     return run
@@ -108,7 +107,7 @@ def test_wording(ctl, changes, text):
 @pytest.mark.parametrize("up", [(1, 2), (1, 2, 3)])
 @pytest.mark.parametrize(
     ("line", "code"),
-    [("status", 1), ("status --json", 1), ("quarantine", 1), ("explain", 0), ("explain n3", 0), ("explain quorum", 0)],
+    [("status", 1), ("quarantine", 1), ("explain", 0), ("explain n3", 0), ("explain quorum", 0)],
 )
 def test_commands_say_who_why_and_until_when_and_blame_nothing_else(ctl, line, code, up):
     result, text = ctl(having(HELD, up=up), line, events=record((99, ALL), (90, LEFT)))
@@ -119,12 +118,12 @@ def test_commands_say_who_why_and_until_when_and_blame_nothing_else(ctl, line, c
 @pytest.mark.parametrize("snapshot", [having(HELD), having(HELD, 1, members=(1,))], ids=["on a member", "on the node"])
 def test_doctor_and_the_page_report_it_instead_of_differing_node_lists(snapshot):
     case = Case(1, NAMES, snapshot)
-    findings = examine(Facts(snapshot, faults=tuple(each for _, each in case.faults()), absences=tuple(absences(case))))
+    findings = examine(Facts(snapshot, findings=diagnose(case).findings))
     assert findings["quarantine"].severity is Severity.FAIL
     assert findings["configuration"].severity is Severity.PASS
-    (problem,) = (each for each in overview.problems(sampler(snapshot), reading(snapshot)) if each.nodes)
+    (problem,) = (each for each in overview.findings(sampler(snapshot), reading(snapshot)) if each.nodes)
     assert problem.nodes == (snapshot.quarantined[0].id,)
-    assert all(WHY in text and UNTIL in text for text in (problem.cause, findings["quarantine"].measured))
+    assert all(WHY in text and UNTIL in text for text in (problem.summary, findings["quarantine"].measured))
 
 
 def test_the_quarantined_node_does_not_blame_its_network(ctl):
@@ -171,13 +170,13 @@ def test_a_watched_node_is_a_warning_from_its_second_fault(ctl, faults, code):
     for line in ("status", "quarantine"):
         result, text = ctl(snapshot, line)
         assert (result, "n3 is unstable (2 recent faults)" in text) == (code, bool(code))
-    facts = Facts(snapshot, faults=tuple(each for _, each in Case(1, NAMES, snapshot).faults()))
+    facts = Facts(snapshot, findings=diagnose(Case(1, NAMES, snapshot)).findings)
     assert examine(facts)["quarantine"].severity == code
 
 
 def test_metrics():
     def samples(snapshot):
-        lines = metrics.render(reading(snapshot), InForce()).decode().splitlines()
+        lines = metrics.render(reading(snapshot), None).decode().splitlines()
         return [line for line in lines if 'peer="n3"' in line and ("quarantine" in line or "faults" in line)]
 
     labels = 'cluster_name="test",peer="n3",peer_id="3"'

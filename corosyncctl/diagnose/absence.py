@@ -1,0 +1,257 @@
+"""Why a node is not a member. What can be observed now decides; the records only say how it left."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from datetime import timedelta
+from typing import Final
+
+from corosyncctl.cluster.quarantine import reason
+from corosyncctl.cluster.snapshot import Node
+from corosyncctl.diagnose import local
+from corosyncctl.diagnose.case import REPEATED, Case, Daemon, Files, since_start
+from corosyncctl.diagnose.causes import MARGIN, Cause, Confidence, Evidence, Explanation, departure, members_changed, why_down
+from corosyncctl.diagnose.events import Event
+from corosyncctl.tool import listed
+
+BRIEF: Final = timedelta(seconds=10)
+"""A daemon's last error, or its exit because of an old config_version, lies within this time of its departure."""
+EXITS: Final = (Cause.STOPPED, Cause.KILLED, Cause.ENDED, Cause.DAEMON_FAILED, Cause.START_FAILED, Cause.CONFIG_VERSION)
+_SYMPTOMS: Final = (Cause.SILENCE, Cause.NETWORK, Cause.UNRESPONSIVE, Cause.NOT_JOINING, Cause.ENDED, Cause.UNKNOWN)
+"""What a quarantine looks like from the membership and the links alone."""
+_LIST_SIGNS: Final = ("local_node_list_differs", "peer_node_list_differs", "node_id_mismatch", "sender_mismatch")
+_ERRORS: Final = ("error", "crit", "alert", "emerg")
+
+
+def why(case: Case, node: int) -> Explanation:
+    """Return why a node is missing or, if it is a member, why it last left."""
+    past = _recorded(case, node)
+    missing = next((each for each in case.snapshot.missing if each.id == node), None) if case.snapshot else None
+    if missing is None and case.snapshot is not None:
+        return _once_quarantined(case, past)
+    found = _daemon(case, node, past)
+    if found is None and missing:
+        rules = (_cut_off, _key, _node_list, _settings, _links_up, _running, _outdated, _silent)
+        found = _quarantined(case, next(filter(None, (rule(case, missing, past) for rule in rules)), past))
+    return replace(found, at=found.at or past.at, back=None) if found else past
+
+
+def signs_of_life(case: Case, node: Node) -> bool:
+    """Whether a missing node's daemon is running, as far as direct evidence shows."""
+    if (daemon := case.daemon(node.id)) is not Daemon.UNKNOWN:
+        return daemon is not Daemon.STOPPED
+    heard = any(each == node.id for each, _ in case.heard)
+    return node.reachable or heard or bool(_warnings(case, node, "crypto_mismatch", "node_not_responding", *_LIST_SIGNS))
+
+
+def _warnings(case: Case, node: Node, *names: str) -> Evidence:
+    """The latest warning of these kinds that this node and the missing one each still repeat about the other."""
+    found = []
+    for witness, other in ((case.here, node.id), (node.id, case.here)):
+        latest: list[tuple[int, Event]] = []
+        for each in case.within(since_start(case.history.get(witness, [])), REPEATED):
+            about = witness if each.name == "local_node_list_differs" else other
+            sender = witness == case.here and any(link.address == each.fields.get("address") for link in node.links)
+            if each.name in names and (each.fields.get("node") == about or sender):
+                latest = [(witness, each)]
+            elif other in members_changed(each)[0]:
+                latest = []
+        found += latest
+    return tuple(found)
+
+
+def _found(node: Node, cause: Cause, certain: object, culprit: int = 0, detail: str = "", evidence: Evidence = ()) -> Explanation:
+    confidence = Confidence.CERTAIN if certain else Confidence.LIKELY
+    return Explanation(node.id, cause, confidence, culprits=(culprit,) * bool(culprit), detail=detail, evidence=evidence)
+
+
+# The present, from the inside outwards
+
+
+def _daemon(case: Case, node: int, past: Explanation) -> Explanation | None:
+    """The daemon was asked, and is hung, waiting to start, or not running."""
+    events, daemon = case.history.get(node, []), case.daemon(node)
+    last = tuple((node, each) for each in events[-1:])
+    if daemon is Daemon.HUNG:
+        return Explanation(node, Cause.HUNG, Confidence.CERTAIN, case.now, evidence=last)
+    if daemon is not Daemon.RUNNING and case.within(events[-1:], REPEATED) and events[-1].name == "start_waiting":
+        detail = str(events[-1].fields.get("reason", "a name or an address"))
+        return Explanation(node, Cause.WAITING, Confidence.CERTAIN, case.now, detail=detail, evidence=last)
+    if daemon is not Daemon.STOPPED:
+        return None
+    if not events:
+        return past if past.cause in EXITS else Explanation(node, Cause.ENDED, Confidence.CERTAIN)
+    boot_known = node == case.here and bool(events[-1].boot)
+    if ended := why_down(events, node, case.boot if boot_known else events[-1].boot, case.now):
+        certain = boot_known or past.cause is Cause.DAEMON_FAILED  # Otherwise the host may have been reset.
+        ended = replace(ended, confidence=Confidence.CERTAIN if certain else Confidence.LIKELY)
+    else:
+        ended = replace(departure({node: events}, node, node), confidence=Confidence.CERTAIN)
+    ended = _with_last_error(replace(past, confidence=ended.confidence) if past.cause is ended.cause else ended, events)
+    return replace(ended, cause=Cause.ENDED) if ended.cause is Cause.UNKNOWN else ended
+
+
+def _cut_off(case: Case, node: Node, past: Explanation) -> Explanation | None:
+    """One end has no working interface or address for any link to the other."""
+    for end, other in ((case.here, node.id), (node.id, case.here)):
+        if (seen := case.vantages.get(end)) and (past.cause not in EXITS or node.id in case.views):
+            faults = [*local.interfaces(seen), *local.names(seen)]
+            needed = {(other, link.number) for link in node.links}
+            if needed and needed <= {link for each in faults for link in each.links}:
+                return _found(node, Cause.CUT_OFF, True, end, faults[0].summary.removesuffix("."))
+    return None
+
+
+def _differences(case: Case, node: Node, *words: str) -> list[str]:
+    """The settings with one of these words in their key in which a running node's file differs from this node's."""
+    ours, theirs = (case.files.get(each, Files()).settings for each in (case.here, node.id))
+    if ours is None or theirs is None or node.id not in case.views:
+        return []
+    return [key for key in sorted({*ours, *theirs}) if ours.get(key) != theirs.get(key) and any(word in key for word in words)]
+
+
+def _odd_one(case: Case, node: Node) -> int:
+    """Of this node and a missing one, the one that is alone while the other is not."""
+    assert case.snapshot is not None
+    return case.here if 1 < len(case.snapshot.missing) == len(case.snapshot.nodes) - 1 else node.id
+
+
+def _key(case: Case, node: Node, _past: Explanation) -> Explanation | None:
+    """One end cannot read the other's packets, or their key files differ."""
+    evidence = _warnings(case, node, "crypto_mismatch")
+    ours, theirs = (case.files.get(each, Files()).key_digest for each in (case.here, node.id))
+    differs = node.id in case.views and bool((ours and theirs and ours != theirs) or _differences(case, node, "crypto_"))
+    if node.reachable or not (evidence or differs):
+        return None
+    return _found(node, Cause.KEY, evidence or differs, _odd_one(case, node), evidence=evidence)
+
+
+def _node_list(case: Case, node: Node, _past: Explanation) -> Explanation | None:
+    """The node runs with other nodes or addresses."""
+    lists = [
+        {(each.id, link.number, link.address) for each in seen.view.nodes for link in each.links}
+        for end in (case.here, node.id)
+        if (seen := case.vantages.get(end))
+    ]
+    differs = len(lists) == 2 and lists[0] != lists[1]
+    evidence = _warnings(case, node, *_LIST_SIGNS)
+    if not differs and (not evidence or (len(lists) == 2 and not node.reachable)):
+        return None
+    odd = next((witness for witness, sign in evidence if sign.name == "local_node_list_differs"), 0)
+    return _found(node, Cause.NODE_LIST, differs or odd, odd or _odd_one(case, node), evidence=evidence)
+
+
+def _settings(case: Case, node: Node, _past: Explanation) -> Explanation | None:
+    """The node uses another port, transport or address family."""
+    keys = _differences(case, node, "mcastport", "mcastaddr", "transport", "ip_version", "cluster_name")
+    return _found(node, Cause.SETTINGS, True, _odd_one(case, node), listed(keys)) if keys and not node.reachable else None
+
+
+def _links_up(case: Case, node: Node, past: Explanation) -> Explanation | None:
+    """The node answers on a link, or its packets arrive."""
+    assert case.snapshot is not None
+    if past.cause is Cause.BROKEN_PAIR and past.back is None and (node.reachable or case.here in past.culprits):
+        return past
+    if node.reachable:  # A link stays up for a moment after its node has gone.
+        just_left = past.at is not None and abs(case.now - past.at).total_seconds() < case.snapshot.token_timeout_seconds
+        return past if just_left else _found(node, Cause.NOT_JOINING, False)
+    if any(each == node.id for each, _ in case.heard):
+        return _found(node, Cause.FIREWALL, True, detail="its packets arrive here, but ours do not arrive there")
+    return None
+
+
+def _running(case: Case, node: Node, past: Explanation) -> Explanation | None:
+    """The daemon there was asked and is running, so the fault lies between the nodes."""
+    if node.id not in case.views:
+        return None
+    if case.network.answers(*node.links):
+        return _found(node, Cause.FIREWALL, False, detail="it answers ping, but the ring's UDP packets do not get through")
+    return replace(_found(node, Cause.NETWORK, True, _odd_one(case, node)), evidence=past.evidence * (past.cause not in EXITS))
+
+
+def _outdated(case: Case, node: Node, past: Explanation) -> Explanation | None:
+    """The node announced an older config_version, and left right after joining."""
+    assert case.snapshot is not None
+    newest = max((each.config_version or 0 for each in case.snapshot.nodes if each.member), default=0)
+    if past.cause not in EXITS or past.at is None or not 0 < (node.config_version or 0) < newest:
+        return None
+    joins = [each.time for each in case.history.get(case.here, []) if node.id in members_changed(each)[0]]
+    return replace(past, cause=Cause.CONFIG_VERSION) if joins and past.at - joins[-1] < BRIEF else None
+
+
+def _silent(case: Case, node: Node, past: Explanation) -> Explanation | None:
+    """Nothing comes from the daemon, and no exit is recorded."""
+    if past.back is not None or past.cause in (Cause.KEY, Cause.NODE_LIST):  # That is over, or it would still be logged.
+        past = Explanation(node.id, Cause.UNKNOWN, Confidence.UNKNOWN)
+    if past.cause in (Cause.SILENCE, Cause.UNKNOWN) and case.network.answers(*node.links):
+        return replace(past, cause=Cause.UNRESPONSIVE, confidence=Confidence.LIKELY)
+    return past
+
+
+def _quarantined(case: Case, found: Explanation) -> Explanation:
+    """Blame a quarantine of the node, or of this one, unless the underlying fault is known, such as a crash or a wrong key."""
+    assert case.snapshot is not None
+    for held in case.snapshot.quarantined:
+        if held.quarantine and held.id in (found.node, case.here):
+            return _blame_quarantine(case, found, held.id, held.quarantine.cause, held.quarantine.peer)
+    return found
+
+
+def _blame_quarantine(case: Case, found: Explanation, node: int, cause: str, peer: int) -> Explanation:
+    guessed_stop = found.cause is Cause.STOPPED and found.confidence is not Confidence.CERTAIN
+    if found.cause not in _SYMPTOMS and not guessed_stop:
+        return found
+    detail = reason(cause, case.name(peer))
+    return replace(found, cause=Cause.QUARANTINED, confidence=Confidence.CERTAIN, culprits=(node,), detail=detail)
+
+
+# The past
+
+
+def _recorded(case: Case, node: int) -> Explanation:
+    """How the node last left, with the last error of the daemon that exited then."""
+    found = departure(case.history, case.here, node)
+    events = case.history.get(node, [])
+    if found.cause not in EXITS or found.at is None:
+        return found
+    stops = [place for place, each in enumerate(events) if each.kind == "stop" and abs(each.time - found.at) < BRIEF]
+    return _with_last_error(found, events[: stops[-1] + 1]) if stops else found
+
+
+def _with_last_error(found: Explanation, events: Sequence[Event]) -> Explanation:
+    """Quote the last error before an exit, which may be the real cause of what looks like a clean shutdown."""
+    run = since_start(events)
+    last = run[-1]
+    if mismatch := next((each for each in run if each.name == "config_version_mismatch"), None):
+        return Explanation(found.node, Cause.CONFIG_VERSION, Confidence.CERTAIN, last.time, evidence=((found.node, mismatch),))
+    lines = [each for each in run if each.level in _ERRORS and each.kind != "stop" and last.time - each.time < BRIEF][-1:]
+    if last.name == "daemon_exiting" and last.fields["status"] and found.cause is not Cause.KILLED:
+        lines.append(last)
+        found = replace(found, cause=Cause.START_FAILED, at=found.at or last.time, detail=str(last.fields["status"]))
+    return _citing(found, tuple((found.node, each) for each in lines))
+
+
+def _citing(found: Explanation, more: Evidence) -> Explanation:
+    return replace(found, evidence=tuple(sorted({*found.evidence, *more}, key=lambda line: line[1].time)))
+
+
+def _once_quarantined(case: Case, found: Explanation) -> Explanation:
+    """Add a quarantine that was recorded during a member's last absence."""
+    if found.at is None or found.back is None:
+        return found
+    during = [each for each in case.history.get(case.here, []) if found.at - BRIEF <= each.time <= found.back + MARGIN]
+    history = quarantine_history(during, found.node) or quarantine_history(during, case.here)
+    began = next((each for each in reversed(history) if each.kind == "quarantined"), None)
+    if began is None or any(each.kind == "readmitted" and began.time < each.time < found.at for each in history):
+        return found
+    found = _citing(found, tuple((case.here, each) for each in history[history.index(began) :]))
+    peer = began.fields.get("peer")
+    return _blame_quarantine(
+        case, found, began.fields["node"], str(began.fields.get("cause")), peer if isinstance(peer, int) else 0
+    )
+
+
+def quarantine_history(events: Sequence[Event], node: int) -> list[Event]:
+    """Return the events that quarantined or readmitted a node."""
+    return [each for each in events if each.kind in ("quarantined", "readmitted") and each.fields.get("node") == node]

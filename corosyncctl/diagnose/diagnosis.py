@@ -1,0 +1,91 @@
+"""The one diagnosis behind every view: observations in, findings out. Nothing here does I/O.
+
+The rules run from the local node outwards: daemon, addresses and carrier, links, peers, membership, votes. What an inner finding
+explains is withheld from the outer rules, so that a node with a fault of its own does not blame the others.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+from corosyncctl.diagnose import faults, local, ring
+from corosyncctl.diagnose.absence import why
+from corosyncctl.diagnose.case import Case, Vantage
+from corosyncctl.diagnose.causes import Cause, Explanation
+from corosyncctl.diagnose.findings import Finding
+from corosyncctl.diagnose.wording import findings_of
+from corosyncctl.tool import listed
+
+_ROOT_CAUSES: Final = ("address-missing", "no-carrier", "name-unresolved", "duplicate-address", "path-mtu")
+"""These explain whatever else is wrong with their links."""
+_OF_ONE_END: Final = _ROOT_CAUSES[:2]
+"""These affect a node's link to every peer."""
+
+
+class Diagnosis(NamedTuple):
+    """The findings, innermost first, and the explanation for each node that is not a member."""
+
+    findings: list[Finding]
+    absences: list[Explanation]
+
+
+def diagnose(case: Case) -> Diagnosis:
+    """Apply every rule."""
+    absences = [why(case, node) for node in ([each.id for each in case.snapshot.missing] if case.snapshot else [case.here])]
+    found = [] if case.snapshot else findings_of(case, absences)
+    found += local.crash_loops(case)
+    for seen in case.vantages.values():
+        found += [*local.engines(seen), *local.interfaces(seen), *local.names(seen), *faults.duplicates(seen)]
+    found = [_with_consequence(case, each, absences) for each in found]
+    for rule in (faults.narrow, faults.down, faults.lossy):
+        before = len(found)
+        for seen in case.vantages.values():
+            found += rule(seen, _unexplained(seen, found, found[before:]))
+    found += faults.down_by_record(case)
+    if case.snapshot:
+        seen = case.vantages[case.here]
+        found += _peers(case, seen, absences, found)
+        for ring_rule in (ring.flapping, ring.stall, ring.unstable):
+            found += list(ring_rule(seen, found))
+        found += [*ring.device(seen), *ring.expected_votes(seen), *ring.second_quorum(case, seen, absences)]
+        found += list(ring.no_quorum(case, seen, found))
+    if not any(each.id == "daemon-waiting" and each.observer == case.here for each in found):  # It names the file's error.
+        found += local.files(case)
+    # Split brain comes first, because repairing its cause merges two sets of running services.
+    return Diagnosis([*ring.split_brain(case), *found, *ring.disagreements(case, found)], absences)
+
+
+def _with_consequence(case: Case, finding: Finding, absences: Sequence[Explanation]) -> Finding:
+    """Name the nodes that are missing because of a fault of one node's interfaces."""
+    lost = [each.node for each in absences if each.cause is Cause.CUT_OFF and each.culprits == finding.nodes]
+    if not lost or finding.id not in _ROOT_CAUSES:
+        return finding
+    others = "the cluster" if lost == [finding.observer] else listed(map(case.name, lost))
+    return finding._replace(
+        summary=f"{finding.summary} This cuts it off from {others}.", nodes=tuple(dict.fromkeys((*finding.nodes, *lost)))
+    )
+
+
+def _unexplained(seen: Vantage, found: Sequence[Finding], reported: Sequence[Finding]) -> faults.Links:
+    """The links to members that have no root cause, and that another node has not ``reported`` under the same rule."""
+    covered = set()
+    for each in [*(each for each in found if each.id in _ROOT_CAUSES), *reported]:
+        covered |= {(each.nodes[0] if each.id in _OF_ONE_END else node, link) for node, link in each.links}
+    return [
+        (node, link)
+        for node, link in seen.links
+        if node.member and not covered & {(node.id, link.number), (seen.view.node, link.number)}
+    ]
+
+
+def _peers(case: Case, seen: Vantage, absences: Sequence[Explanation], inner: Sequence[Finding]) -> list[Finding]:
+    """The missing nodes, except those that an inner finding or a quarantine accounts for."""
+    cloned = {node for each in inner if each.id == "duplicate-address" for node in each.nodes}
+    vague = (Cause.SILENCE, Cause.UNRESPONSIVE, Cause.FIREWALL, Cause.NOT_JOINING, Cause.NETWORK)
+    untold = [
+        each
+        for each in absences
+        if each.cause not in (Cause.CUT_OFF, Cause.QUARANTINED) and not (each.cause in vague and cloned & {each.node, case.here})
+    ]
+    return [*findings_of(case, untold), *ring.quarantines(seen)]

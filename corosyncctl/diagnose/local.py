@@ -1,0 +1,107 @@
+"""Rules for the innermost layers: a node's own daemon, addresses and files."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+from itertools import pairwise
+from typing import Any, Final
+
+from corosyncctl.diagnose.case import RECENT, Case, Vantage
+from corosyncctl.diagnose.findings import Finding, Severity
+from corosyncctl.tool import listed
+
+CRASHES: Final = 2
+"""So many deaths of a daemon or an engine within RECENT are a finding of their own."""
+
+
+def crash_loops(case: Case) -> Iterator[Finding]:
+    """A daemon has started repeatedly without having shut down cleanly."""
+    for node, events in case.history.items():
+        lately = events[max(0, len(events) - len(case.within(events, RECENT)) - 1) :]
+        restarts = [
+            each
+            for before, each in pairwise(lately)
+            if each.kind == "start" and before.kind != "start" and (before.kind != "stop" or before.fields.get("status"))
+        ]
+        if len(restarts) >= CRASHES and any(each.kind == "ring" for each in lately):
+            name = case.name(node)
+            summary = f"The daemon of {name} has crashed and restarted {len(restarts)} times since {restarts[0].time:%H:%M:%S}."
+            step = f"See the log on {name} for the reason, also for the OOM killer: journalctl -u corosync"
+            evidence = tuple((node, each) for each in restarts[-3:])
+            yield Finding("crash-loop", Severity.FAIL, summary, step, (node,), evidence=evidence, observer=node)
+
+
+def engines(seen: Vantage) -> Iterator[Finding]:
+    """An engine is disabled, keeps dying, or refuses clients."""
+    disabled = seen.view.disabled_engines
+    for name in disabled:
+        summary = f"The engine {name} is disabled after repeated failures."
+        yield seen.finding("engine-disabled", Severity.WARN, summary, "Check the log, then restart the daemon.")
+    deaths = [each for each in seen.lately if each.name == "engine_died"]
+    for name, count in Counter(str(each.fields.get("engine")) for each in deaths).items():
+        if count >= CRASHES and name not in disabled:
+            summary = f"The engine {name} has died {count} times recently, which disconnects its clients."
+            yield seen.finding("engine-restarting", Severity.WARN, summary, "See the reason: corosyncctl events", deaths)
+    if seen.view.cpg_refused and "cpg" not in disabled:
+        step = "Check the log, which has the reason and names the process with the most connections, and the space in /dev/shm."
+        evidence = seen.last("client_refused", "clients_not_accepted")
+        yield seen.finding("clients-refused", Severity.WARN, "The engine cpg refuses new clients.", step, evidence)
+
+
+def interfaces(seen: Vantage) -> Iterator[Finding]:
+    """The node lacks its address on a link, or the interface has no carrier. A link that works proves otherwise."""
+    for own in seen.view.interfaces:
+        links = [(node, link) for node, link in seen.links if link.number == own.link]
+        if own.carrier or any(link.connected for _, link in links):
+            continue
+        where: dict[str, Any] = {"nodes": (seen.view.node,), "links": tuple((node.id, own.link) for node, _ in links)}
+        if own.name:
+            summary = f"{seen.name} has no carrier on {own.name}, its interface for link {own.link}."
+            step = f"Check the cable of {own.name} on {seen.name}, and the switch port or host at its other end."
+            yield seen.finding("no-carrier", Severity.FAIL, summary, step, **where)
+        else:
+            summary = f"{seen.name} does not have its address {own.address} for link {own.link} on any interface that is up."
+            step = (
+                f"On {seen.name}, bring the interface up and restore the address (has DHCP changed it?). Check with: ip address"
+            )
+            yield seen.finding("address-missing", Severity.FAIL, summary, step, **where)
+
+
+def names(seen: Vantage) -> Iterator[Finding]:
+    """The daemon started without some links, and their names still do not resolve."""
+    waits = [each for each in seen.run if each.name == "names_unresolved"][-1:]
+    resolved = {each.fields.get("name") for each in seen.run if each.name == "name_resolved"}
+    awaited = "".join(each.text for each in waits)
+    links = [
+        (node, link)
+        for node, link in seen.links
+        if not link.connected and link.address not in resolved and f"{link.address} (node {node.id}," in awaited
+    ]
+    if links:
+        summary = f"{seen.name} cannot resolve {listed(link.address for _, link in links)}."
+        step = f"On {seen.name}, repair DNS or add the names to /etc/hosts. The daemon retries by itself."
+        keys = tuple((node.id, link.number) for node, link in links)
+        yield seen.finding("name-unresolved", Severity.FAIL, summary, step, waits, nodes=(seen.view.node,), links=keys)
+
+
+def files(case: Case) -> Iterator[Finding]:
+    """A node's files are invalid, or are not what its daemon runs with."""
+    for node, own in case.files.items():
+        found = []
+        if own.errors:
+            more = f" (and {len(own.errors) - 1} more)" if len(own.errors) > 1 else ""
+            text = f"A start or a reload would be refused: {own.errors[0].rstrip('.')}{more}"
+            found.append(("config-invalid", Severity.FAIL, text, "Correct it. To list all problems: corosyncctl config check"))
+        elif own.needs_restart or own.pending:
+            text = f"The file is not in force: {listed([*own.needs_restart, *own.pending])}"
+            restart = "A reload does not apply this setting. Restore the old value, or restart every node."
+            step = restart if own.needs_restart else "Preview a reload, then run it: corosyncctl reload --dry-run"
+            found.append(("config-not-in-force", Severity.WARN, text, step))
+        if own.key_in_force is False:
+            text = "The key file, cipher or hash is not the one in force: the node could not rejoin after a restart"
+            found.append(
+                ("key-not-in-force", Severity.FAIL, text, "Reload, or rerun an interrupted corosyncctl key rotate --ssh")
+            )
+        where = "" if node == case.here else f"On {case.name(node)}: "
+        yield from (Finding(name, severity, f"{where}{text}.", step, observer=node) for name, severity, text, step in found)

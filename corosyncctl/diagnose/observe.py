@@ -1,0 +1,85 @@
+"""The ways to obtain a ``Case``: quickly for ``status``, or thoroughly. Modules that are slow to load are imported on demand."""
+
+from __future__ import annotations
+
+import os
+import socket
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from dataclasses import replace
+from typing import Final, NoReturn
+
+from coroipc.errors import LibraryError, TimedOut
+from corosyncctl.cluster.flight_record import DEFAULT_FOLDER, state_directory
+from corosyncctl.cluster.snapshot import NOT_RESPONDED, Hung, Snapshot, take_probed
+from corosyncctl.diagnose.case import Case
+from corosyncctl.diagnose.diagnosis import diagnose
+from corosyncctl.diagnose.events import Event, recent
+from corosyncctl.tool import UNREACHABLE, Failed, printable
+
+PROBED_NODES: Final = 4
+"""If more nodes are in doubt, ``status`` leaves it to ``explain`` to probe them."""
+
+
+def of_snapshot(snapshot: Snapshot, events: list[Event]) -> Case:
+    """Return what a snapshot and the node's record tell, without sending anything."""
+    names = {node.id: node.name for node in snapshot.nodes}
+    return Case(snapshot.node, names, snapshot, {snapshot.node: events} if events else {}, probed=False)
+
+
+def quickly(config: str = "") -> Case:
+    """Ask the daemon, and probe the network only if a few nodes are missing or have a link down. Raises CorosyncError."""
+    try:
+        snapshot = take_probed()
+    except (LibraryError, TimedOut, Hung) as error:
+        return without_daemon(config, hung=not isinstance(error, LibraryError))
+    case = of_snapshot(snapshot, recent(state_directory()) if snapshot.corosyncd else [])
+    doubtful = [node for node in snapshot.nodes if not node.member or not all(link.connected for link in node.links)]
+    if not 0 < len(doubtful) <= PROBED_NODES:
+        return case
+    from corosyncctl.diagnose.network import examine
+
+    snapshot, heard, network = examine(snapshot)
+    return replace(case, snapshot=snapshot, heard=heard, network=network, probed=True)
+
+
+def without_daemon(config: str, *, hung: bool = False) -> Case:
+    """Return what the file and the flight record tell. The local node has the id 0 if the file does not identify it."""
+    from corosyncctl.diagnose.files import files_of
+    from corosyncd.config.load import load
+
+    loaded = load(config, starting=True)
+    here = loaded.local.node_id if loaded.local else 0
+    names = {node.node_id: printable(node.name) or f"node {node.node_id}" for node in loaded.nodes}
+    names.setdefault(here, socket.gethostname())
+    events = recent(loaded.settings.get("state_dir") or DEFAULT_FOLDER)
+    files = files_of(loaded, None)
+    return Case(
+        here, names, None, {here: events} if events else {}, hung={here} if hung else set(), files={here: files} if files else {}
+    )
+
+
+def thoroughly(config: str = "", *, ssh: bool = False) -> Case:
+    """Probe the network and read whole records; with ``ssh`` also every node's daemon and files. Raises CorosyncError."""
+    from corosyncctl.diagnose import files, gathering
+
+    with ThreadPoolExecutor(1) as pool:
+        states = pool.submit(files.survey, config) if ssh else None
+        try:
+            case = gathering.observe(config, ssh=ssh)
+        except Failed:  # There is neither a daemon nor a usable file.
+            case = without_daemon(config)
+    if states is not None:
+        with suppress(Failed):  # The hosts are not known; the local file's finding says why.
+            case = files.with_states(case, states.result())
+    return case
+
+
+def fail_without_daemon(case: Case) -> NoReturn:
+    """End a command that needs the daemon, with the diagnosis. Raises Failed."""
+    instance = os.environ.get("COROSYNC_INSTANCE")
+    daemon = f"no daemon for instance {instance}" if instance else "no cluster daemon"
+    lines = [line for each in diagnose(case).findings for line in each.lines()]
+    # Over ssh, the last line tells a hung daemon from a stopped one.
+    lines = [*lines, NOT_RESPONDED] if case.hung else lines
+    raise Failed("\n".join([f"{daemon} is responding on this host", *lines]), UNREACHABLE)

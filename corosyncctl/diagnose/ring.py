@@ -1,0 +1,192 @@
+"""Rules for the outer layers: the membership, then votes and the quorum device. Some get the findings of the inner layers."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from itertools import combinations
+from typing import Any, Final
+
+from corosyncctl.cluster.snapshot import VOTING, Snapshot
+from corosyncctl.cluster.verdict import verdict, way_back
+from corosyncctl.diagnose.absence import EXITS, quarantine_history, signs_of_life
+from corosyncctl.diagnose.case import Case, Daemon, Vantage
+from corosyncctl.diagnose.causes import Explanation, members_changed
+from corosyncctl.diagnose.events import Event
+from corosyncctl.diagnose.findings import IDS, Finding, Severity
+from corosyncctl.diagnose.wording import moment
+from corosyncctl.tool import counted, listed
+
+REPEATS: Final = 3
+"""So many recent departures of a node, or rings without a change of members, are a finding of their own."""
+_DEVICE: Final = {
+    "not registered": ("corosync-qdevice is not running", "Run on {}: systemctl start corosync-qdevice", ()),
+    "not voting": (
+        "corosync-qdevice is registered, but casts no vote",
+        "Check corosync-qnetd on the device's host, and the way to it (TCP port 5403).",
+        ("corosync-qnetd is down or unreachable", "it votes for another partition", "corosync-qdevice is hung"),
+    ),
+}
+
+
+def quarantines(seen: Vantage) -> Iterator[Finding]:
+    """A node is quarantined or unstable."""
+    for node in seen.view.nodes:
+        if (entry := node.quarantine) and entry.is_problem:
+            why = entry.why(f"{node.name} (this node)" if node.id == seen.view.node else node.name, seen.view.name)
+            what = (
+                ("quarantined", Severity.FAIL, f"{why} {entry.until()}") if entry.held else ("node-unstable", Severity.WARN, why)
+            )
+            yield seen.finding(*what, entry.advice(node.id), quarantine_history(seen.run, node.id), nodes=(node.id,))
+
+
+def flapping(seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]:
+    """A node keeps leaving without notice. If all others leave together, the observer is the one."""
+    departures: dict[int, list[Event]] = defaultdict(list)
+    for each in seen.lately:
+        if each.name == "leave_not_received":
+            nodes = each.fields["nodes"]
+            for node in [seen.view.node] if 1 < len(nodes) == len(seen.view.nodes) - 1 else nodes:
+                departures[node].append(each)
+    known = {node for each in inner if each.id in ("crash-loop", "quarantined", "node-unstable") for node in each.nodes}
+    for node, events in departures.items():
+        if len(events) >= REPEATS and node not in known:
+            summary = f"{seen.view.name(node)} has dropped out {len(events)} times since {moment(events[0].time)}."
+            doubt: dict[str, Any] = {"candidates": ("its daemon crashes", "its network fails", "its host pauses")}
+            doubt["command"] = f"corosyncctl explain {node} --ssh"
+            yield seen.finding(
+                "node-flapping", Severity.WARN, summary, "Check its log and its network.", events, nodes=(node,), **doubt
+            )
+
+
+def stall(seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]:
+    """The ring does not deliver messages."""
+    if seen.view.stalled:
+        evidence = seen.last("frames_missing", "ring_stalled", "ring_not_delivering", "sync_overdue", "token_lost")
+        finding = seen.finding(
+            "ring-stalled", Severity.FAIL, "The ring is stalled: a test message was not delivered in time.", "", evidence
+        )
+        if any(each.id in ("path-mtu", "packet-loss", "duplicate-address") for each in inner):
+            yield finding._replace(next_step="Fix the fault above.")
+        else:
+            causes = ("a member is hung or has just failed", "large packets are lost (MTU)", "packet loss is heavy")
+            yield finding._replace(next_step="Act if it persists.", candidates=causes, command="corosyncctl explain --ssh")
+
+
+def unstable(seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]:
+    """The ring re-forms although no node comes or goes, and nothing else explains it, such as a node that fails to join."""
+    rings: list[Event] = []
+    for each in seen.lately:
+        if each.name == "membership_formed":
+            joined, left = members_changed(each)
+            rings = [*rings, each] if joined == left else []
+        elif each.name in ("engine_died", "config_reloaded"):  # These re-form the ring on purpose.
+            rings = []
+    if len(rings) >= REPEATS and not any(each.links for each in inner) and not any(node.reachable for node in seen.view.missing):
+        summary = f"The ring has re-formed {len(rings)} times since {moment(rings[0].time)}, although no node came or went."
+        doubt: dict[str, Any] = {"candidates": ("packet loss", "a member pauses", "a second host has a node's address")}
+        doubt["command"] = "corosyncctl doctor, on each node"
+        yield seen.finding("ring-unstable", Severity.WARN, summary, "Check the members' logs.", rings, **doubt)
+
+
+def disagreements(case: Case, inner: Sequence[Finding]) -> Iterator[Finding]:
+    """Nodes differ in their files, or in what they run with."""
+    values: dict[int, dict[str, object]] = defaultdict(dict)
+    for node, files in case.files.items():
+        if files.settings is not None:
+            values[node] = {**files.settings, "the key file": files.key_digest}
+    tables = [values]
+    tables.append({node: {"the token timeout in force": seen.view.token_timeout_seconds} for node, seen in case.vantages.items()})
+    versions = [
+        node for node in (case.snapshot.nodes if case.snapshot else ()) if node.member and node.config_version is not None
+    ]
+    tables.append({node.id: {"the config_version in force": node.config_version} for node in versions})
+    odd: dict[int, list[str]] = {}
+    for table in tables:
+        odd = _deviations(table) | odd
+    known = {node for each in inner if IDS[each.id] in ("configuration", "encryption") for node in each.nodes}
+    for node, keys in odd.items():
+        if node not in known and not (node == case.here and known):
+            summary = f"{case.name(node)} differs from the other nodes in {listed(keys)}."
+            step = "Compare the files, then run corosyncctl config sync on a node with the correct one: corosyncctl config diff"
+            yield Finding("config-differs", Severity.WARN, summary, step, (node,), observer=case.here)
+
+
+def _deviations(table: Mapping[int, Mapping[str, object]]) -> dict[int, list[str]]:
+    """The keys in which each node deviates from the commonest set of values."""
+    if not table:
+        return {}
+    usual = dict(Counter(frozenset(each.items()) for each in table.values()).most_common(1)[0][0])
+    found = {node: [key for key in sorted({*own, *usual}) if own.get(key) != usual.get(key)] for node, own in table.items()}
+    return {node: keys for node, keys in found.items() if keys}
+
+
+def device(seen: Vantage) -> Iterator[Finding]:
+    """The quorum device does not vote for some members."""
+    for state, (because, step, candidates) in _DEVICE.items():
+        if names := listed(node.name for node in seen.view.nodes if node.device == state):
+            summary = f"The quorum device is not voting on {names}: {because}."
+            doubt: dict[str, Any] = {"candidates": candidates, "command": "corosync-qdevice-tool -sv" * bool(candidates)}
+            yield seen.finding("device-not-voting", Severity.WARN, summary, step.format(names), **doubt)
+
+
+def expected_votes(seen: Vantage) -> Iterator[Finding]:
+    """More votes are expected than all voters have."""
+    votes = seen.view.votes
+    if votes is None or any(node.device not in (None, VOTING) for node in seen.view.nodes):
+        return
+    possible = votes.device_votes + sum(max(node.votes or 0, node.configured_votes) for node in seen.view.nodes)
+    if votes.expected > possible:
+        summary = f"The expected votes are {votes.expected}, but all known voters together have {counted(possible, 'vote')}."
+        step = f"Unless unlisted nodes are missing, correct quorum.expected_votes, and run: corosyncctl quorum expect {possible}"
+        step = step if seen.view.quorate and not seen.view.missing else "Bring all nodes back, then correct the expected votes."
+        yield seen.finding("expected-votes-high", Severity.WARN, summary, step)
+
+
+def _members(view: Snapshot) -> frozenset[int]:
+    return frozenset(node.id for node in view.nodes if node.member)
+
+
+def split_brain(case: Case) -> Iterator[Finding]:
+    """Two partitions without a common member both have quorum."""
+    quorate = dict.fromkeys(_members(seen.view) for seen in case.vantages.values() if seen.view.quorate and seen.view.votes)
+    for one, other in combinations(quorate, 2):
+        if not one & other:
+            sides = " and in ".join(f"[{listed(map(case.name, sorted(side)))}]" for side in (one, other))
+            summary = f"Split brain: there is quorum both in {sides}, so services may be running twice."
+            step = "Stop the services and the daemon on one side now, before you repair the network."
+            yield Finding("split-brain", Severity.CRITICAL, summary, step, tuple(sorted(one | other)), observer=case.here)
+            return
+
+
+def second_quorum(case: Case, seen: Vantage, absent: Collection[Explanation]) -> Iterator[Finding]:
+    """The missing nodes that may be running have enough votes for a quorum of their own, as two_node allows."""
+    votes, ended = seen.view.votes, {each.node for each in absent if each.cause in EXITS}
+    unseen = [
+        node
+        for node in seen.view.missing
+        if case.daemon(node.id) is Daemon.UNKNOWN and (node.id not in ended or signs_of_life(case, node))
+    ]
+    if not votes or not seen.view.quorate or votes.device_votes or "auto_tie_breaker" in votes.features:
+        return
+    if unseen and sum(node.configured_votes for node in unseen) >= votes.needed:
+        names = listed(node.name for node in unseen)
+        summary = f"Split brain is possible: if {names} still runs, it may have quorum too."
+        doubt: dict[str, Any] = {"candidates": (f"{names} is down or has been fenced", "both sides have quorum")}
+        doubt["command"] = f"corosyncctl status, on {names}" if case.asked else "corosyncctl status --ssh"
+        yield seen.finding("split-brain-possible", Severity.WARN, summary, f"Make sure that {names} is fenced.", **doubt)
+
+
+def no_quorum(case: Case, seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]:
+    """This partition has no quorum. Silence proves nothing while the fault may be this node's own."""
+    view = seen.view
+    if view.quorate:
+        return
+    changes = [each for each in seen.run if each.kind in ("quorate", "no quorum")][-1:]
+    since = "".join(f" since {moment(each.time)}" for each in changes if each.kind == "no quorum")
+    if any(IDS[each.id] == "network" and each.observer == case.here for each in inner):
+        step = "Repair this node's network first. The others may have quorum: do not lower the expected votes."
+    else:
+        running = [node for node in view.missing if signs_of_life(case, node) or case.network.answers(*node.links)]
+        step = way_back(view, running if running or case.probed else None)
+    yield seen.finding("no-quorum", Severity.CRITICAL, f"{view.cluster or 'The cluster'} has {verdict(view)}{since}.", step)

@@ -1,0 +1,280 @@
+"""Incidents as observations: each must get exactly its findings. tests/interop/test_incidents.py has some on real daemons."""
+
+import json
+import re
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from corosyncctl.__main__ import main
+from corosyncctl.cluster.interfaces import Interface, inspect
+from corosyncctl.cluster.snapshot import Link, Snapshot, Votes
+from corosyncctl.commands import quorum
+from corosyncctl.diagnose import doctor, observe
+from corosyncctl.diagnose.case import Files, Network
+from corosyncctl.diagnose.causes import Cause
+from corosyncctl.diagnose.diagnosis import diagnose
+from corosyncctl.diagnose.facts import Facts
+from corosyncctl.diagnose.findings import IDS, Severity, exit_status
+from corosyncctl.diagnose.rules import RULES
+from corosyncctl.diagnose.wording import WORDS
+from corosyncctl.monitor import metrics
+from corosyncctl.monitor.readings import Reading
+from tests.unit.corosyncctl.observations import (
+    ALL,
+    BACK,
+    EXIT,
+    LATE_TOKEN,
+    LEFT,
+    SAME,
+    START,
+    UNANNOUNCED,
+    case,
+    changed,
+    ids,
+    pings,
+    record,
+    view,
+)
+
+TWO, ALONE = view(members=(1, 2)), view(members=(1,))
+THIRD = view(members=(3,), node=3)
+STOP = ((999, ALL), (90, "Node 3 was shut down by sysadmin"), (90, LEFT))
+SILENCE = ((999, ALL), (92, LATE_TOKEN), (90, LEFT), (90, UNANNOUNCED))
+CRASH = (
+    (999, ALL),
+    (90, "A processor failed, forming new configuration: node 3 reports that its daemon has exited"),
+    *SILENCE[2:],
+)
+ISOLATION = (*SILENCE[:2], (90, f"{LEFT} 2"), (90, f"{UNANNOUNCED} 2"))
+RESTARTED = {3: record((999, ALL), (90, EXIT), (60, START))}
+UNREADABLE = "packets from node 3 (10.0.0.3) cannot be read: it has another key"
+NO_ADDRESS, NO_CARRIER = Interface(0, "10.0.0.1"), Interface(0, "10.0.0.1", "eth0", False, 1500)
+WAITING = ((30, START), (29, "start_waiting", {"reason": 'the name "n1" to resolve'}))
+UNRESOLVED = (99, "names_unresolved", {"reason": "10.0.0.3 (node 3, link 0) to resolve"})
+PAIR = Votes(1, 1, 2, None, 0, ("two_node", "wait_for_all"))
+HALF, OTHER_HALF = (view(2, (node,), node=node, votes=PAIR, quorate=True) for node in (1, 2))
+SECOND_LINK_DOWN = tuple(
+    changed(view(links=2), id, links=(Link(0, f"10.0.0.{id}", True), Link(1, f"10.1.0.{id}", False))) for id in (1, 3)
+)
+
+
+def running(third=THIRD, lines=STOP, network=None, **more):
+    """n3 has been restarted, and its daemon answers over ssh."""
+    return case(TWO, *lines, records=RESTARTED, views={3: third}, asked=True, network=network or pings(2, 3), **more)
+
+
+def files(**third):
+    usual = Files(settings={"totem.token": "3000"}, key_digest="a")
+    return {1: usual, 2: usual, 3: usual._replace(**third)}
+
+
+def with_device(state, members=(1, 2)):
+    total = len(members) + (state == "voting")
+    votes = Votes(total, 2, 3, "Qdevice", int(state == "voting"), ())
+    return changed(view(2, members, votes=votes, quorate=total >= 2, device_host="qnetd"), *members, device=state)
+
+
+def repeated(*texts):
+    return [(age, text) for age in (300, 200, 100) for text in texts]
+
+
+INCIDENTS = {
+    "daemon killed": (case(None, (99, START), (98, ALL)), "daemon-crashed"),
+    "host reset": (replace(case(None, (99, START), (98, ALL)), boot="another"), "host-failed"),
+    "daemon stopped": (case(None, (99, START), (98, ALL), (9, EXIT)), "daemon-stopped"),
+    "daemon expelled": (case(None, (99, ALL), (9, "Killed by node 2 : sick")), "daemon-killed"),
+    "daemon never started": (case(None), "daemon-down"),
+    "daemon hung": (case(None, (99, START), hung={1}), "daemon-hung"),
+    "start refused": (case(None, (9, START), (9, "Corosync Cluster Engine exiting with status 8")), "daemon-failed"),
+    "old config_version": (case(None, (9, START), (8, "Received config version (5) is"), (8, EXIT)), "config-version"),
+    "start waits for a name": (case(None, *WAITING, files={1: Files(["n1 does not resolve"])}), "daemon-waiting"),
+    "killed while waiting": (case(None, (999, *WAITING[1][1:])), "daemon-crashed"),
+    "crash, and a typo in the file": (case(None, (99, START), files={1: Files(["typo"])}), "daemon-crashed config-invalid"),
+    "crash loop": (case(view(), *repeated(START, ALL)), "crash-loop"),
+    "crash loop, from a peer": (case(view(), *repeated(LEFT, UNANNOUNCED, BACK)), "node-flapping"),
+    "crash loop, over ssh": (
+        case(view(), *repeated(LEFT, UNANNOUNCED, BACK), records={3: record(*repeated(START, "x", ALL))}),
+        "crash-loop",
+    ),
+    "engine dies repeatedly": (case(view(), *[(9, "engine_died", {"engine": "cfg"})] * 2), "engine-restarting"),
+    "engine disabled on a peer": (case(view(), views={3: view(node=3, disabled_engines=("cfg",))}), "engine-disabled"),
+    "/dev/shm full": (case(view(cpg_refused=True)), "clients-refused"),
+    "own address changed": (case(ALONE._replace(interfaces=(NO_ADDRESS,)), *ISOLATION), "address-missing no-quorum"),
+    "own cable pulled": (case(ALONE._replace(interfaces=(NO_CARRIER,)), *ISOLATION), "no-carrier no-quorum"),
+    "own cable pulled, and a stopped peer": (
+        case(ALONE._replace(interfaces=(NO_CARRIER,)), *STOP),
+        "no-carrier daemon-stopped no-quorum",
+    ),
+    "a peer's address changed": (running(THIRD._replace(interfaces=(NO_ADDRESS,))), "address-missing"),
+    "a peer's second cable pulled": (
+        case(
+            SECOND_LINK_DOWN[1],
+            views={3: changed(SECOND_LINK_DOWN[0], 2, links=())._replace(node=3, interfaces=(NO_CARRIER._replace(link=1),))},
+        ),
+        "no-carrier",
+    ),
+    "a peer's name does not resolve": (case(TWO, UNRESOLVED), "name-unresolved"),
+    "clone": (case(TWO, *SILENCE, network=Network(duplicates={"10.0.0.3": ("a", "b")})), "duplicate-address"),
+    "link down, seen from both ends": (case(SECOND_LINK_DOWN[1], views={3: SECOND_LINK_DOWN[0]._replace(node=3)}), "link-down"),
+    "link blocked one way": (case(SECOND_LINK_DOWN[1], heard={(3, 1)}), "link-blocked"),
+    "peer stopped": (case(TWO, *STOP), "daemon-stopped"),
+    "peer crashed": (case(TWO, *CRASH, network=pings(3)), "daemon-crashed"),
+    "host off": (case(TWO, *SILENCE, network=pings(silent=[3])), "node-silent"),
+    "host off, and a one-way link": (
+        case(changed(TWO, 2, links=(Link(0, "a", True), Link(1, "b", False))), *SILENCE, heard={(2, 1)}),
+        "link-blocked node-silent",
+    ),
+    "upstream killed": (case(TWO, network=pings(3)), "node-unresponsive"),
+    "upstream killed, over ssh": (case(TWO, *SILENCE, network=pings(3), stopped={3}, asked=True), "daemon-down"),
+    "peer paused, over ssh": (case(TWO, *SILENCE, hung={3}, asked=True), "daemon-hung"),
+    "peer never seen": (case(TWO, (9, START)), "node-missing"),
+    "restart behind a firewall": (running(), "firewall"),
+    "restart behind a one-way firewall": (case(TWO, *STOP, heard={(3, 0)}), "firewall"),
+    "restart without a network": (running(network=pings(silent=[3])), "network-failed"),
+    "restart on another port": (running(files=files(settings={"totem.interface.0.mcastport": "1"})), "settings-mismatch"),
+    "restart with another key": (case(TWO, *STOP, (20, UNREADABLE)), "key-mismatch"),
+    "upstream restarts with another key": (running(files=files(key_digest="b")), "key-mismatch"),
+    "wrong key, then stopped": (
+        case(TWO, *STOP, (20, UNREADABLE), records={3: record((60, START), (10, EXIT))}, stopped={3}, asked=True),
+        "daemon-stopped",
+    ),
+    "restart without the key": (
+        case(TWO, *STOP, stopped={3}, asked=True, files={3: Files(["the key file cannot be read"])}),
+        "daemon-stopped config-invalid",
+    ),
+    "restart with an old node list": (running(THIRD._replace(nodes=THIRD.nodes[::2])), "nodelist-mismatch"),
+    "links up, but no member": (case(view(members=(1, 2), up=(1, 2, 3)), *SILENCE), "not-joining"),
+    "one pair blocked": (
+        case(view(members=(1, 2), up=(1, 2, 3)), *SILENCE, (89, "Nodes 2 and 3 cannot reach each other")),
+        "broken-pair",
+    ),
+    "stall": (case(view(stalled=True)), "ring-stalled"),
+    "stall from the MTU": (case(view(stalled=True, mtu=900), network=Network(mtus={0: 1500})), "path-mtu ring-stalled"),
+    "ring re-forms": (case(view(), *repeated(SAME)), "ring-unstable"),
+    "token timeouts differ": (case(view(), views={2: view(node=2), 3: view(node=3, token_timeout_seconds=9)}), "config-differs"),
+    "key files differ": (case(view(), files=files(key_digest="b")), "config-differs"),
+    "file and key not in force": (
+        case(view(), files={1: Files(pending=["totem.token"], key_in_force=False)}),
+        "config-not-in-force key-not-in-force",
+    ),
+    "qnetd dead": (case(with_device("not voting")), "device-not-voting"),
+    "qdevice stopped on a peer": (case(changed(with_device("voting"), 2, device="not registered")), "device-not-voting"),
+    "qnetd dead, and a node off": (case(with_device("not voting", (1,))), "node-missing device-not-voting no-quorum"),
+    "expected votes raised, and a stop": (
+        case(TWO._replace(votes=Votes(2, 3, 5, None, 0, ()), quorate=False), *STOP),
+        "daemon-stopped expected-votes-high no-quorum",
+    ),
+    "two_node split": (case(HALF, network=pings(2)), "node-unresponsive split-brain-possible"),
+    "two_node split, over ssh": (case(HALF, network=pings(2), views={2: OTHER_HALF}, asked=True), "split-brain firewall"),
+    "two_node boots alone": (case(HALF._replace(quorate=False)), "node-missing no-quorum"),
+    "two_node survivor, over ssh": (case(HALF, stopped={2}, asked=True), "daemon-down"),
+    "tie breaker": (case(HALF._replace(votes=Votes(1, 2, 2, None, 0, ("auto_tie_breaker",)))), "node-missing"),
+}
+HEALTHY = {
+    "plain": case(view(), (99, START), (98, ALL)),
+    "one node": case(view(1, (1,))),
+    "weights": case(view(weights=(3, 0, 1))),
+    "device": case(with_device("voting")),
+    "rolling restarts": case(view(), *repeated(START, ALL, LEFT, BACK, EXIT)[:-1]),
+    "one crash": case(view(), (99, START), (98, ALL), (50, START), (49, ALL)),
+    "old crashes": case(view(), *((age + 900, text) for age, text in repeated(START, ALL))),
+    "crashes before a backward clock step": case(view(), *((age - 7200, text) for age, text in repeated(START, ALL)), (9, "x")),
+    "an address on a local route": case(view(interfaces=(NO_ADDRESS,))),
+    "ping filtered": case(view(), network=pings(silent=[2, 3])),
+    "views taken while a node joins": case(view(), views={2: view(members=(1, 2), up=(1, 2, 3), node=2)}, files=files()),
+}
+
+
+@pytest.mark.parametrize("name", INCIDENTS)
+def test_an_incident_gets_its_findings(name):
+    observed, expected = INCIDENTS[name]
+    found = diagnose(observed).findings
+    assert [each.id for each in found] == expected.split()
+    assert all(
+        each.severity >= Severity.WARN and each.next_step and bool(each.candidates) == bool(each.command) for each in found
+    )
+    critical = observed.snapshot is None or "no-quorum" in expected or "split-brain" in expected.split()
+    assert exit_status(found) == 1 + critical
+
+
+@pytest.mark.parametrize("name", HEALTHY)
+def test_a_healthy_cluster_raises_no_alarm(name):
+    assert ids(HEALTHY[name]) == []
+
+
+@pytest.mark.parametrize("name", INCIDENTS)
+def test_every_view_shows_the_same_findings(name, monkeypatch, capsys):
+    observed, expected = INCIDENTS[name]
+    found = tuple(diagnose(observed).findings)
+    monkeypatch.setattr(observe, "quickly", lambda *_: observed)
+    monkeypatch.setattr(
+        observe, "thoroughly", lambda *_, **__: replace(observed, records=observed.records or {9: record((9, "x"))})
+    )
+    monkeypatch.setattr(doctor, "gather", lambda _: Facts(observed.snapshot, findings=found))
+    monkeypatch.setattr(quorum, "partition_of", lambda snapshot: quorum.Partition.of(snapshot, {}))
+    for command in ("status", "doctor", "explain", *["quorum"] * bool(observed.snapshot)):
+        main([command, "--json"])
+        assert [each["id"] for each in json.loads(capsys.readouterr().out)["diagnosis"]] == expected.split(), command
+        main([command])
+        text = "".join(capsys.readouterr())
+        assert [each.id for each in found if each.summary not in text or each.id not in text] == [], command
+    if observed.snapshot:
+        text = metrics.render(Reading(0, observed.snapshot, {}, {}, {}, False), None, found).decode()
+        assert re.findall(r'^corosync_finding\{.*\bid="([^"]+)"', text, re.MULTILINE) == expected.split()
+
+
+def finding(name, place=0):
+    return diagnose(INCIDENTS[name][0]).findings[place]
+
+
+def test_a_recorded_exit_is_certain_only_once_the_daemon_was_asked():
+    assert (len(finding("peer stopped").candidates), finding("peer stopped").command) == (2, "corosyncctl explain --ssh")
+    assert finding("wrong key, then stopped").candidates == ()
+
+
+@pytest.mark.parametrize(
+    ("name", "offered"),
+    [("own address changed", False), ("own cable pulled", False), ("two_node boots alone", True)],
+)
+def test_lowering_the_expected_votes_is_offered_only_without_a_local_fault(name, offered):
+    assert ("quorum expect 1" in finding(name, -1).next_step) == offered
+
+
+def test_a_node_that_keeps_losing_all_others_blames_itself():
+    (found,) = diagnose(case(view(), *repeated(f"{LEFT} 2", f"{UNANNOUNCED} 2", f"{BACK} 2"))).findings
+    assert (found.id, found.nodes) == ("node-flapping", (1,))
+
+
+@pytest.mark.parametrize(
+    ("name", "status"), [("peer stopped", 1), ("peer crashed", 2), ("qnetd dead", 1), ("own cable pulled", 2)]
+)
+def test_the_exit_status_of_doctor(name, status, monkeypatch):
+    observed = INCIDENTS[name][0]
+    facts = Facts(observed.snapshot, findings=tuple(diagnose(observed).findings), peers=pings(2, silent=[3]).peers)
+    monkeypatch.setattr(doctor, "gather", lambda _: facts)
+    assert main(["doctor"]) == status
+
+
+def test_the_device_has_a_row(monkeypatch, capsys):
+    monkeypatch.setattr(observe, "quickly", lambda *_: INCIDENTS["qnetd dead"][0])
+    assert main(["status"]) == 1
+    assert re.search(r"○ quorum device +-  qnetd  not voting", capsys.readouterr().out)
+
+
+def test_interfaces_and_the_device_survive_json():
+    snapshot = with_device("voting")._replace(interfaces=(NO_CARRIER,))
+    assert Snapshot.from_json(json.loads(json.dumps(snapshot.as_json()))) == snapshot
+
+
+def test_an_address_that_this_host_lacks_is_observed():
+    assert inspect({0: "127.0.0.9", 1: "2001:db8::0:1"}) == (Interface(1, "2001:db8::1"),)
+
+
+def test_every_id_has_a_check_and_a_section_in_the_manual():
+    root = Path(__file__).parents[3]
+    assert sorted(re.findall(r"^### (\S+)$", (root / "docs/reference/findings.md").read_text(), re.MULTILINE)) == sorted(IDS)
+    assert set(IDS.values()) <= RULES.keys()
+    assert set(WORDS) == set(Cause)
+    assert {words.id for words in WORDS.values()} <= IDS.keys()
