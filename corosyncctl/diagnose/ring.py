@@ -183,10 +183,10 @@ def no_quorum(case: Case, seen: Vantage, inner: Sequence[Finding]) -> Iterator[F
     if view.quorate:
         return
     changes = [each for each in seen.run if each.kind in ("quorate", "no quorum")][-1:]
-    since = "".join(f" since {moment(each.time)}" for each in changes if each.kind == "no quorum")
+    since = "".join(f" It was lost at {moment(each.time)}." for each in changes if each.kind == "no quorum")
     if any(IDS[each.id] == "network" and each.observer == case.here for each in inner):
         step = "Repair this node's network first. The others may have quorum: do not lower the expected votes."
     else:
         running = [node for node in view.missing if signs_of_life(case, node) or case.network.answers(*node.links)]
         step = way_back(view, running if running or case.probed else None)
-    yield seen.finding("no-quorum", Severity.CRITICAL, f"{view.cluster or 'The cluster'} has {verdict(view)}{since}.", step)
+    yield seen.finding("no-quorum", Severity.CRITICAL, f"{view.cluster or 'The cluster'} has {verdict(view)}.{since}", step)

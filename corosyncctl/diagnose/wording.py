@@ -34,7 +34,7 @@ _SYNC: Final = "On a node with the correct file, run corosyncctl config sync, th
 _RESTARTED: Final = "the daemon is still down; it has been restarted, but a firewall, another port or another key keeps it out"
 _UNRECORDED: Final = "the one named; one that only the node's own log shows"
 WORDS: Final = {
-    Cause.STOPPED: Words("daemon-stopped", "it was shut down cleanly", f"To bring it back, {_START}"),
+    Cause.STOPPED: Words("daemon-stopped", "it was shut down cleanly", "Run on {culprits}: systemctl start corosync"),
     Cause.KILLED: Words(
         "daemon-killed", "{culprits} killed its daemon ({detail})", "Once fixed, run on {nodes}: systemctl start corosync"
     ),
@@ -149,18 +149,23 @@ def _finding(case: Case, group: Sequence[Explanation]) -> Finding:
     because, step = (text.format(nodes=names, culprits=culprits, detail=found.detail) for text in (words.because, words.next))
     if len(group) > 1 and re.search(r"\bits?\b", because):
         because = f"in each case, {because}"
+    summary = f"{_subject(case, found, names, len(group) > 1)}: {because}."
     if 1 < len(group) == len(case.names) - 1 and found.cause in _OWN_SIDE:
-        step = f"Check the network and firewall of {case.name(case.here)} itself first, since it reaches no other node."
+        here = case.name(case.here)
+        step = f"Check the network and firewall of {here} itself first, since all other nodes are affected."
+        if found.cause in (Cause.SILENCE, Cause.NETWORK) and found.at:
+            back = f", and was back at {moment(found.back)}" if found.back else ""
+            summary = f"{here} lost its network connection to all other nodes ({names}) at {moment(found.at)}{back}."
     severity = _severity(case, found)
     candidates = _candidates(case, found, absent=severity > Severity.PASS)
     if severity is Severity.PASS and found.cause in (Cause.STOPPED, Cause.KILLED):
         step = ""  # It was started again.
     elif candidates == _RESTARTED:
-        step = f"If the daemon is still down: {step[0].lower()}{step[1:]}"
+        step = f"If the daemon is still down, {step[0].lower()}{step[1:]}"
     return Finding(
         words.id,
         severity,
-        f"{_subject(case, found, names, len(group) > 1)}: {because}.",
+        summary,
         step,
         nodes,
         evidence=tuple(dict.fromkeys(line for each in group for line in each.evidence)),

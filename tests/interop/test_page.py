@@ -27,6 +27,8 @@ def shows(page, *texts):
 
 def picture(page, name, width=1280, height=420):
     SCREENSHOTS.mkdir(parents=True, exist_ok=True)
+    page.screenshot(SCREENSHOTS / f"{name}-phone.png", 360, 1100)
+    assert page.evaluate("document.querySelector('main').scrollWidth") <= 360
     page.screenshot(SCREENSHOTS / f"{name}.png", width, height)
 
 
@@ -39,6 +41,10 @@ def test_the_page_follows_the_cluster_and_survives_restarts(tmp_path):
             page.call("Page.navigate", url=url)
             shows(page, "5 of 5 nodes", "can lose 2 votes", "As seen from node1", "MTU 1397")
             picture(page, "healthy")
+            page.evaluate("getSelection().selectAllChildren(document.querySelector('tbody td.muted'))")
+            before = page.text()
+            wait_until(lambda: page.text() != before, "a redraw")
+            assert page.evaluate("getSelection().toString()") == lab[1].address
 
             with lab[1].quorum() as quorum:
                 lab[5].process.terminate()
@@ -52,11 +58,13 @@ def test_the_page_follows_the_cluster_and_survives_restarts(tmp_path):
             for number in (1, 3):
                 lab[number].faults._rule(f"ip saddr {lab.network.addresses(4 - number)[1]} drop")
             shows(page, "Link 1 to node3 is down")
-            picture(page, "degraded", height=480)
+            picture(page, "degraded", height=560)
+            page.evaluate("[...document.querySelectorAll('button')].at(-1).click()")
+            assert page.evaluate("getSelection().toString()") == "systemctl start corosync"
 
             lab.partition([1, 2], [3, 4])
             shows(page, "No quorum", "1 vote short", "2 of 5 nodes", "stopped responding")
-            picture(page, "split", height=560)
+            picture(page, "split", height=760)
             assert "quorum expect" not in page.text()
 
             server.kill()
@@ -67,8 +75,16 @@ def test_the_page_follows_the_cluster_and_survives_restarts(tmp_path):
             wait_until(lambda: "stale" not in page.text(), "the warning to go")
             assert page.evaluate("document.querySelectorAll('tbody tr:nth-child(4) rect.absent').length") >= 1
 
+            for row in ("first", "last"):  # This node, and quorum.
+                assert page.evaluate(f"document.querySelectorAll('tbody tr:{row}-child rect.inquorate').length") >= 1
+            picture(page, "healed", height=640)
+
             lab[1].stop()
-            shows(page, "the daemon is not running", "stale")
+            shows(page, "Daemon down", "the daemon is not running", "shut down cleanly", "stale")
+            assert (page.evaluate("document.querySelector('h1 .bad').innerText"), "Quorate" in page.text()) == (
+                "Daemon down",
+                False,
+            )
             picture(page, "stale", height=560)
             requests = {
                 each["params"]["request"]["url"] for each in page.events if each.get("method") == "Network.requestWillBeSent"
@@ -76,6 +92,21 @@ def test_the_page_follows_the_cluster_and_survives_restarts(tmp_path):
             assert {each for each in requests if not each.startswith((url, "data:"))} == set()
             assert [each for each in page.events if each.get("method") == "Runtime.exceptionThrown"] == []
             assert [each for each in page.events if each.get("params", {}).get("entry", {}).get("source") == "security"] == []
+
+
+def test_a_quarantine_and_the_last_incident_are_shown(tmp_path):
+    with operated(3, totem={"fast_failover": "no", "quarantine_hold": 110_000}) as cluster:
+        lab = cluster.lab
+        lab.start()
+        _, url = serve(lab[1])
+        with lab[1].network(), chromium(tmp_path) as page:
+            page.call("Page.navigate", url=url)
+            for expected in ("Last incident: node3 left", "node3 is quarantined after 2 recent faults"):
+                lab[3].kill()
+                lab.wait_ring({1, 2})
+                lab[3].start()
+                shows(page, expected)
+                picture(page, "quarantined" if "quarantined" in expected else "incident")
 
 
 def test_32_nodes_fit_one_screen_and_names_stay_text(tmp_path):

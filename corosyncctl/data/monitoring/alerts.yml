@@ -21,6 +21,23 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has no quorum. Run corosyncctl explain quorum there."
+      # More nodes have quorum than the smallest quorate partition has members.
+      - alert: CorosyncSplitBrain
+        expr: >-
+          sum by (job, cluster_name) (corosync_quorate) > 1
+          > min by (job, cluster_name) (sum without (peer, peer_id) (corosync_node_member) and corosync_quorate == 1)
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Two partitions of {{ $labels.cluster_name }} have quorum. Stop the services on one side; see corosyncctl status --ssh."
+      # The findings that no other rule covers.
+      - alert: CorosyncFinding
+        expr: >-
+          max without (severity) (corosync_finding{id=~"crash-loop|clients-refused|address-missing|no-carrier|name-unresolved|node-flapping|expected-votes-high"})
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} reports {{ $labels.id }}. Run corosyncctl explain there."
       - alert: CorosyncQuorumAtRisk
         expr: corosync_votes - corosync_votes_largest < corosync_votes_needed and corosync_votes < corosync_votes_expected and corosync_quorate == 1
         for: 5m

@@ -4,6 +4,8 @@
 const POLL_MS = 250;
 const TIMEOUT_MS = 3000;
 const DENSE_NODES = 12;
+// The diagnosis puts a command at the end of a line, after a colon or on a line of its own.
+const COMMAND = /(?<=: |\n {2})((?:corosync[\w-]*|systemctl|journalctl|ip|ping|ps|ssh) [^\n]*[^.\n])$/m;
 const SVG = "http://www.w3.org/2000/svg";
 
 const byId = (id) => document.getElementById(id);
@@ -18,10 +20,41 @@ function element(tag, attributes, ...children) {
   return node;
 }
 
+// Makes an element's children equal to these, touching only what differs, so that a selection or the focus survives a redraw.
+function update(parent, ...children) {
+  const fresh = element("div", {}, ...children);
+  const patch = (target, source) => {
+    const wanted = [...source.childNodes];
+    while (target.childNodes.length > wanted.length) target.lastChild.remove();
+    wanted.forEach((node, index) => {
+      const old = target.childNodes[index];
+      if (!old) target.append(node);
+      else if (old.nodeName !== node.nodeName) old.replaceWith(node);
+      else if (old.nodeType === Node.TEXT_NODE) old.data === node.data || (old.data = node.data);
+      else if (!old.isEqualNode(node)) {
+        for (const name of old.getAttributeNames()) if (!node.hasAttribute(name)) old.removeAttribute(name);
+        for (const {name, value} of node.attributes) old.setAttribute(name, value);
+        patch(old, node);
+      }
+    });
+  };
+  patch(parent, fresh);
+}
+
+const withCommands = (text) => text.split(COMMAND).flatMap((part, index) =>
+  index % 2 ? [element("code", {}, part), element("button", {type: "button", "aria-label": `Copy ${part}`}, "Copy")] : [part]);
+
+// The newer clipboard API needs HTTPS, which the server does not offer.
+function copy({target}) {
+  if (target.tagName !== "BUTTON") return;
+  getSelection().selectAllChildren(target.previousSibling);
+  document.execCommand("copy");
+}
+
 // The numbers of the problems that concern a node or a link.
 function marks(view, concerns) {
   return view.problems.flatMap((problem, index) =>
-    concerns(problem) ? [element("span", {class: "mark", title: `${problem.cause} ${problem.next_step}`}, index + 1)] : []);
+    concerns(problem) ? [element("span", {class: `mark ${problem.severity}`, title: `${problem.cause} ${problem.next_step}`}, index + 1)] : []);
 }
 
 // Plots stretch what there is so far over their whole width.
@@ -45,25 +78,42 @@ function latencyPlot(view, points) {
 }
 
 function linkCell(view, node, number) {
+  const label = {"data-label": `Link ${number}`};
   const link = node.links.find((each) => each.number === number);
-  if (!link || node.id === view.snapshot.node) return element("td", {class: "muted"}, link?.address ?? "");
+  if (!link || node.id === view.snapshot.node) return element("td", {class: "muted", ...label}, link?.address ?? "");
   const problems = marks(view, (problem) => problem.links.some(([id, each]) => id === node.id && each === number));
   const tone = !link.connected ? "bad" : problems.length ? "warn" : "good";
-  return element("td", {class: "link", title: link.address},
+  return element("td", {class: "link", title: link.address, ...label},
     element("span", {class: `state ${tone}`}, link.connected ? "up" : "down"),
     element("span", {class: "latency"}, link.latency_seconds ? milliseconds(link.latency_seconds) : ""),
     latencyPlot(view, view.latencies[`${node.id}/${number}`] ?? []),
     element("span", {class: "muted"}, link.mtu ? `MTU ${link.mtu}` : ""), ...problems);
 }
 
-function timeline(view, node) {
+// Without quorum, this node is the one that is out, and it cannot know what the missing nodes did.
+function nodeHistory(view, node) {
+  return view.memberships.map(([time, members], index) => {
+    const quorate = view.quorum[index][1];
+    if (members === null) return [time, "unknown"];
+    return [time, members.includes(node.id) ? (quorate ? "member" : "inquorate") : quorate ? "absent" : "unreachable"];
+  });
+}
+
+const quorumHistory = (view) =>
+  view.quorum.map(([time, quorate]) => [time, quorate === null ? "unknown" : quorate ? "quorate" : "inquorate"]);
+
+function timeline(view, history) {
   const width = 1000;
   const shortest = 4;  // An absence of a second must still be visible.
   const position = (time) => Math.max(0, width * (1 - (view.time - time) / timelineSeconds(view)));
   const spans = [];
-  view.memberships.forEach(([time, members], index) => {
-    const state = members === null ? "unknown" : members.includes(node.id) ? "member" : "absent";
-    const end = view.memberships[index + 1]?.[0] ?? view.time;
+  let started = -Infinity;
+  history.forEach(([time, state], index) => {
+    const end = history[index + 1]?.[0] ?? view.time;
+    // Nodes join one after another when a daemon starts, which is not an incident.
+    if (state === "unknown") started = end;
+    else if (["member", "quorate"].includes(state)) started = -Infinity;
+    else if (history[index + 1] && end - started < 10) state = "unknown";
     if (spans.at(-1)?.state === state) spans.at(-1).end = end;
     else spans.push({state, start: time, end});
   });
@@ -72,77 +122,93 @@ function timeline(view, node) {
     return element("rect", {class: state, x: position(end) - length, width: length, height: 1},
       element("title", {}, `${state} from ${clock(start)} to ${clock(end)}`));
   });
-  // Nodes join one after another when a daemon starts, which is not an absence.
-  for (const [index, span] of spans.entries()) {
-    const starting = (spans[index - 1]?.state ?? "unknown") === "unknown" && spans[index + 1] && span.end - span.start < 10;
-    if (span.state === "absent" && starting) span.state = "starting";
-  }
-  return element("svg", {class: "timeline", viewBox: `0 0 ${width} 1`, preserveAspectRatio: "none"},
-    ...bars("member"), ...bars("absent"));
+  return element("td", {}, element("svg", {class: "timeline", viewBox: `0 0 ${width} 1`, preserveAspectRatio: "none"},
+    ...["member", "quorate", "unreachable", "absent", "inquorate"].flatMap(bars)));
 }
 
-function draw(view) {
+function drawTable(view) {
   const {snapshot} = view;
-  const members = snapshot.nodes.filter((node) => node.member).length;
-  const here = snapshot.nodes.find((node) => node.id === snapshot.node);
   const links = [...new Set(snapshot.nodes.flatMap((node) => node.links.map((link) => link.number)))].sort();
-  const degraded = snapshot.stalled ? "Quorate, but stalled" : view.problems.length ? "Quorate, degraded" : "";
-  const verdict = snapshot.quorate ? degraded || "Quorate" : "No quorum";
-  document.title = `${snapshot.cluster}: ${verdict}`;
-  byId("cluster").textContent = snapshot.cluster;
-  byId("quorum").textContent = verdict;
-  byId("quorum").className = !snapshot.quorate || snapshot.stalled ? "bad" : degraded ? "warn" : "good";
-  byId("margin").textContent = [`${members} of ${snapshot.nodes.length} nodes`, view.verdict, view.margin].filter(Boolean).join(" · ");
-  const ring = `${snapshot.ring.representative.toString(16)}.${snapshot.ring.sequence.toString(16)}`;
-  byId("source").textContent = `As seen from ${here.name} (${view.daemon}) at ${clock(view.time)} · ring ${ring}`;
-  const problems = view.problems.map((problem, index) => element("li", {},
-    element("strong", {}, element("b", {class: "mark"}, index + 1), problem.cause), element("span", {}, problem.next_step)));
-  // Unchanged advice stays in place, so that a command in it can be selected and copied.
-  if (problems.map((item) => item.textContent).join("") !== byId("problems").textContent) byId("problems").replaceChildren(...problems);
-  byId("head").replaceChildren(element("tr", {},
+  const device = snapshot.nodes.find((node) => node.id === snapshot.node).device;
+  const row = (title, good, state, votes, ...rest) => element("tr", {},
+    element("th", {scope: "row"}, ...title), element("td", {class: good ? "good" : "bad"}, ...state),
+    element("td", {class: "votes"}, votes), ...rest);
+  const wide = (text) => links.length ? [element("td", {class: "muted", colspan: links.length}, text)] : [];
+  update(byId("head"), element("tr", {},
     ...["Node", "State", "Votes", ...links.map((number) => `Link ${number}`)].map((title) => element("th", {scope: "col"}, title)),
-    element("th", {scope: "col"}, element("div", {class: "axis"}, element("span", {}, `Membership since ${clock(view.time - timelineSeconds(view))}`), element("span", {}, "now")))));
+    element("th", {scope: "col"}, element("div", {class: "axis"},
+      element("span", {}, `Since ${clock(view.time - timelineSeconds(view))}`), element("span", {}, "now")))));
   byId("nodes").className = snapshot.nodes.length > DENSE_NODES ? "dense" : "";
-  byId("nodes").replaceChildren(...snapshot.nodes.map((node) => element("tr", {},
-    element("th", {scope: "row"}, node.name, element("span", {class: "muted"}, node === here ? " (here)" : "")),
-    element("td", {class: nodeState(node) === "member" ? "good" : "bad"}, nodeState(node),
-      ...marks(view, (problem) => problem.nodes.includes(node.id))),
-    element("td", {}, node.member ? node.votes ?? "" : "–"),
-    ...links.map((number) => linkCell(view, node, number)),
-    element("td", {}, timeline(view, node)))));
-  byId("legend").textContent = `Plots show up to ${view.latency_seconds / 60} minutes of latency. MTU is knet's payload per packet. `
-    + "The timeline covers up to an hour: green is a member, red is missing, grey was not observed.";
+  update(byId("nodes"),
+    ...snapshot.nodes.map((node) => row(
+      [node.name, element("span", {class: "muted"}, node.id === snapshot.node ? " (here)" : "")],
+      nodeState(node) === "member", [nodeState(node), ...marks(view, (problem) => problem.nodes.includes(node.id))],
+      node.member ? node.votes ?? "" : "–", ...links.map((number) => linkCell(view, node, number)),
+      timeline(view, nodeHistory(view, node)))),
+    ...device ? [row(["Quorum device"], device === "voting", [device, ...marks(view, (problem) => problem.id === "device-not-voting")],
+      snapshot.votes.device_votes || "–", ...wide(snapshot.device_host ?? ""), element("td", {}))] : [],
+    row(["Quorum"], snapshot.quorate, [snapshot.quorate ? "quorate" : "no quorum"], snapshot.votes?.total ?? "", ...wide(""),
+      timeline(view, quorumHistory(view))));
+  update(byId("legend"), `Plots show up to ${view.latency_seconds / 60} minutes of latency. MTU is knet's payload per packet. `
+    + "The timeline covers up to an hour: green is a member with quorum, red is missing or without quorum, "
+    + "amber was out of reach while this node had no quorum, and grey was not observed.");
   byId("view").hidden = false;
 }
 
-function warn(reason, view) {
-  byId("stale").hidden = !reason;
-  byId("view").className = reason ? "stale" : "";
-  if (!reason) return;
-  byId("stale").textContent = `${reason} ${view ? `The data below is stale: it is from ${clock(view.time)}.` : ""}`;
-  document.title = "Stale: Corosync";
+function drawSummary({name, verdict, tone, margin = "", source = "", problems = [], incident = ""}) {
+  document.title = `${name}: ${verdict}`;
+  byId("quorum").className = tone;
+  for (const [id, text] of Object.entries({cluster: name, quorum: verdict, margin, source})) update(byId(id), text);
+  update(byId("problems"), ...problems.map((problem, index) => element("li", {class: problem.severity},
+    element("strong", {}, element("b", {class: `mark ${problem.severity}`}, index + 1), problem.cause),
+    " ", element("small", {class: "muted"}, problem.id),
+    ...[problem.doubt, problem.next_step].filter(Boolean).map((text) => element("p", {}, ...withCommands(text))))));
+  update(byId("incident"), ...incident ? [element("strong", {}, "Last incident: "), incident] : []);
+}
+
+function liveSummary(view) {
+  const {snapshot, problems} = view;
+  const members = snapshot.nodes.filter((node) => node.member).length;
+  const here = snapshot.nodes.find((node) => node.id === snapshot.node);
+  const ring = `${snapshot.ring.representative.toString(16)}.${snapshot.ring.sequence.toString(16)}`;
+  const [verdict, tone] = !snapshot.quorate ? ["No quorum", "bad"]
+    : snapshot.stalled ? ["Quorate, but stalled", "bad"]
+    : problems.some((problem) => problem.id === "split-brain-possible") ? ["Quorate, split brain possible", "bad"]
+    : problems.length ? ["Quorate, degraded", "warn"] : ["Quorate", "good"];
+  return {
+    name: snapshot.cluster, verdict, tone, problems, incident: view.last_incident,
+    margin: [`${members} of ${snapshot.nodes.length} nodes`, view.verdict, view.margin].filter(Boolean).join(" · "),
+    source: `As seen from ${here.name} (${view.daemon}) at ${clock(view.time)} · ring ${ring}`,
+  };
+}
+
+// Without a current reading, the headline never repeats the last verdict. ``state`` is null if the server did not reply.
+function staleSummary(state, view) {
+  const name = view?.snapshot.cluster ?? "Corosync";
+  if (!state) return {name, verdict: "State unknown", tone: "bad", margin: "corosyncctl serve cannot be reached; retrying."};
+  const verdict = {"daemon-hung": "Daemon hung", "daemon-waiting": "Daemon waiting to start"}[state.outage[0]?.id]
+    ?? (state.outage.length ? "Daemon down" : "State unknown");
+  return {name, verdict, tone: "bad", margin: `On ${state.host}, ${state.error}.`, problems: state.outage};
 }
 
 async function poll() {
   let view = null;
   let version = "";
   for (;;) {
-    let reason = "";
-    try {
-      const seen = byId("stale").hidden ? version : "";
-      const response = await fetch(`state.json?seen=${encodeURIComponent(seen)}`, {signal: AbortSignal.timeout(TIMEOUT_MS)});
-      const state = await response.json();
-      if (state.view) {
-        ({view, version} = state);
-        draw(view);
-      }
-      if (state.error) reason = `On ${state.host}, ${state.error}. Run corosyncctl explain there.`;
-    } catch {
-      reason = "corosyncctl serve cannot be reached; retrying.";
+    const state = await fetch(`state.json?seen=${encodeURIComponent(version)}`, {signal: AbortSignal.timeout(TIMEOUT_MS)})
+      .then((response) => response.json()).catch(() => null);
+    if (state?.view) {
+      ({view, version} = state);
+      drawTable(view);
     }
-    warn(reason, view);
+    const stale = !state || Boolean(state.error) || !view;
+    drawSummary(stale ? staleSummary(state, view) : liveSummary(view));
+    byId("view").className = stale ? "stale" : "";
+    byId("stale").hidden = !(stale && view);
+    if (view) update(byId("stale"), `The data below is stale: it is from ${clock(view.time)}.`);
     await new Promise((resolve) => setTimeout(resolve, POLL_MS));
   }
 }
 
+byId("problems").addEventListener("click", copy);
 poll();

@@ -185,3 +185,24 @@ tests:
       - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
         eval_time: 22m
         exp_samples: [{labels: '{alertname="CorosyncNodeUnstable", instance="a", peer="b"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'corosync_quorate{cluster_name="c", instance="a"}', values: 1x59}
+      - {series: 'corosync_quorate{cluster_name="c", instance="b"}', values: 1x59}
+      - {series: 'corosync_node_member{cluster_name="c", instance="a", peer="a"}', values: 1x59}
+      - {series: 'corosync_node_member{cluster_name="c", instance="a", peer="b"}', values: 1x19 0x39}
+      - {series: 'corosync_node_member{cluster_name="c", instance="b", peer="a"}', values: 1x19 0x39}
+      - {series: 'corosync_node_member{cluster_name="c", instance="b", peer="b"}', values: 1x59}
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 19m, exp_samples: []}
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 22m
+        exp_samples: [{labels: '{alertname="CorosyncSplitBrain", cluster_name="c"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'corosync_finding{instance="a", id="crash-loop", severity="fail"}', values: _x20 1x39}
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 19m, exp_samples: []}
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 22m
+        exp_samples: [{labels: '{alertname="CorosyncFinding", instance="a", id="crash-loop"}', value: 1}]

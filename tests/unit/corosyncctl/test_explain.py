@@ -51,7 +51,7 @@ def test_a_cause_with_its_confidence_evidence_and_next_step() -> None:
         "node1  03-01 10:00:09.0  left         3 was shut down by sysadmin\n"
         "node1  03-01 10:00:09.1  ring 1.d     Members left: 3\n"
         "\n"
-        "Next: If the daemon is still down: to bring it back, run on node3: systemctl start corosync"
+        "Next: If the daemon is still down, run on node3: systemctl start corosync"
     )
 
 
@@ -64,7 +64,7 @@ def test_a_node_that_loses_all_others_at_once_looks_at_itself_first() -> None:
         line(9, "Failed to receive the leave message. failed: 2 3"),
     ]
     text = text_of(records, 1)
-    assert text.startswith("node2 and node3 left at ")
+    assert text.startswith("node1 lost its network connection to all other nodes (node2 and node3) at ")
     assert "Next: Check the network and firewall of node1 itself first" in text
 
 
