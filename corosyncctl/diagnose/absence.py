@@ -32,7 +32,7 @@ def why(case: Case, node: int) -> Explanation:
         return _once_quarantined(case, past)
     found = _daemon(case, node, past)
     if found is None and missing:
-        rules = (_cut_off, _key, _node_list, _settings, _links_up, _running, _outdated, _silent)
+        rules = (_cut_off, _key, _node_list, _settings, _pair, _links_up, _running, _outdated, _silent)
         found = _quarantined(case, next(filter(None, (rule(case, missing, past) for rule in rules)), past))
     return replace(found, at=found.at or past.at, back=None) if found else past
 
@@ -46,18 +46,18 @@ def signs_of_life(case: Case, node: Node) -> bool:
 
 
 def _warnings(case: Case, node: Node, *names: str) -> Evidence:
-    """The latest warning of these kinds that this node and the missing one each still repeat about the other."""
-    found = []
+    """The latest warning of each of these kinds that this node and the missing one each still repeat about the other."""
+    found: list[tuple[int, Event]] = []
     for witness, other in ((case.here, node.id), (node.id, case.here)):
-        latest: list[tuple[int, Event]] = []
+        latest: dict[str, tuple[int, Event]] = {}
         for each in case.within(since_start(case.history.get(witness, [])), REPEATED):
             about = witness if each.name == "local_node_list_differs" else other
             sender = witness == case.here and any(link.address == each.fields.get("address") for link in node.links)
             if each.name in names and (each.fields.get("node") == about or sender):
-                latest = [(witness, each)]
+                latest[each.name] = (witness, each)
             elif other in members_changed(each)[0]:
-                latest = []
-        found += latest
+                latest = {}
+        found += latest.values()
     return tuple(found)
 
 
@@ -112,9 +112,13 @@ def _differences(case: Case, node: Node, *words: str) -> list[str]:
 
 
 def _odd_one(case: Case, node: Node) -> int:
-    """Of this node and a missing one, the one that is alone while the other is not."""
-    assert case.snapshot is not None
-    return case.here if 1 < len(case.snapshot.missing) == len(case.snapshot.nodes) - 1 else node.id
+    """Of this node and a missing one, the one that is alone; if both may be, the one that has restarted since they last met."""
+    alone = {end: len(seen.view.nodes) - len(seen.view.missing) == 1 for end, seen in case.vantages.items()}
+    if not alone[case.here] or not alone.get(node.id, True):
+        return case.here if alone[case.here] else node.id
+    run = case.vantages[case.here].run
+    met = any(node.id in members_changed(each)[0] for each in run) if run else len(case.names) == 2
+    return node.id if met else case.here
 
 
 def _key(case: Case, node: Node, _past: Explanation) -> Explanation | None:
@@ -148,11 +152,21 @@ def _settings(case: Case, node: Node, _past: Explanation) -> Explanation | None:
     return _found(node, Cause.SETTINGS, True, _odd_one(case, node), listed(keys)) if keys and not node.reachable else None
 
 
+def _pair(case: Case, node: Node, past: Explanation) -> Explanation | None:
+    """The node reaches some members but not another, by its own links or by what a third node has recorded."""
+    assert case.snapshot is not None
+    if view := case.views.get(node.id):
+        members = {each.id for each in case.snapshot.nodes if each.member}
+        lost = [each.id for each in view.nodes if each.id in members and not each.reachable]
+        if len(lost) == 1 < len(members):
+            return Explanation(node.id, Cause.BROKEN_PAIR, Confidence.CERTAIN, culprits=tuple(sorted((node.id, *lost))))
+    recorded = past.cause is Cause.BROKEN_PAIR and past.back is None
+    return past if recorded and (node.reachable or case.here in past.culprits) else None
+
+
 def _links_up(case: Case, node: Node, past: Explanation) -> Explanation | None:
     """The node answers on a link, or its packets arrive."""
     assert case.snapshot is not None
-    if past.cause is Cause.BROKEN_PAIR and past.back is None and (node.reachable or case.here in past.culprits):
-        return past
     if node.reachable:  # A link stays up for a moment after its node has gone.
         just_left = past.at is not None and abs(case.now - past.at).total_seconds() < case.snapshot.token_timeout_seconds
         return past if just_left else _found(node, Cause.NOT_JOINING, False)
@@ -167,7 +181,7 @@ def _running(case: Case, node: Node, past: Explanation) -> Explanation | None:
         return None
     if case.network.answers(*node.links):
         return _found(node, Cause.FIREWALL, False, detail="it answers ping, but the ring's UDP packets do not get through")
-    return replace(_found(node, Cause.NETWORK, True, _odd_one(case, node)), evidence=past.evidence * (past.cause not in EXITS))
+    return _found(node, Cause.NETWORK, True, _odd_one(case, node), evidence=() if past.cause in EXITS else past.evidence)
 
 
 def _outdated(case: Case, node: Node, past: Explanation) -> Explanation | None:
@@ -191,8 +205,7 @@ def _silent(case: Case, node: Node, past: Explanation) -> Explanation | None:
 
 def _quarantined(case: Case, found: Explanation) -> Explanation:
     """Blame a quarantine of the node, or of this one, unless the underlying fault is known, such as a crash or a wrong key."""
-    assert case.snapshot is not None
-    for held in case.snapshot.quarantined:
+    for held in (node for seen in case.vantages.values() for node in seen.view.quarantined):
         if held.quarantine and held.id in (found.node, case.here):
             return _blame_quarantine(case, found, held.id, held.quarantine.cause, held.quarantine.peer)
     return found

@@ -129,6 +129,13 @@ class Case:
         """Return the end of a record. Events from before a backward step of the clock lie in the future, and are not recent."""
         return list(takewhile(lambda each: abs(self.now - each.time) <= age, reversed(events)))[::-1]
 
+    @property
+    def absent(self) -> list[int]:
+        """The nodes that are not members; without a local daemon, this node and those that are known to be down too."""
+        if self.snapshot:
+            return [node.id for node in self.snapshot.missing]
+        return [self.here, *sorted({*self.stopped, *self.hung} - {self.here})]
+
     @cached_property
     def history(self) -> Records:
         """The records, by this node's clock."""

@@ -6,7 +6,7 @@ explains is withheld from the outer rules, so that a node with a fault of its ow
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple
 
 from corosyncctl.diagnose import faults, local, ring
@@ -32,28 +32,33 @@ class Diagnosis(NamedTuple):
 
 def diagnose(case: Case) -> Diagnosis:
     """Apply every rule."""
-    absences = [why(case, node) for node in ([each.id for each in case.snapshot.missing] if case.snapshot else [case.here])]
+    absences = [why(case, node) for node in case.absent]
     found = [] if case.snapshot else findings_of(case, absences)
     found += local.crash_loops(case)
-    for seen in case.vantages.values():
-        found += [*local.engines(seen), *local.interfaces(seen), *local.names(seen), *faults.duplicates(seen)]
-    found = [_with_consequence(case, each, absences) for each in found]
-    for rule in (faults.narrow, faults.down, faults.lossy):
+    for rule in (local.engines, local.interfaces, local.names, faults.duplicates):
+        found += [_with_consequence(case, each, absences) for seen in case.vantages.values() for each in rule(seen)]
+    for link_rule in (faults.narrow, faults.down, faults.lossy):
         before = len(found)
         for seen in case.vantages.values():
-            found += rule(seen, _unexplained(seen, found, found[before:]))
+            found += link_rule(seen, _unexplained(seen, found, found[before:]))
     found += faults.down_by_record(case)
-    if case.snapshot:
-        seen = case.vantages[case.here]
-        found += _peers(case, seen, absences, found)
-        for ring_rule in (ring.flapping, ring.stall, ring.unstable):
-            found += list(ring_rule(seen, found))
-        found += [*ring.device(seen), *ring.expected_votes(seen), *ring.second_quorum(case, seen, absences)]
-        found += list(ring.no_quorum(case, seen, found))
-    if not any(each.id == "daemon-waiting" and each.observer == case.here for each in found):  # It names the file's error.
+    found += _peers(case, absences, found) if case.snapshot else []
+    found += _once_each(each for seen in case.vantages.values() for each in ring.quarantines(seen))
+    members = [seen for node, seen in case.vantages.items() if node not in case.absent]
+    for ring_rule in (ring.flapping, ring.stall, ring.unstable, ring.device, ring.expected_votes):
+        found += _once_each(each for seen in members for each in ring_rule(seen, found))
+    if own := case.vantages.get(case.here):
+        found += [*ring.second_quorum(case, own, absences), *ring.no_quorum(case, own, found)]
+    if not any(each.id == "daemon-waiting" and case.here in each.nodes for each in found):  # It names the file's error.
         found += local.files(case)
     # Split brain comes first, because repairing its cause merges two sets of running services.
     return Diagnosis([*ring.split_brain(case), *found, *ring.disagreements(case, found)], absences)
+
+
+def _once_each(findings: Iterable[Finding]) -> list[Finding]:
+    """Drop what an earlier observer has already reported."""
+    first: dict[object, int] = {}
+    return [each for each in findings if first.setdefault((each.id, each.nodes), each.observer) == each.observer]
 
 
 def _with_consequence(case: Case, finding: Finding, absences: Sequence[Explanation]) -> Finding:
@@ -79,7 +84,7 @@ def _unexplained(seen: Vantage, found: Sequence[Finding], reported: Sequence[Fin
     ]
 
 
-def _peers(case: Case, seen: Vantage, absences: Sequence[Explanation], inner: Sequence[Finding]) -> list[Finding]:
+def _peers(case: Case, absences: Sequence[Explanation], inner: Sequence[Finding]) -> list[Finding]:
     """The missing nodes, except those that an inner finding or a quarantine accounts for."""
     cloned = {node for each in inner if each.id == "duplicate-address" for node in each.nodes}
     vague = (Cause.SILENCE, Cause.UNRESPONSIVE, Cause.FIREWALL, Cause.NOT_JOINING, Cause.NETWORK)
@@ -88,4 +93,4 @@ def _peers(case: Case, seen: Vantage, absences: Sequence[Explanation], inner: Se
         for each in absences
         if each.cause not in (Cause.CUT_OFF, Cause.QUARANTINED) and not (each.cause in vague and cloned & {each.node, case.here})
     ]
-    return [*findings_of(case, untold), *ring.quarantines(seen)]
+    return findings_of(case, untold)

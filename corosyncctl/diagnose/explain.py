@@ -155,7 +155,7 @@ def in_words(case: Case, finding: Finding) -> str:
 def _certainty(case: Case, finding: Finding) -> str:
     if not finding.candidates:
         return "This is certain."
-    lacking = [case.name(node) for node in finding.nodes if node not in case.records]
+    lacking = [case.name(node) for node in finding.nodes if node not in case.records and not finding.links]
     more = f": there is no record of {listed(lacking)} here (--record {lacking[0]}=FILE)" if lacking else ""
     return f"This is likely, not certain{more}.\n{finding.doubt}"
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator
-from itertools import pairwise
 from typing import Any, Final
 
 from corosyncctl.diagnose.case import RECENT, Case, Vantage
@@ -16,19 +15,19 @@ CRASHES: Final = 2
 
 
 def crash_loops(case: Case) -> Iterator[Finding]:
-    """A daemon has started repeatedly without having shut down cleanly."""
+    """A daemon has repeatedly been restarted after it had formed a ring and then ended without a clean shutdown."""
     for node, events in case.history.items():
-        lately = events[max(0, len(events) - len(case.within(events, RECENT)) - 1) :]
-        restarts = [
-            each
-            for before, each in pairwise(lately)
-            if each.kind == "start" and before.kind != "start" and (before.kind != "stop" or before.fields.get("status"))
-        ]
-        if len(restarts) >= CRASHES and any(each.kind == "ring" for each in lately):
+        restarts, serving = [], False
+        for place, each in enumerate(events):
+            restarts += [place] * (serving and each.kind == "start")
+            clean = each.kind == "killed" or (each.kind == "stop" and not each.fields.get("status"))
+            serving = each.kind == "ring" or (serving and each.kind != "start" and not clean)
+        oldest = len(events) - len(case.within(events, RECENT))
+        if len(starts := [events[place] for place in restarts if place >= oldest]) >= CRASHES:
             name = case.name(node)
-            summary = f"The daemon of {name} has crashed and restarted {len(restarts)} times since {restarts[0].time:%H:%M:%S}."
+            summary = f"The daemon of {name} has crashed and restarted {len(starts)} times since {starts[0].time:%H:%M:%S}."
             step = f"See the log on {name} for the reason, also for the OOM killer: journalctl -u corosync"
-            evidence = tuple((node, each) for each in restarts[-3:])
+            evidence = tuple((node, each) for each in starts[-3:])
             yield Finding("crash-loop", Severity.FAIL, summary, step, (node,), evidence=evidence, observer=node)
 
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import socket
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import replace
 from typing import Final, NoReturn
@@ -61,6 +60,8 @@ def without_daemon(config: str, *, hung: bool = False) -> Case:
 
 def thoroughly(config: str = "", *, ssh: bool = False) -> Case:
     """Probe the network and read whole records; with ``ssh`` also every node's daemon and files. Raises CorosyncError."""
+    from concurrent.futures import ThreadPoolExecutor
+
     from corosyncctl.diagnose import files, gathering
 
     with ThreadPoolExecutor(1) as pool:

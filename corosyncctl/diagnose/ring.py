@@ -1,4 +1,4 @@
-"""Rules for the outer layers: the membership, then votes and the quorum device. Some get the findings of the inner layers."""
+"""Rules for the outer layers: the membership, then votes and the quorum device. Most get the findings of the inner layers."""
 
 from __future__ import annotations
 
@@ -121,7 +121,7 @@ def _deviations(table: Mapping[int, Mapping[str, object]]) -> dict[int, list[str
     return {node: keys for node, keys in found.items() if keys}
 
 
-def device(seen: Vantage) -> Iterator[Finding]:
+def device(seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]:
     """The quorum device does not vote for some members."""
     for state, (because, step, candidates) in _DEVICE.items():
         if names := listed(node.name for node in seen.view.nodes if node.device == state):
@@ -130,7 +130,7 @@ def device(seen: Vantage) -> Iterator[Finding]:
             yield seen.finding("device-not-voting", Severity.WARN, summary, step.format(names), **doubt)
 
 
-def expected_votes(seen: Vantage) -> Iterator[Finding]:
+def expected_votes(seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]:
     """More votes are expected than all voters have."""
     votes = seen.view.votes
     if votes is None or any(node.device not in (None, VOTING) for node in seen.view.nodes):
@@ -169,7 +169,8 @@ def second_quorum(case: Case, seen: Vantage, absent: Collection[Explanation]) ->
     ]
     if not votes or not seen.view.quorate or votes.device_votes or "auto_tie_breaker" in votes.features:
         return
-    if unseen and sum(node.configured_votes for node in unseen) >= votes.needed:
+    needed = 1 if "two_node" in votes.features else sum(node.configured_votes for node in seen.view.nodes) // 2 + 1
+    if sum(node.configured_votes for node in unseen) >= needed:
         names = listed(node.name for node in unseen)
         summary = f"Split brain is possible: if {names} still runs, it may have quorum too."
         doubt: dict[str, Any] = {"candidates": (f"{names} is down or has been fenced", "both sides have quorum")}

@@ -76,7 +76,6 @@ WORDS: Final = {
         "key-mismatch",
         "packets cannot be read, since the key, the cipher or the hash differs",
         "Compare crypto_cipher, crypto_hash and the key file of {culprits} with those of another node, and restart {culprits}.",
-        "the key still differs; the daemon there has been stopped since",
     ),
     Cause.NODE_LIST: Words(
         "nodelist-mismatch",
@@ -177,10 +176,10 @@ def _finding(case: Case, group: Sequence[Explanation]) -> Finding:
 
 def _severity(case: Case, found: Explanation) -> Severity:
     """PASS for a node that is a member again."""
-    if case.snapshot is None:
-        return Severity.CRITICAL if found.node == case.here else Severity.PASS
-    if all(node.id != found.node for node in case.snapshot.missing):
+    if found.node not in case.absent:
         return Severity.PASS
+    if found.node == case.here:
+        return Severity.CRITICAL
     return Severity.WARN if found.cause in (Cause.STOPPED, Cause.ENDED, Cause.UNKNOWN, Cause.UNRESPONSIVE) else Severity.FAIL
 
 

@@ -9,6 +9,7 @@ import pytest
 
 from corosyncctl.__main__ import main
 from corosyncctl.cluster.interfaces import Interface, inspect
+from corosyncctl.cluster.quarantine import Quarantine
 from corosyncctl.cluster.snapshot import Link, Snapshot, Votes
 from corosyncctl.commands import quorum
 from corosyncctl.diagnose import doctor, observe
@@ -53,6 +54,7 @@ UNREADABLE = "packets from node 3 (10.0.0.3) cannot be read: it has another key"
 NO_ADDRESS, NO_CARRIER = Interface(0, "10.0.0.1"), Interface(0, "10.0.0.1", "eth0", False, 1500)
 WAITING = ((30, START), (29, "start_waiting", {"reason": 'the name "n1" to resolve'}))
 UNRESOLVED = (99, "names_unresolved", {"reason": "10.0.0.3 (node 3, link 0) to resolve"})
+HELD = Quarantine("held", "departed")
 PAIR = Votes(1, 1, 2, None, 0, ("two_node", "wait_for_all"))
 HALF, OTHER_HALF = (view(2, (node,), node=node, votes=PAIR, quorate=True) for node in (1, 2))
 SECOND_LINK_DOWN = tuple(
@@ -150,6 +152,12 @@ INCIDENTS = {
         case(view(members=(1, 2), up=(1, 2, 3)), *SILENCE, (89, "Nodes 2 and 3 cannot reach each other")),
         "broken-pair",
     ),
+    "one pair blocked, without logs": (running(view(members=(3,), up=(1, 3), node=3)), "broken-pair"),
+    "quarantine that only a peer knows of": (
+        case(TWO._replace(corosyncd=False), *SILENCE, views={2: changed(TWO, 3, quarantine=HELD)._replace(node=2)}),
+        "quarantined",
+    ),
+    "two daemons down, over ssh": (case(None, (99, START), (9, EXIT), stopped={2}, asked=True), "daemon-stopped daemon-down"),
     "stall": (case(view(stalled=True)), "ring-stalled"),
     "stall from the MTU": (case(view(stalled=True, mtu=900), network=Network(mtus={0: 1500})), "path-mtu ring-stalled"),
     "ring re-forms": (case(view(), *repeated(SAME)), "ring-unstable"),
@@ -179,6 +187,7 @@ HEALTHY = {
     "device": case(with_device("voting")),
     "rolling restarts": case(view(), *repeated(START, ALL, LEFT, BACK, EXIT)[:-1]),
     "one crash": case(view(), (99, START), (98, ALL), (50, START), (49, ALL)),
+    "refused starts, then a good one": case(view(), *repeated(START, f"{EXIT[:-8]}with status 8"), (9, START), (8, ALL)),
     "old crashes": case(view(), *((age + 900, text) for age, text in repeated(START, ALL))),
     "crashes before a backward clock step": case(view(), *((age - 7200, text) for age, text in repeated(START, ALL)), (9, "x")),
     "an address on a local route": case(view(interfaces=(NO_ADDRESS,))),
@@ -240,6 +249,12 @@ def test_a_recorded_exit_is_certain_only_once_the_daemon_was_asked():
 )
 def test_lowering_the_expected_votes_is_offered_only_without_a_local_fault(name, offered):
     assert ("quorum expect 1" in finding(name, -1).next_step) == offered
+
+
+@pytest.mark.parametrize(("lines", "culprit"), [(ISOLATION, "n3"), ((*ISOLATION, (60, START)), "n1")])
+def test_of_two_lone_nodes_with_different_keys_the_restarted_one_is_blamed(lines, culprit):
+    (found,) = (each for each in diagnose(case(ALONE, *lines, (20, UNREADABLE))).findings if each.id == "key-mismatch")
+    assert found.next_step.endswith(f"restart {culprit}.")
 
 
 def test_a_node_that_keeps_losing_all_others_blames_itself():
