@@ -30,7 +30,7 @@ def why(case: Case, node: int) -> Explanation:
     missing = next((each for each in case.snapshot.missing if each.id == node), None) if case.snapshot else None
     if missing is None and case.snapshot is not None:
         return _once_quarantined(case, past)
-    found = _daemon(case, node, past)
+    found = _process(case, node) or _ended(case, node, past)
     if found is None and missing:
         rules = (_cut_off, _key, _node_list, _settings, _pair, _links_up, _running, _outdated, _silent)
         found = _quarantined(case, next(filter(None, (rule(case, missing, past) for rule in rules)), past))
@@ -69,16 +69,27 @@ def _found(node: Node, cause: Cause, certain: object, culprit: int = 0, detail: 
 # The present, from the inside outwards
 
 
-def _daemon(case: Case, node: int, past: Explanation) -> Explanation | None:
-    """The daemon was asked, and is hung, waiting to start, or not running."""
+def _process(case: Case, node: int) -> Explanation | None:
+    """A daemon exists, but is hung, still starting, or refuses connections."""
     events, daemon = case.history.get(node, []), case.daemon(node)
-    last = tuple((node, each) for each in events[-1:])
+    alive = case.process if node == case.here else None
+    waiting = bool(events) and events[-1].name == "start_waiting"
+    detail = str(events[-1].fields.get("reason", "a name or an address")) if waiting else ""
     if daemon is Daemon.HUNG:
-        return Explanation(node, Cause.HUNG, Confidence.CERTAIN, case.now, evidence=last)
-    if daemon is not Daemon.RUNNING and case.within(events[-1:], REPEATED) and events[-1].name == "start_waiting":
-        detail = str(events[-1].fields.get("reason", "a name or an address"))
-        return Explanation(node, Cause.WAITING, Confidence.CERTAIN, case.now, detail=detail, evidence=last)
-    if daemon is not Daemon.STOPPED:
+        cause = Cause.HUNG
+    elif daemon is not Daemon.RUNNING and waiting and (case.within(events[-1:], REPEATED) if alive is None else alive):
+        cause = Cause.WAITING
+    elif alive:
+        return Explanation(node, Cause.REFUSING, Confidence.LIKELY, case.now)
+    else:
+        return None
+    return Explanation(node, cause, Confidence.CERTAIN, case.now, detail=detail, evidence=tuple((node, e) for e in events[-1:]))
+
+
+def _ended(case: Case, node: int, past: Explanation) -> Explanation | None:
+    """The node was asked, and has no daemon. Its own record tells how that ended."""
+    events = case.history.get(node, [])
+    if case.daemon(node) is not Daemon.STOPPED:
         return None
     if not events:
         return past if past.cause in EXITS else Explanation(node, Cause.ENDED, Confidence.CERTAIN)
@@ -93,12 +104,14 @@ def _daemon(case: Case, node: int, past: Explanation) -> Explanation | None:
 
 
 def _cut_off(case: Case, node: Node, past: Explanation) -> Explanation | None:
-    """One end has no working interface or address for any link to the other."""
+    """One end has no working interface or address for any link to the other, or lacks names and so stays out of the ring."""
+    exited = past.cause in EXITS and past.cause is not Cause.ENDED and node.id not in case.views
     for end, other in ((case.here, node.id), (node.id, case.here)):
-        if (seen := case.vantages.get(end)) and (past.cause not in EXITS or node.id in case.views):
-            faults = [*local.interfaces(seen), *local.names(seen)]
+        if (seen := case.vantages.get(end)) and not exited:
+            unresolved = list(local.names(seen))
+            faults = [*local.interfaces(seen), *unresolved]
             needed = {(other, link.number) for link in node.links}
-            if needed and needed <= {link for each in faults for link in each.links}:
+            if (unresolved and node.reachable) or (needed and needed <= {link for each in faults for link in each.links}):
                 return _found(node, Cause.CUT_OFF, True, end, faults[0].summary.removesuffix("."))
     return None
 
@@ -198,6 +211,8 @@ def _silent(case: Case, node: Node, past: Explanation) -> Explanation | None:
     """Nothing comes from the daemon, and no exit is recorded."""
     if past.back is not None or past.cause in (Cause.KEY, Cause.NODE_LIST):  # That is over, or it would still be logged.
         past = Explanation(node.id, Cause.UNKNOWN, Confidence.UNKNOWN)
+    if past.cause is Cause.ENDED:  # Inferred from the lack of a token timeout, which a second fault can hide.
+        past = replace(past, cause=Cause.SILENCE)
     if past.cause in (Cause.SILENCE, Cause.UNKNOWN) and case.network.answers(*node.links):
         return replace(past, cause=Cause.UNRESPONSIVE, confidence=Confidence.LIKELY)
     return past
@@ -205,7 +220,7 @@ def _silent(case: Case, node: Node, past: Explanation) -> Explanation | None:
 
 def _quarantined(case: Case, found: Explanation) -> Explanation:
     """Blame a quarantine of the node, or of this one, unless the underlying fault is known, such as a crash or a wrong key."""
-    for held in (node for seen in case.vantages.values() for node in seen.view.quarantined):
+    for held in (node for seen in case.witnesses for node in seen.view.quarantined):
         if held.quarantine and held.id in (found.node, case.here):
             return _blame_quarantine(case, found, held.id, held.quarantine.cause, held.quarantine.peer)
     return found

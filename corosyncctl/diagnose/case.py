@@ -103,6 +103,8 @@ class Case:
     stopped: Collection[int] = ()
     """The other nodes that were asked, and have no daemon."""
     files: Mapping[int, Files] = field(default_factory=dict)
+    process: bool | None = None
+    """If no daemon answers here: whether one holds the pid file's lock."""
     probed: bool = True
     """Whether the network was probed for signs of life."""
 
@@ -135,6 +137,12 @@ class Case:
         if self.snapshot:
             return [node.id for node in self.snapshot.missing]
         return [self.here, *sorted({*self.stopped, *self.hung} - {self.here})]
+
+    @property
+    def witnesses(self) -> list[Vantage]:
+        """The vantages whose opinion of the ring counts: those of this partition, and of any that has quorum."""
+        absent = self.absent
+        return [seen for node, seen in self.vantages.items() if node not in absent or seen.view.quorate]
 
     @cached_property
     def history(self) -> Records:

@@ -49,6 +49,7 @@ class Cause(Enum):
     START_FAILED = "exited with error"
     WAITING = "waiting to start"
     HUNG = "hung"
+    REFUSING = "refusing clients"
     FIREWALL = "firewall"
     UNRESPONSIVE = "unresponsive"
     """Its host answers ping, and nothing is known about its daemon."""

@@ -43,10 +43,8 @@ def diagnose(case: Case) -> Diagnosis:
             found += link_rule(seen, _unexplained(seen, found, found[before:]))
     found += faults.down_by_record(case)
     found += _peers(case, absences, found) if case.snapshot else []
-    found += _once_each(each for seen in case.vantages.values() for each in ring.quarantines(seen))
-    members = [seen for node, seen in case.vantages.items() if node not in case.absent]
-    for ring_rule in (ring.flapping, ring.stall, ring.unstable, ring.device, ring.expected_votes):
-        found += _once_each(each for seen in members for each in ring_rule(seen, found))
+    for ring_rule in (ring.quarantines, ring.flapping, ring.stall, ring.unstable, ring.device, ring.expected_votes):
+        found += _once_each(each for seen in case.witnesses for each in ring_rule(seen, found))
     if own := case.vantages.get(case.here):
         found += [*ring.second_quorum(case, own, absences), *ring.no_quorum(case, own, found)]
     if not any(each.id == "daemon-waiting" and case.here in each.nodes for each in found):  # It names the file's error.

@@ -58,6 +58,8 @@ def survey(snapshot: Snapshot) -> Network:
         ]
     answers = [each.result() for each in asked]
     found = {address: macs for answer in answers for address, macs in (answer or {}).items()}
+    if len(usable) < len(snapshot.interfaces):  # A card that is down cannot show that it shares a segment.
+        found = {address: macs for address, macs in found.items() if address in own or len(macs) > len(snapshot.interfaces)}
     return Network(pinged.result(), mtus, found if found or (answers and None not in answers) else None)
 
 

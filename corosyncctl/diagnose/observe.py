@@ -6,6 +6,7 @@ import os
 import socket
 from contextlib import suppress
 from dataclasses import replace
+from pathlib import Path
 from typing import Final, NoReturn
 
 from coroipc.errors import LibraryError, TimedOut
@@ -45,7 +46,7 @@ def quickly(config: str = "") -> Case:
 def without_daemon(config: str, *, hung: bool = False) -> Case:
     """Return what the file and the flight record tell. The local node has the id 0 if the file does not identify it."""
     from corosyncctl.diagnose.files import files_of
-    from corosyncd.config.load import load
+    from corosyncd.config.load import DEFAULT_RUN_DIRECTORY, load
 
     loaded = load(config, starting=True)
     here = loaded.local.node_id if loaded.local else 0
@@ -53,9 +54,22 @@ def without_daemon(config: str, *, hung: bool = False) -> Case:
     names.setdefault(here, socket.gethostname())
     events = recent(loaded.settings.get("state_dir") or DEFAULT_FOLDER)
     files = files_of(loaded, None)
-    return Case(
-        here, names, None, {here: events} if events else {}, hung={here} if hung else set(), files={here: files} if files else {}
-    )
+    case = Case(here, names, None, {here: events} if events else {}, hung={here} if hung else set())
+    pid_file = Path(loaded.settings.get("run_dir") or DEFAULT_RUN_DIRECTORY, "corosync.pid")
+    return replace(case, files={here: files} if files else {}, process=_is_locked(pid_file) if loaded.settings else None)
+
+
+def _is_locked(pid_file: Path) -> bool | None:
+    """Test the lock without taking it. None if the file cannot be opened: the daemon may have been given another."""
+    try:
+        with pid_file.open("rb") as file:
+            try:
+                os.lockf(file.fileno(), os.F_TEST, 0)
+            except (BlockingIOError, PermissionError):
+                return True
+    except OSError:
+        return None
+    return False
 
 
 def thoroughly(config: str = "", *, ssh: bool = False) -> Case:
@@ -70,6 +84,8 @@ def thoroughly(config: str = "", *, ssh: bool = False) -> Case:
             case = gathering.observe(config, ssh=ssh)
         except Failed:  # There is neither a daemon nor a usable file.
             case = without_daemon(config)
+        else:
+            case = case if case.snapshot else replace(case, process=without_daemon(config).process)
     if states is not None:
         with suppress(Failed):  # The hosts are not known; the local file's finding says why.
             case = files.with_states(case, states.result())

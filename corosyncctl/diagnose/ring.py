@@ -29,7 +29,7 @@ _DEVICE: Final = {
 }
 
 
-def quarantines(seen: Vantage) -> Iterator[Finding]:
+def quarantines(seen: Vantage, inner: Sequence[Finding] = ()) -> Iterator[Finding]:
     """A node is quarantined or unstable."""
     for node in seen.view.nodes:
         if (entry := node.quarantine) and entry.is_problem:

@@ -29,7 +29,7 @@ _START: Final = "run on {culprits}: systemctl start corosync"
 _LOG: Final = "See the log on {culprits} for the reason: journalctl -u corosync"
 _PORTS: Final = "the ring's UDP ports (5405 plus the link number)"
 _CABLES: Final = "Check the cables, switch ports and firewall of {culprits}."
-_DARK: Final = "the host is off or hung; its network has failed; a firewall drops its packets"
+_DARK: Final = "the host is off or hung; its network, or the path between these nodes, has failed; a firewall drops its packets"
 _SYNC: Final = "On a node with the correct file, run corosyncctl config sync, then restart the daemon of {culprits}."
 _RESTARTED: Final = "the daemon is still down; it has been restarted, but a firewall, another port or another key keeps it out"
 _UNRECORDED: Final = "the one named; one that only the node's own log shows"
@@ -57,6 +57,12 @@ WORDS: Final = {
         "daemon-hung",
         "its daemon exists but is stopped, hung, or starved of CPU time",
         "Check the load of {culprits}, and restart the daemon if this persists. Its state: ps axo stat,args",
+    ),
+    Cause.REFUSING: Words(
+        "clients-refused",
+        "its daemon is running, but accepts no connection",
+        "If this persists, check the log and the space in /dev/shm.",
+        "it is starting or stopping; /dev/shm is full; it has run out of file descriptors; an engine is disabled",
     ),
     Cause.HOST_FAILED: Words(
         "host-failed", "its host failed or was restarted", "Check the power, fencing history and kernel log of {culprits}."
@@ -184,8 +190,8 @@ def _severity(case: Case, found: Explanation) -> Severity:
 
 
 def _subject(case: Case, found: Explanation, names: str, several: bool) -> str:
-    if found.cause in (Cause.HUNG, Cause.WAITING):
-        return f"{names} {'are' if several else 'is'} {'not responding' if found.cause is Cause.HUNG else 'not started yet'}"
+    if found.cause in (Cause.HUNG, Cause.REFUSING, Cause.WAITING):
+        return f"{names} {'are' if several else 'is'} not {'ready' if found.cause is Cause.WAITING else 'responding'}"
     if found.at is None or (found.cause not in _DEPARTURES and _severity(case, found) > Severity.PASS):
         return f"{names} {'are not members' if several else 'is not a member'}"
     left = f"between {moment(found.since)} and {moment(found.at)}" if found.since else f"at {moment(found.at)}"
@@ -205,6 +211,8 @@ def _command(case: Case, found: Explanation) -> str:
     name = case.name(found.node)
     if not case.asked and found.node != case.here:
         return "corosyncctl explain --ssh"
+    if found.node == case.here:
+        return "journalctl -u corosync"
     if found.cause is Cause.FIREWALL:
         return f"nft list ruleset, here and on {name}"
     return f"uptime and journalctl -u corosync, on {name}" if found.cause in EXITS else f"corosyncctl doctor, on {name}"

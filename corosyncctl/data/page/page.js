@@ -186,7 +186,7 @@ function liveSummary(view) {
 function staleSummary(state, view) {
   const name = view?.snapshot.cluster ?? "Corosync";
   if (!state) return {name, verdict: "State unknown", tone: "bad", margin: "corosyncctl serve cannot be reached; retrying."};
-  const verdict = {"daemon-hung": "Daemon hung", "daemon-waiting": "Daemon waiting to start"}[state.outage[0]?.id]
+  const verdict = {"daemon-hung": "Daemon hung", "daemon-waiting": "Daemon waiting to start", "clients-refused": "Daemon not responding"}[state.outage[0]?.id]
     ?? (state.outage.length ? "Daemon down" : "State unknown");
   return {name, verdict, tone: "bad", margin: `On ${state.host}, ${state.error}.`, problems: state.outage};
 }
