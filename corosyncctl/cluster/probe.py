@@ -10,13 +10,15 @@ import time
 from contextlib import closing, suppress
 from typing import Final, NamedTuple
 
-from coroipc.errors import CorosyncError, TryAgain
+from coroipc.errors import CorosyncError, Exist, TimedOut, TryAgain
 from libcpg import ConfigurationChange, Cpg, Deliver
 
 STALL_SECONDS: Final = 3.0
 """A ring that has not delivered a message within this time is stalled."""
 GROUP_PREFIX: Final = b"corosyncctl-probe-"
 _RETRY_SECONDS: Final = 0.05
+_CALL_SECONDS: Final = 0.5
+"""Corosync leaves cpg requests unanswered while a ring fails to form, which must not look like a hung daemon."""
 
 
 class Probe:
@@ -25,6 +27,7 @@ class Probe:
     def __init__(self) -> None:
         """Connect. Raises CorosyncError, as do all methods."""
         self._cpg = Cpg()
+        self._cpg.timeout = _CALL_SECONDS
         self._joined = self._sent = False
         self._started: float | None = None
 
@@ -47,11 +50,12 @@ class Probe:
 
     def _send(self) -> None:
         if not self._sent:
-            with suppress(TryAgain):  # The ring is being re-formed, or its queue is full: that counts as waiting.
+            with suppress(TryAgain, TimedOut):  # The ring is being re-formed, or its queue is full: that counts as waiting.
                 if self._joined:
                     self._cpg.mcast(b"?")
                 else:
-                    self._cpg.join(GROUP_PREFIX + f"{self._cpg.local_nodeid()}-{os.getpid()}".encode())
+                    with suppress(Exist):  # An earlier attempt took effect after it had timed out.
+                        self._cpg.join(GROUP_PREFIX + f"{self._cpg.local_nodeid()}-{os.getpid()}".encode())
                 self._sent = True
 
     def close(self) -> None:

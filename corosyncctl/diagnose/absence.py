@@ -75,6 +75,8 @@ def _process(case: Case, node: int) -> Explanation | None:
     alive = case.process if node == case.here else None
     waiting = bool(events) and events[-1].name == "start_waiting"
     detail = str(events[-1].fields.get("reason", "a name or an address")) if waiting else ""
+    if daemon is Daemon.HUNG and not (events and events[-1].boot):  # Corosync is also silent while a ring fails to form.
+        return Explanation(node, Cause.HUNG, Confidence.LIKELY, case.now)
     if daemon is Daemon.HUNG:
         cause = Cause.HUNG
     elif daemon is not Daemon.RUNNING and waiting and (case.within(events[-1:], REPEATED) if alive is None else alive):

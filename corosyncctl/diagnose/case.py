@@ -136,7 +136,7 @@ class Case:
         """The nodes that are not members; without a local daemon, this node and those that are known to be down too."""
         if self.snapshot:
             return [node.id for node in self.snapshot.missing]
-        return [self.here, *sorted({*self.stopped, *self.hung} - {self.here})]
+        return [self.here, *sorted({*self.stopped, *self.hung} - {self.here, *self.views})]
 
     @property
     def witnesses(self) -> list[Vantage]:

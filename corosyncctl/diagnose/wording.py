@@ -57,6 +57,7 @@ WORDS: Final = {
         "daemon-hung",
         "its daemon exists but is stopped, hung, or starved of CPU time",
         "Check the load of {culprits}, and restart the daemon if this persists. Its state: ps axo stat,args",
+        "it is stopped, hung or starved; it is Corosync, and waits for a ring that keeps re-forming",
     ),
     Cause.REFUSING: Words(
         "clients-refused",

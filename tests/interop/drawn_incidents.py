@@ -56,7 +56,6 @@ def crash_loop(_lab, node):
     for _ in range(3):
         node.kill()
         node.start()
-        node.wait_ready()
         time.sleep(SETTLE_SECONDS / 2)
 
 

@@ -4,7 +4,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from coroipc.errors import LibraryError, NoSpace, TryAgain
+from coroipc.errors import LibraryError, NoSpace, TimedOut, TryAgain
 from corosyncctl.cluster import probe, snapshot
 from corosyncctl.monitor import readings
 from tests.unit.corosyncctl.observations import case, ids
@@ -27,3 +27,10 @@ def test_the_monitor_notices_refusals_although_its_own_connection_lives(monkeypa
     monkeypatch.setattr(readings, "Cpg", Mock(side_effect=[error("connect"), Mock()]))
     assert (connection.probe(start=True), connection.refused) == (False, refused)
     assert (connection.probe(start=True), connection.refused) == (False, False)
+
+
+def test_unanswered_requests_are_a_stall_and_not_a_hung_daemon(monkeypatch):
+    cpg = Mock(local_nodeid=Mock(side_effect=TimedOut("local_get")), next_event=lambda _seconds: None)
+    monkeypatch.setattr(probe, "Cpg", lambda: cpg)
+    monkeypatch.setattr(probe, "STALL_SECONDS", 0.01)
+    assert (probe.send_test_message().stalled, cpg.timeout) == (True, probe._CALL_SECONDS)
