@@ -72,6 +72,8 @@ def explain(options: argparse.Namespace) -> int:
         parts.insert(0, f"{case.snapshot.cluster} is {verdict(case.snapshot)}.")
     nothing = {"": "No node is missing, and none has left", "links": "All members reach each other"}
     print(printable_lines("\n\n".join(parts) or f"{nothing.get(what, f'{what}: no departure is recorded')}{since(case)}."))
+    if not case.records and case.snapshot is None and not case.hung:
+        raise Failed(f"there is no flight record; specify a daemon log: --record {case.name(case.here)}=FILE")
     return int(any(each.cause is Cause.UNKNOWN for each in explanations))
 
 
@@ -118,8 +120,6 @@ def gather(options: argparse.Namespace) -> Case:
             raise Failed(f"--record needs NODE=FILE, not {word}")
         if events := gathering.read_record(case, case.node(name), Path(file)):
             case.records[case.node(name)] = events
-    if not case.records and case.snapshot is None and not case.hung and not any(each.errors for each in case.files.values()):
-        raise Failed(f"there is no flight record; specify a daemon log: --record {case.names[case.here]}=FILE")
     return case
 
 

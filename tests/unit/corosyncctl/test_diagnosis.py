@@ -225,9 +225,7 @@ def test_every_view_shows_the_same_findings(name, monkeypatch, capsys):
     observed, expected = INCIDENTS[name]
     found = tuple(diagnose(observed).findings)
     monkeypatch.setattr(observe, "quickly", lambda *_: observed)
-    monkeypatch.setattr(
-        observe, "thoroughly", lambda *_, **__: replace(observed, records=observed.records or {9: record((9, "x"))})
-    )
+    monkeypatch.setattr(observe, "thoroughly", lambda *_, **__: observed)
     monkeypatch.setattr(doctor, "gather", lambda _: Facts(observed.snapshot, findings=found))
     monkeypatch.setattr(quorum, "partition_of", lambda snapshot: quorum.Partition.of(snapshot, {}))
     for command in ("status", "doctor", "explain", *["quorum"] * bool(observed.snapshot)):
