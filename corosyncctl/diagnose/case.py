@@ -1,201 +1,288 @@
-"""The observations that a diagnosis is made from. Whatever was not or could not be inspected is None, UNKNOWN or absent."""
+"""Why a node is not a member. What can be observed now decides; the records only say how it left."""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass, field
-from datetime import datetime, timedelta
-from enum import Enum
-from functools import cached_property
-from itertools import takewhile
-from pathlib import Path
-from typing import Any, Final, NamedTuple
+from collections.abc import Sequence
+from dataclasses import replace
+from datetime import timedelta
+from typing import Final
 
-from corosyncctl.cluster.snapshot import Link, Node, Snapshot
-from corosyncctl.diagnose.causes import Evidence, Records, aligned
+from corosyncctl.cluster.quarantine import reason
+from corosyncctl.cluster.snapshot import Node
+from corosyncctl.diagnose import local
+from corosyncctl.diagnose.causes import MARGIN, Cause, Confidence, Evidence, Explanation, departure, members_changed, why_down
 from corosyncctl.diagnose.events import Event
-from corosyncctl.diagnose.findings import Finding, Severity
-from corosyncctl.tool import Failed
+from corosyncctl.diagnose.observations import REPEATED, Daemon, Files, since_start
+from corosyncctl.diagnose.observations import Case as Case
+from corosyncctl.tool import listed
 
-BOOT_ID: Final = Path("/proc/sys/kernel/random/boot_id")
-"""proc(5): changes with every boot."""
-RECENT: Final = timedelta(minutes=10)
-"""How long recurring trouble is reported after it last occurred."""
-REPEATED: Final = timedelta(seconds=150)
-"""A warning is repeated every minute while it holds, so an older one no longer does."""
-
-
-class Daemon(Enum):
-    """What a node's daemon did when it was asked."""
-
-    RUNNING = "running"
-    STOPPED = "stopped"
-    HUNG = "hung"
-    UNKNOWN = "unknown"
+BRIEF: Final = timedelta(seconds=10)
+"""A daemon's last error, or its exit because of an old config_version, lies within this time of its departure."""
+EXITS: Final = (Cause.STOPPED, Cause.KILLED, Cause.ENDED, Cause.DAEMON_FAILED, Cause.START_FAILED, Cause.CONFIG_VERSION)
+_SYMPTOMS: Final = (Cause.SILENCE, Cause.NETWORK, Cause.UNRESPONSIVE, Cause.NOT_JOINING, Cause.ENDED, Cause.UNKNOWN)
+"""What a quarantine looks like from the membership and the links alone."""
+_LIST_SIGNS: Final = ("local_node_list_differs", "peer_node_list_differs", "node_id_mismatch", "sender_mismatch")
+_ERRORS: Final = ("error", "crit", "alert", "emerg")
 
 
-class Peer(NamedTuple):
-    """Another node's address, and its replies to ping."""
-
-    name: str
-    address: str
-    round_trip: float | None
-    """Seconds, the shortest of several; None without a reply, which a firewall may intend."""
-    long_passes: bool | None = None
-    """Whether packets of the expected MTU arrive unfragmented; None if that is not known."""
-
-
-class Network(NamedTuple):
-    """What was measured independently of the daemon. The defaults mean that nothing was."""
-
-    peers: tuple[Peer, ...] | None = None
-    mtus: Mapping[int, int] = {}
-    """Of the local interfaces, by link number."""
-    duplicates: Mapping[str, tuple[str, ...]] | None = None
-    """The MAC addresses of each IP address that several hosts claim."""
-
-    def peer(self, link: Link) -> Peer | None:
-        """Return the replies from the far end of a link; None if it was not pinged."""
-        return next((each for each in self.peers or () if each.address == link.address), None)
-
-    def answers(self, *links: Link) -> bool | None:
-        """Whether any of these addresses replies to ping; None if none was pinged."""
-        pinged = [peer for link in links if (peer := self.peer(link))]
-        return any(peer.round_trip is not None for peer in pinged) if pinged else None
+def why(case: Case, node: int) -> Explanation:
+    """Return why a node is missing or, if it is a member, why it last left."""
+    past = _recorded(case, node)
+    missing = next((each for each in case.snapshot.missing if each.id == node), None) if case.snapshot else None
+    if missing is None and case.snapshot is not None:
+        return _once_quarantined(case, past)
+    found = _process(case, node) or _ended(case, node, past)
+    if found is None and missing:
+        rules = (_cut_off, _key, _node_list, _settings, _pair, _links_up, _running, _outdated, _silent)
+        found = _quarantined(case, next(filter(None, (rule(case, missing, past) for rule in rules)), past))
+    return replace(found, at=found.at or past.at, back=None) if found else past
 
 
-class Files(NamedTuple):
-    """A node's configuration and key file."""
-
-    errors: Sequence[str] = ()
-    """Why a start or a reload would be refused."""
-    pending: Sequence[str] = ()
-    """What a reload would change."""
-    needs_restart: Sequence[str] = ()
-    key_in_force: bool | None = None
-    settings: Mapping[str, str] | None = None
-    """Those that all nodes should share. This field and the next are read only to compare nodes."""
-    key_digest: str | None = None
+def signs_of_life(case: Case, node: Node) -> bool:
+    """Whether a missing node's daemon is running, as far as direct evidence shows."""
+    if (daemon := case.daemon(node.id)) is not Daemon.UNKNOWN:
+        return daemon is not Daemon.STOPPED
+    heard = any(each == node.id for each, _ in case.heard)
+    return node.reachable or heard or bool(_warnings(case, node, "crypto_mismatch", "node_not_responding", *_LIST_SIGNS))
 
 
-@dataclass(frozen=True)
-class Case:
-    """Everything that is known about a cluster at one moment."""
+def _warnings(case: Case, node: Node, *names: str) -> Evidence:
+    """The latest warning of each of these kinds that this node and the missing one each still repeat about the other."""
+    found: list[tuple[int, Event]] = []
+    for witness, other in ((case.here, node.id), (node.id, case.here)):
+        latest: dict[str, tuple[int, Event]] = {}
+        for each in case.within(since_start(case.history.get(witness, [])), REPEATED):
+            about = witness if each.name == "local_node_list_differs" else other
+            sender = witness == case.here and any(link.address == each.fields.get("address") for link in node.links)
+            if each.name in names and (each.fields.get("node") == about or sender):
+                latest[each.name] = (witness, each)
+            elif other in members_changed(each)[0]:
+                latest = {}
+        found += latest.values()
+    return tuple(found)
 
-    here: int
-    names: Mapping[int, str]
-    snapshot: Snapshot | None
-    """None if no daemon answers."""
-    records: dict[int, list[Event]] = field(default_factory=dict)
-    asked: bool = False
-    """Whether the other nodes were asked."""
-    views: dict[int, Snapshot] = field(default_factory=dict)
-    """The snapshots of other nodes."""
-    hung: set[int] = field(default_factory=set)
-    """The nodes whose daemon exists but does not reply."""
-    heard: Collection[tuple[int, int]] = ()
-    """The links, by node and number, that are down although packets arrive on them."""
-    network: Network = field(default_factory=Network)
-    now: datetime = field(default_factory=lambda: datetime.now().astimezone())
-    boot: str = field(default_factory=lambda: BOOT_ID.read_text().strip())
-    addresses: Mapping[int, str] = field(default_factory=dict)
-    """Each node's first address, for ssh."""
-    stopped: Collection[int] = ()
-    """The other nodes that were asked, and have no daemon."""
-    files: Mapping[int, Files] = field(default_factory=dict)
-    process: bool | None = None
-    """If no daemon answers here: whether one holds the pid file's lock."""
-    probed: bool = True
-    """Whether the network was probed for signs of life."""
 
-    def node(self, name: str) -> int:
-        """Return the node with this name or id. Raises Failed."""
-        for node, own in self.names.items():
-            if name in (own, str(node)):
-                return node
-        raise Failed(f"unknown node {name}; the nodes are {', '.join(self.names.values())}")
+def _found(node: Node, cause: Cause, certain: object, culprit: int = 0, detail: str = "", evidence: Evidence = ()) -> Explanation:
+    confidence = Confidence.CERTAIN if certain else Confidence.LIKELY
+    return Explanation(node.id, cause, confidence, culprits=(culprit,) * bool(culprit), detail=detail, evidence=evidence)
 
-    def name(self, node: int) -> str:
-        """Return the name of a node, even of one that is not configured here."""
-        return self.names.get(node, f"node {node}")
 
-    def daemon(self, node: int) -> Daemon:
-        """Return the observed state of a node's daemon."""
-        if node in self.vantages:
-            return Daemon.RUNNING
-        if node in self.hung:
-            return Daemon.HUNG
-        return Daemon.STOPPED if node == self.here or node in self.stopped else Daemon.UNKNOWN
+# The present, from the inside outwards
 
-    def within(self, events: Sequence[Event], age: timedelta) -> list[Event]:
-        """Return the end of a record. Events from before a backward step of the clock lie in the future, and are not recent."""
-        return list(takewhile(lambda each: abs(self.now - each.time) <= age, reversed(events)))[::-1]
 
-    @property
-    def absent(self) -> list[int]:
-        """The nodes that are not members; without a local daemon, this node and those that are known to be down too."""
-        if self.snapshot:
-            return [node.id for node in self.snapshot.missing]
-        return [self.here, *sorted({*self.stopped, *self.hung} - {self.here, *self.views})]
+def _process(case: Case, node: int) -> Explanation | None:
+    """A daemon exists, but is hung, still starting, or refuses connections."""
+    events, daemon = case.history.get(node, []), case.daemon(node)
+    alive = case.process if node == case.here else None
+    waiting = bool(events) and events[-1].name == "start_waiting"
+    detail = str(events[-1].fields.get("reason", "a name or an address")) if waiting else ""
+    if daemon is Daemon.HUNG and not (events and events[-1].boot):  # Corosync is also silent while a ring fails to form.
+        return Explanation(node, Cause.HUNG, Confidence.LIKELY, case.now)
+    if daemon is Daemon.HUNG:
+        cause = Cause.HUNG
+    elif daemon is not Daemon.RUNNING and waiting and (case.within(events[-1:], REPEATED) if alive is None else alive):
+        cause = Cause.WAITING
+    elif alive:
+        return Explanation(node, Cause.REFUSING, Confidence.LIKELY, case.now)
+    else:
+        return None
+    return Explanation(node, cause, Confidence.CERTAIN, case.now, detail=detail, evidence=tuple((node, e) for e in events[-1:]))
 
-    @property
-    def witnesses(self) -> list[Vantage]:
-        """The vantages whose opinion of the ring counts: those of this partition, and of any that has quorum."""
-        absent = self.absent
-        return [seen for node, seen in self.vantages.items() if node not in absent or seen.view.quorate]
 
-    @cached_property
-    def history(self) -> Records:
-        """The records, by this node's clock."""
-        return aligned(self.records, self.here)
+def _ended(case: Case, node: int, past: Explanation) -> Explanation | None:
+    """The node was asked, and has no daemon. Its own record tells how that ended."""
+    events = case.history.get(node, [])
+    if case.daemon(node) is not Daemon.STOPPED:
+        return None
+    if not events:
+        return past if past.cause in EXITS else Explanation(node, Cause.ENDED, Confidence.CERTAIN)
+    boot_known = node == case.here and bool(events[-1].boot)
+    if ended := why_down(events, node, case.boot if boot_known else events[-1].boot, case.now):
+        certain = boot_known or past.cause is Cause.DAEMON_FAILED  # Otherwise the host may have been reset.
+        ended = replace(ended, confidence=Confidence.CERTAIN if certain else Confidence.LIKELY)
+    else:
+        ended = replace(departure({node: events}, node, node), confidence=Confidence.CERTAIN)
+    ended = _with_last_error(replace(past, confidence=ended.confidence) if past.cause is ended.cause else ended, events)
+    return replace(ended, cause=Cause.ENDED) if ended.cause is Cause.UNKNOWN else ended
 
-    @cached_property
-    def vantages(self) -> dict[int, Vantage]:
-        """The observations of each running daemon that was asked, the local one first."""
-        found = {}
-        for node, view in {self.here: self.snapshot, **self.views}.items():
-            if view is not None:
-                run = since_start(self.history.get(node, []))
-                probes = (self.network, self.heard) if node == self.here else (Network(), ())
-                found[node] = Vantage(view, run, self.within(run, RECENT), self.now, *probes, local=node == self.here)
+
+def _cut_off(case: Case, node: Node, past: Explanation) -> Explanation | None:
+    """One end has no working interface or address for any link to the other, or lacks names and so stays out of the ring."""
+    exited = past.cause in EXITS and past.cause is not Cause.ENDED and node.id not in case.views
+    for end, other in ((case.here, node.id), (node.id, case.here)):
+        if (seen := case.vantages.get(end)) and not exited:
+            unresolved = list(local.names(seen))
+            faults = [*local.interfaces(seen), *unresolved]
+            needed = {(other, link.number) for link in node.links}
+            if (unresolved and node.reachable) or (needed and needed <= {link for each in faults for link in each.links}):
+                return _found(node, Cause.CUT_OFF, True, end, faults[0].summary.removesuffix("."))
+    return None
+
+
+def _differences(case: Case, node: Node, *words: str) -> list[str]:
+    """The settings with one of these words in their key in which a running node's file differs from this node's."""
+    ours, theirs = (case.files.get(each, Files()).settings for each in (case.here, node.id))
+    if ours is None or theirs is None or node.id not in case.views:
+        return []
+    return [key for key in sorted({*ours, *theirs}) if ours.get(key) != theirs.get(key) and any(word in key for word in words)]
+
+
+def _odd_one(case: Case, node: Node) -> int:
+    """Of this node and a missing one, the one that is alone; if both may be, the one that has restarted since they last met."""
+    alone = {end: len(seen.view.nodes) - len(seen.view.missing) == 1 for end, seen in case.vantages.items()}
+    if not alone[case.here] or not alone.get(node.id, True):
+        return case.here if alone[case.here] else node.id
+    run = case.vantages[case.here].run
+    met = any(node.id in members_changed(each)[0] for each in run) if run else len(case.names) == 2
+    return node.id if met else case.here
+
+
+def _key(case: Case, node: Node, _past: Explanation) -> Explanation | None:
+    """One end cannot read the other's packets, or their key files differ."""
+    evidence = _warnings(case, node, "crypto_mismatch")
+    ours, theirs = (case.files.get(each, Files()).key_digest for each in (case.here, node.id))
+    differs = node.id in case.views and bool((ours and theirs and ours != theirs) or _differences(case, node, "crypto_"))
+    if node.reachable or not (evidence or differs):
+        return None
+    return _found(node, Cause.KEY, evidence or differs, _odd_one(case, node), evidence=evidence)
+
+
+def _node_list(case: Case, node: Node, _past: Explanation) -> Explanation | None:
+    """The node runs with other nodes or addresses."""
+    lists = [
+        {(each.id, link.number, link.address) for each in seen.view.nodes for link in each.links}
+        for end in (case.here, node.id)
+        if (seen := case.vantages.get(end))
+    ]
+    differs = len(lists) == 2 and lists[0] != lists[1]
+    evidence = _warnings(case, node, *_LIST_SIGNS)
+    if not differs and (not evidence or (len(lists) == 2 and not node.reachable)):
+        return None
+    odd = next((witness for witness, sign in evidence if sign.name == "local_node_list_differs"), 0)
+    return _found(node, Cause.NODE_LIST, differs or odd, odd or _odd_one(case, node), evidence=evidence)
+
+
+def _settings(case: Case, node: Node, _past: Explanation) -> Explanation | None:
+    """The node uses another port, transport or address family."""
+    keys = _differences(case, node, "mcastport", "mcastaddr", "transport", "ip_version", "cluster_name")
+    return _found(node, Cause.SETTINGS, True, _odd_one(case, node), listed(keys)) if keys and not node.reachable else None
+
+
+def _pair(case: Case, node: Node, past: Explanation) -> Explanation | None:
+    """The node reaches some members but not another, by its own links or by what a third node has recorded."""
+    assert case.snapshot is not None
+    if view := case.views.get(node.id):
+        members = {each.id for each in case.snapshot.nodes if each.member}
+        lost = [each.id for each in view.nodes if each.id in members and not each.reachable]
+        if len(lost) == 1 < len(members):
+            return Explanation(node.id, Cause.BROKEN_PAIR, Confidence.CERTAIN, culprits=tuple(sorted((node.id, *lost))))
+    recorded = past.cause is Cause.BROKEN_PAIR and past.back is None
+    return past if recorded and (node.reachable or case.here in past.culprits) else None
+
+
+def _links_up(case: Case, node: Node, past: Explanation) -> Explanation | None:
+    """The node answers on a link, or its packets arrive."""
+    assert case.snapshot is not None
+    if node.reachable:  # A link stays up for a moment after its node has gone.
+        just_left = past.at is not None and abs(case.now - past.at).total_seconds() < case.snapshot.token_timeout_seconds
+        return past if just_left else _found(node, Cause.NOT_JOINING, False)
+    if any(each == node.id for each, _ in case.heard):
+        return _found(node, Cause.FIREWALL, True, detail="its packets arrive here, but ours do not arrive there")
+    return None
+
+
+def _running(case: Case, node: Node, past: Explanation) -> Explanation | None:
+    """The daemon there was asked and is running, so the fault lies between the nodes."""
+    if node.id not in case.views:
+        return None
+    if case.network.answers(*node.links):
+        return _found(node, Cause.FIREWALL, False, detail="it answers ping, but the ring's UDP packets do not get through")
+    return _found(node, Cause.NETWORK, True, _odd_one(case, node), evidence=() if past.cause in EXITS else past.evidence)
+
+
+def _outdated(case: Case, node: Node, past: Explanation) -> Explanation | None:
+    """The node announced an older config_version, and left right after joining."""
+    assert case.snapshot is not None
+    newest = max((each.config_version or 0 for each in case.snapshot.nodes if each.member), default=0)
+    if past.cause not in EXITS or past.at is None or not 0 < (node.config_version or 0) < newest:
+        return None
+    joins = [each.time for each in case.history.get(case.here, []) if node.id in members_changed(each)[0]]
+    return replace(past, cause=Cause.CONFIG_VERSION) if joins and past.at - joins[-1] < BRIEF else None
+
+
+def _silent(case: Case, node: Node, past: Explanation) -> Explanation | None:
+    """Nothing comes from the daemon, and no exit is recorded."""
+    if past.back is not None or past.cause in (Cause.KEY, Cause.NODE_LIST):  # That is over, or it would still be logged.
+        past = Explanation(node.id, Cause.UNKNOWN, Confidence.UNKNOWN)
+    if past.cause is Cause.ENDED:  # Inferred from the lack of a token timeout, which a second fault can hide.
+        past = replace(past, cause=Cause.SILENCE)
+    if past.cause in (Cause.SILENCE, Cause.UNKNOWN) and case.network.answers(*node.links):
+        return replace(past, cause=Cause.UNRESPONSIVE, confidence=Confidence.LIKELY)
+    return past
+
+
+def _quarantined(case: Case, found: Explanation) -> Explanation:
+    """Blame a quarantine of the node, or of this one, unless the underlying fault is known, such as a crash or a wrong key."""
+    for held in (node for seen in case.witnesses for node in seen.view.quarantined):
+        if held.quarantine and held.id in (found.node, case.here):
+            return _blame_quarantine(case, found, held.id, held.quarantine.cause, held.quarantine.peer)
+    return found
+
+
+def _blame_quarantine(case: Case, found: Explanation, node: int, cause: str, peer: int) -> Explanation:
+    guessed_stop = found.cause is Cause.STOPPED and found.confidence is not Confidence.CERTAIN
+    if found.cause not in _SYMPTOMS and not guessed_stop:
         return found
+    detail = reason(cause, case.name(peer))
+    return replace(found, cause=Cause.QUARANTINED, confidence=Confidence.CERTAIN, culprits=(node,), detail=detail)
 
 
-class Vantage(NamedTuple):
-    """What one running node observes."""
-
-    view: Snapshot
-    run: Sequence[Event]
-    """Its record since the daemon started."""
-    lately: Sequence[Event]
-    now: datetime
-    network: Network
-    heard: Collection[tuple[int, int]]
-    local: bool
-
-    @property
-    def name(self) -> str:
-        """The node's name."""
-        return self.view.name(self.view.node)
-
-    @property
-    def links(self) -> list[tuple[Node, Link]]:
-        """Its links to all other nodes."""
-        return [(node, link) for node in self.view.nodes if node.id != self.view.node for link in node.links]
-
-    def last(self, *names: str) -> list[Event]:
-        """Return the latest recent event with one of these names, if there is one."""
-        return [each for each in self.lately if each.name in names][-1:]
-
-    def finding(
-        self, name: str, severity: Severity, summary: str, step: str, events: Sequence[Event] = (), **more: Any
-    ) -> Finding:
-        """Return a finding that this node sees."""
-        evidence: Evidence = tuple((self.view.node, each) for each in events[-3:])
-        summary = summary if self.local or summary.startswith(f"{self.name} ") else f"On {self.name}: {summary}"
-        return Finding(name, severity, summary, step, evidence=evidence, observer=self.view.node, **more)
+# The past
 
 
-def since_start(events: Sequence[Event]) -> Sequence[Event]:
-    """Return the events of the daemon's latest run."""
-    return events[next((place for place in reversed(range(len(events))) if events[place].kind == "start"), 0) :]
+def _recorded(case: Case, node: int) -> Explanation:
+    """How the node last left, with the last error of the daemon that exited then."""
+    found = departure(case.history, case.here, node)
+    events = case.history.get(node, [])
+    if found.cause not in EXITS or found.at is None:
+        return found
+    stops = [place for place, each in enumerate(events) if each.kind == "stop" and abs(each.time - found.at) < BRIEF]
+    return _with_last_error(found, events[: stops[-1] + 1]) if stops else found
+
+
+def _with_last_error(found: Explanation, events: Sequence[Event]) -> Explanation:
+    """Quote the last error before an exit, which may be the real cause of what looks like a clean shutdown."""
+    run = since_start(events)
+    last = run[-1]
+    if mismatch := next((each for each in run if each.name == "config_version_mismatch"), None):
+        return Explanation(found.node, Cause.CONFIG_VERSION, Confidence.CERTAIN, last.time, evidence=((found.node, mismatch),))
+    lines = [each for each in run if each.level in _ERRORS and each.kind != "stop" and last.time - each.time < BRIEF][-1:]
+    if last.name == "daemon_exiting" and last.fields["status"] and found.cause is not Cause.KILLED:
+        lines.append(last)
+        found = replace(found, cause=Cause.START_FAILED, at=found.at or last.time, detail=str(last.fields["status"]))
+    return _citing(found, tuple((found.node, each) for each in lines))
+
+
+def _citing(found: Explanation, more: Evidence) -> Explanation:
+    return replace(found, evidence=tuple(sorted({*found.evidence, *more}, key=lambda line: line[1].time)))
+
+
+def _once_quarantined(case: Case, found: Explanation) -> Explanation:
+    """Add a quarantine that was recorded during a member's last absence."""
+    if found.at is None or found.back is None:
+        return found
+    during = [each for each in case.history.get(case.here, []) if found.at - BRIEF <= each.time <= found.back + MARGIN]
+    history = quarantine_history(during, found.node) or quarantine_history(during, case.here)
+    began = next((each for each in reversed(history) if each.kind == "quarantined"), None)
+    if began is None or any(each.kind == "readmitted" and began.time < each.time < found.at for each in history):
+        return found
+    found = _citing(found, tuple((case.here, each) for each in history[history.index(began) :]))
+    peer = began.fields.get("peer")
+    return _blame_quarantine(
+        case, found, began.fields["node"], str(began.fields.get("cause")), peer if isinstance(peer, int) else 0
+    )
+
+
+def quarantine_history(events: Sequence[Event], node: int) -> list[Event]:
+    """Return the events that quarantined or readmitted a node."""
+    return [each for each in events if each.kind in ("quarantined", "readmitted") and each.fields.get("node") == node]

@@ -199,7 +199,7 @@ def aligned(records: Records, here: int) -> dict[int, list[Event]]:
     for node, events in records.items():
         offsets = [(rings[each.ring] - each.time).total_seconds() for each in events if each.ring in rings]
         offset = timedelta(seconds=median(offsets)) if offsets else timedelta()
-        found[node] = [replace(each, time=each.time + offset) for each in events] if offset else events
+        found[node] = [replace(each, time=each.time + offset) for each in events] if node != here else events
     return found
 
 

@@ -10,10 +10,10 @@ from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple
 
 from corosyncctl.diagnose import faults, local, ring
-from corosyncctl.diagnose.absence import why
-from corosyncctl.diagnose.case import Case, Vantage
+from corosyncctl.diagnose.case import why
 from corosyncctl.diagnose.causes import Cause, Explanation
 from corosyncctl.diagnose.findings import Finding
+from corosyncctl.diagnose.observations import Case, Vantage
 from corosyncctl.diagnose.wording import findings_of
 from corosyncctl.tool import listed
 

@@ -11,12 +11,12 @@ from typing import Any, Final
 from corosyncctl.cluster.snapshot import SCHEMA
 from corosyncctl.cluster.verdict import verdict
 from corosyncctl.diagnose import findings, gathering, observe
-from corosyncctl.diagnose.absence import why
-from corosyncctl.diagnose.case import Case
+from corosyncctl.diagnose.case import why
 from corosyncctl.diagnose.causes import Cause, Explanation, members_changed
 from corosyncctl.diagnose.diagnosis import diagnose
 from corosyncctl.diagnose.faults import down_by_record
 from corosyncctl.diagnose.findings import IDS, Finding, Severity
+from corosyncctl.diagnose.observations import Case
 from corosyncctl.diagnose.wording import findings_of, moment
 from corosyncctl.tool import Failed, listed, printable_lines
 

@@ -19,11 +19,11 @@ from typing import Any, Final, NamedTuple
 from corosyncctl.cluster import programs
 from corosyncctl.cluster.snapshot import Snapshot
 from corosyncctl.diagnose import restart_policy
-from corosyncctl.diagnose.case import Case, Network, Peer
 from corosyncctl.diagnose.diagnosis import diagnose
 from corosyncctl.diagnose.files import files_of
 from corosyncctl.diagnose.findings import Finding
 from corosyncctl.diagnose.network import PINGS_AT_ONCE, ping_all
+from corosyncctl.diagnose.observations import Case, Network, Peer
 from corosyncctl.diagnose.observe import thoroughly, without_daemon
 from corosyncctl.tool import printable
 from corosyncd.config import source

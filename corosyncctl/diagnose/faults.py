@@ -9,12 +9,12 @@ from itertools import pairwise
 from typing import Any, Final
 
 from corosyncctl.cluster.snapshot import Link, Node
-from corosyncctl.diagnose.case import Case, Vantage, since_start
-from corosyncctl.diagnose.case import Network as Network
-from corosyncctl.diagnose.case import Peer as Peer
 from corosyncctl.diagnose.causes import members_changed
 from corosyncctl.diagnose.events import Event
 from corosyncctl.diagnose.findings import Finding, Severity
+from corosyncctl.diagnose.observations import Case, Vantage, since_start
+from corosyncctl.diagnose.observations import Network as Network
+from corosyncctl.diagnose.observations import Peer as Peer
 from corosyncctl.tool import listed
 
 FLAPS: Final = 2
@@ -70,7 +70,7 @@ def down(seen: Vantage, links: Links) -> Iterator[Finding]:
             groups[_symptom(seen, node, link, last.get((node.id, link.number)))].append((node, link))
     for symptom, group in groups.items():
         name, state, step = _DOWN[symptom]
-        summary = f"{_describe(group)} {'are' if len(group) > 1 else 'is'} {state}."
+        summary = f"{_describe(group)} {'are' if len({link.number for _, link in group}) > 1 else 'is'} {state}."
         if symptom == "silent" and len(group) > 1 and len(group) == sum(link.number == group[0][1].number for _, link in links):
             step = f"Check the cable, switch port and firewall of {seen.name} itself first, then the switch."
         evidence = [last[key] for key in _keys(group) if key in last]

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 from corosyncctl.cluster.snapshot import Snapshot
 from corosyncctl.commands.dry_run import KEY, Change, predict
-from corosyncctl.diagnose.case import Case, Daemon, Files
+from corosyncctl.diagnose.observations import Case, Daemon, Files
 from corosyncctl.tool import Failed, printable
 from corosyncd.config.problems import Outcome
 

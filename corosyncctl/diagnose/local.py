@@ -6,8 +6,8 @@ from collections import Counter
 from collections.abc import Iterator
 from typing import Any, Final
 
-from corosyncctl.diagnose.case import RECENT, Case, Vantage
 from corosyncctl.diagnose.findings import Finding, Severity
+from corosyncctl.diagnose.observations import RECENT, Case, Vantage
 from corosyncctl.tool import listed
 
 CRASHES: Final = 2

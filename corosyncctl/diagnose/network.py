@@ -19,7 +19,7 @@ from ipaddress import ip_address
 from typing import Final
 
 from corosyncctl.cluster.snapshot import Snapshot, listen
-from corosyncctl.diagnose.case import Network, Peer
+from corosyncctl.diagnose.observations import Network, Peer
 from corosyncd.config.resolver import is_numeric, lookup
 
 PINGS: Final = 5

@@ -12,9 +12,9 @@ from typing import Final, NoReturn
 from coroipc.errors import LibraryError, TimedOut
 from corosyncctl.cluster.flight_record import DEFAULT_FOLDER, state_directory
 from corosyncctl.cluster.snapshot import NOT_RESPONDED, Hung, Snapshot, take_probed
-from corosyncctl.diagnose.case import Case
 from corosyncctl.diagnose.diagnosis import diagnose
 from corosyncctl.diagnose.events import Event, recent
+from corosyncctl.diagnose.observations import Case
 from corosyncctl.tool import UNREACHABLE, Failed, printable
 
 PROBED_NODES: Final = 4

@@ -9,11 +9,11 @@ from typing import Any, Final
 
 from corosyncctl.cluster.snapshot import VOTING, Snapshot
 from corosyncctl.cluster.verdict import verdict, way_back
-from corosyncctl.diagnose.absence import EXITS, quarantine_history, signs_of_life
-from corosyncctl.diagnose.case import Case, Daemon, Vantage
+from corosyncctl.diagnose.case import EXITS, quarantine_history, signs_of_life
 from corosyncctl.diagnose.causes import Explanation, members_changed
 from corosyncctl.diagnose.events import Event
 from corosyncctl.diagnose.findings import IDS, Finding, Severity
+from corosyncctl.diagnose.observations import Case, Daemon, Vantage
 from corosyncctl.diagnose.wording import moment
 from corosyncctl.tool import counted, listed
 

@@ -8,10 +8,10 @@ from collections.abc import Iterable, Sequence
 from datetime import datetime
 from typing import Final, NamedTuple
 
-from corosyncctl.diagnose.absence import EXITS
-from corosyncctl.diagnose.case import Case, Daemon
+from corosyncctl.diagnose.case import EXITS
 from corosyncctl.diagnose.causes import Cause, Confidence, Explanation
 from corosyncctl.diagnose.findings import Finding, Severity
+from corosyncctl.diagnose.observations import Case, Daemon
 from corosyncctl.tool import listed
 
 

@@ -10,8 +10,8 @@ from prometheus_client import CollectorRegistry, generate_latest
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 
 from corosyncctl.cluster.snapshot import Node
-from corosyncctl.diagnose.case import Files
 from corosyncctl.diagnose.findings import Finding, exit_status
+from corosyncctl.diagnose.observations import Files
 from corosyncctl.monitor.readings import Reading
 from corosyncctl.tool import printable
 

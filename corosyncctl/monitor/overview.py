@@ -7,11 +7,11 @@ from typing import Any
 
 from corosyncctl.cluster.snapshot import Snapshot
 from corosyncctl.cluster.verdict import verdict
-from corosyncctl.diagnose.case import Case, Files
 from corosyncctl.diagnose.diagnosis import diagnose
 from corosyncctl.diagnose.events import recent
 from corosyncctl.diagnose.explain import answer
 from corosyncctl.diagnose.findings import Finding, Severity
+from corosyncctl.diagnose.observations import Case, Files
 from corosyncctl.diagnose.observe import of_snapshot, without_daemon
 from corosyncctl.monitor.readings import Reading
 from corosyncctl.monitor.sampler import BACKGROUND_SECONDS, HISTORY_SECONDS, HUNG, LATENCIES_KEPT, NOT_RUNNING, Sampler

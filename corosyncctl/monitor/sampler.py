@@ -14,9 +14,9 @@ from typing import Final, NamedTuple
 
 from coroipc.errors import AccessDenied, CorosyncError, LibraryError, TryAgain
 from corosyncctl.cluster.snapshot import heard_between
-from corosyncctl.diagnose.case import Files
 from corosyncctl.diagnose.causes import members_changed
 from corosyncctl.diagnose.events import recent
+from corosyncctl.diagnose.observations import Files
 from corosyncctl.monitor.readings import Connection, Reading, compare_files
 from corosyncctl.tool import printable
 

@@ -15,10 +15,10 @@ from typing import Any
 import pytest
 import yaml
 
-from corosyncctl.diagnose.absence import why
-from corosyncctl.diagnose.case import Case
+from corosyncctl.diagnose.case import why
 from corosyncctl.diagnose.causes import Cause
 from corosyncctl.diagnose.events import recorded
+from corosyncctl.diagnose.observations import Case
 from corosynclab import DEADLINE, Lab, Node, wait_until
 from tests.support.series import series
 

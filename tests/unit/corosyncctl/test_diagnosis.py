@@ -13,11 +13,11 @@ from corosyncctl.cluster.quarantine import Quarantine
 from corosyncctl.cluster.snapshot import Link, Snapshot, Votes
 from corosyncctl.commands import quorum
 from corosyncctl.diagnose import doctor, observe
-from corosyncctl.diagnose.case import Files, Network
 from corosyncctl.diagnose.causes import Cause
 from corosyncctl.diagnose.diagnosis import diagnose
 from corosyncctl.diagnose.facts import Facts
 from corosyncctl.diagnose.findings import IDS, Severity, exit_status
+from corosyncctl.diagnose.observations import Files, Network
 from corosyncctl.diagnose.rules import RULES
 from corosyncctl.diagnose.wording import WORDS
 from corosyncctl.monitor import metrics

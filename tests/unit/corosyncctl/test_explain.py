@@ -8,11 +8,11 @@ from string import Formatter
 import pytest
 
 from corosyncctl.cluster.snapshot import Link, Node, Snapshot
-from corosyncctl.diagnose.absence import why
-from corosyncctl.diagnose.case import Case
+from corosyncctl.diagnose.case import why
 from corosyncctl.diagnose.causes import Cause, Confidence, Explanation, why_down, why_left
 from corosyncctl.diagnose.events import Event, event, parse
 from corosyncctl.diagnose.explain import answer, in_words, last_to_leave, links_down
+from corosyncctl.diagnose.observations import Case
 from corosyncctl.diagnose.wording import WORDS
 
 BEGINNING = datetime(2026, 3, 1, 10, 0, 0).astimezone()

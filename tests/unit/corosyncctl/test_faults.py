@@ -7,11 +7,11 @@ import pytest
 
 from corosyncctl.__main__ import main
 from corosyncctl.cluster.verdict import way_back
-from corosyncctl.diagnose.absence import why
-from corosyncctl.diagnose.case import Case, Network
+from corosyncctl.diagnose.case import why
 from corosyncctl.diagnose.causes import Cause
 from corosyncctl.diagnose.events import parse
 from corosyncctl.diagnose.explain import links_down
+from corosyncctl.diagnose.observations import Case, Network
 from tests.unit.corosyncctl.observations import ALL, BACK, LEFT, NAMES, SAME, case, ids, pings, record, view
 
 DOWN = "link 0 to node 3 (n3) (192.0.2.3) is down: no response for 1.8 s"

@@ -9,8 +9,8 @@ import pytest
 
 from corosyncctl.__main__ import main
 from corosyncctl.diagnose import bundle, gathering
-from corosyncctl.diagnose.case import Case
 from corosyncctl.diagnose.events import event
+from corosyncctl.diagnose.observations import Case
 
 START = "Corosync Cluster Engine 3.1.7 starting up"
 KILLED = "Killed by node 1 : sick"

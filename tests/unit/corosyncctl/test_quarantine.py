@@ -14,14 +14,14 @@ from corosyncctl.cluster.verdict import way_back
 from corosyncctl.commands import quarantine as command
 from corosyncctl.commands import views
 from corosyncctl.diagnose import observe
-from corosyncctl.diagnose.absence import why
-from corosyncctl.diagnose.case import Case
+from corosyncctl.diagnose.case import why
 from corosyncctl.diagnose.causes import Cause
 from corosyncctl.diagnose.diagnosis import diagnose
 from corosyncctl.diagnose.doctor import examine
 from corosyncctl.diagnose.events import event
 from corosyncctl.diagnose.facts import Facts
 from corosyncctl.diagnose.findings import Severity
+from corosyncctl.diagnose.observations import Case
 from corosyncctl.monitor import metrics, overview
 from corosyncctl.monitor.readings import Reading
 from tests.unit.corosyncctl.observations import ALL, BACK, LEFT, NAMES, record, view

@@ -1,0 +1,201 @@
+"""The observations that a diagnosis is made from. Whatever was not or could not be inspected is None, UNKNOWN or absent."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, field
+from datetime import datetime, timedelta
+from enum import Enum
+from functools import cached_property
+from itertools import takewhile
+from pathlib import Path
+from typing import Any, Final, NamedTuple
+
+from corosyncctl.cluster.snapshot import Link, Node, Snapshot
+from corosyncctl.diagnose.causes import Evidence, Records, aligned
+from corosyncctl.diagnose.events import Event
+from corosyncctl.diagnose.findings import Finding, Severity
+from corosyncctl.tool import Failed
+
+BOOT_ID: Final = Path("/proc/sys/kernel/random/boot_id")
+"""proc(5): changes with every boot."""
+RECENT: Final = timedelta(minutes=10)
+"""How long recurring trouble is reported after it last occurred."""
+REPEATED: Final = timedelta(seconds=150)
+"""A warning is repeated every minute while it holds, so an older one no longer does."""
+
+
+class Daemon(Enum):
+    """What a node's daemon did when it was asked."""
+
+    RUNNING = "running"
+    STOPPED = "stopped"
+    HUNG = "hung"
+    UNKNOWN = "unknown"
+
+
+class Peer(NamedTuple):
+    """Another node's address, and its replies to ping."""
+
+    name: str
+    address: str
+    round_trip: float | None
+    """Seconds, the shortest of several; None without a reply, which a firewall may intend."""
+    long_passes: bool | None = None
+    """Whether packets of the expected MTU arrive unfragmented; None if that is not known."""
+
+
+class Network(NamedTuple):
+    """What was measured independently of the daemon. The defaults mean that nothing was."""
+
+    peers: tuple[Peer, ...] | None = None
+    mtus: Mapping[int, int] = {}
+    """Of the local interfaces, by link number."""
+    duplicates: Mapping[str, tuple[str, ...]] | None = None
+    """The MAC addresses of each IP address that several hosts claim."""
+
+    def peer(self, link: Link) -> Peer | None:
+        """Return the replies from the far end of a link; None if it was not pinged."""
+        return next((each for each in self.peers or () if each.address == link.address), None)
+
+    def answers(self, *links: Link) -> bool | None:
+        """Whether any of these addresses replies to ping; None if none was pinged."""
+        pinged = [peer for link in links if (peer := self.peer(link))]
+        return any(peer.round_trip is not None for peer in pinged) if pinged else None
+
+
+class Files(NamedTuple):
+    """A node's configuration and key file."""
+
+    errors: Sequence[str] = ()
+    """Why a start or a reload would be refused."""
+    pending: Sequence[str] = ()
+    """What a reload would change."""
+    needs_restart: Sequence[str] = ()
+    key_in_force: bool | None = None
+    settings: Mapping[str, str] | None = None
+    """Those that all nodes should share. This field and the next are read only to compare nodes."""
+    key_digest: str | None = None
+
+
+@dataclass(frozen=True)
+class Case:
+    """Everything that is known about a cluster at one moment."""
+
+    here: int
+    names: Mapping[int, str]
+    snapshot: Snapshot | None
+    """None if no daemon answers."""
+    records: dict[int, list[Event]] = field(default_factory=dict)
+    asked: bool = False
+    """Whether the other nodes were asked."""
+    views: dict[int, Snapshot] = field(default_factory=dict)
+    """The snapshots of other nodes."""
+    hung: set[int] = field(default_factory=set)
+    """The nodes whose daemon exists but does not reply."""
+    heard: Collection[tuple[int, int]] = ()
+    """The links, by node and number, that are down although packets arrive on them."""
+    network: Network = field(default_factory=Network)
+    now: datetime = field(default_factory=lambda: datetime.now().astimezone())
+    boot: str = field(default_factory=lambda: BOOT_ID.read_text().strip())
+    addresses: Mapping[int, str] = field(default_factory=dict)
+    """Each node's first address, for ssh."""
+    stopped: Collection[int] = ()
+    """The other nodes that were asked, and have no daemon."""
+    files: Mapping[int, Files] = field(default_factory=dict)
+    process: bool | None = None
+    """If no daemon answers here: whether one holds the pid file's lock."""
+    probed: bool = True
+    """Whether the network was probed for signs of life."""
+
+    def node(self, name: str) -> int:
+        """Return the node with this name or id. Raises Failed."""
+        for node, own in self.names.items():
+            if name in (own, str(node)):
+                return node
+        raise Failed(f"unknown node {name}; the nodes are {', '.join(self.names.values())}")
+
+    def name(self, node: int) -> str:
+        """Return the name of a node, even of one that is not configured here."""
+        return self.names.get(node, f"node {node}")
+
+    def daemon(self, node: int) -> Daemon:
+        """Return the observed state of a node's daemon."""
+        if node in self.vantages:
+            return Daemon.RUNNING
+        if node in self.hung:
+            return Daemon.HUNG
+        return Daemon.STOPPED if node == self.here or node in self.stopped else Daemon.UNKNOWN
+
+    def within(self, events: Sequence[Event], age: timedelta) -> list[Event]:
+        """Return the end of a record. Events from before a backward step of the clock lie in the future, and are not recent."""
+        return list(takewhile(lambda each: abs(self.now - each.time) <= age, reversed(events)))[::-1]
+
+    @property
+    def absent(self) -> list[int]:
+        """The nodes that are not members; without a local daemon, this node and those that are known to be down too."""
+        if self.snapshot:
+            return [node.id for node in self.snapshot.missing]
+        return [self.here, *sorted({*self.stopped, *self.hung} - {self.here, *self.views})]
+
+    @property
+    def witnesses(self) -> list[Vantage]:
+        """The vantages whose opinion of the ring counts: those of this partition, and of any that has quorum."""
+        absent = self.absent
+        return [seen for node, seen in self.vantages.items() if node not in absent or seen.view.quorate]
+
+    @cached_property
+    def history(self) -> Records:
+        """The records, by this node's clock."""
+        return aligned(self.records, self.here)
+
+    @cached_property
+    def vantages(self) -> dict[int, Vantage]:
+        """The observations of each running daemon that was asked, the local one first."""
+        found = {}
+        for node, view in {self.here: self.snapshot, **self.views}.items():
+            if view is not None:
+                run = since_start(self.history.get(node, []))
+                probes = (self.network, self.heard) if node == self.here else (Network(), ())
+                found[node] = Vantage(view, run, self.within(run, RECENT), self.now, *probes, local=node == self.here)
+        return found
+
+
+class Vantage(NamedTuple):
+    """What one running node observes."""
+
+    view: Snapshot
+    run: Sequence[Event]
+    """Its record since the daemon started."""
+    lately: Sequence[Event]
+    now: datetime
+    network: Network
+    heard: Collection[tuple[int, int]]
+    local: bool
+
+    @property
+    def name(self) -> str:
+        """The node's name."""
+        return self.view.name(self.view.node)
+
+    @property
+    def links(self) -> list[tuple[Node, Link]]:
+        """Its links to all other nodes."""
+        return [(node, link) for node in self.view.nodes if node.id != self.view.node for link in node.links]
+
+    def last(self, *names: str) -> list[Event]:
+        """Return the latest recent event with one of these names, if there is one."""
+        return [each for each in self.lately if each.name in names][-1:]
+
+    def finding(
+        self, name: str, severity: Severity, summary: str, step: str, events: Sequence[Event] = (), **more: Any
+    ) -> Finding:
+        """Return a finding that this node sees."""
+        evidence: Evidence = tuple((self.view.node, each) for each in events[-3:])
+        summary = summary if self.local or summary.startswith(f"{self.name} ") else f"On {self.name}: {summary}"
+        return Finding(name, severity, summary, step, evidence=evidence, observer=self.view.node, **more)
+
+
+def since_start(events: Sequence[Event]) -> Sequence[Event]:
+    """Return the events of the daemon's latest run."""
+    return events[next((place for place in reversed(range(len(events))) if events[place].kind == "start"), 0) :]
