@@ -91,7 +91,8 @@ def answer(case: Case, what: str) -> tuple[list[Finding], list[Explanation]]:
         absences = [each for each in absences if each.node == node]
     present = absences or any(each.id == "quarantined" for each in found)
     past = [] if present else [why(case, each) for each in ([case.node(what)] if what else last_to_leave(case))]
-    past = [each for each in past if what or not found or any(each.node in finding.nodes for finding in found)]
+    repeating = {node for each in found if each.id in ("crash-loop", "node-flapping", "node-unstable") for node in each.nodes}
+    past = [each for each in past if what or not found or each.node in repeating]
     return found + findings_of(case, (each for each in past if each.cause is not Cause.UNKNOWN)), absences + past
 
 

@@ -41,22 +41,21 @@ def quarantines(seen: Vantage, inner: Sequence[Finding] = ()) -> Iterator[Findin
 
 
 def flapping(seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]:
-    """A node keeps leaving without notice. If all others leave together, the observer is the one."""
-    departures: dict[int, list[Event]] = defaultdict(list)
+    """Nodes keep leaving without notice. If all others leave together, the observer is the one."""
+    departures: dict[tuple[int, ...], list[Event]] = defaultdict(list)
     for each in seen.lately:
         if each.name == "leave_not_received":
-            nodes = each.fields["nodes"]
-            for node in [seen.view.node] if 1 < len(nodes) == len(seen.view.nodes) - 1 else nodes:
-                departures[node].append(each)
+            nodes = tuple(sorted(each.fields["nodes"]))
+            departures[(seen.view.node,) if 1 < len(nodes) == len(seen.view.nodes) - 1 else nodes].append(each)
     known = {node for each in inner if each.id in ("crash-loop", "quarantined", "node-unstable") for node in each.nodes}
-    for node, events in departures.items():
-        if len(events) >= REPEATS and node not in known:
-            summary = f"{seen.view.name(node)} has dropped out {len(events)} times since {moment(events[0].time)}."
-            doubt: dict[str, Any] = {"candidates": ("its daemon crashes", "its network fails", "its host pauses")}
-            doubt["command"] = f"corosyncctl explain {node} --ssh"
-            yield seen.finding(
-                "node-flapping", Severity.WARN, summary, "Check its log and its network.", events, nodes=(node,), **doubt
-            )
+    explained = any(each.id in ("broken-pair", "duplicate-address") for each in inner)
+    for nodes, events in departures.items():
+        if nodes and len(events) >= REPEATS and not explained and not known.issuperset(nodes):
+            who = f"{listed(map(seen.view.name, nodes))} {'have together' if len(nodes) > 1 else 'has'}"
+            summary = f"{who} dropped out {len(events)} times since {moment(events[0].time)}."
+            doubt: dict[str, Any] = {"candidates": ("a daemon crashes", "the network between the nodes fails", "a host pauses")}
+            doubt |= {"command": f"corosyncctl explain {nodes[0]} --ssh", "nodes": nodes}
+            yield seen.finding("node-flapping", Severity.WARN, summary, "Check the logs and the network there.", events, **doubt)
 
 
 def stall(seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]:

@@ -102,6 +102,7 @@ INCIDENTS = {
         case(view(), *repeated(LEFT, UNANNOUNCED, BACK), records={3: record(*repeated(START, "x", ALL))}),
         "crash-loop",
     ),
+    "a partition recurs": (case(view(4, (1, 2, 3, 4)), *repeated(f"{LEFT} 4", f"{UNANNOUNCED} 4", f"{BACK} 4")), "node-flapping"),
     "engine dies repeatedly": (case(view(), *[(9, "engine_died", {"engine": "cfg"})] * 2), "engine-restarting"),
     "engine disabled on a peer": (case(view(), views={3: view(node=3, disabled_engines=("cfg",))}), "engine-disabled"),
     "/dev/shm full": (case(view(cpg_refused=True)), "clients-refused"),
