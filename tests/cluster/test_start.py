@@ -19,6 +19,7 @@ from corosyncctl.diagnose.case import why
 from corosyncctl.diagnose.causes import Cause
 from corosyncctl.diagnose.events import recorded
 from corosyncctl.diagnose.observations import Case
+from corosyncctl.diagnose.observe import without_daemon
 from corosynclab import DEADLINE, Lab, Node, wait_until
 from tests.support.series import series
 
@@ -100,6 +101,7 @@ def test_a_node_that_is_not_in_the_nodelist_yet_waits(cluster: Lab, node: Node) 
     node.start()
     wait_until(lambda: any(each.name == "start_waiting" for each in recorded(str(node.state))), "the wait")
     assert diagnosis(node) is Cause.WAITING
+    assert without_daemon(str(node.file)).process is True
     for name in ("status", "explain", "doctor"):
         done = node.run(sys.executable, "-m", "corosyncctl", name, "--json", "--config", node.file, check=False)
         assert [each["id"] for each in json.loads(done.stdout)["diagnosis"]] == ["daemon-waiting"], name
