@@ -274,7 +274,7 @@ PROPERTIES = {
     "only_repeated_harm_is_held": (2, _patched(Quarantine, "fault", _holds_at_once)),
     "hold_downs_are_bounded": (2, _patched(Quarantine, "reported", _ignores_the_limit)),
     "holds_cost_no_quorum": (2, _does_nothing(Majority, "held_by", True)),
-    "members_agree": (8, _does_nothing(Quarantine, "adopt")),
+    "members_agree": (9, _does_nothing(Quarantine, "adopt")),
     "readmission_needs_evidence": (4, _does_nothing(health, "_full_size", 100)),
     "repaired_nodes_return": (4, _does_nothing(Quarantine, "reported")),
 }
