@@ -17,9 +17,11 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("nodes", type=int)
     parser.add_argument("minutes", type=float, nargs="?", default=10.0)
+    names = {str(sickness): sickness for sickness in SICKNESSES}
+    parser.add_argument("--sicknesses", nargs="+", choices=names, default=list(names), metavar="NAME", help="%(choices)s (all)")
     options = parser.parse_args()
     print("| Nodes | Sickness | Stalls | Delivering | Back after, s |\n|--:|---|--:|--:|--:|")
-    for sickness in SICKNESSES:
+    for sickness in map(names.__getitem__, options.sicknesses):
         outcome = VotingRing.form(options.nodes, SETTINGS).suffer(sickness, options.nodes, 60 * options.minutes, PERIOD)
         figures = f"{outcome.stalls} | {100 * outcome.delivering:.1f} % | {outcome.back_after:.0f}"
         print(f"| {options.nodes} | {sickness} | {figures} |", flush=True)

@@ -10,7 +10,7 @@ sys.path.insert(0, str(Path(__file__).parents[1]))
 
 project = "corosyncd"
 release = VERSION
-extensions = ["myst_parser", "sphinx.ext.autodoc", "sphinxarg.ext", "docs.directives"]
+extensions = ["myst_parser", "sphinx.ext.autodoc", "sphinxarg.ext", "docs.directives", "docs.json_reference"]
 myst_enable_extensions = ["deflist"]
 myst_heading_anchors = 4
 highlight_language = "none"

@@ -32,7 +32,7 @@ def status(options: argparse.Namespace) -> int:
         from corosyncctl.commands import views  # Loads rich.
 
         return views.show(options)
-    case = observe.quickly(options.config)
+    case = observe.quickly(getattr(options, "config", ""))
     found = diagnose(case).findings
     if options.json:
         import json  # Here, since people wait for the other form.

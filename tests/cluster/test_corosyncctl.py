@@ -17,6 +17,7 @@ from corosyncctl.cluster.snapshot import take
 from corosyncctl.tool import Failed
 from corosynclab import DEADLINE, Lab, Node, wait_until
 from libcpg import Cpg
+from tests.support.json_shapes import checked
 
 NODES = [("node1", True, 1), ("node2", True, 1), ("node3", True, 1)]
 NO_KEY = "corosyncctl: there is no key example.answer; corosyncctl map list shows all\n"
@@ -44,7 +45,27 @@ def ctl(node: Node, command: str) -> tuple[int, str]:
         timeout=DEADLINE,
         check=False,
     )
+    for line in done.stdout.splitlines() if "--json" in command else ():
+        if line.startswith("{"):
+            checked(command, line)
     return done.returncode, done.stdout
+
+
+@pytest.mark.extensive
+def test_json_output_is_as_documented(cluster: Lab) -> None:
+    node = cluster[1]
+    other = node.folder / "other.yaml"
+    other.write_text(node.file.read_text().replace("totem:\n", "totem:\n  join: 60\n"))
+    typo = node.folder / "typo.yaml"
+    typo.write_text(node.file.read_text().replace("totem:\n", "totem:\n  join: x\n"))
+    commands = ["quorum --without node3 --json", "quarantine --json", "groups --json", "map --json get totem.cluster_name"]
+    commands += ["reload --json", f"reload --dry-run --config {other} --json"]
+    commands += [f"config {words} --json" for words in (f"check {typo}", f"show {node.file}", f"diff {node.file} {other}")]
+    with node.connect(Cpg) as cpg:
+        cpg.join("documented")
+        cpg.next_event(DEADLINE)
+        for command in commands:
+            checked(command, ctl(node, command)[1].splitlines()[0])
 
 
 def test_a_whole_cluster(cluster: Lab) -> None:

@@ -1,6 +1,5 @@
 """A lab as an administrator has it: commands on the PATH, default file locations, and ssh between the nodes."""
 
-import json
 import os
 import shlex
 import shutil
@@ -9,6 +8,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from corosynclab import Lab, wait_until
+from tests.support.json_shapes import checked
 
 PROGRAMS = Path(sys.executable).parent
 TIMERS = {"token": 2000, "token_coefficient": 0}
@@ -40,7 +40,7 @@ class Operated:
         return done.returncode, done.stdout + done.stderr
 
     def json(self, number, line):
-        return json.loads(self[number].run(*self.command(f"{line} --json"), check=False, timeout=150).stdout)
+        return checked(line, self[number].run(*self.command(f"{line} --json"), check=False, timeout=150).stdout)
 
     def stand_in_for_ssh(self):
         """Install an ssh that enters the named node, unless the node's folder has a file ``off``."""

@@ -1,0 +1,72 @@
+"""Sphinx extension that generates the reference for ``--json`` from ``corosyncctl.json_outputs``."""
+
+from __future__ import annotations
+
+import ast
+import json
+from collections.abc import Iterator
+from types import NoneType
+from typing import Any, Final, Literal, NotRequired, get_args, get_origin, get_type_hints, is_typeddict
+
+from docutils import nodes
+from sphinx.application import Sphinx
+from sphinx.pycode import ModuleAnalyzer
+from sphinx.util.docutils import SphinxDirective
+
+from corosyncctl import json_outputs
+
+_SCALARS: Final = {bool: "boolean", int: "integer", float: "number", str: "string", NoneType: "null"}
+
+
+def _describe(kind: Any, used: list[Any]) -> str:
+    """Return a type in Markdown, and add the objects that it mentions to ``used``."""
+    origin, arguments = get_origin(kind), get_args(kind)
+    if is_typeddict(kind):
+        used += [kind] * (kind not in used)
+        return f"[{kind.__name__}](#json-{kind.__name__.lower()})"
+    if origin is Literal:
+        return " or ".join(f"`{json.dumps(value)}`" for value in arguments)
+    if origin is NotRequired:
+        return f"{_describe(arguments[0], used)}; optional"
+    if origin in (list, dict):
+        item = _describe(arguments[-1], used)
+        return f"{'array' if origin is list else 'object'} of {f'({item})' if ' or ' in item else item}"
+    return " or ".join(_describe(each, used) for each in arguments) if arguments else _SCALARS[kind]
+
+
+def _meanings() -> dict[str, dict[str, str]]:
+    """The docstring of each field of each class, including inherited ones: a TypedDict does not know its bases."""
+    analyzer = ModuleAnalyzer.for_module(json_outputs.__name__)
+    own = analyzer.find_attr_docs()
+    found: dict[str, dict[str, str]] = {}
+    for node in ast.parse(analyzer.code).body:
+        if isinstance(node, ast.ClassDef):
+            fields = {name: text for base in node.bases for name, text in found.get(ast.unparse(base), {}).items()}
+            found[node.name] = fields | {
+                name: " ".join(lines).strip() for (kind, name), lines in own.items() if kind == node.name
+            }
+    return found
+
+
+def _markdown() -> Iterator[str]:
+    used: list[Any] = []
+    yield "| Command | Each line |\n|---|---|"
+    yield from (f"| `{command}` | {_describe(kind, used)} |" for command, kind in json_outputs.OUTPUTS.items())
+    meanings = _meanings()
+    for kind in used:  # It grows by the objects that the fields mention.
+        yield f"\n(json-{kind.__name__.lower()})=\n## {kind.__name__}\n\n{kind.__doc__}\n"
+        yield "| Field | Type | Meaning |\n|---|---|---|"
+        for name, hint in get_type_hints(kind, include_extras=True).items():
+            yield f"| `{name}` | {_describe(hint, used)} | {meanings[kind.__name__][name]} |"
+
+
+class JsonOutputs(SphinxDirective):
+    """A table of the commands, and a section for each object."""
+
+    def run(self) -> list[nodes.Node]:
+        self.env.note_dependency(json_outputs.__file__)
+        return self.parse_text_to_nodes("\n".join(_markdown()), allow_section_headings=True)
+
+
+def setup(app: Sphinx) -> None:
+    app.add_directive("json-outputs", JsonOutputs)
