@@ -44,6 +44,7 @@ STEPS = {
     "owners": Step(f"{PYTEST}test_owners.py", (*MACHINES, "qemu-system-x86", "e2fsprogs")),
     "compare": Step("make compare SCENARIOS=200 SEED=1", (*C_CLIENTS, *DEVICE)),
     "campaign": Step("python -m corosyncsim campaign"),
+    "quarantine": Step("python -m tests.simulation.sick_nodes 1-500"),
     "incidents": Step("make incidents", (*LAB, "iputils-ping")),
     "monitoring": Step("make monitoring", (*LAB, "prometheus", "chromium")),
     "reload": Step("make reconfigure STEPS=20 SEED=1", C_CLIENTS),
