@@ -291,7 +291,7 @@ class Node:
 
     def membership(self) -> QuorumNotification | None:
         """What the quorum service says now; None where it does not answer."""
-        with contextlib.suppress(CorosyncError), self.network(), Quorum(instance=self.instance) as quorum:
+        with contextlib.suppress(CorosyncError), self.network(), Quorum(instance=self.instance, timeout=DEADLINE) as quorum:
             quorum.trackstart(Track.CURRENT)
             return next((event for event in quorum.events(DEADLINE) if isinstance(event, QuorumNotification)), None)
         return None

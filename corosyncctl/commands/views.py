@@ -25,9 +25,9 @@ from corosyncctl.cluster.verdict import verdict
 from corosyncctl.commands.dry_run import KEY
 from corosyncctl.diagnose import findings
 from corosyncctl.diagnose.diagnosis import diagnose
-from corosyncctl.diagnose.files import survey, with_states
 from corosyncctl.diagnose.findings import Finding, Severity
 from corosyncctl.diagnose.observe import quickly
+from corosyncctl.diagnose.remote import survey, with_states
 from corosyncctl.monitor import overview
 from corosyncctl.monitor.sampler import Sampler
 from corosyncctl.terminal import console, table, text

@@ -112,7 +112,12 @@ def gather(options: argparse.Namespace) -> Case:
         if need_daemon and case.snapshot is None:
             raise Failed(f"no daemon was responding when {bundle} was written")
     else:
-        case = observe.thoroughly(options.config, ssh=options.ssh)
+        if options.ssh:
+            from corosyncctl.diagnose.remote import everywhere  # Loads what changes clusters.
+
+            case = everywhere(options.config)
+        else:
+            case = observe.thoroughly(options.config)
         if need_daemon and case.snapshot is None:
             observe.fail_without_daemon(case)
     for word in options.record:

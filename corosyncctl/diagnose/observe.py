@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import socket
-from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Final, NoReturn
@@ -73,23 +72,14 @@ def _is_locked(pid_file: Path) -> bool | None:
 
 
 def thoroughly(config: str = "", *, ssh: bool = False) -> Case:
-    """Probe the network and read whole records; with ``ssh`` also every node's daemon and files. Raises CorosyncError."""
-    from concurrent.futures import ThreadPoolExecutor
+    """Probe the network and read whole records; with ``ssh`` also the other nodes' records and views. Raises CorosyncError."""
+    from corosyncctl.diagnose import gathering
 
-    from corosyncctl.diagnose import files, gathering
-
-    with ThreadPoolExecutor(1) as pool:
-        states = pool.submit(files.survey, config) if ssh else None
-        try:
-            case = gathering.observe(config, ssh=ssh)
-        except Failed:  # There is neither a daemon nor a usable file.
-            case = without_daemon(config)
-        else:
-            case = case if case.snapshot else replace(case, process=without_daemon(config).process)
-    if states is not None:
-        with suppress(Failed):  # The hosts are not known; the local file's finding says why.
-            case = files.with_states(case, states.result())
-    return case
+    try:
+        case = gathering.observe(config, ssh=ssh)
+    except Failed:  # There is neither a daemon nor a usable file.
+        return without_daemon(config)
+    return case if case.snapshot else replace(case, process=without_daemon(config).process)
 
 
 def fail_without_daemon(case: Case) -> NoReturn:
