@@ -50,7 +50,7 @@ def _meanings() -> dict[str, dict[str, str]]:
 
 def _markdown() -> Iterator[str]:
     used: list[Any] = []
-    yield "| Command | Each line |\n|---|---|"
+    yield "## Commands\n\n| Command | Each line |\n|---|---|"
     yield from (f"| `{command}` | {_describe(kind, used)} |" for command, kind in json_outputs.OUTPUTS.items())
     meanings = _meanings()
     for kind in used:  # It grows by the objects that the fields mention.

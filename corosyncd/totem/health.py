@@ -188,7 +188,10 @@ def _own_notice(state: RingState, notice: Notice, now: float) -> None:
     if operating and len(members) > 1:
         # The members wait until this node has given up their ring. It also parts from other outsiders: once readmitted, it would
         # propose them, and share their fate if they are held.
-        state.membership.add_failed(set(members).difference(notice.members, (state.node_id,)))
+        outsiders = sorted(set(members).difference(notice.members, (state.node_id,)))
+        for outsider in outsiders:
+            state.effects.logger.debug("outsider_excluded", node=outsider)
+        state.membership.add_failed(set(outsiders))
         enter_gather(state, GatherReason.QUARANTINE, now)
 
 

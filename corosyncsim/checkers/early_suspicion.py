@@ -100,7 +100,7 @@ class EarlySuspicions:
             self._incarnations[node_id].refusals.add(peer)
 
     def evicts(self, node_id: int, member: int) -> None:
-        """The node evicts a member that stalls the ring, or has harmed it repeatedly."""
+        """The node evicts a member that stalls the ring, or has harmed it repeatedly; or it is quarantined, and parts from it."""
         self._incarnations[node_id].told.add(member)
 
     def join_read(self, node_id: int, join: Join) -> None:

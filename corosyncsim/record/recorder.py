@@ -102,7 +102,7 @@ class Recorder:
     def logged(self, process: Process, event: LogEvent) -> None:
         """The ring or knet writes to the log."""
         self.note(process, f"{event.level}: {event.text}")
-        if event.name in ("node_quarantined", "member_accused"):
+        if event.name in ("node_quarantined", "member_accused", "outsider_excluded"):
             self.suspicions.evicts(process.node_id, cast(int, event.fields["node"]))
         if event.name in LOGGED:
             self.reached(LOGGED[event.name])

@@ -151,6 +151,7 @@ TOTEM: Final[Templates] = {
         If("requested_by", "node {requested_by} has admitted it.", "{reason}."),
     ),
     # Quarantine.
+    "outsider_excluded": "This node is quarantined, and leaves its ring with node {node}.",
     "member_accused": "Node {node} stalls the ring, and is left out of the next one.",
     "node_quarantined": (
         "Node {node} is quarantined (cause: {cause}",
