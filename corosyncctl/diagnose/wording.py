@@ -165,7 +165,7 @@ def _finding(case: Case, group: Sequence[Explanation]) -> Finding:
     severity = _severity(case, found)
     candidates = _candidates(case, found, absent=severity > Severity.PASS)
     if severity is Severity.PASS and found.cause in (Cause.STOPPED, Cause.KILLED):
-        step = ""  # It was started again.
+        step = ""  # It has been restarted.
     elif candidates == _RESTARTED:
         step = f"If the daemon is still down, {step[0].lower()}{step[1:]}"
     return Finding(

@@ -51,7 +51,7 @@ def _fail_to_receive(state: RingState, now: float) -> None:
 
 
 def _stands_still(state: RingState, token: OrfToken, queue: SortQueue, now: float) -> bool:
-    """Look for the cause of visits without progress; True when the ring is formed anew for it.
+    """Look for the cause of visits without progress; True when the ring is re-formed for it.
 
     Either a token has brought a false number, or a member does not receive: the rotating token alone would end neither.
     """
