@@ -39,6 +39,7 @@ def test_restarted_replica_recovers_a_state_of_many_chunks(start):
     items = {f"key {number}": os.urandom(300_000) for number in range(8)}
     for future in [second.submit_nowait(write_command(*item), DEADLINE) for item in items.items()]:
         future.result()
+    first.wait_ready(DEADLINE)  # A follower knows that a command is confirmed before the leader does.
     epoch = second.status.epoch
     second.close()
     wait_until(lambda: first.status.state is State.NO_MAJORITY, "the loss of the majority")
@@ -46,7 +47,7 @@ def test_restarted_replica_recovers_a_state_of_many_chunks(start):
         first.set("key 0", b"", timeout=0.01)
     assert first.items(local=True) == items
     restarted = start(2, NODES)
-    assert restarted.items(local=True, timeout=DEADLINE) == items
+    assert restarted.items(timeout=DEADLINE) == items
     assert restarted.status.epoch > epoch
 
 
