@@ -12,7 +12,7 @@ from corosyncctl import terminal
 from corosyncctl.change.hosts import Agents
 from corosyncctl.cluster.snapshot import SCHEMA
 from corosyncctl.diagnose.bundle import case_of, collect, write_bundle
-from corosyncctl.diagnose.gathering import other_hosts
+from corosyncctl.diagnose.remote import other_hosts
 from corosyncctl.tool import Failed, printable
 
 

@@ -19,10 +19,9 @@ from corosyncctl.change.edits import REDACTED, redacted, secrets_in
 from corosyncctl.change.files import read_text
 from corosyncctl.cluster.snapshot import ANSWER_SECONDS, Snapshot, time_limit
 from corosyncctl.diagnose import doctor, facts
-from corosyncctl.diagnose.case import Case
 from corosyncctl.diagnose.events import Event, events_in, parse, report_skipped
-from corosyncctl.diagnose.faults import Network, Peer
-from corosyncctl.diagnose.gathering import observe_or_nothing
+from corosyncctl.diagnose.observations import Case, Network, Peer
+from corosyncctl.diagnose.observe import thoroughly
 from corosyncctl.logs.files import lines_of
 from corosyncctl.logs.reader import Reader
 from corosyncctl.tool import Failed, printable
@@ -62,7 +61,7 @@ def write_bundle(path: str, members: dict[str, str]) -> None:
 
 def collect(config: str) -> dict[str, str]:
     """Return this host's files of a bundle, by name. It works while the daemon is down or hung."""
-    case = observe_or_nothing(config)
+    case = thoroughly(config)
     found = facts.gather(config, case)
     observed = {
         "node": case.here,

@@ -5,15 +5,17 @@ from __future__ import annotations
 import argparse
 import json
 from collections.abc import Iterable, Iterator
+from itertools import chain
 from pathlib import Path
 from typing import Any, Final
 
 from corosyncctl.cluster.snapshot import SCHEMA
 from corosyncctl.cluster.verdict import verdict
-from corosyncctl.diagnose import findings, gathering, observe
+from corosyncctl.diagnose import findings, observe
 from corosyncctl.diagnose.case import why
 from corosyncctl.diagnose.causes import Cause, Explanation, members_changed
 from corosyncctl.diagnose.diagnosis import diagnose
+from corosyncctl.diagnose.events import read_named
 from corosyncctl.diagnose.faults import down_by_record
 from corosyncctl.diagnose.findings import IDS, Finding, Severity
 from corosyncctl.diagnose.observations import Case
@@ -124,7 +126,8 @@ def gather(options: argparse.Namespace) -> Case:
         name, _, file = word.partition("=")
         if not file:
             raise Failed(f"--record needs NODE=FILE, not {word}")
-        if events := gathering.read_record(case, case.node(name), Path(file)):
+        aliases = {each: list(filter(None, (own, case.addresses.get(each)))) for each, own in case.names.items()}
+        if events := read_named([Path(file)], aliases.pop(case.node(name)), list(chain.from_iterable(aliases.values()))):
             case.records[case.node(name)] = events
     return case
 

@@ -12,7 +12,7 @@ import socket
 import subprocess
 import time
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
@@ -20,11 +20,10 @@ from corosyncctl.cluster import programs
 from corosyncctl.cluster.snapshot import Snapshot
 from corosyncctl.diagnose import restart_policy
 from corosyncctl.diagnose.diagnosis import diagnose
-from corosyncctl.diagnose.files import files_of
 from corosyncctl.diagnose.findings import Finding
 from corosyncctl.diagnose.network import PINGS_AT_ONCE, ping_all
 from corosyncctl.diagnose.observations import Case, Network, Peer
-from corosyncctl.diagnose.observe import thoroughly, without_daemon
+from corosyncctl.diagnose.observe import thoroughly
 from corosyncctl.tool import printable
 from corosyncd.config import source
 from corosyncd.config.addresses import interface_of
@@ -106,12 +105,10 @@ def gather(path: str = "", case: Case | None = None) -> Facts:
     Raises CorosyncError where a daemon is there but cannot be asked.
     """
     case = case or thoroughly(path)
-    case = case if case.names else without_daemon(path)
     snapshot = case.snapshot
     running, statistics = (_map(Map.ICMAP, ""), _map(Map.STATS, *_COUNTERS)) if snapshot else ({}, {})
     loaded = load(path, hint=str(snapshot.node) if snapshot else "")  # A running daemon knows which node it is.
-    files = files_of(loaded, snapshot)
-    known = _from_file(loaded, case) if not loaded.errors else _from_daemon(case, running, readable=files is not None)
+    known = _from_file(loaded, case) if not loaded.errors else _from_daemon(case, running, readable=case.here in case.files)
     for name in ("token", "consensus"):
         if isinstance(value := running.get(f"runtime.config.totem.{name}"), int):
             known[name] = value / 1000
@@ -129,7 +126,7 @@ def gather(path: str = "", case: Case | None = None) -> Facts:
         relying_on_fencing=programs.relying_on_fencing(),
         needing_corosync_conf=programs.needing_corosync_conf(),
         now=time.time(),
-        findings=tuple(diagnose(replace(case, files={case.here: files} if files else {})).findings),
+        findings=tuple(diagnose(case).findings),
         network=case.network,
         **known,
     )

@@ -1,20 +1,23 @@
-"""The ways to obtain a ``Case``: quickly for ``status``, or thoroughly. Modules that are slow to load are imported on demand."""
+"""Observes this host: quickly for ``status``, or thoroughly. Modules that are slow to load are imported on demand."""
 
 from __future__ import annotations
 
 import os
 import socket
+from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 from typing import Final, NoReturn
 
 from coroipc.errors import LibraryError, TimedOut
 from corosyncctl.cluster.flight_record import DEFAULT_FOLDER, state_directory
+from corosyncctl.cluster.node_list import setting
 from corosyncctl.cluster.snapshot import NOT_RESPONDED, Hung, Snapshot, take_probed
 from corosyncctl.diagnose.diagnosis import diagnose
-from corosyncctl.diagnose.events import Event, recent
+from corosyncctl.diagnose.events import Event, events_in, recent, recorded
 from corosyncctl.diagnose.observations import Case
 from corosyncctl.tool import UNREACHABLE, Failed, printable
+from libcmap import Cmap
 
 PROBED_NODES: Final = 4
 """If more nodes are in doubt, ``status`` leaves it to ``explain`` to probe them."""
@@ -23,7 +26,8 @@ PROBED_NODES: Final = 4
 def of_snapshot(snapshot: Snapshot, events: list[Event]) -> Case:
     """Return what a snapshot and the node's record tell, without sending anything."""
     names = {node.id: node.name for node in snapshot.nodes}
-    return Case(snapshot.node, names, snapshot, {snapshot.node: events} if events else {}, probed=False)
+    addresses = {node.id: node.links[0].address for node in snapshot.nodes if node.links}
+    return Case(snapshot.node, names, snapshot, {snapshot.node: events} if events else {}, addresses=addresses, probed=False)
 
 
 def quickly(config: str = "") -> Case:
@@ -34,15 +38,44 @@ def quickly(config: str = "") -> Case:
         return without_daemon(config, hung=not isinstance(error, LibraryError))
     case = of_snapshot(snapshot, recent(state_directory()) if snapshot.corosyncd else [])
     doubtful = [node for node in snapshot.nodes if not node.member or not all(link.connected for link in node.links)]
-    if not 0 < len(doubtful) <= PROBED_NODES:
-        return case
+    return _probed(case, snapshot) if 0 < len(doubtful) <= PROBED_NODES else case
+
+
+def thoroughly(config: str = "") -> Case:
+    """Probe the network, read the whole record, and compare the files with the daemon. Raises CorosyncError."""
+    from corosyncctl.diagnose.files import files_of
+    from corosyncd.config.load import load
+
+    try:
+        snapshot = take_probed()
+    except (LibraryError, TimedOut, Hung) as error:
+        return without_daemon(config, hung=not isinstance(error, LibraryError), read=recorded)
+    case = _probed(of_snapshot(snapshot, []), snapshot)
+    events = recorded(state_directory()) if snapshot.corosyncd else _upstream_log()
+    files = files_of(load(config, hint=str(case.here)), snapshot)
+    return replace(case, records={case.here: events} if events else {}, files={case.here: files} if files else {})
+
+
+def _probed(case: Case, snapshot: Snapshot) -> Case:
     from corosyncctl.diagnose.network import examine
 
     snapshot, heard, network = examine(snapshot)
     return replace(case, snapshot=snapshot, heard=heard, network=network, probed=True)
 
 
-def without_daemon(config: str, *, hung: bool = False) -> Case:
+def _upstream_log() -> list[Event]:
+    """Upstream has no flight record; one that is there dates from when corosyncd ran."""
+    from corosyncctl.logs.hosts import fetch
+    from corosyncctl.ssh import Host, Ssh
+
+    with Cmap() as cmap:
+        usable = setting(cmap, "logging.to_logfile") == "yes" and setting(cmap, "logging.timestamp") != "off"
+        file = str(setting(cmap, "logging.logfile") or "") if usable else ""
+    (log,) = fetch(Ssh(), [Host("this host", local=True)], file).values()
+    return [] if isinstance(log, str) else events_in([log])
+
+
+def without_daemon(config: str, *, hung: bool = False, read: Callable[[str], list[Event]] = recent) -> Case:
     """Return what the file and the flight record tell. The local node has the id 0 if the file does not identify it."""
     from corosyncctl.diagnose.files import files_of
     from corosyncd.config.load import DEFAULT_RUN_DIRECTORY, load
@@ -51,11 +84,18 @@ def without_daemon(config: str, *, hung: bool = False) -> Case:
     here = loaded.local.node_id if loaded.local else 0
     names = {node.node_id: printable(node.name) or f"node {node.node_id}" for node in loaded.nodes}
     names.setdefault(here, socket.gethostname())
-    events = recent(loaded.settings.get("state_dir") or DEFAULT_FOLDER)
-    files = files_of(loaded, None)
-    case = Case(here, names, None, {here: events} if events else {}, hung={here} if hung else set())
+    events, files = read(loaded.settings.get("state_dir") or DEFAULT_FOLDER), files_of(loaded, None)
     pid_file = Path(loaded.settings.get("run_dir") or DEFAULT_RUN_DIRECTORY, "corosync.pid")
-    return replace(case, files={here: files} if files else {}, process=_is_locked(pid_file) if loaded.settings else None)
+    return Case(
+        here,
+        names,
+        None,
+        {here: events} if events else {},
+        hung={here} if hung else set(),
+        addresses={node.node_id: next(iter(node.links.values()), "") for node in loaded.nodes},
+        files={here: files} if files else {},
+        process=_is_locked(pid_file) if loaded.settings else None,
+    )
 
 
 def _is_locked(pid_file: Path) -> bool | None:
@@ -69,17 +109,6 @@ def _is_locked(pid_file: Path) -> bool | None:
     except OSError:
         return None
     return False
-
-
-def thoroughly(config: str = "", *, ssh: bool = False) -> Case:
-    """Probe the network and read whole records; with ``ssh`` also the other nodes' records and views. Raises CorosyncError."""
-    from corosyncctl.diagnose import gathering
-
-    try:
-        case = gathering.observe(config, ssh=ssh)
-    except Failed:  # There is neither a daemon nor a usable file.
-        return without_daemon(config)
-    return case if case.snapshot else replace(case, process=without_daemon(config).process)
 
 
 def fail_without_daemon(case: Case) -> NoReturn:

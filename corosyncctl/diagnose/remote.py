@@ -1,29 +1,75 @@
-"""Observes the daemons and files of all nodes, through their agents."""
+"""Observes the daemons, files and records of all nodes, over ssh."""
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import replace
+from datetime import timedelta
+from typing import Final
 
 from corosyncctl.change.edits import shared_settings
 from corosyncctl.change.hosts import Agents, Host, State
 from corosyncctl.commands.dry_run import KEY
+from corosyncctl.diagnose.events import Event, events_in, parse, report_skipped
 from corosyncctl.diagnose.files import daemon_errors
 from corosyncctl.diagnose.observations import Case, Daemon, Files
 from corosyncctl.diagnose.observe import thoroughly
+from corosyncctl.logs.hosts import fetch
+from corosyncctl.logs.reader import Log
+from corosyncctl.ssh import Ssh
 from corosyncctl.tool import Failed
+
+_EVENTS: Final = ("corosyncctl", "events", "--json")
+_LOG_DELAY: Final = timedelta(seconds=2)
+"""How much later the journal may date an event than the flight record does."""
 
 
 def everywhere(config: str) -> Case:
-    """Observe thoroughly, and add every node's record, daemon and files. Raises CorosyncError."""
+    """Observe thoroughly, and add every node's daemon, files and record. Raises CorosyncError."""
     with ThreadPoolExecutor(1) as pool:
-        states = pool.submit(survey, config)
-        case = thoroughly(config, ssh=True)
+        states = pool.submit(survey, config, probe=True)
+        case = thoroughly(config)
     with suppress(Failed):  # The hosts are not known; the local file's finding says why.
-        return with_states(case, states.result())
-    return case
+        case = with_states(case, states.result())
+    return replace(case, asked=True, records=case.records | records_of(case))
+
+
+def other_hosts(case: Case) -> list[Host]:
+    """Return all nodes but this one."""
+    return [Host(name, node, case.addresses.get(node, "")) for node, name in case.names.items() if node != case.here]
+
+
+def records_of(case: Case) -> dict[int, list[Event]]:
+    """Fetch each other node's flight record, or its log if Corosync runs there or has run since."""
+    ssh, found = Ssh(), {}
+    replies = ssh.run(dict.fromkeys(other_hosts(case), _EVENTS))
+    upstream = {node for node, view in case.views.items() if not view.corosyncd}
+    records = {host: [] if host.id in upstream else list(parse(reply.output.split("\n"))) for host, reply in replies.items()}
+    logs = fetch(
+        ssh, (host for host in replies if not replies[host].unreachable and not (records[host] and host.id in case.views))
+    )
+    for host, events in records.items():
+        log = logs.get(host, "")
+        if isinstance(log, Log) and _supersedes(logged := events_in([log]), events):
+            report_skipped(f"the log of {host.name}", log)
+            events = logged
+        if events:
+            found[host.id] = events
+        else:
+            reasons = dict.fromkeys(filter(None, (replies[host].error, log if isinstance(log, str) else "")))
+            print(f"corosyncctl: no record of {host.name}: {'; '.join(reasons) or 'it has none'}", file=sys.stderr)
+    return found
+
+
+def _supersedes(logged: list[Event], recorded: list[Event]) -> bool:
+    """Return whether the log has a start that the flight record lacks."""
+    if not recorded:
+        return True
+    known = max([recorded[-1].time, *(each.time + _LOG_DELAY for each in recorded if each.kind == "start")])
+    return any(each.kind == "start" and each.time > known for each in logged)
 
 
 def survey(config: str, *, probe: bool = False) -> dict[Host, State | str]:
@@ -44,7 +90,7 @@ def with_states(case: Case, states: Mapping[Host, State | str]) -> Case:
     return replace(
         case,
         asked=True,
-        views={node: state.snapshot for node, state in others.items() if state.snapshot} | case.views,
+        views={node: state.snapshot for node, state in others.items() if state.snapshot},
         hung=case.hung | {node for node, state in others.items() if state.daemon == Daemon.HUNG.value},
         stopped={node for node, state in others.items() if state.daemon == Daemon.STOPPED.value},
         files={node: files for node, state in known.items() if (files := _files_in(state))},

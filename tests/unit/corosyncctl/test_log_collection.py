@@ -8,7 +8,7 @@ from datetime import UTC, datetime, timedelta, timezone
 import pytest
 
 from corosyncctl.__main__ import main
-from corosyncctl.diagnose import bundle, gathering
+from corosyncctl.diagnose import bundle, observe, remote
 from corosyncctl.diagnose.events import event
 from corosyncctl.diagnose.observations import Case
 
@@ -43,8 +43,7 @@ def logged(text, moment=NOW):
 
 def fetched():
     case = Case(1, {1: "node1", 2: "node2"}, None)
-    gathering._ask_others(case)
-    return case.records[2]
+    return remote.records_of(case)[2]
 
 
 def test_the_configured_file_and_its_predecessor_are_read_past_a_flood(peer, tmp_path):
@@ -91,6 +90,6 @@ def test_explain_takes_a_nodes_lines_from_a_central_syslog_file(tmp_path, monkey
     log = tmp_path / "syslog"
     log.write_text("".join(f"{NOW.isoformat()} {host} corosync[7]:   [MAIN  ] {lines[host]}\n" for host in sorted(lines)[::-1]))
     case = Case(1, {1: "node1", 2: "node2"}, None, addresses={2: "10.0.0.2"})
-    monkeypatch.setattr(gathering, "observe", lambda *_, **__: case)
+    monkeypatch.setattr(observe, "thoroughly", lambda *_, **__: case)
     assert main(["explain", "node2", "--record", f"node1={log}", f"node2={log}"]) == 0
     assert "node1 killed its daemon (sick)" in capsys.readouterr().out
