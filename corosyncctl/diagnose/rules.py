@@ -178,7 +178,7 @@ def token(facts: Facts) -> Result:
 
 
 def consensus(facts: Facts) -> Result:
-    """With three nodes and more, nodes must have the time to agree who is left before one of them begins anew.
+    """With three nodes and more, nodes must have the time to agree who is left before one of them starts a new round.
 
     With a shorter consensus timeout, memberships change more often than the nodes do.
     """

@@ -30,8 +30,9 @@ _LOG: Final = "See the log on {culprits} for the reason: journalctl -u corosync"
 _PORTS: Final = "the ring's UDP ports (5405 plus the link number)"
 _CABLES: Final = "Check the cables, switch ports and firewall of {culprits}."
 _DARK: Final = "the host is off or hung; its network, or the path between these nodes, has failed; a firewall drops its packets"
+_INCOMPATIBLE: Final = "the two nodes use different ports, keys, transports or addresses"
 _SYNC: Final = "On a node with the correct file, run corosyncctl config sync, then restart the daemon of {culprits}."
-_RESTARTED: Final = "the daemon is still down; it has been restarted, but a firewall, another port or another key keeps it out"
+_RESTARTED: Final = "nobody has restarted the daemon; a firewall, another port or another key keeps the restarted daemon out"
 _UNRECORDED: Final = "the one named; one that only the node's own log shows"
 WORDS: Final = {
     Cause.STOPPED: Words("daemon-stopped", "it was shut down cleanly", "Run on {culprits}: systemctl start corosync"),
@@ -101,7 +102,7 @@ WORDS: Final = {
         "node-unresponsive",
         "its host answers ping, but its daemon does not",
         f"Check that the daemon is running there, and that the firewalls allow {_PORTS}.",
-        "the daemon is down or hung; a firewall blocks the ring; the two nodes use different ports or keys",
+        f"the daemon is down or hung; a firewall blocks the ring; {_INCOMPATIBLE}",
     ),
     Cause.NOT_JOINING: Words(
         "not-joining",
@@ -124,7 +125,7 @@ WORDS: Final = {
         "node-missing",
         "nothing has come from it, and no departure is recorded",
         "Check that the host is up, and that its daemon is running with the same file: corosyncctl config diff",
-        f"its daemon is not running; {_DARK}",
+        f"its daemon is not running; {_DARK}; {_INCOMPATIBLE}",
     ),
 }
 _DEPARTURES: Final = (*EXITS, Cause.HOST_FAILED, Cause.NOT_SCHEDULED, Cause.NETWORK, Cause.SILENCE, Cause.BROKEN_PAIR)
