@@ -34,12 +34,13 @@ def _metrics(options: argparse.Namespace) -> int:
     with needs("metrics"):
         from corosyncctl.monitor.metrics import render
 
-    reading, files, found = None, None, []
+    reading, files, folder = None, None, ""
     with suppress(CorosyncError, Hung), time_limit(ANSWER_SECONDS), closing(patiently(Connection, 3)) as connection:
         connection.probe(start=True, timeout=STALL_SECONDS)
-        reading = patiently(connection.read, 3)
-        files, _ = compare_files(options.config, reading.snapshot)
-        found = diagnose(case_of(reading, connection.state_directory, files)).findings
+        reading, folder = patiently(connection.read, 3), connection.state_directory
+    with suppress(CorosyncError, Hung), time_limit(ANSWER_SECONDS):
+        files = compare_files(options.config, reading.snapshot)[0] if reading else None
+    found = diagnose(case_of(reading, folder, files)).findings if reading else []
     sys.stdout.write(render(reading, files, found).decode())
     return 0
 

@@ -31,6 +31,8 @@ def why(case: Case, node: int) -> Explanation:
     missing = next((each for each in case.snapshot.missing if each.id == node), None) if case.snapshot else None
     if missing is None and case.snapshot is not None:
         return _once_quarantined(case, past)
+    if past.back is not None and node in case.absent:  # That was an earlier absence.
+        past = Explanation(node, Cause.UNKNOWN, Confidence.UNKNOWN)
     found = _process(case, node) or _ended(case, node, past)
     if found is None and missing:
         rules = (_cut_off, _key, _node_list, _settings, _pair, _links_up, _running, _outdated, _silent)
@@ -121,10 +123,12 @@ def _cut_off(case: Case, node: Node, past: Explanation) -> Explanation | None:
 
 def _differences(case: Case, node: Node, *words: str) -> list[str]:
     """The settings with one of these words in their key in which a running node's file differs from this node's."""
-    ours, theirs = (case.files.get(each, Files()).settings for each in (case.here, node.id))
-    if ours is None or theirs is None or node.id not in case.views:
+    ours, theirs = (case.files.get(each, Files()) for each in (case.here, node.id))
+    if ours.settings is None or theirs.settings is None or node.id not in case.views:
         return []
-    return [key for key in sorted({*ours, *theirs}) if ours.get(key) != theirs.get(key) and any(word in key for word in words)]
+    edited = " ".join((*ours.pending, *ours.needs_restart, *theirs.pending, *theirs.needs_restart))  # Not yet in force.
+    keys = sorted({key for key, _ in ours.settings.items() ^ theirs.settings.items()})
+    return [key for key in keys if any(word in key and word not in edited for word in words)]
 
 
 def _odd_one(case: Case, node: Node) -> int:
@@ -140,11 +144,14 @@ def _odd_one(case: Case, node: Node) -> int:
 def _key(case: Case, node: Node, _past: Explanation) -> Explanation | None:
     """One end cannot read the other's packets, or their key files differ."""
     evidence = _warnings(case, node, "crypto_mismatch")
-    ours, theirs = (case.files.get(each, Files()).key_digest for each in (case.here, node.id))
-    differs = node.id in case.views and bool((ours and theirs and ours != theirs) or _differences(case, node, "crypto_"))
+    ends = [case.files.get(each, Files()) for each in (case.here, node.id)]
+    comparable = node.id in case.views and all(each.key_in_force is not False for each in ends)
+    digests = {each.key_digest for each in ends if each.key_digest}
+    differs = comparable and (len(digests) > 1 or bool(_differences(case, node, "crypto_")))
     if node.reachable or not (evidence or differs):
         return None
-    return _found(node, Cause.KEY, evidence or differs, _odd_one(case, node), evidence=evidence)
+    in_force = all(seen.view.corosyncd for end, seen in case.vantages.items() if end in (case.here, node.id))
+    return _found(node, Cause.KEY, evidence or in_force, _odd_one(case, node), evidence=evidence)
 
 
 def _node_list(case: Case, node: Node, _past: Explanation) -> Explanation | None:
@@ -176,8 +183,7 @@ def _pair(case: Case, node: Node, past: Explanation) -> Explanation | None:
         lost = [each.id for each in view.nodes if each.id in members and not each.reachable]
         if len(lost) == 1 < len(members):
             return Explanation(node.id, Cause.BROKEN_PAIR, Confidence.CERTAIN, culprits=tuple(sorted((node.id, *lost))))
-    recorded = past.cause is Cause.BROKEN_PAIR and past.back is None
-    return past if recorded and (node.reachable or case.here in past.culprits) else None
+    return past if past.cause is Cause.BROKEN_PAIR and (node.reachable or case.here in past.culprits) else None
 
 
 def _links_up(case: Case, node: Node, past: Explanation) -> Explanation | None:
@@ -212,7 +218,7 @@ def _outdated(case: Case, node: Node, past: Explanation) -> Explanation | None:
 
 def _silent(case: Case, node: Node, past: Explanation) -> Explanation | None:
     """Nothing comes from the daemon, and no exit is recorded."""
-    if past.back is not None or past.cause in (Cause.KEY, Cause.NODE_LIST):  # That is over, or it would still be logged.
+    if past.cause in (Cause.KEY, Cause.NODE_LIST):  # That is over, or it would still be logged.
         past = Explanation(node.id, Cause.UNKNOWN, Confidence.UNKNOWN)
     if past.cause is Cause.ENDED:  # Inferred from the lack of a token timeout, which a second fault can hide.
         past = replace(past, cause=Cause.SILENCE)

@@ -37,10 +37,10 @@ def diagnose(case: Case) -> Diagnosis:
     found += local.crash_loops(case)
     for rule in (local.engines, local.interfaces, local.names, faults.duplicates):
         found += [_with_consequence(case, each, absences) for seen in case.vantages.values() for each in rule(seen)]
-    for link_rule in (faults.narrow, faults.down, faults.lossy):
+    for link_rule in (faults.narrow, faults.lossy, faults.down):
         before = len(found)
         for seen in case.vantages.values():
-            found += link_rule(seen, _unexplained(seen, found, found[before:]))
+            found += link_rule(seen, _unexplained(seen, found, found[before:]), found[:before])
     found += faults.down_by_record(case)
     found += _peers(case, absences, found) if case.snapshot else []
     for ring_rule in (ring.quarantines, ring.flapping, ring.stall, ring.unstable, ring.device, ring.expected_votes):

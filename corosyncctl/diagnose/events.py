@@ -51,6 +51,8 @@ _IMPLIED: Final = re.compile(
     r"|Config reload requested by|Configuration was reloaded)"
 )
 """Openings that only repeat the kind, and are omitted from the display."""
+_LOG_DELAY: Final = timedelta(seconds=2)
+"""How much later the journal may date an event than the flight record does."""
 RECENT_BYTES: Final = 128 << 10
 """How much of each flight record file ``recent`` reads: some 400 events."""
 
@@ -184,6 +186,14 @@ def recent(folder: str) -> list[Event]:
 def recorded(folder: str) -> list[Event]:
     """Everything that the flight recorder has, in order."""
     return read(Path(folder).glob(FILES))
+
+
+def supersedes(logged: list[Event], recorded: list[Event]) -> bool:
+    """Return whether a log has a start that the flight record lacks, which means that Corosync has run since."""
+    if not recorded:
+        return True
+    known = max([recorded[-1].time, *(each.time + _LOG_DELAY for each in recorded if each.kind == "start")])
+    return any(each.kind == "start" and each.time > known for each in logged)
 
 
 def since(text: str) -> datetime:

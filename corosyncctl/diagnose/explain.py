@@ -145,6 +145,12 @@ def last_to_leave(case: Case) -> list[int]:
     return []
 
 
+def last_incident(case: Case) -> list[Finding]:
+    """Return the latest departure, as far as its nodes are back."""
+    past = [why(case, node) for node in last_to_leave(case) if node not in case.absent]
+    return findings_of(case, (each for each in past if each.cause is not Cause.UNKNOWN))
+
+
 def since(case: Case) -> str:
     """Since when there are records, for the end of a sentence."""
     if not case.records:

@@ -13,8 +13,6 @@ from corosyncctl.diagnose.causes import members_changed
 from corosyncctl.diagnose.events import Event
 from corosyncctl.diagnose.findings import Finding, Severity
 from corosyncctl.diagnose.observations import Case, Vantage, since_start
-from corosyncctl.diagnose.observations import Network as Network
-from corosyncctl.diagnose.observations import Peer as Peer
 from corosyncctl.tool import listed
 
 FLAPS: Final = 2
@@ -61,13 +59,15 @@ def duplicates(seen: Vantage) -> Iterator[Finding]:
             yield seen.finding("duplicate-address", Severity.FAIL, summary, step, **more)
 
 
-def down(seen: Vantage, links: Links) -> Iterator[Finding]:
-    """Links are down, grouped by what is known about the reason."""
+def down(seen: Vantage, links: Links, inner: Sequence[Finding]) -> Iterator[Finding]:
+    """Links are down, grouped by what is known about the reason. Packet loss takes a link down for moments."""
+    losing = {end for each in inner if each.id == "packet-loss" for node, _ in each.links for end in (node, each.observer)}
     last = {(each.fields["node"], each.fields["link"]): each for each in seen.run if each.name == "link_down"}
     groups: dict[str, list[tuple[Node, Link]]] = defaultdict(list)
     for node, link in links:
-        if not link.connected:
-            groups[_symptom(seen, node, link, last.get((node.id, link.number)))].append((node, link))
+        went_down = last.get((node.id, link.number))
+        if not link.connected and not (_is_fresh(seen, went_down) and losing & {node.id, seen.view.node}):
+            groups[_symptom(seen, node, link, went_down)].append((node, link))
     for symptom, group in groups.items():
         name, state, step = _DOWN[symptom]
         summary = f"{_describe(group)} {'are' if len({link.number for _, link in group}) > 1 else 'is'} {state}."
@@ -95,8 +95,12 @@ def down_by_record(case: Case) -> Iterator[Finding]:
                 yield Finding("link-down", Severity.WARN, summary, step, (), ((node, link),), ((witness, each),), *doubt, witness)
 
 
+def _is_fresh(seen: Vantage, went_down: Event | None) -> bool:
+    return went_down is not None and abs(seen.now - went_down.time).total_seconds() < 2 * seen.view.token_timeout_seconds
+
+
 def _symptom(seen: Vantage, node: Node, link: Link, went_down: Event | None) -> str:
-    if went_down and abs(seen.now - went_down.time).total_seconds() < 2 * seen.view.token_timeout_seconds:
+    if _is_fresh(seen, went_down):
         return "silent"  # It may only be flapping, so no firewall is blamed yet.
     if went_down and "port is closed" in went_down.text and node.reachable:
         return "refused"
@@ -105,7 +109,7 @@ def _symptom(seen: Vantage, node: Node, link: Link, went_down: Event | None) -> 
     return "pings" if seen.network.answers(link) else "silent"
 
 
-def narrow(seen: Vantage, links: Links) -> Iterator[Finding]:
+def narrow(seen: Vantage, links: Links, inner: Sequence[Finding]) -> Iterator[Finding]:
     """The path MTU is below the interface's, as knet or ping has measured."""
     mtus = {**seen.network.mtus, **{each.link: each.mtu for each in seen.view.interfaces}}
     links = [(node, link) for node, link in links if link.connected and not seen.view.fixed_mtu]
@@ -125,7 +129,7 @@ def narrow(seen: Vantage, links: Links) -> Iterator[Finding]:
         yield seen.finding("path-mtu", severity, summary, _MTU_STEP, links=_keys(holes))
 
 
-def lossy(seen: Vantage, links: Links) -> Iterator[Finding]:
+def lossy(seen: Vantage, links: Links, inner: Sequence[Finding]) -> Iterator[Finding]:
     """The log shows packet loss, or links that flap while their node stays a member."""
     open_links = set(_keys(links))
     peers = [node for node in seen.view.nodes if node.links and all((node.id, each.number) in open_links for each in node.links)]
@@ -138,7 +142,10 @@ def lossy(seen: Vantage, links: Links) -> Iterator[Finding]:
     shrunk = [each for each in seen.last("link_mtu_low") if each.time >= events[0].time - _MTU_AFTERMATH]
     if shrunk or any(each.fields.get("mtu_suspected") for each in events):
         summary = f"Large packets were lost (path MTU) {where}"
-        yield seen.finding("path-mtu", Severity.WARN, summary, _MTU_STEP, events + shrunk, links=keys)
+        up = _keys([(node, link) for node, link in links if link.connected])  # It does not explain a link that is down.
+        yield seen.finding(
+            "path-mtu", Severity.WARN, summary, _MTU_STEP, events + shrunk, links=tuple(key for key in keys if key in up)
+        )
         return
     what = "Flapping links (packet loss, or an overloaded host)" if all(e.name == "link_down" for e in events) else "Packet loss"
     step = "Check both ends for errors and drops (ip -s link), and their load. To test the path MTU: corosyncctl doctor"

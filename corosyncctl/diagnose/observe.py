@@ -6,6 +6,7 @@ import os
 import socket
 from collections.abc import Callable
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Final, NoReturn
 
@@ -14,7 +15,7 @@ from corosyncctl.cluster.flight_record import DEFAULT_FOLDER, state_directory
 from corosyncctl.cluster.node_list import setting
 from corosyncctl.cluster.snapshot import NOT_RESPONDED, Hung, Snapshot, take_probed
 from corosyncctl.diagnose.diagnosis import diagnose
-from corosyncctl.diagnose.events import Event, events_in, recent, recorded
+from corosyncctl.diagnose.events import Event, events_in, recent, recorded, supersedes
 from corosyncctl.diagnose.observations import Case
 from corosyncctl.tool import UNREACHABLE, Failed, printable
 from libcmap import Cmap
@@ -49,9 +50,13 @@ def thoroughly(config: str = "") -> Case:
     try:
         snapshot = take_probed()
     except (LibraryError, TimedOut, Hung) as error:
-        return without_daemon(config, hung=not isinstance(error, LibraryError), read=recorded)
+        return without_daemon(config, hung=not isinstance(error, LibraryError), thorough=True)
     case = _probed(of_snapshot(snapshot, []), snapshot)
-    events = recorded(state_directory()) if snapshot.corosyncd else _upstream_log()
+    if snapshot.corosyncd:
+        events = recorded(state_directory())
+    else:  # A flight record would date from when corosyncd ran here.
+        with Cmap() as cmap:
+            events = _log(partial(setting, cmap))
     files = files_of(load(config, hint=str(case.here)), snapshot)
     return replace(case, records={case.here: events} if events else {}, files={case.here: files} if files else {})
 
@@ -63,19 +68,20 @@ def _probed(case: Case, snapshot: Snapshot) -> Case:
     return replace(case, snapshot=snapshot, heard=heard, network=network, probed=True)
 
 
-def _upstream_log() -> list[Event]:
-    """Upstream has no flight record; one that is there dates from when corosyncd ran."""
+def _log(value_of: Callable[[str], object]) -> list[Event]:
+    """Read the log file that these settings name, or else the journal or syslog, which know nothing of instances."""
     from corosyncctl.logs.hosts import fetch
     from corosyncctl.ssh import Host, Ssh
 
-    with Cmap() as cmap:
-        usable = setting(cmap, "logging.to_logfile") == "yes" and setting(cmap, "logging.timestamp") != "off"
-        file = str(setting(cmap, "logging.logfile") or "") if usable else ""
+    usable = value_of("logging.to_logfile") == "yes" and value_of("logging.timestamp") != "off"
+    file = str(value_of("logging.logfile") or "") if usable else ""
+    if not file and os.environ.get("COROSYNC_INSTANCE"):
+        return []
     (log,) = fetch(Ssh(), [Host("this host", local=True)], file).values()
     return [] if isinstance(log, str) else events_in([log])
 
 
-def without_daemon(config: str, *, hung: bool = False, read: Callable[[str], list[Event]] = recent) -> Case:
+def without_daemon(config: str, *, hung: bool = False, thorough: bool = False) -> Case:
     """Return what the file and the flight record tell. The local node has the id 0 if the file does not identify it."""
     from corosyncctl.diagnose.files import files_of
     from corosyncd.config.load import DEFAULT_RUN_DIRECTORY, load
@@ -84,7 +90,10 @@ def without_daemon(config: str, *, hung: bool = False, read: Callable[[str], lis
     here = loaded.local.node_id if loaded.local else 0
     names = {node.node_id: printable(node.name) or f"node {node.node_id}" for node in loaded.nodes}
     names.setdefault(here, socket.gethostname())
-    events, files = read(loaded.settings.get("state_dir") or DEFAULT_FOLDER), files_of(loaded, None)
+    events = (recorded if thorough else recent)(loaded.settings.get("state_dir") or DEFAULT_FOLDER)
+    if thorough and supersedes(logged := _log({key: value.python() for key, value in loaded.keys}.get), events):
+        events = logged
+    files = files_of(loaded, None)
     pid_file = Path(loaded.settings.get("run_dir") or DEFAULT_RUN_DIRECTORY, "corosync.pid")
     return Case(
         here,

@@ -7,13 +7,12 @@ from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import replace
-from datetime import timedelta
 from typing import Final
 
 from corosyncctl.change.edits import shared_settings
 from corosyncctl.change.hosts import Agents, Host, State
 from corosyncctl.commands.dry_run import KEY
-from corosyncctl.diagnose.events import Event, events_in, parse, report_skipped
+from corosyncctl.diagnose.events import Event, events_in, parse, report_skipped, supersedes
 from corosyncctl.diagnose.files import daemon_errors
 from corosyncctl.diagnose.observations import Case, Daemon, Files
 from corosyncctl.diagnose.observe import thoroughly
@@ -23,8 +22,6 @@ from corosyncctl.ssh import Ssh
 from corosyncctl.tool import Failed
 
 _EVENTS: Final = ("corosyncctl", "events", "--json")
-_LOG_DELAY: Final = timedelta(seconds=2)
-"""How much later the journal may date an event than the flight record does."""
 
 
 def everywhere(config: str) -> Case:
@@ -53,7 +50,7 @@ def records_of(case: Case) -> dict[int, list[Event]]:
     )
     for host, events in records.items():
         log = logs.get(host, "")
-        if isinstance(log, Log) and _supersedes(logged := events_in([log]), events):
+        if isinstance(log, Log) and supersedes(logged := events_in([log]), events):
             report_skipped(f"the log of {host.name}", log)
             events = logged
         if events:
@@ -62,14 +59,6 @@ def records_of(case: Case) -> dict[int, list[Event]]:
             reasons = dict.fromkeys(filter(None, (replies[host].error, log if isinstance(log, str) else "")))
             print(f"corosyncctl: no record of {host.name}: {'; '.join(reasons) or 'it has none'}", file=sys.stderr)
     return found
-
-
-def _supersedes(logged: list[Event], recorded: list[Event]) -> bool:
-    """Return whether the log has a start that the flight record lacks."""
-    if not recorded:
-        return True
-    known = max([recorded[-1].time, *(each.time + _LOG_DELAY for each in recorded if each.kind == "start")])
-    return any(each.kind == "start" and each.time > known for each in logged)
 
 
 def survey(config: str, *, probe: bool = False) -> dict[Host, State | str]:

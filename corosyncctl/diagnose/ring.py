@@ -43,9 +43,13 @@ def quarantines(seen: Vantage, inner: Sequence[Finding] = ()) -> Iterator[Findin
 def flapping(seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]:
     """Nodes keep leaving without notice. If all others leave together, the observer is the one."""
     departures: dict[tuple[int, ...], list[Event]] = defaultdict(list)
+    expelled: set[int] = set()
     for each in seen.lately:
-        if each.name == "leave_not_received":
-            nodes = tuple(sorted(each.fields["nodes"]))
+        if each.name == "kill_requested":
+            expelled.add(each.fields["node"])
+        elif each.name == "leave_not_received":
+            nodes = tuple(node.id for node in seen.view.nodes if node.id in each.fields["nodes"] and node.id not in expelled)
+            expelled -= set(each.fields["nodes"])
             departures[(seen.view.node,) if 1 < len(nodes) == len(seen.view.nodes) - 1 else nodes].append(each)
     known = {node for each in inner if each.id in ("crash-loop", "quarantined", "node-unstable") for node in each.nodes}
     explained = any(each.id in ("broken-pair", "duplicate-address") for each in inner)
@@ -54,7 +58,7 @@ def flapping(seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]:
             who = f"{listed(map(seen.view.name, nodes))} {'have together' if len(nodes) > 1 else 'has'}"
             summary = f"{who} dropped out {len(events)} times since {moment(events[0].time)}."
             doubt: dict[str, Any] = {"candidates": ("a daemon crashes", "the network between the nodes fails", "a host pauses")}
-            doubt |= {"command": f"corosyncctl explain {nodes[0]} --ssh", "nodes": nodes}
+            doubt |= {"command": f"corosyncctl explain {seen.view.name(nodes[0])} --ssh", "nodes": nodes}
             yield seen.finding("node-flapping", Severity.WARN, summary, "Check the logs and the network there.", events, **doubt)
 
 

@@ -30,14 +30,16 @@ _LOG: Final = "See the log on {culprits} for the reason: journalctl -u corosync"
 _PORTS: Final = "the ring's UDP ports (5405 plus the link number)"
 _CABLES: Final = "Check the cables, switch ports and firewall of {culprits}."
 _DARK: Final = "the host is off or hung; its network, or the path between these nodes, has failed; a firewall drops its packets"
-_INCOMPATIBLE: Final = "the two nodes use different ports, keys, transports or addresses"
+_INCOMPATIBLE: Final = "the two nodes use different ports, keys, transports or node lists"
 _SYNC: Final = "On a node with the correct file, run corosyncctl config sync, then restart the daemon of {culprits}."
-_RESTARTED: Final = "nobody has restarted the daemon; a firewall, another port or another key keeps the restarted daemon out"
+_RESTARTED: Final = "the daemon is still down; a firewall, another port or another key keeps the restarted daemon out"
 _UNRECORDED: Final = "the one named; one that only the node's own log shows"
 WORDS: Final = {
     Cause.STOPPED: Words("daemon-stopped", "it was shut down cleanly", "Run on {culprits}: systemctl start corosync"),
     Cause.KILLED: Words(
-        "daemon-killed", "{culprits} killed its daemon ({detail})", "Once fixed, run on {nodes}: systemctl start corosync"
+        "daemon-killed",
+        "{culprits} killed its daemon ({detail})",
+        "Fix the reason, then run on {nodes}: systemctl start corosync",
     ),
     Cause.DAEMON_FAILED: Words(
         "daemon-crashed", "its daemon crashed or was killed", _LOG, "the daemon crashed or was killed; its host was reset"
@@ -84,11 +86,12 @@ WORDS: Final = {
         "key-mismatch",
         "packets cannot be read, since the key, the cipher or the hash differs",
         "Compare crypto_cipher, crypto_hash and the key file of {culprits} with those of another node, and restart {culprits}.",
+        "the key or cipher in force differs; a file was changed after the start, and the network has failed",
     ),
     Cause.NODE_LIST: Words(
         "nodelist-mismatch",
         "the node list of {culprits} differs from that of the other nodes",
-        _SYNC,
+        f"{_SYNC} If it was removed from the cluster, stop its daemon instead.",
         "its node list is outdated; this node's is",
     ),
     Cause.SETTINGS: Words("settings-mismatch", "the daemons are running, but {culprits} has another {detail}", _SYNC),

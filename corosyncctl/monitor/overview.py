@@ -9,8 +9,8 @@ from corosyncctl.cluster.snapshot import Snapshot
 from corosyncctl.cluster.verdict import verdict
 from corosyncctl.diagnose.diagnosis import diagnose
 from corosyncctl.diagnose.events import recent
-from corosyncctl.diagnose.explain import answer
-from corosyncctl.diagnose.findings import Finding, Severity
+from corosyncctl.diagnose.explain import last_incident
+from corosyncctl.diagnose.findings import Finding
 from corosyncctl.diagnose.observations import Case, Files
 from corosyncctl.diagnose.observe import of_snapshot, without_daemon
 from corosyncctl.monitor.readings import Reading
@@ -59,7 +59,7 @@ def as_json(sampler: Sampler, reading: Reading) -> dict[str, Any]:
     """Return the page's data."""
     snapshot = reading.snapshot
     memberships, history = sampler.past()
-    found, _ = answer(_case(sampler, reading), "")
+    case = _case(sampler, reading)
     latencies: dict[str, list[tuple[int, float | None]]] = {}
     for each in (*history, reading):
         for node in each.snapshot.nodes:
@@ -71,8 +71,8 @@ def as_json(sampler: Sampler, reading: Reading) -> dict[str, Any]:
         "daemon": "corosyncd" if snapshot.corosyncd else "Corosync",
         "verdict": verdict(snapshot).partition(": ")[2],
         "margin": margin(snapshot),
-        "problems": [problem(each) for each in found if each.severity > Severity.PASS],
-        "last_incident": " ".join(each.summary for each in found if each.severity is Severity.PASS),
+        "problems": [problem(each) for each in diagnose(case).findings],
+        "last_incident": " ".join(each.summary for each in last_incident(case)),
         "latencies": latencies,
         "latency_seconds": BACKGROUND_SECONDS * LATENCIES_KEPT,
         "memberships": [(each.time, None if each.members is None else sorted(each.members)) for each in memberships],

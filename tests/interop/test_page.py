@@ -71,7 +71,7 @@ def test_the_page_follows_the_cluster_and_survives_restarts(tmp_path):
             shows(page, "cannot be reached", "stale")
             lab.heal()
             serve(lab[1], urlsplit(url).port)
-            shows(page, "4 of 5 nodes")
+            shows(page, "4 of 5 nodes", "Last incident: node3 and node4 left")
             wait_until(lambda: "stale" not in page.text(), "the warning to go")
             assert page.evaluate("document.querySelectorAll('tbody tr:nth-child(4) rect.absent').length") >= 1
 

@@ -4,14 +4,15 @@ import json
 import re
 from dataclasses import replace
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from corosyncctl.__main__ import main
 from corosyncctl.cluster.interfaces import Interface, inspect
 from corosyncctl.cluster.quarantine import Quarantine
-from corosyncctl.cluster.snapshot import Link, Snapshot, Votes
-from corosyncctl.commands import quorum
+from corosyncctl.cluster.snapshot import Hung, Link, Snapshot, Votes
+from corosyncctl.commands import quorum, serve
 from corosyncctl.diagnose import doctor, observe
 from corosyncctl.diagnose.causes import Cause
 from corosyncctl.diagnose.diagnosis import diagnose
@@ -54,6 +55,8 @@ UNREADABLE = "packets from node 3 (10.0.0.3) cannot be read: it has another key"
 NO_ADDRESS, NO_CARRIER = Interface(0, "10.0.0.1"), Interface(0, "10.0.0.1", "eth0", False, 1500)
 WAITING = ((30, START), (29, "start_waiting", {"reason": 'the name "n1" to resolve'}))
 UNRESOLVED = (99, "names_unresolved", {"reason": "10.0.0.3 (node 3, link 0) to resolve"})
+EXPELLED = "Node 1 is killing the daemon of node 3: sick"
+LOSSY, WENT_DOWN = (30, "link_lossy", {"node": 3, "link": 0}), ("link_down", {"node": 3, "link": 1, "reason": "no response"})
 HELD = Quarantine("held", "departed")
 PAIR = Votes(1, 1, 2, None, 0, ("two_node", "wait_for_all"))
 HALF, OTHER_HALF = (view(2, (node,), node=node, votes=PAIR, quorate=True) for node in (1, 2))
@@ -101,6 +104,19 @@ INCIDENTS = {
     "crash loop, over ssh": (
         case(view(), *repeated(LEFT, UNANNOUNCED, BACK), records={3: record(*repeated(START, "x", ALL))}),
         "crash-loop",
+    ),
+    "partition, and a new key file that is not in force": (
+        running(network=pings(2, silent=[3]), files=files(key_digest="b", key_in_force=False)),
+        "network-failed key-not-in-force config-differs",
+    ),
+    "partition, and a new port that is not in force": (
+        running(network=pings(2, silent=[3]), files=files(settings={"totem.mcastport": "1"}, needs_restart=["totem.mcastport"])),
+        "network-failed config-not-in-force config-differs",
+    ),
+    "packet loss takes a link down": (case(SECOND_LINK_DOWN[1], (99, ALL), LOSSY, (1, *WENT_DOWN)), "packet-loss"),
+    "packet loss, and a link that stays down": (
+        case(SECOND_LINK_DOWN[1], (99, ALL), (60, *WENT_DOWN), LOSSY),
+        "packet-loss link-down",
     ),
     "a partition recurs": (case(view(4, (1, 2, 3, 4)), *repeated(f"{LEFT} 4", f"{UNANNOUNCED} 4", f"{BACK} 4")), "node-flapping"),
     "engine dies repeatedly": (case(view(), *[(9, "engine_died", {"engine": "cfg"})] * 2), "engine-restarting"),
@@ -194,6 +210,9 @@ HEALTHY = {
     "weights": case(view(weights=(3, 0, 1))),
     "device": case(with_device("voting")),
     "rolling restarts": case(view(), *repeated(START, ALL, LEFT, BACK, EXIT)[:-1]),
+    "expelled three times": case(
+        view(), *[line for age in (300, 200, 100) for line in ((age, EXPELLED), (age, LEFT), (age, UNANNOUNCED), (age, BACK))]
+    ),
     "one crash": case(view(), (99, START), (98, ALL), (50, START), (49, ALL)),
     "refused starts, then a good one": case(view(), *repeated(START, f"{EXIT[:-8]}with status 8"), (9, START), (8, ALL)),
     "old crashes": case(view(), *((age + 900, text) for age, text in repeated(START, ALL))),
@@ -299,3 +318,16 @@ def test_every_id_has_a_check_and_a_section_in_the_manual():
     assert set(IDS.values()) <= RULES.keys()
     assert set(WORDS) == set(Cause)
     assert {words.id for words in WORDS.values()} <= IDS.keys()
+
+
+def test_an_earlier_absence_does_not_date_the_present_one():
+    observed = case(None, *SILENCE, (80, BACK), (10, EXIT), stopped={3}, asked=True)
+    assert diagnose(observed).findings[1].summary == "n3 is not a member: its daemon is not running."
+
+
+def test_metrics_keep_their_findings_if_comparing_the_files_takes_too_long(monkeypatch, capsys):
+    connection = Mock(state_directory="", read=lambda: Reading(0, TWO, {}, {}, {}, False))
+    monkeypatch.setattr(serve, "Connection", lambda: connection)
+    monkeypatch.setattr(serve, "compare_files", Mock(side_effect=Hung("slow")))
+    assert main(["metrics"]) == 0
+    assert re.search(r"^corosync_health\S* 1", capsys.readouterr().out, re.MULTILINE)

@@ -93,3 +93,14 @@ def test_explain_takes_a_nodes_lines_from_a_central_syslog_file(tmp_path, monkey
     monkeypatch.setattr(observe, "thoroughly", lambda *_, **__: case)
     assert main(["explain", "node2", "--record", f"node1={log}", f"node2={log}"]) == 0
     assert "node1 killed its daemon (sick)" in capsys.readouterr().out
+
+
+def test_the_local_log_is_read_when_corosync_is_down(tmp_path):
+    (tmp_path / "log").write_text(f"{NOW.astimezone():%b %d %H:%M:%S} error   [CFG   ] {KILLED}\n")
+    (tmp_path / "corosync.conf").write_text(
+        f"totem {{\nversion: 2\ncluster_name: a\n}}\nsystem {{\nstate_dir: {tmp_path}\n}}\n"
+        f"logging {{\nto_logfile: yes\nlogfile: {tmp_path}/log\n}}\n"
+        "nodelist {\nnode {\nnodeid: 2\nring0_addr: 127.0.0.1\n}\n}\n"
+    )
+    case = observe.without_daemon(str(tmp_path / "corosync.conf"), thorough=True)
+    assert [each.text for each in case.records[2]] == [KILLED]
