@@ -1,0 +1,1 @@
+"""Scores the diagnosis on drawn incidents whose cause is known, and on healthy clusters with unusual layouts."""

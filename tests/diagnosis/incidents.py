@@ -1,0 +1,150 @@
+"""Draws an incident or a healthy cluster from a seed."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+from random import Random
+from typing import Any, Final
+
+from tests.chaos.plan import Fault, Kind
+from tests.compare import generator
+from tests.compare.scenario import Cluster, Network, Quorum, Ring, Scenario
+from tests.diagnosis.causes import NATURES, Cause, Mistake, Trace
+
+FOREVER: Final = 1e6
+SICK_EVERY: Final = 10
+"""Every so many seeds take one of the generator's scenarios with a repeatedly failing node."""
+REPEATS: Final = 3
+LAYOUTS: Final[tuple[dict[str, Any], ...]] = (
+    {"votes": (1,)},
+    {"votes": (1, 1), "quorum": Quorum.TWO_NODE},
+    {"votes": (1, 1), "quorum": Quorum.FFSPLIT},
+    {"votes": (1, 1, 1), "quorum": Quorum.LMS},
+    {"votes": (5, 2, 1), "quorum": Quorum.WEIGHTS},
+    {"votes": (1, 1, 1, 0), "quorum": Quorum.WEIGHTS},
+    {"ids": (7, 300, 65000)},
+    {"ids": (7, 100_000, 2_000_000_000), "totem": {"transport": "udpu"}},
+    {"ipv6": True},
+    {"totem": {"transport": "udp"}},
+    {"totem": {"transport": "udpu"}, "ipv6": True},
+    {"link_numbers": tuple(range(8))},
+    {"link_numbers": (0, 2, 5)},
+    {"totem": {"crypto_cipher": "none", "crypto_hash": "none"}},
+    {"votes": (1, 1, 1, 1), "quorum": Quorum.TIE_BREAKER},
+    {"quorum": Quorum.LAST_MAN_STANDING},
+    {"upstream": (1, 2, 3)},
+    {"named": False},
+    {"totem": {"token": 30_000}},
+    {"link_numbers": (0, 1), "totem": {"link_mode": "active", "knet_compression_model": "zlib"}},
+)
+"""Healthy clusters take these in turn. Their seed draws the rest: the daemons, the file formats, the timers and the MTU."""
+
+
+@dataclass(frozen=True, slots=True)
+class Layout:
+    """What the generator's clusters do not vary. ``conf`` lists the corosyncd nodes whose file is a corosync.conf."""
+
+    conf: tuple[int, ...] = ()
+    ids: tuple[int, ...] = ()
+    link_numbers: tuple[int, ...] = ()
+    ipv6: bool = False
+    named: bool = True
+    totem: Mapping[str, Any] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True)
+class Incident:
+    """The mistakes are made first. Then the faults strike, and stay in force unless the incident is ``healed``."""
+
+    name: str
+    cluster: Cluster
+    network: Network
+    layout: Layout
+    faults: tuple[Fault, ...] = ()
+    mistakes: tuple[Cause, ...] = ()
+    healed: bool = False
+    management_network: bool = True
+    """ssh does not depend on the ring's network."""
+
+    @property
+    def causes(self) -> list[Cause]:
+        """The truth."""
+        struck = [Cause(fault.kind, fault.nodes, fault.link, self.healed) for fault in self.faults]
+        lossy = [Cause(Kind.LOSS, self.network.distant)] if self.network.cable.loss_percent else []
+        return list(dict.fromkeys((*self.mistakes, *struck, *lossy)))
+
+    def __str__(self) -> str:
+        cluster = str(self.cluster).replace("in the mixed ring, ", "").replace("runs on .", "runs nowhere.")
+        odd = {name: value for name in Layout.__slots__ if (value := getattr(self.layout, name)) != getattr(Layout(), name)}
+        ssh = "" if self.management_network else " ssh uses the ring's network."
+        return f"{self.name}: {'; '.join(map(str, self.causes)) or 'no fault'}. {cluster} {self.network} {odd or ''}{ssh}"
+
+
+def incident(seed: int) -> Incident:
+    """One or two faults: the first of a scenario of ``make compare``, mistakes, or one of each."""
+    random = Random(f"{seed}/diagnosis")
+    sick = generator.SICK_SEEDS
+    scenario = generator.draw(sick[seed // SICK_EVERY % len(sick)] if seed % SICK_EVERY == 0 else sick.stop + seed)
+    ring = random.choice((Ring.COROSYNCD, Ring.MIXED))
+    cluster = replace(scenario.cluster, upstream=scenario.upstream_nodes(ring))
+    drawn, mistaken = random.choices(((1, 0), (2, 0), (0, 1), (1, 1), (0, 2)), (6, 5, 5, 3, 1))[0]
+    faults = _first_faults(scenario, ring, 1 if scenario.seed in sick else drawn)
+    healed = any(map(scenario.keeps_away, faults)) and (scenario.seed in sick or (not mistaken and random.random() < 0.25))
+    if healed:
+        faults = [replace(fault, at=fault.at - faults[0].at) for fault in faults]
+    else:
+        firsts = {(fault.kind, fault.nodes): fault for fault in reversed(faults)}
+        faults = [replace(fault, at=fault.at - faults[0].at, seconds=FOREVER) for fault in reversed(firsts.values())]
+    mistakes = [Cause(Mistake.SMALL_MTU, fault.nodes) for fault in faults if fault.kind is Kind.BLACKHOLE]
+    faults = [fault for fault in faults if fault.kind is not Kind.BLACKHOLE]
+    if scenario.seed in sick:
+        mistaken = 0
+    elif all(NATURES[fault.kind].trace is Trace.NONE for fault in faults):
+        faults, mistaken = faults[:1], mistaken or 1  # A reload or one engine's restart leaves nothing to diagnose.
+    spared = [
+        node for node in cluster.nodes if not any(node in fault.nodes for fault in faults if fault.kind is not Kind.CUT_LINK)
+    ]
+    # Mistakes on half of the nodes would leave open which half is right.
+    for node in random.sample(spared, min(mistaken, len(spared), max(1, (len(cluster.nodes) - 1) // 2))):
+        kind = random.choice([kind for kind in Mistake if _applies(kind, cluster, mistakes)])
+        mistakes.append(Cause(kind, tuple(cluster.nodes) if kind is Mistake.ARBITER_STOPPED else (node,)))
+    layout = Layout(conf=_half(random, cluster.nodes))
+    return Incident(
+        f"seed-{seed}", cluster, scenario.network, layout, tuple(faults), tuple(mistakes), healed, random.random() < 0.75
+    )
+
+
+def _first_faults(scenario: Scenario, ring: Ring, count: int) -> list[Fault]:
+    """The repetitions of a fault count as one."""
+    repeated: dict[object, list[Fault]] = {}
+    for fault in scenario.faults_on(ring):
+        repeated.setdefault((fault.kind, fault.nodes), []).append(fault)
+    return sorted((fault for each in list(repeated.values())[:count] for fault in each[:REPEATS]), key=lambda fault: fault.at)
+
+
+def _applies(kind: Mistake, cluster: Cluster, earlier: list[Cause]) -> bool:
+    if kind in (Mistake.DEVICE_STOPPED, Mistake.ARBITER_STOPPED):
+        return cluster.has_device
+    if kind in (Mistake.CLUSTER_NAME, Mistake.NODE_LIST):  # The arbiter would refuse the node, which is a second fault.
+        return not cluster.has_device
+    if kind in (Mistake.CONFIG_VERSION, Mistake.CRASH_LOOP):  # The node must be able to join.
+        return not earlier
+    return kind is not Mistake.TRANSPORT or cluster.links == 1
+
+
+def healthy(seed: int) -> Incident:
+    """A cluster without a fault."""
+    random = Random(f"{seed}/healthy")
+    odd = dict(LAYOUTS[(seed - 1) % len(LAYOUTS)])
+    votes, quorum = odd.pop("votes", (1, 1, 1)), odd.pop("quorum", Quorum.MAJORITY)
+    nodes = range(1, len(votes) + 1)
+    upstream = odd.pop("upstream", _half(random, nodes) if random.random() < 0.6 else ())
+    links = len(odd.get("link_numbers", (0,)))
+    cluster = Cluster(votes, upstream, quorum, links, new_timers="totem" not in odd and random.random() < 0.5)
+    network = Network(replace(Network().cable, mtu=random.choice((1280, 1500, 1500, 9000))))
+    return Incident(f"healthy-{seed}", cluster, network, Layout(conf=_half(random, nodes), **odd))
+
+
+def _half(random: Random, nodes: range) -> tuple[int, ...]:
+    return tuple(node for node in nodes if random.random() < 0.5)
