@@ -72,7 +72,7 @@ class Observed(NamedTuple):
     unreachable: set[int]
     """The nodes that ``explain --ssh`` could not log in to."""
     lag: float
-    """The longest that the host has delayed a step."""
+    """The longest that the host has delayed a step, or the daemons' answers while the views were collected."""
 
 
 class Stage:
@@ -352,7 +352,10 @@ class Stage:
                 running.callback(command.end)
             deadline = time.monotonic() + DEADLINE
             while any(command.process.is_alive() for _, command in commands) and time.monotonic() < deadline:
-                self._pass(STEP_SECONDS)
+                self._pass(POLL_SECONDS)
+                asked = time.monotonic()
+                if states := self._states():  # A starved daemon answers slowly, however punctual this process is.
+                    self._lag = max(self._lag, (time.monotonic() - asked) / len(states))
             return [command.view(name) for name, command in commands] + [view for node in hosts for view in views.served(node)]
 
     def end(self) -> None:

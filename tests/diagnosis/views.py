@@ -61,6 +61,7 @@ class Command:
         self.process.start()
 
     def _run(self, line: str, path: str) -> None:
+        os.setsid()  # Linux shares the CPUs between sessions, and a starved command would take its daemon for hung.
         for number, file in enumerate(self._files, 1):
             os.dup2(os.open(file, os.O_WRONLY | os.O_CREAT | os.O_TRUNC), number)
         holder = self._node.lab.network._holders[self._node.number].pid
