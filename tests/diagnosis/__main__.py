@@ -16,7 +16,9 @@ import subprocess
 import sys
 import time
 from collections import defaultdict
-from concurrent.futures import ProcessPoolExecutor, as_completed
+from contextlib import suppress
+from http.client import HTTPException
+from multiprocessing.connection import Connection, wait
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final, NamedTuple
@@ -30,7 +32,7 @@ from tests.diagnosis.judge import Judge, Shortcoming, Verdict
 from tests.diagnosis.stage import Observed, staged
 
 NAMED_SHARE: Final = 0.9
-BUSY_SECONDS: Final = 0.5
+BUSY_SECONDS: Final = 0.3
 """A host that delays a step by this much may cause faults of its own."""
 
 
@@ -86,7 +88,7 @@ def attempt(incident: Incident, build: Build, folder: Path) -> Result:
             if result.shortcomings:
                 save_files(stage.lab, folder)
                 save_views(result, seen, folder)
-    except (LabError, OSError, subprocess.TimeoutExpired) as error:
+    except (LabError, OSError, HTTPException, subprocess.TimeoutExpired) as error:
         return Result(incident, [], False, True, 0.0, time.monotonic() - began, str(error).splitlines()[0])
     return result
 
@@ -156,15 +158,31 @@ def campaign(drawn: list[Incident], jobs: int, output: Path) -> list[Result]:
         os.environ["PYTHONPYCACHEPREFIX"] = f"{folder}/bytecode"
         build = Build.prepare(PACKAGES, Path(folder))
         views.preload()
-        pool = ProcessPoolExecutor(jobs, multiprocessing.get_context("fork"))
-        results = []
+        context = multiprocessing.get_context("fork")
+        waiting, running, results = drawn[::-1], {}, []
         try:
-            for future in as_completed([pool.submit(run, incident, build, output) for incident in drawn]):
-                results.append(future.result())
-                print(results[-1], flush=True)
+            while waiting or running:
+                while waiting and len(running) < jobs:
+                    receiver, sender = context.Pipe(duplex=False)
+                    with sender:
+                        running[receiver] = context.Process(target=work, args=(sender, waiting.pop(), build, output))
+                        running[receiver].start()
+                for receiver in wait(running):
+                    results.append(receiver.recv())
+                    running.pop(receiver).join()
+                    print(results[-1], flush=True)
         finally:
-            pool.shutdown(cancel_futures=True)
+            for process in running.values():
+                process.terminate()
+            for process in running.values():
+                process.join()
     return results
+
+
+def work(sender: Connection, incident: Incident, build: Build, output: Path) -> None:
+    os.setsid()  # Only the campaign interrupts it, and only once, so that it can remove its lab.
+    with suppress(KeyboardInterrupt):
+        sender.send(run(incident, build, output))
 
 
 def main() -> int:

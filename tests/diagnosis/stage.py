@@ -344,19 +344,24 @@ class Stage:
         self._operated.install("ssh", f'while [ "$1" != -- ]; do shift; done\ncase $2 in\n{cases}esac\n{failure}')
 
     def _collect(self, hosts: list[Node], asker: Node) -> list[View]:
-        lines = [(node, name, line) for node in hosts for name, line in views.COMMANDS.items()]
-        lines.append((asker, views.EXPLAIN, f"{views.EXPLAIN} --json"))
-        with ExitStack() as running:
-            commands = [(name, Command(node, line, self._operated.path)) for node, name, line in lines]
-            for _, command in commands:
-                running.callback(command.end)
-            deadline = time.monotonic() + DEADLINE
-            while any(command.process.is_alive() for _, command in commands) and time.monotonic() < deadline:
-                self._pass(POLL_SECONDS)
-                asked = time.monotonic()
+        """A node's commands take turns, so that they do not starve its daemon. With a stopped daemon they only wait."""
+        waiting = [(asker, name) for name in views.FROM_ONE_NODE] + [(node, name) for node in hosts for name in views.FROM_ALL]
+        running: dict[tuple[Node, str], Command] = {}
+        collected = []
+        polled = time.monotonic()
+        while waiting or running:
+            for node, name in list(waiting):
+                if node.number in self._paused or not any(node is other for other, _ in running):
+                    waiting.remove((node, name))
+                    running[node, name] = Command(node, name, self._operated.path)
+                    self._cleanup.callback(running[node, name].end)
+            self._pass(STEP_SECONDS)
+            collected += [running.pop(key).view() for key, command in list(running.items()) if command.is_over()]
+            if (now := time.monotonic()) > polled + STEADY_SECONDS:
                 if states := self._states():  # A starved daemon answers slowly, however punctual this process is.
-                    self._lag = max(self._lag, (time.monotonic() - asked) / len(states))
-            return [command.view(name) for name, command in commands] + [view for node in hosts for view in views.served(node)]
+                    self._lag = max(self._lag, (time.monotonic() - now) / len(states))
+                polled = time.monotonic()
+        return collected + [view for node in hosts for view in views.served(node)]
 
     def end(self) -> None:
         """Kill the daemons: an orderly stop under a fault takes long, and is not the subject here."""

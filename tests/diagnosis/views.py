@@ -8,6 +8,7 @@ import multiprocessing
 import os
 import re
 import sys
+import time
 import traceback
 from http.client import HTTPConnection
 from importlib import import_module
@@ -18,10 +19,12 @@ from typing import Any, Final, NamedTuple
 
 import corosyncctl
 from corosyncctl.__main__ import main
-from corosynclab import Node
+from corosynclab import DEADLINE, Node
 
-COMMANDS: Final = {"status": "status --json", "quorum": "quorum --json", "doctor": "doctor --json", "metrics": "metrics"}
 EXPLAIN: Final = "explain --ssh"
+FROM_ALL: Final = ("status", "quorum", "doctor")
+FROM_ONE_NODE: Final = (EXPLAIN, "metrics")
+"""Every node's metrics come from ``serve``."""
 PAGE, SCRAPE = "page", "/metrics"
 PORT: Final = 9665
 CRASHED: Final = 70
@@ -54,8 +57,9 @@ def preload() -> None:
 class Command:
     """A command that runs on a node, with its output in the node's folder."""
 
-    def __init__(self, node: Node, line: str, path: str) -> None:
-        self._node = node
+    def __init__(self, node: Node, name: str, path: str) -> None:
+        self._node, self._name, self._deadline = node, name, time.monotonic() + DEADLINE
+        line = name if name in ("metrics", "serve") else f"{name} --json"
         self._files = [node.folder / f"{line.split()[0]}.{stream}" for stream in ("out", "err")]
         self.process: BaseProcess = multiprocessing.get_context("fork").Process(target=self._run, args=(line, path))
         self.process.start()
@@ -79,11 +83,14 @@ class Command:
         self.process.kill()
         self.process.join()
 
-    def view(self, name: str) -> View:
+    def is_over(self) -> bool:
+        return not self.process.is_alive() or time.monotonic() > self._deadline
+
+    def view(self) -> View:
         """End the command, and parse its output."""
         self.end()
         output, errors = map(Path.read_text, self._files)
-        number, status = self._node.number, self.process.exitcode
+        number, name, status = self._node.number, self._name, self.process.exitcode
         if name == "metrics":
             return _metrics(number, name, output + errors, status)
         data = json.loads(output) if output.startswith("{") else {}
