@@ -142,7 +142,8 @@ def healthy(seed: int) -> Incident:
     upstream = odd.pop("upstream", _half(random, nodes) if random.random() < 0.6 else ())
     links = len(odd.get("link_numbers", (0,)))
     cluster = Cluster(votes, upstream, quorum, links, new_timers="totem" not in odd and random.random() < 0.5)
-    network = Network(replace(Network().cable, mtu=random.choice((1280, 1500, 1500, 9000))))
+    smallest = 1500 if "transport" in odd.get("totem", {}) else 1280  # Only knet discovers the MTU.
+    network = Network(replace(Network().cable, mtu=random.choice((smallest, 1500, 1500, 9000))))
     return Incident(f"healthy-{seed}", cluster, network, Layout(conf=_half(random, nodes), **odd))
 
 

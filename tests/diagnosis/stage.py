@@ -254,7 +254,9 @@ class Stage:
             self._paused.clear()
             self._settle(self._is_whole_with_votes, cluster.token_seconds, patience)
         else:
-            self._settle(self._has_reacted, cluster.token_seconds + 1, patience)
+            # A link takes up to a token timeout to go down, and for two more it may only be flapping.
+            of_links = any(fault.kind in (Kind.CUT_LINK, Kind.ONE_WAY) for fault in incident.faults)
+            self._settle(self._has_reacted, cluster.token_seconds * (3 if of_links else 1) + 1, patience)
         if complaints := [*injector.complaints, *(f"'{kind}' could not be applied" for kind in injector.left_out)]:
             raise LabError("; ".join(complaints))
 

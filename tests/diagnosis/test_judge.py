@@ -1,0 +1,63 @@
+"""The judge must catch each kind of wrong view, or a perfect score would mean nothing."""
+
+import pytest
+
+from tests.chaos.plan import Fault, Kind
+from tests.compare.scenario import Cluster, Network
+from tests.diagnosis import incidents
+from tests.diagnosis.causes import Mistake
+from tests.diagnosis.judge import Judge, Verdict
+from tests.diagnosis.stage import Observed, State
+from tests.diagnosis.views import EXPLAIN, View
+
+KILLED = (Fault(0, Kind.KILL_NODE, (3,), incidents.FOREVER),)
+
+
+def finding(name, node, *candidates):
+    fields = {"id": name, "severity": "fail", "summary": "", "observer": 1, "nodes": [node], "links": []}
+    return fields | {"candidates": candidates, "certain": not candidates}
+
+
+def view(*findings, name="status", quorate=True):
+    return View(1, name, "", int(bool(findings)), list(findings), quorate)
+
+
+def verdicts(*views, faults=KILLED):
+    incident = incidents.Incident("test", Cluster((1, 1, 1), ()), Network(), incidents.Layout(), faults)
+    members = (1, 2) if faults else (1, 2, 3)
+    observed = Observed(list(views), dict.fromkeys(members, State(8, members, True, False)), True, set(), set(), 0.0)
+    return {each.verdict for each in Judge(incident, observed).shortcomings()}
+
+
+CRASHED = finding("daemon-crashed", 3)
+VAGUE = finding("node-unresponsive", 3, "the daemon is down", "a firewall")
+
+
+@pytest.mark.parametrize(
+    ("views", "expected"),
+    [
+        ([view(CRASHED), view(CRASHED, name="quorum"), view(CRASHED, name=EXPLAIN)], set()),
+        ([view(VAGUE)], set()),
+        ([view(finding("firewall", 3))], {Verdict.WRONG}),
+        ([view(finding("daemon-crashed", 2))], {Verdict.WRONG}),
+        ([view(finding("node-silent", 3, "the host is off"))], {Verdict.WRONG}),
+        ([view(CRASHED, quorate=False)], {Verdict.WRONG}),
+        ([view(CRASHED, finding("split-brain", 1))], {Verdict.WRONG}),
+        ([view(CRASHED), view(VAGUE, name="quorum")], {Verdict.WRONG}),
+        ([view()], {Verdict.CALLED_HEALTHY}),
+        ([view(VAGUE, name=EXPLAIN)], {Verdict.MISSED}),
+    ],
+)
+def test_views_of_a_killed_node(views, expected):
+    assert verdicts(*views) == expected
+
+
+def test_any_finding_in_a_healthy_cluster_is_a_false_alarm():
+    assert verdicts(view(), faults=()) == set()
+    assert verdicts(view(VAGUE), faults=()) == {Verdict.FALSE_ALARM}
+
+
+def test_incidents_have_one_or_two_faults_and_cover_every_mistake():
+    drawn = [[cause for cause in incidents.incident(seed).causes if cause.kind is not Kind.LOSS] for seed in range(900)]
+    assert set(map(len, drawn)) == {1, 2}
+    assert {cause.kind for causes in drawn for cause in causes} >= set(Mistake)
