@@ -16,6 +16,8 @@ FOREVER: Final = 1e6
 SICK_EVERY: Final = 10
 """Every so many seeds take one of the generator's scenarios with a repeatedly failing node."""
 REPEATS: Final = 3
+MOST_NODES: Final = 5
+"""The cost of all views grows with the square of the size."""
 LAYOUTS: Final[tuple[dict[str, Any], ...]] = (
     {"votes": (1,)},
     {"votes": (1, 1), "quorum": Quorum.TWO_NODE},
@@ -86,6 +88,8 @@ def incident(seed: int) -> Incident:
     random = Random(f"{seed}/diagnosis")
     sick = generator.SICK_SEEDS
     scenario = generator.draw(sick[seed // SICK_EVERY % len(sick)] if seed % SICK_EVERY == 0 else sick.stop + seed)
+    while len(scenario.cluster.nodes) > MOST_NODES:
+        scenario = generator.draw(random.choice(sick) if scenario.seed in sick else random.randrange(10**9, 10**10))
     ring = random.choice((Ring.COROSYNCD, Ring.MIXED))
     cluster = replace(scenario.cluster, upstream=scenario.upstream_nodes(ring))
     drawn, mistaken = random.choices(((1, 0), (2, 0), (0, 1), (1, 1), (0, 2)), (6, 5, 5, 3, 1))[0]

@@ -34,7 +34,7 @@ from tests.diagnosis.views import Command, View
 from tests.interop.operated import Operated
 
 STEP_SECONDS: Final = 0.05
-POLL_SECONDS: Final = 0.4
+POLL_SECONDS: Final = 0.5
 STEADY_SECONDS: Final = 2.0
 ANSWER_SECONDS: Final = 1.0
 ATTEMPTS: Final = 3
@@ -165,10 +165,13 @@ class Stage:
             if node.process is None or node.number in self._paused:
                 continue
             with suppress(CorosyncError, StopIteration), node.network():
-                with Quorum(timeout=ANSWER_SECONDS) as quorum, Votequorum(timeout=ANSWER_SECONDS) as votequorum:
+                with Quorum(timeout=ANSWER_SECONDS) as quorum:
                     quorum.trackstart(Track.CURRENT)
                     ring = next(each for each in quorum.events(ANSWER_SECONDS) if isinstance(each, QuorumNotification))
-                    flags = votequorum.getinfo().flags
+                flags = 0
+                if self._cluster.has_device:
+                    with Votequorum(timeout=ANSWER_SECONDS) as votequorum:
+                        flags = votequorum.getinfo().flags
                 members = tuple(sorted(self._ids[nodeid] for nodeid in ring.members))
                 voting = InfoFlag.QDEVICE_ALIVE | InfoFlag.QDEVICE_CAST_VOTE
                 states[node.number] = State(ring.ring_sequence, members, bool(ring.quorate), flags & voting == voting)
