@@ -34,6 +34,7 @@ from tests.diagnosis.stage import Observed, staged
 NAMED_SHARE: Final = 0.9
 BUSY_SECONDS: Final = 0.3
 """A host that delays a step by this much may cause faults of its own."""
+BUSY_LOAD: Final = 10 * len(os.sched_getaffinity(0))
 
 
 class Result(NamedTuple):
@@ -44,9 +45,14 @@ class Result(NamedTuple):
     nameable: bool
     steady: bool
     lag: float
+    load: float
     seconds: float
     error: str = ""
     repeated: str = ""
+
+    @property
+    def is_doubtful(self) -> bool:
+        return bool(self.shortcomings) and (self.lag > BUSY_SECONDS or self.load > BUSY_LOAD)
 
     def has(self, verdict: Verdict) -> bool:
         return any(each.verdict is verdict for each in self.shortcomings)
@@ -55,7 +61,8 @@ class Result(NamedTuple):
         grouped = defaultdict(list)
         for each in self.shortcomings:
             grouped[f"{each.verdict}: {each.detail}"].append(each.view)
-        lines = [f"{self.incident} [{self.seconds:.0f} s, lag {self.lag:.2f} s{', unsteady' * (not self.steady)}]"]
+        unsteady = "" if self.steady else ", unsteady"
+        lines = [f"{self.incident} [{self.seconds:.0f} s, lag {self.lag:.2f} s, load {self.load:.0f}{unsteady}]"]
         lines += [f"    repeated after: {self.repeated}"] * bool(self.repeated) + [f"    error: {self.error}"] * bool(self.error)
         return "\n".join(lines + [f"    {text} [{', '.join(where)}]" for text, where in grouped.items()])
 
@@ -63,9 +70,9 @@ class Result(NamedTuple):
 def run(incident: Incident, build: Build, output: Path) -> Result:
     """Run an incident. If it cannot be staged, or fails on a busy host, run it once more and keep both runs' files."""
     first = attempt(incident, build, output / incident.name)
-    if not first.error and not (first.shortcomings and first.lag > BUSY_SECONDS):
+    if not first.error and not first.is_doubtful:
         return first
-    reason = first.error or f"{len(first.shortcomings)} shortcomings with a lag of {first.lag:.2f} s"
+    reason = first.error or f"{len(first.shortcomings)} shortcomings at lag {first.lag:.2f} s, load {first.load:.0f}"
     return attempt(incident, build, output / f"{incident.name}-again")._replace(repeated=reason)
 
 
@@ -83,13 +90,19 @@ def attempt(incident: Incident, build: Build, folder: Path) -> Result:
                 raise
             judge = Judge(incident, seen)
             result = Result(
-                incident, judge.shortcomings(), bool(judge.nameable()), seen.steady, seen.lag, time.monotonic() - began
+                incident,
+                judge.shortcomings(),
+                bool(judge.nameable()),
+                seen.steady,
+                seen.lag,
+                os.getloadavg()[0],
+                time.monotonic() - began,
             )
             if result.shortcomings:
                 save_files(stage.lab, folder)
                 save_views(result, seen, folder)
     except (LabError, OSError, HTTPException, subprocess.TimeoutExpired) as error:
-        return Result(incident, [], False, True, 0.0, time.monotonic() - began, str(error).splitlines()[0])
+        return Result(incident, [], False, True, 0.0, 0.0, time.monotonic() - began, str(error).splitlines()[0])
     return result
 
 
@@ -125,7 +138,7 @@ def summarise(results: list[Result]) -> bool:
     line("Healthy clusters with an alarm", well, found[Verdict.FALSE_ALARM])
     line("Not staged", results, errors)
     line("Run twice", results, [each for each in results if each.repeated])
-    line("Failed on a busy host", results, [each for each in results if each.shortcomings and each.lag > BUSY_SECONDS])
+    line("Failed on a busy host", results, [each for each in results if each.is_doubtful])
     line("Never steady, so not compared with the daemons' quorum", results, [each for each in results if not each.steady])
     named = len(nameable) - len(found.pop(Verdict.MISSED))
     return not errors and not any(found.values()) and named >= NAMED_SHARE * len(nameable)
