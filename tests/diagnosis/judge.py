@@ -104,7 +104,9 @@ class Judge:
 
     def _disagreements(self) -> Iterator[Shortcoming]:
         views = {(view.node, view.name): view for view in self._seen.views if view.up}
-        for node in self._nodes if self._seen.steady else ():
+        # The views take turns, so they must agree only while the fault's symptoms stay the same.
+        steady = self._seen.steady and not any(cause.nature.restless for cause in self._causes)
+        for node in self._nodes if steady else ():
             for names in SAME_OBSERVATIONS:
                 one, other = (views.get((node, name)) for name in names)
                 if one and other and _ids(one) != _ids(other):
