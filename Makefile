@@ -24,7 +24,7 @@ ONLY    ?=
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help setup demo lab test extensive pythons compiled lint types imports docs man check interop packages release-check incidents changes monitoring chaos soak replication compare reconfigure bounds fuzz mutate bench failover deb wheel format clean
+.PHONY: help setup demo lab test extensive pythons compiled lint types imports docs man check interop packages release-check incidents changes monitoring chaos soak replication compare reconfigure bounds fuzz mutate bench failover deb wheel format clean diagnosis
 
 help:  ## this list
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /\t/' | expand -t 15
@@ -98,6 +98,10 @@ incidents: $(STAMP)  ## sixteen staged incidents, diagnosed by status, explain a
 changes: $(STAMP)  ## setup, node, link, device and config sync under traffic, also killed halfway, then at random under faults: STEPS=200 SEED=1; needs what interop needs, and openssh-server
 	$(BIN)/python -m pytest tests/interop/test_cluster_changes.py tests/interop/test_device_commands.py
 	$(BIN)/python -m tests.changes --steps $(or $(STEPS),200) --seed $(or $(SEED),1)
+
+diagnosis: $(STAMP)  ## every view of every node on drawn incidents and healthy clusters: SCENARIOS=100 HEALTHY=20 SEED=1 JOBS=3; needs what compare needs, and iputils-ping
+	$(BIN)/python -m pytest tests/diagnosis
+	$(BIN)/python -m tests.diagnosis --count $(or $(SCENARIOS),100) --healthy $(or $(HEALTHY),20) --seed $(or $(SEED),1) --jobs $(or $(JOBS),3)
 
 monitoring: $(STAMP)  ## alert rules, dashboard and live page: needs what interop needs, prometheus and chromium
 	$(BIN)/python -m pytest tests/interop/test_prometheus.py tests/interop/test_page.py

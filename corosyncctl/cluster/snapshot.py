@@ -8,7 +8,7 @@ from __future__ import annotations
 import contextlib
 import signal
 import time
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from types import FrameType
 from typing import Any, Final, NamedTuple, NoReturn
 
@@ -238,7 +238,7 @@ _FEATURES: Final = {
 
 def take() -> Snapshot:
     """Ask the daemon. Raises CorosyncError where it cannot be asked, Failed where it does not answer."""
-    with time_limit(ANSWER_SECONDS), contextlib.closing(Reader()) as reader:
+    with time_limit(ANSWER_SECONDS) as extend, contextlib.closing(Reader(extend)) as reader:
         return reader.snapshot()
 
 
@@ -278,8 +278,8 @@ def listen(snapshot: Snapshot) -> tuple[Snapshot, set[tuple[int, int]]]:
 
 
 @contextlib.contextmanager
-def time_limit(seconds: float) -> Iterator[None]:
-    """End what the main thread does inside the block after so long. Raises Failed."""
+def time_limit(seconds: float) -> Iterator[Callable[[], object]]:
+    """End what the main thread does inside the block after so long. Yields a function that restarts the time. Raises Failed."""
 
     def end(_number: int, _frame: FrameType | None) -> NoReturn:
         raise Hung(f"{NOT_RESPONDED} for {seconds:g} s: it is hung, or this host is overloaded", UNREACHABLE)
@@ -287,7 +287,7 @@ def time_limit(seconds: float) -> Iterator[None]:
     before = signal.signal(signal.SIGALRM, end)
     signal.setitimer(signal.ITIMER_REAL, seconds)
     try:
-        yield
+        yield lambda: signal.setitimer(signal.ITIMER_REAL, seconds)
     finally:
         signal.setitimer(signal.ITIMER_REAL, 0)
         signal.signal(signal.SIGALRM, before)
@@ -296,15 +296,21 @@ def time_limit(seconds: float) -> Iterator[None]:
 class Reader:
     """Connections to the daemon's services, from which snapshots are read. No call has a time limit."""
 
-    def __init__(self) -> None:
-        """Connect. Raises CorosyncError, as does ``snapshot``."""
+    def __init__(self, progress: Callable[[], object] = lambda: None) -> None:
+        """Connect. Raises CorosyncError, as does ``snapshot``.
+
+        ``progress`` is called after every few replies: on a busy host, a whole snapshot takes long although nothing hangs.
+        """
+        self._progress = progress
         with contextlib.ExitStack() as stack:
             self.cmap = stack.enter_context(Cmap())
             self.statistics = stack.enter_context(Cmap(Map.STATS))
+            progress()
             self._cfg = stack.enter_context(Cfg())
             self._quorum = stack.enter_context(Quorum())
             counts = self._quorum.provider != Provider.FREE and setting(self.cmap, "quorum.provider") == "corosync_votequorum"
             self._votequorum = stack.enter_context(Votequorum()) if counts else None
+            progress()
             self._local = self._cfg.local_nodeid()
             transport = setting(self.cmap, "totem.transport")
             self._knet = transport not in ("udp", "udpu")
@@ -316,9 +322,11 @@ class Reader:
         """Read the current state. A caller that polls may pass the nodelist, which is the slowest part to read."""
         self._quorum.trackstart(Track.CURRENT)
         ring = next(event for event in self._quorum.events() if isinstance(event, QuorumNotification))
+        self._progress()
         configured = {node.id: node for node in (node_list(self.cmap) if nodelist is None else nodelist)}
         configured |= {node: ConfiguredNode(node, "", {}) for node in ring.members if node not in configured}
         engines = (entry.key for entry in self.cmap.iterate("runtime.engines."))
+        self._progress()
         own = self._info(self._local)
         device = setting(self.cmap, "quorum.device.model") is not None
         return Snapshot(
@@ -372,6 +380,7 @@ class Reader:
             return {}
 
     def _link(self, node: int, link: int, address: str, member: bool) -> Link:
+        self._progress()
         if node == self._local or not self._knet:
             return Link(link, address, member)
 

@@ -19,6 +19,8 @@ def verdict(snapshot: Snapshot) -> str:
     if votes is None:
         return "quorate" if snapshot.quorate else "NO QUORUM"
     numbers = f"{counted(votes.total, 'vote')} of {max(votes.expected, votes.total)}, {votes.needed} needed"
+    if not snapshot.quorate and votes.total >= votes.needed and "wait_for_all" in votes.features:
+        numbers += " once all nodes have been seen"
     return f"quorate: {numbers}" if snapshot.quorate else f"NO QUORUM: {numbers}"
 
 

@@ -35,7 +35,11 @@ def _metrics(options: argparse.Namespace) -> int:
         from corosyncctl.monitor.metrics import render
 
     reading, files, folder = None, None, ""
-    with suppress(CorosyncError, Hung), time_limit(ANSWER_SECONDS), closing(patiently(Connection, 3)) as connection:
+    with (
+        suppress(CorosyncError, Hung),
+        time_limit(ANSWER_SECONDS) as extend,
+        closing(patiently(lambda: Connection(extend), 3)) as connection,
+    ):
         connection.probe(start=True, timeout=STALL_SECONDS)
         reading, folder = patiently(connection.read, 3), connection.state_directory
     with suppress(CorosyncError, Hung), time_limit(ANSWER_SECONDS):

@@ -35,7 +35,7 @@ def why(case: Case, node: int) -> Explanation:
         past = Explanation(node, Cause.UNKNOWN, Confidence.UNKNOWN)
     found = _process(case, node) or _ended(case, node, past)
     if found is None and missing:
-        rules = (_cut_off, _key, _node_list, _settings, _pair, _links_up, _running, _outdated, _silent)
+        rules = (_cut_off, _settings, _key, _node_list, _pair, _links_up, _running, _outdated, _silent)
         found = _quarantined(case, next(filter(None, (rule(case, missing, past) for rule in rules)), past))
     return replace(found, at=found.at or past.at, back=None) if found else past
 
@@ -171,7 +171,8 @@ def _node_list(case: Case, node: Node, _past: Explanation) -> Explanation | None
 
 def _settings(case: Case, node: Node, _past: Explanation) -> Explanation | None:
     """The node uses another port, transport or address family."""
-    keys = _differences(case, node, "mcastport", "mcastaddr", "transport", "ip_version", "cluster_name")
+    multicast = (case.files.get(case.here, Files()).settings or {}).get("totem.transport") == "udp"
+    keys = _differences(case, node, "mcastport", "transport", "ip_version", *("mcastaddr", "cluster_name") * multicast)
     return _found(node, Cause.SETTINGS, True, _odd_one(case, node), listed(keys)) if keys and not node.reachable else None
 
 
@@ -182,7 +183,10 @@ def _pair(case: Case, node: Node, past: Explanation) -> Explanation | None:
         members = {each.id for each in case.snapshot.nodes if each.member}
         lost = [each.id for each in view.nodes if each.id in members and not each.reachable]
         if len(lost) == 1 < len(members):
-            return Explanation(node.id, Cause.BROKEN_PAIR, Confidence.CERTAIN, culprits=tuple(sorted((node.id, *lost))))
+            # Heavy loss takes all links down in turn, so a look at them may find any one missing.
+            downs = [each.fields["node"] for each in case.vantages[node.id].lately if each.name == "link_down"]
+            steady = all(downs.count(peer) <= 2 * len(node.links) for peer in members)
+            return replace(_found(node, Cause.BROKEN_PAIR, steady), culprits=tuple(sorted((node.id, *lost))))
     return past if past.cause is Cause.BROKEN_PAIR and (node.reachable or case.here in past.culprits) else None
 
 
@@ -193,7 +197,7 @@ def _links_up(case: Case, node: Node, past: Explanation) -> Explanation | None:
         just_left = past.at is not None and abs(case.now - past.at).total_seconds() < case.snapshot.token_timeout_seconds
         return past if just_left else _found(node, Cause.NOT_JOINING, False)
     if any(each == node.id for each, _ in case.heard):
-        return _found(node, Cause.FIREWALL, True, detail="its packets arrive here, but ours do not arrive there")
+        return _found(node, Cause.FIREWALL, False, detail="its packets arrive here, but ours do not arrive there")
     return None
 
 

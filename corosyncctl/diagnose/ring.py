@@ -104,7 +104,9 @@ def disagreements(case: Case, inner: Sequence[Finding]) -> Iterator[Finding]:
         node for node in (case.snapshot.nodes if case.snapshot else ()) if node.member and node.config_version is not None
     ]
     tables.append({node.id: {"the config_version in force": node.config_version} for node in versions})
-    odd: dict[int, list[str]] = {}
+    members = case.snapshot.nodes if case.snapshot else ()
+    listed_here = [node for node in members if node.member and node.votes is not None and node.name != f"node {node.id}"]
+    odd = {node.id: ["its votes"] for node in listed_here if node.votes != node.configured_votes and node.id != case.here}
     for table in tables:
         odd = _deviations(table) | odd
     known = {node for each in inner if IDS[each.id] in ("configuration", "encryption") for node in each.nodes}

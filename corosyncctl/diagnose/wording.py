@@ -32,8 +32,8 @@ _CABLES: Final = "Check the cables, switch ports and firewall of {culprits}."
 _DARK: Final = "the host is off or hung; its network, or the path between these nodes, has failed; a firewall drops its packets"
 _INCOMPATIBLE: Final = "the two nodes use different ports, keys, transports or node lists"
 _SYNC: Final = "On a node with the correct file, run corosyncctl config sync, then restart the daemon of {culprits}."
-_RESTARTED: Final = "the daemon is still down; a firewall, another port or another key keeps the restarted daemon out"
-_UNRECORDED: Final = "the one named; one that only the node's own log shows"
+_RESTARTED: Final = "the daemon is still down; a firewall, or another port, key or node list, keeps the restarted daemon out"
+_UNRECORDED: Final = "the cause above; another that only the node's own log shows"
 WORDS: Final = {
     Cause.STOPPED: Words("daemon-stopped", "it was shut down cleanly", "Run on {culprits}: systemctl start corosync"),
     Cause.KILLED: Words(
@@ -80,7 +80,7 @@ WORDS: Final = {
         "broken-pair",
         "{culprits} cannot reach each other, although others reach both",
         "Check firewall rules, VLANs and switch ports between these two.",
-        "the path between the two is blocked; one of them was paused or restarted meanwhile",
+        "the path between the two is blocked; one of them was paused or restarted meanwhile; heavy packet loss",
     ),
     Cause.KEY: Words(
         "key-mismatch",
@@ -92,14 +92,14 @@ WORDS: Final = {
         "nodelist-mismatch",
         "the node list of {culprits} differs from that of the other nodes",
         f"{_SYNC} If it was removed from the cluster, stop its daemon instead.",
-        "its node list is outdated; this node's is",
+        "its node list is outdated; this node's list is outdated",
     ),
     Cause.SETTINGS: Words("settings-mismatch", "the daemons are running, but {culprits} has another {detail}", _SYNC),
     Cause.FIREWALL: Words(
         "firewall",
-        "a firewall blocks the ring: the daemon is running, and {detail}",
+        "its daemon is running, but a firewall or heavy loss blocks the ring ({detail})",
         f"Allow {_PORTS} in both directions, on both nodes.",
-        "a firewall on either host; a filter in the network between them",
+        "a firewall on either host; a filter in the network between them; heavy packet loss",
     ),
     Cause.UNRESPONSIVE: Words(
         "node-unresponsive",
@@ -122,7 +122,7 @@ WORDS: Final = {
         "node-silent",
         "it stopped responding (host, power, cable or firewall)",
         "Check that the host is up, then its network.",
-        _DARK,
+        f"{_DARK}; the daemon has crashed or hung",
     ),
     Cause.UNKNOWN: Words(
         "node-missing",

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Callable
 from contextlib import ExitStack, closing
 from typing import Final, NamedTuple
 
@@ -44,10 +45,10 @@ class Reading(NamedTuple):
 class Connection:
     """Everything that is kept open to one daemon. All methods raise CorosyncError, and block while the daemon hangs."""
 
-    def __init__(self) -> None:
-        """Connect."""
+    def __init__(self, progress: Callable[[], object] = lambda: None) -> None:
+        """Connect. See ``Reader`` for ``progress``."""
         with ExitStack() as stack:
-            self._reader = stack.enter_context(closing(Reader()))
+            self._reader = stack.enter_context(closing(Reader(progress)))
             self._changes = stack.enter_context(Quorum())
             self._changes.trackstart(Track.CHANGES)
             self._reader.cmap.track("nodelist.", prefix=True)

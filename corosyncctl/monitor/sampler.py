@@ -87,20 +87,25 @@ class Sampler:
         return outdated
 
     def current(self, age: float) -> Reading | None:
-        """Return a reading of at most this age, or None if the daemon is down or does not reply in time."""
+        """Return a reading of at most this age, or the last one if the daemon is slow; None if it is down or hung."""
         with self._updated:
             before = self._read_at
-            if self.request(age) and not self._updated.wait_for(
-                lambda: self._read_at > before or self.error not in ("", _STARTING), PATIENCE_SECONDS
-            ):
-                return None
+            if self.request(age):
+                for _ in range(2):  # A hung daemon shows after the first round. One that is only slow gets another.
+                    if self._updated.wait_for(
+                        lambda: self._read_at > before or self.error not in ("", _STARTING), PATIENCE_SECONDS
+                    ):
+                        break
             return None if self.error else self.last
+
+    def _progress(self) -> None:
+        self._asked_at = time.monotonic()
 
     def _observe(self) -> None:
         while True:
             self._asked_at = self._asked_at or time.monotonic()
             try:
-                with closing(Connection()) as connection:
+                with closing(Connection(self._progress)) as connection:
                     self._follow(connection)
             except TryAgain:
                 pass  # It is starting or synchronising, and counts as hung if that lasts.

@@ -171,7 +171,9 @@ class Judge:
             concerns = nature.restless or involved if node == observer else nature.restless or cause.lies_between(observer, node)
         if finding["certain"]:
             return concerns and name in f"{nature.names} {nature.implies}".split()
-        return concerns and any(re.search(nature.candidate, each) or (each == "the one named") for each in finding["candidates"])
+        return concerns and any(
+            re.search(nature.candidate, each) or (each == "the cause above") for each in finding["candidates"]
+        )
 
     def _blames(self, view: View) -> Iterator[str]:
         """``explain`` also names culprits, and the causes of departures that have healed."""

@@ -46,6 +46,7 @@ STEPS = {
     "campaign": Step("python -m corosyncsim campaign"),
     "quarantine": Step("python -m tests.simulation.sick_nodes 1-500"),
     "incidents": Step("make incidents", (*LAB, "iputils-ping")),
+    "diagnosis": Step("make diagnosis", (*C_CLIENTS, *DEVICE, "iputils-ping")),
     "monitoring": Step("make monitoring", (*LAB, "prometheus", "chromium")),
     "reload": Step("make reconfigure STEPS=20 SEED=1", C_CLIENTS),
     "bounds": Step("make bounds", LAB),

@@ -118,6 +118,15 @@ INCIDENTS = {
         case(SECOND_LINK_DOWN[1], (99, ALL), (60, *WENT_DOWN), LOSSY),
         "packet-loss link-down",
     ),
+    "another transport, and so no cipher": (
+        running(files=files(settings={"totem.transport": "udpu", "totem.crypto_cipher": "none"}, key_digest=None)),
+        "settings-mismatch",
+    ),
+    "partition, and another cluster name": (
+        running(network=pings(2, silent=[3]), files=files(settings={"totem.cluster_name": "other"})),
+        "network-failed config-differs",
+    ),
+    "a member has other votes": (case(changed(view(), 2, votes=3)), "config-differs"),
     "a partition recurs": (case(view(4, (1, 2, 3, 4)), *repeated(f"{LEFT} 4", f"{UNANNOUNCED} 4", f"{BACK} 4")), "node-flapping"),
     "engine dies repeatedly": (case(view(), *[(9, "engine_died", {"engine": "cfg"})] * 2), "engine-restarting"),
     "engine disabled on a peer": (case(view(), views={3: view(node=3, disabled_engines=("cfg",))}), "engine-disabled"),
@@ -327,7 +336,7 @@ def test_an_earlier_absence_does_not_date_the_present_one():
 
 def test_metrics_keep_their_findings_if_comparing_the_files_takes_too_long(monkeypatch, capsys):
     connection = Mock(state_directory="", read=lambda: Reading(0, TWO, {}, {}, {}, False))
-    monkeypatch.setattr(serve, "Connection", lambda: connection)
+    monkeypatch.setattr(serve, "Connection", lambda _progress: connection)
     monkeypatch.setattr(serve, "compare_files", Mock(side_effect=Hung("slow")))
     assert main(["metrics"]) == 0
     assert re.search(r"^corosync_health\S* 1", capsys.readouterr().out, re.MULTILINE)

@@ -1,11 +1,13 @@
 """A daemon that refuses the connection for the test message is not healthy."""
 
+import signal
 from unittest.mock import Mock
 
 import pytest
 
 from coroipc.errors import LibraryError, NoSpace, TimedOut, TryAgain
 from corosyncctl.cluster import probe, snapshot
+from corosyncctl.cluster.snapshot import time_limit
 from corosyncctl.monitor import readings
 from tests.unit.corosyncctl.observations import case, ids
 
@@ -34,3 +36,10 @@ def test_unanswered_requests_are_a_stall_and_not_a_hung_daemon(monkeypatch):
     monkeypatch.setattr(probe, "Cpg", lambda: cpg)
     monkeypatch.setattr(probe, "STALL_SECONDS", 0.01)
     assert (probe.send_test_message().stalled, cpg.timeout) == (True, probe._CALL_SECONDS)
+
+
+def test_the_time_limit_starts_again_with_each_sign_of_progress():
+    with time_limit(600) as extend:
+        signal.setitimer(signal.ITIMER_REAL, 60)
+        extend()
+        assert signal.getitimer(signal.ITIMER_REAL)[0] > 60
