@@ -32,6 +32,8 @@ LIST_LIMIT: Final = 128
 """Addresses that a C client holds for each list of a configuration change (CPG_MEMBERS_MAX)."""
 ATOMIC_MESSAGE_LIMIT: Final = 1048576 - 1024
 """Longest message, or fragment of one, that travels in one request (bytes)."""
+PING_MAGIC: Final = int.from_bytes(b"cpg ping", "little")
+"""Tells a ping from a request that a later Corosync may give the same id."""
 
 
 class Request(IntEnum):
@@ -50,6 +52,8 @@ class Request(IntEnum):
     ZERO_COPY_FREE = 10
     ZERO_COPY_EXECUTE = 11
     PARTIAL_MCAST = 12
+    PING = 13
+    """Only corosyncd has it."""
 
 
 class Response(IntEnum):
@@ -69,6 +73,7 @@ class Response(IntEnum):
     TOTEM_CONFIGURATION = 13
     PARTIAL_DELIVER = 17
     PARTIAL_MCAST = 18
+    PING = 19
 
 
 class Guarantee(IntEnum):
@@ -218,6 +223,20 @@ class LocalResponse(NamedTuple):
     """The daemon's node id."""
 
     nodeid: U32 = 0
+
+
+@message(REQUEST, Request.PING, "cpg ping")
+class PingRequest(NamedTuple):
+    """Have the daemon send a test message of its own, unless one is in flight."""
+
+    magic: U64 = PING_MAGIC
+
+
+@message(RESPONSE, Response.PING, "cpg ping")
+class PingResponse(NamedTuple):
+    """How many of the daemon's test messages the ring has delivered."""
+
+    delivered: U64 = 0
 
 
 @message(REQUEST, Request.ITERATION_INITIALIZE, "cpg_iteration_initialize")

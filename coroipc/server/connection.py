@@ -98,6 +98,7 @@ class Connection:
     identifier: int
     client: InitVar[ClientProcess]
     max_message_size: int
+    read_only: bool = False
     pid: int = field(init=False)
     uid: int = field(init=False)
     gid: int = field(init=False)

@@ -20,6 +20,9 @@ from coroipc.server.client_ring import ClientRing
 WARNING_STEPS: Final = (1 << 20, 4 << 20, 16 << 20, 64 << 20)
 """Overflow at which a slow client is reported, once each until its queue is empty again."""
 
+READ_ONLY_OVERFLOW_LIMIT: Final = 1 << 20
+"""Bytes of events that may wait for a read-only client."""
+
 REFILL_PARTS: Final = 4
 """A refilled ring is announced in so many parts: the next refill comes while the client still reads."""
 
@@ -40,6 +43,7 @@ class Owner(Protocol):
     """The connection that an event queue belongs to."""
 
     uid: int
+    read_only: bool
 
     def close(self, reason: str) -> None:
         """The client has lost its connection by its own doing."""
@@ -237,8 +241,9 @@ class EventQueue:
         self._backlog.add(self)
         self._count(size)
         queued = self.queued_bytes
-        if queued > self._backlog.limit:
-            self.overflow(f"{queued} bytes of events are queued for it; the limit is {self._backlog.limit}")
+        limit = READ_ONLY_OVERFLOW_LIMIT if self._owner.read_only else self._backlog.limit
+        if queued > limit:
+            self.overflow(f"{queued} bytes of events are queued for it; the limit is {limit}")
         elif self._step < len(WARNING_STEPS) and queued >= WARNING_STEPS[self._step]:
             while self._step < len(WARNING_STEPS) and queued >= WARNING_STEPS[self._step]:
                 self._step += 1

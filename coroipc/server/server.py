@@ -14,7 +14,7 @@ from collections import Counter
 from collections.abc import Callable
 from contextlib import suppress
 
-from coroipc.handshake import connection_response
+from coroipc.handshake import SMALL_MESSAGES, connection_response
 from coroipc.server.backlog import OVERFLOW_LIMIT, Backlog
 from coroipc.server.client_ring import ClientProcess, MemoryNote
 from coroipc.server.connection import Connection, Handler
@@ -28,6 +28,12 @@ larger ones would take more of /dev/shm, and other clients would wait while thei
 
 USER_CONNECTION_LIMIT = 512
 """Connections of one user that is not root."""
+
+READ_ONLY_CONNECTION_LIMIT = 32
+"""Read-only connections of all users together."""
+
+READ_ONLY_MESSAGE_SIZE_LIMIT = SMALL_MESSAGES
+"""Largest max_msg_size of a read-only connection."""
 
 _ACCEPT_PAUSE = 0.1
 
@@ -44,6 +50,7 @@ class Server:
         *,
         note: MemoryNote | None = None,
         may_accept: Callable[[], bool] = lambda: True,
+        is_read_only: Callable[[ClientProcess, socket.socket], bool] = lambda _client, _socket: False,
         on_accept: Callable[[socket.socket], None] = lambda _client: None,
         on_accept_error: Callable[[str], None] = lambda _reason: None,
         directory: str = DEFAULT_DIRECTORY,
@@ -53,6 +60,7 @@ class Server:
         """``note`` names the client whose memory is in use; ``directory`` is where the rings are made.
 
         Nothing is accepted before ``start``. Once ``may_accept`` has said no, clients queue in the socket until ``resume``.
+        ``is_read_only`` admits a client without ``Handler.authorize``, under tighter limits; the handler restricts its requests.
         ``on_accept`` sees each accepted socket before the client is answered; ``on_accept_error`` is told why accept(2) failed.
         """
         self.service = service
@@ -64,6 +72,7 @@ class Server:
         self._listening = listening_socket
         self._note = note or MemoryNote()
         self._may_accept = may_accept
+        self._is_read_only = is_read_only
         self._on_accept = on_accept
         self._on_accept_error = on_accept_error
         self._suspended = False
@@ -135,14 +144,15 @@ class Server:
 
     def _complete(self, connection: socket.socket, client: ClientProcess, max_message_size: int) -> None:
         """A connection request is whole: accept it or say why not."""
-        refusal = self.handler.authorize(*client)
+        read_only = self._is_read_only(client, connection)
+        refusal = 0 if read_only else self.handler.authorize(*client)
         if refusal:
             _answer(connection, connection_response(refusal))
             connection.close()
             return
-        max_message_size = min(max_message_size, MAX_MESSAGE_SIZE_LIMIT)
+        max_message_size = min(max_message_size, READ_ONLY_MESSAGE_SIZE_LIMIT if read_only else MAX_MESSAGE_SIZE_LIMIT)
         try:
-            self._check_limits(connection, client)
+            self._check_limits(connection, client, read_only)
             files = ConnectionFiles(self.service, client, connection.fileno(), max_message_size, self._note, self._directory)
         except OSError as error:
             _answer(connection, connection_response(-(error.errno or errno.EIO)))
@@ -150,7 +160,7 @@ class Server:
             self.handler.not_connected(client, self._reason(error))
             return
         identifier = next(self._identifiers)
-        accepted = Connection(self, connection, files, identifier, client, max_message_size)
+        accepted = Connection(self, connection, files, identifier, client, max_message_size, read_only)
         self._on_accept(connection)
         if not _answer(connection, connection_response(0, max_message_size, identifier, files.prefixes)):
             files.remove()
@@ -162,10 +172,14 @@ class Server:
         accepted.start()
         self.handler.connected(accepted)
 
-    def _check_limits(self, connection: socket.socket, client: ClientProcess) -> None:
+    def _check_limits(self, connection: socket.socket, client: ClientProcess, read_only: bool) -> None:
         """Raise OSError if this server has no room for another connection of the client."""
         if is_spare(connection.fileno()):
             raise OSError(errno.EMFILE, os.strerror(errno.EMFILE))
+        readers = (other.read_only and not other.closed for other in self.connections.values())
+        if read_only and sum(readers) >= READ_ONLY_CONNECTION_LIMIT:
+            # Libraries report EMFILE as they do a daemon that is down, which would be a false alarm.
+            raise OSError(errno.EAGAIN, f"the limit of {READ_ONLY_CONNECTION_LIMIT} read-only connections is reached")
         same_user = (other.uid == client.uid and not other.closed for other in self.connections.values())
         if client.uid and sum(same_user) >= self._user_connection_limit:
             raise OSError(errno.EMFILE, f"the user has reached the limit of {self._user_connection_limit} connections")

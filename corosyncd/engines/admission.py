@@ -25,6 +25,8 @@ class Admission(Enum):
     """It stays queued, and so do the later requests of its client."""
     TRY_AGAIN = auto()
     INVALID = auto()
+    DENY = auto()
+    """It would change something, and its client is read-only."""
     DROP = auto()
     """It has no response and can never be sent."""
 
@@ -83,11 +85,13 @@ class RequestAdmission:
         needs_credit = bool(self._description.flow_controlled or self._description.one_way)
         self.flow = 2 if closed or (self._short and needs_credit) else 0
 
-    def judge(self, request: int, size: int) -> Admission:
+    def judge(self, request: int, size: int, read_only: bool = False) -> Admission:
         """What becomes of a request of ``size`` bytes."""
         description = self._description
         if not 0 <= request < description.requests:
             return Admission.INVALID
+        if read_only and request not in description.reading:
+            return Admission.DENY
         if request in description.one_way:
             if size > LARGEST_REQUEST:
                 return Admission.DROP

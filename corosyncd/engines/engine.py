@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Hashable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, ClassVar, Protocol
+from typing import TYPE_CHECKING, Any, ClassVar, Final, Protocol
 
 from corosyncd.engines.machine import Machine
 from corosyncd.icmap.changes import KeyChange as KeyChange
@@ -22,6 +22,8 @@ if TYPE_CHECKING:
     from corosyncd.log.api import Logger
 
 Buffer = bytes | bytearray | memoryview
+
+READ_ONLY_ACCOUNT: Final = -1
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,11 +64,15 @@ class Description:
     """Deprecated name of ``one_way``."""
     open_during_sync: bool = False
     """Deprecated name of ``serves_during_sync``."""
+    reading: frozenset[int] = frozenset()
+    """Requests that change nothing outside their connection and reveal no secret. A read-only client gets ACCESS for every other
+    request, and cannot connect to an engine that lists none."""
 
     def __post_init__(self) -> None:
         # Convert to the exact declared types, which a compiled host enforces.
         converted = {
             "flow_controlled": frozenset(self.flow_controlled),
+            "reading": frozenset(self.reading),
             "one_way": frozenset({*self.one_way, *self.unanswered}),
             "tracked": (self.tracked,) if isinstance(self.tracked, str) else tuple(self.tracked),
             "synchronised": bool(self.synchronised),
@@ -80,12 +86,16 @@ class Description:
 class Client:
     """A connected client. The engine may store anything in ``state``."""
 
-    __slots__ = ("administrator", "gid", "identifier", "orphaned", "pid", "state", "uid")
+    __slots__ = ("account", "administrator", "gid", "identifier", "orphaned", "pid", "read_only", "state", "uid")
 
-    def __init__(self, identifier: int, pid: int, uid: int, gid: int, daemon_uid: int = 0) -> None:
+    def __init__(self, identifier: int, pid: int, uid: int, gid: int, daemon_uid: int = 0, *, read_only: bool = False) -> None:
         """``identifier`` is unique in this engine process for its whole life (u64, opaque on the ring)."""
         self.administrator = uid in (0, daemon_uid)
         """It runs as root or as the daemon's own user."""
+        self.read_only = read_only
+        """It was admitted for monitoring: the engine sees only its ``Description.reading`` requests."""
+        self.account = READ_ONLY_ACCOUNT if read_only else uid
+        """The key for per-user limits. All read-only clients count as one user."""
         self.identifier = identifier
         self.pid = pid
         self.uid = uid

@@ -140,7 +140,7 @@ class EngineHost:
         request: int = _unpack_request(message)[0]
         if request not in self.description.one_way and not self.may_answer():
             return False
-        verdict = self._admission.judge(request, len(message))
+        verdict = self._admission.judge(request, len(message), client.read_only)
         if verdict is Admission.SERVE:
             try:
                 self._engine.request(client, request, message)
@@ -153,6 +153,10 @@ class EngineHost:
             self._apply_flow()
         elif verdict is Admission.WAIT:
             return False
+        elif verdict is Admission.DENY:
+            self._clients.count_refusal(client, Status.ACCESS)
+            if request not in self.description.one_way:
+                self._clients.respond(client, status_response(0, Status.ACCESS))
         elif verdict is Admission.DROP:
             self._clients.count_refusal(client, Status.INVALID_PARAM)
             self.logger.throttled(self.calls.time, client.uid).warning(

@@ -13,15 +13,15 @@ class Quota:
         self._limit = limit
         self._held: Counter[int] = Counter()
 
-    def take(self, uid: int) -> bool:
+    def take(self, account: int) -> bool:
         """One more for that user; False where it has as many as it may."""
-        if uid and self._held[uid] >= self._limit:
+        if account and self._held[account] >= self._limit:
             return False
-        self._held[uid] += 1
+        self._held[account] += 1
         return True
 
-    def give_back(self, uid: int, count: int = 1) -> None:
+    def give_back(self, account: int, count: int = 1) -> None:
         """The user's programs hold so many fewer."""
-        self._held[uid] -= count
-        if not self._held[uid]:
-            del self._held[uid]
+        self._held[account] -= count
+        if not self._held[account]:
+            del self._held[account]

@@ -16,8 +16,9 @@ from typing import Final, Protocol
 
 from coroipc.errors import Status
 from coroipc.server.backlog import OVERFLOW_LIMIT
-from coroipc.server.client_ring import MemoryNote
+from coroipc.server.client_ring import ClientProcess, MemoryNote
 from coroipc.server.connection import Connection
+from coroipc.server.local_group import MONITOR_GROUP, LocalGroup
 from coroipc.server.server import USER_CONNECTION_LIMIT, Server
 from coroipc.server.shared_file import SharedFile
 from corosyncd.daemon.children import client_sockets
@@ -89,6 +90,7 @@ class IpcClients(Clients):
         self._daemon_uid = options.daemon_uid
         self._refused_users = frozenset(options.refused_users)
         self._refused_groups = frozenset(options.refused_groups)
+        self._monitors = LocalGroup(MONITOR_GROUP)
         self._turns = turns
         self._socket_channel = socket_channel
         self._accepting = False
@@ -106,6 +108,7 @@ class IpcClients(Clients):
             self,
             note=note,
             may_accept=lambda: turns.begin_turn().may_answer(),
+            is_read_only=self._is_read_only,
             on_accept=self._register,
             on_accept_error=lambda reason: self._throttled_log("").error("clients_not_accepted", reason=reason),
             overflow_limit=options.client_queue_limit or OVERFLOW_LIMIT,
@@ -134,6 +137,15 @@ class IpcClients(Clients):
         group = None if gid in self._refused_groups else gid
         return group == 0 or self._turns.begin_turn().allowed(uid, group)
 
+    def _is_read_only(self, client: ClientProcess, connection: socket.socket) -> bool:
+        if not (self._accepting and self._description.reading) or self._admits(client.uid, client.gid):
+            return False
+        return self._may_monitor(client.uid) and self._monitors.includes(client.gid, connection)
+
+    def _may_monitor(self, uid: int) -> bool:
+        """A member may have thousands of user ids (subuid(5)), so a second ban ends read-only access for everybody."""
+        return uid not in self._refused_users and len(self._refused_users) < 2
+
     def _register(self, client: socket.socket) -> None:
         if self._socket_channel is not None:
             try:
@@ -143,7 +155,9 @@ class IpcClients(Clients):
 
     def connected(self, connection: Connection) -> None:
         identifier = self._identifier_base + connection.identifier
-        client = Client(identifier, connection.pid, connection.uid, connection.gid, self._daemon_uid)
+        client = Client(
+            identifier, connection.pid, connection.uid, connection.gid, self._daemon_uid, read_only=connection.read_only
+        )
         program = _ConnectedClient(client, connection)
         connection.state = program
         self._connected[client.identifier] = program
@@ -305,7 +319,10 @@ class IpcClients(Clients):
         self._refused_groups = frozenset(groups)
         for program in list(self._connected.values()):
             client = program.client
-            if (client.uid in users or client.gid in groups) and not self._admits(client.uid, client.gid):
+            if client.read_only:
+                if not self._may_monitor(client.uid):
+                    program.connection.close("read-only access is withdrawn because a client has crashed an engine")
+            elif (client.uid in users or client.gid in groups) and not self._admits(client.uid, client.gid):
                 program.connection.close("its user has crashed another engine")
 
     def close_all(self) -> list[Client]:

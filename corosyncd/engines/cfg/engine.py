@@ -29,6 +29,8 @@ KILLED_STATUS = 255
 
 REQUESTS_OPEN = 32
 """Requests of one client that wait for an answer; libcfg never has more than one, and a client past this is disconnected."""
+READ_ONLY_REQUESTS_OPEN = 2
+"""The same for a read-only client. Each request makes the executive send all statistics."""
 
 _VOTE_TIMER = "shutdown vote"
 CPG_DEATHS = engine_deaths("cpg")
@@ -54,6 +56,8 @@ class CfgEngine(Engine):
         title="corosync configuration service",
         functions=len(Function),
         requests=len(Request),
+        # Not TRACKSTART: a tracker can veto a shutdown, and counts as a cluster manager.
+        reading=frozenset({Request.RING_STATUS_GET, Request.GET_NODE_ADDRS, Request.LOCAL_GET, Request.NODE_STATUS_GET}),
         flow_controlled=frozenset(
             set(Request) - {Request.GET_NODE_ADDRS, Request.LOCAL_GET, Request.REOPEN_LOG_FILES, Request.NODE_STATUS_GET}
         ),
@@ -112,8 +116,9 @@ class CfgEngine(Engine):
     def request(self, client: Client, request_id: int, body: bytes) -> None:
         """Answer now, or when the vote, the reload or the statistics are there."""
         connection: Connection = client.state
-        if connection.open_requests >= REQUESTS_OPEN:
-            self.host.disconnect(client, f"more than {REQUESTS_OPEN} cfg requests without waiting for an answer")
+        limit = READ_ONLY_REQUESTS_OPEN if client.read_only else REQUESTS_OPEN
+        if connection.open_requests >= limit:
+            self.host.disconnect(client, f"more than {limit} cfg requests without waiting for an answer")
             return
         kind, handle = self._requests[request_id]
         response = handle(connection, decode(kind, body))

@@ -66,6 +66,17 @@ class CmapEngine(Engine):
         title="corosync configuration map access",
         functions=len(Function),
         requests=len(Request),
+        reading=frozenset(
+            {
+                Request.GET,
+                Request.ITERATION_INITIALIZE,
+                Request.ITERATION_NEXT,
+                Request.ITERATION_FINALIZE,
+                Request.TRACK_ADD,
+                Request.TRACK_DELETE,
+                Request.SET_CURRENT_MAP,
+            }
+        ),
         synchronised=True,
         tracked=("",),
     )
@@ -118,7 +129,7 @@ class CmapEngine(Engine):
         connection.waiting.clear()
         for handle in list(connection.trackers):
             self._tracking[connection.map].remove(connection, handle)
-        self._iterations[connection.map].give_back(connection.client.uid, len(connection.iterations))
+        self._iterations[connection.map].give_back(connection.client.account, len(connection.iterations))
         connection.iterations.clear()
 
     def request(self, client: Client, request_id: int, body: bytes) -> None:
@@ -163,7 +174,7 @@ class CmapEngine(Engine):
         assert isinstance(token, tuple)
         connection, response_id = token
         response = status_response(response_id, statuses[0])
-        self._notifier.afterwards(connection.client.uid, lambda: self._answer(connection, response))
+        self._notifier.afterwards(connection.client.account, lambda: self._answer(connection, response))
 
     def _ask_statistics(self, connection: Connection, answer: WithStatistics) -> None:
         """Clients that ask while a snapshot is on its way share the next one: that one may be older than a reset of theirs."""
@@ -219,7 +230,7 @@ class CmapEngine(Engine):
             return encode(messages.IterationResponse(), Status.NO_RESOURCES)
 
         def opened(iteration: KeyIteration) -> bytes:
-            if not self._iterations[connection.map].take(connection.client.uid):
+            if not self._iterations[connection.map].take(connection.client.account):
                 return encode(messages.IterationResponse(), Status.NO_RESOURCES)
             handle = next(self._handles)
             connection.iterations[handle] = iteration
@@ -245,7 +256,7 @@ class CmapEngine(Engine):
         known = connection.iterations.pop(request.handle, None) is not None
         if known:
             connection.listed = None
-            self._iterations[connection.map].give_back(connection.client.uid)
+            self._iterations[connection.map].give_back(connection.client.account)
         return status_response(Response.ITERATION_FINALIZE, Status.OK if known else Status.BAD_HANDLE)
 
     # Trackers.

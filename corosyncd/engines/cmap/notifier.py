@@ -41,17 +41,17 @@ class Notifier:
         self._turn = -1.0
         self._left = 0
 
-    def add(self, uid: int, count: int, step: Iterator[int]) -> int:
+    def add(self, account: int, count: int, step: Iterator[int]) -> int:
         """Queue ``count`` notifications for programs of a user; how many wait for them now."""
-        queue = self._queues.setdefault(uid, _Queue())
+        queue = self._queues.setdefault(account, _Queue())
         queue.steps.append((count, step))
         queue.waiting += count
         return queue.waiting
 
-    def afterwards(self, uid: int, act: Callable[[], None]) -> None:
+    def afterwards(self, account: int, act: Callable[[], None]) -> None:
         """Act when all that waits for the user's programs has been sent: now, if nothing does."""
-        if uid in self._queues:
-            self.add(uid, 0, _acting(act))
+        if account in self._queues:
+            self.add(account, 0, _acting(act))
         else:
             act()
 
@@ -61,11 +61,11 @@ class Notifier:
         if now != self._turn:
             self._turn, self._left = now, TURN_BYTES
         while self._queues and self._left > 0:
-            uid, queue = next(iter(self._queues.items()))
+            account, queue = next(iter(self._queues.items()))
             self._left -= _send_share(queue)
-            del self._queues[uid]
+            del self._queues[account]
             if queue.steps:
-                self._queues[uid] = queue
+                self._queues[account] = queue
         if self._queues:
             self._host.after(0.0, CONTINUE)
 

@@ -45,17 +45,17 @@ class Tracking:
 
         INVALID_PARAM for unknown flags, NO_RESOURCES at a limit.
         """
-        uid = connection.client.uid
-        trackers = self._by_user.get(uid) or Trackers()
+        account = connection.client.account
+        trackers = self._by_user.get(account) or Trackers()
         if (
             len(connection.trackers) >= TRACKERS_OF_ONE_CLIENT
-            or (uid and len(trackers) >= TRACKERS_OF_ONE_USER)
+            or (account and len(trackers) >= TRACKERS_OF_ONE_USER)
             or len(self._owners) >= MAXIMUM_TRACKERS
         ):
             return Status.NO_RESOURCES
         status = trackers.add(handle, name or None, flags)
         if status == Status.OK:
-            self._by_user[uid] = trackers
+            self._by_user[account] = trackers
             self._last = handle
             self._owners[handle] = connection
             connection.trackers[handle] = instance
@@ -65,22 +65,22 @@ class Tracking:
         """End one tracker of the client; its own handle for it, None where there is none."""
         instance = connection.trackers.pop(handle, None)
         if instance is not None:
-            trackers = self._by_user[connection.client.uid]
+            trackers = self._by_user[connection.client.account]
             trackers.remove(handle)
             if not trackers:
-                del self._by_user[connection.client.uid]
+                del self._by_user[connection.client.account]
             del self._owners[handle]
         return instance
 
     def changed(self, change: tuple[int, str, Value, Value]) -> None:
         """Tell the trackers of a change, in firing order; as far as this turn has time for it, and the rest in later ones."""
         told = False
-        for uid, trackers in list(self._by_user.items()):
+        for account, trackers in list(self._by_user.items()):
             count = trackers.count(change[1])
             if count:
                 told = True
-                if self._notifier.add(uid, count, self._notify(trackers, change, self._last)) > NOTIFICATIONS_OF_ONE_USER:
-                    self._disconnect(uid)
+                if self._notifier.add(account, count, self._notify(trackers, change, self._last)) > NOTIFICATIONS_OF_ONE_USER:
+                    self._disconnect(account)
         if told:
             self._notifier.send()
 
@@ -101,9 +101,9 @@ class Tracking:
             self._host.notify(connection.client, notification)
             yield len(notification)
 
-    def _disconnect(self, uid: int) -> None:
+    def _disconnect(self, account: int) -> None:
         reason = f"more than {NOTIFICATIONS_OF_ONE_USER} notifications wait for the programs of its user"
-        for connection in {owner for owner in self._owners.values() if owner.client.uid == uid}:
+        for connection in {owner for owner in self._owners.values() if owner.client.account == account}:
             self._host.disconnect(connection.client, reason)
 
 

@@ -10,7 +10,7 @@ from typing import ClassVar, Final
 
 from coroipc.errors import CorosyncError, NameTooLong, Status
 from coroipc.layouts import decode, encode, layout, status_response
-from corosyncd.engines.cpg import rejoin, tracing, wire
+from corosyncd.engines.cpg import ping, rejoin, tracing, wire
 from corosyncd.engines.cpg.connection import Connection
 from corosyncd.engines.cpg.iteration import ITERATIONS_OF_ONE_CLIENT, ITERATIONS_OF_ONE_USER, listing
 from corosyncd.engines.cpg.membership import Membership
@@ -67,6 +67,17 @@ class CpgEngine(Engine):
         title="corosync cluster closed process group service v1.01",
         functions=len(Function),
         requests=len(Request),
+        reading=frozenset(
+            {
+                Request.MEMBERSHIP_GET,
+                Request.LOCAL_GET,
+                Request.ITERATION_INITIALIZE,
+                Request.ITERATION_NEXT,
+                Request.ITERATION_FINALIZE,
+                Request.FINALIZE,
+                Request.PING,
+            }
+        ),
         flow_controlled=frozenset(
             set(Request)
             - {Request.MEMBERSHIP_GET, Request.LOCAL_GET}
@@ -87,6 +98,7 @@ class CpgEngine(Engine):
         self._membership = Membership(host, self._tracer, saved_state)
         self._groups = self._membership.processes.groups
         self._hears_ring = False
+        self._pinger = ping.Pinger(host)
         self._iterations = Quota(ITERATIONS_OF_ONE_USER)
         self._requests: dict[int, Callable[[Connection, bytes], bytes]] = {
             Request.JOIN: self._join,
@@ -101,6 +113,7 @@ class CpgEngine(Engine):
             Request.ZERO_COPY_FREE: self._zero_copy_free,
             Request.ZERO_COPY_EXECUTE: self._zero_copy_mcast,
             Request.PARTIAL_MCAST: self._partial_mcast,
+            Request.PING: self._ping,
         }
 
     def start(self) -> None:
@@ -123,7 +136,7 @@ class CpgEngine(Engine):
         """Its process leaves the group, and its buffers are freed."""
         connection: Connection = client.state
         connection.buffers.close()
-        self._iterations.give_back(client.uid, len(connection.iterations))
+        self._iterations.give_back(client.account, len(connection.iterations))
         self._membership.gone(connection)
 
     def request(self, client: Client, request_id: int, body: bytes) -> None:
@@ -253,6 +266,12 @@ class CpgEngine(Engine):
     def _local_get(self, connection: Connection, body: bytes) -> bytes:
         return encode(messages.LocalResponse(self.host.node_id))
 
+    def _ping(self, connection: Connection, body: bytes) -> bytes:
+        if decode(messages.PingRequest, body).magic != messages.PING_MAGIC:
+            return status_response(0, Status.INVALID_PARAM)
+        self._pinger.send()
+        return encode(messages.PingResponse(self._pinger.delivered))
+
     def _iteration_initialize(self, connection: Connection, body: bytes) -> bytes:
         request = decode(messages.IterationRequest, body)
         # C programs leave the name uninitialised where it does not count.
@@ -265,7 +284,7 @@ class CpgEngine(Engine):
             opened = listing(self._membership.processes, request.kind, group)
         except ValueError:
             return encode(messages.IterationResponse(), Status.INVALID_PARAM)
-        if not self._iterations.take(connection.client.uid):
+        if not self._iterations.take(connection.client.account):
             return encode(messages.IterationResponse(), Status.NO_RESOURCES)
         handle = connection.next_iteration
         connection.next_iteration += 1
@@ -284,7 +303,7 @@ class CpgEngine(Engine):
         handle = decode(messages.IterationFinalizeRequest, body).handle
         known = connection.iterations.pop(handle, None) is not None
         if known:
-            self._iterations.give_back(connection.client.uid)
+            self._iterations.give_back(connection.client.account)
         return status_response(Response.ITERATION_FINALIZE, Status.OK if known else Status.LIBRARY)
 
     def timer(self, token: Hashable) -> None:
@@ -329,6 +348,8 @@ class CpgEngine(Engine):
         if name_length > _NAME_MAX or end > len(message) or length > _LIMIT:
             raise ValueError(f"cpg message: name of {name_length}, data of {length} in {len(message)} bytes")
         name = message[_NAME_VALUE : _NAME_VALUE + name_length]
+        if not length and name == ping.GROUP:
+            self._pinger.deliver(source)
         group = self._groups.get(name)
         if group is None or not group.receivers or source not in group.nodes:
             return
@@ -360,6 +381,7 @@ class CpgEngine(Engine):
     def configuration_changed(self, transitional: tuple[int, ...], members: tuple[int, ...], ring_id: RingId) -> None:
         """A round begins; from the first one on, what the ring says can be followed."""
         self._hears_ring = True
+        self._pinger.ring_changed()
         self._membership.begin_round(transitional, members, ring_id)
 
     def sync_process(self) -> bool:

@@ -42,6 +42,7 @@ class QuorumEngine(Engine):
         load_name="corosync_quorum",
         title="corosync cluster quorum service v0.1",
         requests=len(Request),
+        reading=frozenset({Request.GETQUORATE, Request.TRACKSTART, Request.TRACKSTOP, Request.GETTYPE, Request.MODEL_GETTYPE}),
         synchronised=True,
         tracked=(PROVIDER_KEY,),
     )

@@ -93,6 +93,7 @@ class VoteQuorumEngine(Engine):
         title="corosync vote quorum service v1.0",
         functions=len(wire.Function),
         requests=len(Request),
+        reading=frozenset({Request.GETINFO, Request.TRACKSTART, Request.TRACKSTOP, Request.GET_EXTRA_INFO}),
         synchronised=True,
         priority=2,
         tracked=(*PREFIXES, RELOADING_KEY, RELOAD_STATUS_KEY, EXPECTED_VOTES_BARRIER),

@@ -513,5 +513,5 @@ def test_a_request_shorter_than_its_layout_gets_the_generic_error(alone: Cluster
 
 def test_flow_controlled_and_unanswered_requests_are_those_of_the_interface_except_for_buffers() -> None:
     """Upstream also refuses to take and to free a zero-copy buffer (9, 10) while the ring has no room."""
-    assert CpgEngine.description.flow_controlled == {0, 1, 2, 8, 11, 12}
+    assert CpgEngine.description.flow_controlled == {0, 1, 2, 8, 11, 12, 13}
     assert CpgEngine.description.one_way == {2}
