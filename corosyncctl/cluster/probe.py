@@ -10,19 +10,26 @@ import time
 from contextlib import closing, suppress
 from typing import Final, NamedTuple
 
-from coroipc.errors import CorosyncError, Exist, TimedOut, TryAgain
+from coroipc.caller import BlockingCaller
+from coroipc.errors import AccessDenied, CorosyncError, Exist, TimedOut, TryAgain
+from coroipc.layouts import decode, encode
 from libcpg import ConfigurationChange, Cpg, Deliver
+from libcpg.messages import PingRequest, PingResponse
 
 STALL_SECONDS: Final = 3.0
 """A ring that has not delivered a message within this time is stalled."""
 GROUP_PREFIX: Final = b"corosyncctl-probe-"
 _RETRY_SECONDS: Final = 0.05
+_POLL_SECONDS: Final = 0.01
 _CALL_SECONDS: Final = 0.5
 """Corosync leaves cpg requests unanswered while a ring fails to form, which must not look like a hung daemon."""
 
 
 class Probe:
-    """A client in a group of its own, with at most one message in flight. The first message is its join."""
+    """A client in a group of its own, with at most one message in flight. The first message is its join.
+
+    A read-only client may not join, and polls for the daemon's own test messages instead.
+    """
 
     def __init__(self) -> None:
         """Connect. Raises CorosyncError, as do all methods."""
@@ -30,15 +37,40 @@ class Probe:
         self._cpg.timeout = _CALL_SECONDS
         self._joined = self._sent = False
         self._started: float | None = None
+        self._read_only: BlockingCaller | None = None
+        self._pings_before: int | None = None
 
     def start(self) -> None:
         """Begin a measurement, unless one is under way."""
         if self._started is None:
-            self._started, self._sent = time.monotonic(), False
+            self._started, self._sent, self._pings_before = time.monotonic(), False, None
 
     def waiting(self, timeout: float = 0.0) -> float:
         """Wait up to ``timeout`` seconds for the delivery. Return the seconds that the message has been in flight, or 0."""
         deadline = time.monotonic() + timeout
+        if self._read_only is None:
+            try:
+                return self._wait_for_message(deadline)
+            except AccessDenied:
+                self._cpg.close()
+                self._read_only = BlockingCaller("cpg", timeout=_CALL_SECONDS)
+        return self._wait_for_ping(self._read_only, deadline)
+
+    def _wait_for_ping(self, caller: BlockingCaller, deadline: float) -> float:
+        while self._started is not None:
+            with suppress(TryAgain, TimedOut):
+                delivered = decode(PingResponse, caller.call(encode(PingRequest()), _CALL_SECONDS)).delivered
+                if self._pings_before is None:
+                    self._pings_before = delivered
+                elif delivered != self._pings_before:
+                    self._started = None
+                    break
+            if time.monotonic() >= deadline:
+                return time.monotonic() - self._started
+            time.sleep(_POLL_SECONDS)
+        return 0.0
+
+    def _wait_for_message(self, deadline: float) -> float:
         while self._started is not None:
             self._send()
             event = self._cpg.next_event(max(0.0, min(_RETRY_SECONDS, deadline - time.monotonic())))
@@ -61,6 +93,8 @@ class Probe:
     def close(self) -> None:
         """Disconnect."""
         self._cpg.close()
+        if self._read_only is not None:
+            self._read_only.close()
 
 
 class Result(NamedTuple):

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import os
 import time
 from collections.abc import Callable
 from contextlib import ExitStack, closing
+from dataclasses import replace
 from typing import Final, NamedTuple
 
 from coroipc.errors import CorosyncError, TryAgain
@@ -12,7 +14,7 @@ from corosyncctl.cluster.flight_record import DEFAULT_FOLDER
 from corosyncctl.cluster.node_list import ConfiguredNode, node_list, setting
 from corosyncctl.cluster.probe import STALL_SECONDS, Probe
 from corosyncctl.cluster.snapshot import Reader, Snapshot, number
-from corosyncctl.diagnose.files import files_of
+from corosyncctl.diagnose.files import daemon_errors, files_of
 from corosyncctl.diagnose.observations import Files
 from corosyncd.config import source
 from corosyncd.config.load import load
@@ -25,6 +27,7 @@ _COUNTERS: Final = (
     *("srp.operational_entered", "srp.operational_token_lost", "srp.mtt_rx_token", "srp.time_since_token_last_received"),
     *("totem.pauses", "totem.broken_pairs", "schedmiss.0.timestamp"),
 )
+_DAEMON_PATHS: Final = ("totem.keyfile", "system.state_dir", ".logfile")
 
 
 class Reading(NamedTuple):
@@ -138,4 +141,9 @@ def compare_files(config: str, snapshot: Snapshot) -> tuple[Files | None, list[s
     loaded = load(config, hint=str(snapshot.node))
     key_file = str(next((value.python() for key, value in loaded.keys if key == "totem.keyfile"), KEY_FILE))
     paths = [*filter(None, source.choose(config)), key_file]
+    # Without access to the key and to the daemon's directories, the settings can still be compared.
+    if all(each.key.endswith(_DAEMON_PATHS) for each in loaded.errors) and not daemon_errors(
+        loaded.errors, privileged=os.geteuid() == 0
+    ):
+        loaded = replace(loaded, errors=[])
     return files_of(loaded, snapshot), paths

@@ -6,6 +6,7 @@ Threads of its own talk to the daemon, so one that hangs blocks only them: the r
 from __future__ import annotations
 
 import os
+import sys
 import threading
 import time
 from collections import deque
@@ -33,7 +34,8 @@ LATENCIES_KEPT: Final = 60
 _STARTING: Final = "the daemon has not replied yet"
 NOT_RUNNING: Final = "the daemon is not running"
 HUNG: Final = "the daemon does not respond: it is hung, or this host is overloaded"
-_REASONS: Final[dict[type, str]] = {LibraryError: NOT_RUNNING, AccessDenied: "the daemon denies this user access"}
+DENIED: Final = "the daemon denies this user access: corosyncd admits the group corosync-monitor, Corosync needs a uidgid entry"
+_REASONS: Final[dict[type, str]] = {LibraryError: NOT_RUNNING, AccessDenied: DENIED}
 _TICK_SECONDS: Final = 0.1
 _RECONNECT_SECONDS: Final = 0.5
 
@@ -110,6 +112,10 @@ class Sampler:
             except TryAgain:
                 pass  # It is starting or synchronising, and counts as hung if that lasts.
             except (CorosyncError, OSError) as error:
+                if (
+                    isinstance(error, AccessDenied) and self._error != DENIED
+                ):  # The metrics cannot tell it from a daemon that is down.
+                    print(f"corosyncctl: {DENIED}", file=sys.stderr, flush=True)
                 with self._updated:
                     self._error, self._asked_at = _REASONS.get(type(error)) or printable(str(error)), None
                     self._remember(time.time(), None)
