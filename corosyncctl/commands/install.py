@@ -13,6 +13,7 @@ from importlib.resources import files
 from pathlib import Path
 from typing import Final
 
+from coroipc.server.local_group import MONITOR_GROUP, LocalGroup
 from corosyncctl.tool import Failed
 
 MARK: Final = "Installed by corosyncctl."
@@ -29,6 +30,7 @@ COMMANDS: Final = {
     "corosyncd": "the cluster engine",
 }
 """Each console script with its summary for the manual."""
+_SERVE_ENABLED: Final = ("systemctl", "--quiet", "is-enabled", "corosync-serve.service")
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,6 +101,8 @@ def install(options: argparse.Namespace) -> int:
     finally:
         os.umask(umask)
     if not packaging:
+        if not options.remove:
+            create_accounts(openrc=options.openrc)
         for command in (["systemctl", "daemon-reload"], ["systemd-tmpfiles", "--create", "corosync.conf"]):
             if shutil.which(command[0]):
                 subprocess.run(command, check=False, stderr=subprocess.DEVNULL)  # there may be no systemd that runs
@@ -107,6 +111,25 @@ def install(options: argparse.Namespace) -> int:
         print("\nNext, once every node has the software: corosyncctl setup NAME=ADDRESS ...")
         print(f"Or run corosyncctl config new, copy the configuration and the key to every node, then: {start}")
     return 0
+
+
+def create_accounts(*, openrc: bool) -> None:
+    """Create the monitoring group, and under systemd the user of corosync-serve. They are never removed."""
+    commands = (
+        ["systemd-sysusers", "corosyncd.conf"],
+        ["groupadd", "--system", "--force", MONITOR_GROUP],
+        ["addgroup", "-S", MONITOR_GROUP],  # BusyBox
+    )
+    if openrc and LocalGroup(MONITOR_GROUP).gid() is not None:
+        return
+    command = next((each for each in commands[1 if openrc else 0 :] if shutil.which(each[0])), None)
+    if command is None or subprocess.run(command, check=False).returncode:
+        print(f"corosyncctl: cannot create the group {MONITOR_GROUP}, which read-only monitoring needs", file=sys.stderr)
+    elif shutil.which("systemctl") and subprocess.run(_SERVE_ENABLED, check=False, stderr=subprocess.DEVNULL).returncode == 0:
+        print(
+            "\ncorosync-serve runs as the user corosync-serve. If the running daemon is Corosync or an earlier corosyncd,\n"
+            "restart the daemon first, or add that user to /etc/corosync/uidgid.d and reload."
+        )
 
 
 def _confirmed() -> bool:
@@ -135,6 +158,7 @@ def items(root: Path, *, openrc: bool) -> Iterator[Item]:
         units = "usr/lib/systemd/system" if packaging else "etc/systemd/system"
         for name in ("corosync.service", "corosync-serve.service"):
             yield Item(root / units / name, template(name))
+        yield Item(root / ("usr/lib/sysusers.d" if packaging else "etc/sysusers.d") / "corosyncd.conf", template("sysusers.conf"))
     yield Item(root / "etc/logrotate.d/corosync", template("logrotate"))
     yield Item(root / ("usr/lib/tmpfiles.d" if packaging else "etc/tmpfiles.d") / "corosync.conf", template("tmpfiles.conf"))
     for name in COMMANDS:

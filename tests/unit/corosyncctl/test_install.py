@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from coroipc.server.local_group import MONITOR_GROUP
 from corosyncctl.__main__ import main
 from corosyncctl.commands.install import COMMANDS, Item, package_of
 
@@ -20,6 +21,10 @@ def test_everything_is_put_in_place_and_removed_again(tmp_path: Path, capsys: py
     assert f"ExecStart={sys.prefix}/bin/corosyncd -f $COROSYNC_OPTIONS\n" in unit
     serve = (tmp_path / "usr/lib/systemd/system/corosync-serve.service").read_text()
     assert f"ExecStart={sys.prefix}/bin/corosyncctl serve " in serve
+    accounts = (tmp_path / "usr/lib/sysusers.d/corosyncd.conf").read_text()
+    for setting, kind, name in (("User", "u", "corosync-serve"), ("SupplementaryGroups", "g", MONITOR_GROUP)):
+        assert f"\n{setting}={name}\n" in serve
+        assert f"\n{kind} {name} " in accounts
     assert {path.name for path in (tmp_path / "usr/sbin").iterdir()} == set(COMMANDS)
     assert "corosyncctl quorum" in (tmp_path / "usr/share/man/man8/corosyncctl.8").read_text()
     assert main(install) == 0  # again, over itself
