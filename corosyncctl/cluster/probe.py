@@ -57,7 +57,7 @@ class Probe:
         return self._wait_for_ping(self._read_only, deadline)
 
     def _wait_for_ping(self, caller: BlockingCaller, deadline: float) -> float:
-        while self._started is not None:
+        while (started := self._started) is not None:
             with suppress(TryAgain, TimedOut):
                 delivered = decode(PingResponse, caller.call(encode(PingRequest()), _CALL_SECONDS)).delivered
                 if self._pings_before is None:
@@ -66,7 +66,7 @@ class Probe:
                     self._started = None
                     break
             if time.monotonic() >= deadline:
-                return time.monotonic() - self._started
+                return time.monotonic() - started
             time.sleep(_POLL_SECONDS)
         return 0.0
 

@@ -1,10 +1,19 @@
 """What engines do for read-only clients. tests/interop/test_read_only.py sends every request to a real daemon."""
 
+import asyncio
+import socket
+from contextlib import closing
+from types import SimpleNamespace
+
 import pytest
 
 from coroipc.errors import Status
 from coroipc.layouts import decode, encode
 from coroipc.messages import status_of
+from coroipc.server.client_ring import ClientProcess, MemoryNote
+from coroipc.server.local_group import LocalGroup
+from corosyncd.daemon.engine_process.ipc_clients import IpcClients
+from corosyncd.daemon.system.engine_options import EngineOptions
 from corosyncd.engines.admission import Admission, RequestAdmission
 from corosyncd.engines.cfg.engine import READ_ONLY_REQUESTS_OPEN, CfgEngine
 from corosyncd.engines.cmap.engine import CmapEngine
@@ -30,6 +39,19 @@ def test_a_request_is_changing_unless_its_engine_says_otherwise():
     admission = RequestAdmission(Description("toy", 9, "toy", "toy", requests=3, one_way={2}, reading={0}))
     verdicts = [admission.judge(request, 16, read_only=True) for request in range(4)]
     assert verdicts == [Admission.SERVE, Admission.DENY, Admission.DENY, Admission.INVALID]
+
+
+@pytest.mark.parametrize("reading", [set(), {0}])
+def test_an_engine_without_reading_requests_admits_no_monitor(monkeypatch, reading):
+    """It might send events to every client that connects."""
+    monkeypatch.setattr(LocalGroup, "gid", lambda _self: 77)
+    turns = SimpleNamespace(begin_turn=lambda: SimpleNamespace(allowed=lambda _uid, _gid: False))
+    description = Description("toy", 9, "toy", "toy", requests=1, reading=reading)
+    with closing(asyncio.new_event_loop()) as loop, socket.socket(socket.AF_UNIX) as listener:
+        clients = IpcClients(loop, listener, description, EngineOptions("", 1, {}), MemoryNote(), turns)
+        clients.accept(True)
+        assert clients._is_read_only(ClientProcess(1, 4701, 77), listener) is bool(reading)
+        clients.close_all()
 
 
 @pytest.mark.parametrize(
