@@ -198,11 +198,19 @@ def test_monitors_have_few_small_connections_and_leave_room_for_others(node):
             for _ in range(READ_ONLY_CONNECTION_LIMIT):
                 stack.enter_context(wait_until(lambda: connect_or_none("quorum"), "a connection", str))
             sizes = [file.stat().st_size for file in Path("/dev/shm").glob(f"qb-*-{os.getpid()}-*/*-data")]
-            refused = connect_or_none("quorum") is None
-            return refused, len(sizes), max(sizes)
+            full.set()
+            checked.wait(DEADLINE)
+            return len(sizes), max(sizes)
 
-    refused, rings, largest = as_user(node, exhaust)
-    assert (refused, rings) == (True, 3 * READ_ONLY_CONNECTION_LIMIT)
+    def others():
+        assert full.wait(DEADLINE)
+        assert as_user(node, lambda: BlockingCaller("quorum").close(), MONITOR + 100) is TryAgain
+        assert as_user(node, lambda: BlockingCaller("quorum").close(), TRUSTED) is None
+        checked.set()
+
+    full, checked = multiprocessing.Event(), multiprocessing.Event()
+    rings, largest = as_user(node, exhaust, meanwhile=others)
+    assert rings == 3 * READ_ONLY_CONNECTION_LIMIT
     assert largest <= 2 * READ_ONLY_MESSAGE_SIZE_LIMIT
 
 
