@@ -50,7 +50,7 @@ def start(config: str, *, running: bool) -> str:
         status, output = _run("sh", "-c", "rc-update add corosync && rc-service corosync start")
         how = "started and enabled"
     else:
-        daemon = (sys.executable, "-m", "corosyncd.daemon") if has_corosyncd() else ("corosync",)
+        daemon = (sys.executable, "-P", "-m", "corosyncd.daemon") if has_corosyncd() else ("corosync",)
         status, output = (0, "") if running else _run(*daemon, *(("-c", config) if config else ()))
         how = "started; without an init system it will not start at boot"
     if status not in (0, _ALREADY_RUNNING):

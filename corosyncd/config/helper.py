@@ -26,13 +26,13 @@ NOT_STARTED = "the process that checks the configuration cannot be started: {}"
 
 def command(path: str, strict: bool, local_node: str) -> list[str]:
     """The helper's command line: this module, with the arguments of ``_answer``."""
-    return [sys.executable, "-m", "corosyncd.config.helper", path, "strict" if strict else "", local_node]
+    return [sys.executable, "-P", "-m", "corosyncd.config.helper", path, "strict" if strict else "", local_node]
 
 
 def environment() -> dict[str, str]:
-    """The helper's environment: it finds this package wherever the daemon's working directory is."""
+    """The helper's environment: it finds this package, and nothing relative to the working directory."""
     root = str(Path(__file__).resolve().parents[2])
-    paths = [root, *filter(None, [os.environ.get("PYTHONPATH", "")])]
+    paths = [root, *filter(os.path.isabs, os.environ.get("PYTHONPATH", "").split(os.pathsep))]
     return os.environ | {"PYTHONPATH": os.pathsep.join(paths)}
 
 

@@ -160,7 +160,7 @@ def test_real_time_priority_is_set_or_its_refusal_said_once(fork_server: ForkSer
     refusals = [report for report in said if isinstance(report, PriorityRefused)]
     assert len(refusals) <= 1
     for pid in pids:
-        expected = os.SCHED_OTHER if refusals else os.SCHED_RR
+        expected = os.SCHED_OTHER if refusals else os.SCHED_RR | os.SCHED_RESET_ON_FORK
         assert os.sched_getscheduler(pid) == expected
     for executive in executives:
         executive.close()

@@ -5,7 +5,6 @@ Arguments: the parent's pid, ``totem.ip_version``, and the names.
 
 from __future__ import annotations
 
-import os
 import signal
 import sys
 import time
@@ -24,7 +23,6 @@ def main(parent: int, ip_version: str, names: list[str]) -> None:
     """Never returns. Resolved names are repeated, because the daemon may have rejected the previous answer."""
     process.ignore_stop_signals()
     process.die_with_parent(parent)
-    os.sched_setscheduler(0, os.SCHED_OTHER, os.sched_param(0))  # The daemon may run in real time.
     signal.signal(signal.SIGALRM, signal.SIG_DFL)
     signal.setitimer(signal.ITIMER_REAL, STUCK_SECONDS)
     with ThreadPoolExecutor(MAXIMUM_THREADS) as pool:

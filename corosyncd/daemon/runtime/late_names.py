@@ -76,7 +76,7 @@ class LateNames:
         arguments = [str(os.getpid()), self._reload.outcome.settings["ip_version"], *(each.host for each in links)]
         child = await asyncio.create_subprocess_exec(
             sys.executable,
-            *("-m", name_lookup.MODULE, *arguments),
+            *("-P", "-m", name_lookup.MODULE, *arguments),
             env=helper.environment(),
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,

@@ -144,8 +144,8 @@ class Priority:
 
 
 def _set_ordinary(pid: int) -> None:
-    with contextlib.suppress(OSError):
-        os.sched_setscheduler(pid, os.SCHED_OTHER, os.sched_param(0))
+    with contextlib.suppress(OSError):  # Clearing the flag that set_realtime has set would need CAP_SYS_NICE.
+        os.sched_setscheduler(pid, os.SCHED_OTHER | os.SCHED_RESET_ON_FORK, os.sched_param(0))
 
 
 def lock_memory(log: Logger) -> None:

@@ -73,9 +73,12 @@ def ignore_stop_signals() -> None:
 
 
 def set_realtime(pid: int, below_maximum: int) -> None:
-    """Schedule a process round-robin, so many steps below the highest real-time priority. Raises OSError (PermissionError)."""
+    """Schedule a process round-robin, so many steps below the highest real-time priority. Raises OSError (PermissionError).
+
+    Its children do not inherit the priority.
+    """
     priority = os.sched_get_priority_max(os.SCHED_RR) - below_maximum
-    os.sched_setscheduler(pid, os.SCHED_RR, os.sched_param(priority))
+    os.sched_setscheduler(pid, os.SCHED_RR | os.SCHED_RESET_ON_FORK, os.sched_param(priority))
 
 
 def move_to_root_cgroup() -> None:

@@ -33,7 +33,7 @@ class Scheduler:
             self.real_time = True
 
     def _lower(self, pid: int, policy: int, parameters: os.sched_param) -> None:
-        assert policy == os.SCHED_OTHER
+        assert policy == os.SCHED_OTHER | os.SCHED_RESET_ON_FORK
         self.engines.pop(pid, None)
         self.real_time = self.real_time and pid != 0
 
