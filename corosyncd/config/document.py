@@ -237,6 +237,7 @@ def _read_engines(document: Document, node: Node) -> None:
             "import": fields.text("import"),
             "id": fields.number("id"),
             "crash_policy": fields.text("crash_policy", "restart"),
+            "confinement": fields.text("confinement", "no") == "yes",
         }
         for same in ("name", "id"):
             if any(other[same] == engine[same] and engine[same] for other in document.engines):

@@ -8,12 +8,17 @@ import signal
 import subprocess
 import sys
 import traceback
+from collections.abc import Callable
+from contextlib import closing, nullcontext
 from dataclasses import asdict
+from functools import partial
 from pathlib import Path
 
 import msgpack
 
+from corosyncd.config.key_pipe import KeyPipe
 from corosyncd.config.problems import STATUS_CONFIGURATION, Outcome, Problem, RingNode, UnresolvedLink
+from corosyncd.confinement import core_dumps
 from corosyncd.icmap.values import Value
 
 TIMEOUT_SECONDS = 60.0
@@ -22,6 +27,8 @@ TOO_SLOW = f"the configuration was not checked within {TIMEOUT_SECONDS:.0f} s; d
 REQUESTS = frozenset({signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2})
 """Signals that ask a daemon for something and should end nobody."""
 NOT_STARTED = "the process that checks the configuration cannot be started: {}"
+KEY_WRITER = "COROSYNCD_KEY_DESCRIPTOR"
+"""Names the descriptor for the key. A running daemon of an earlier release expects the key in the answer."""
 
 
 def command(path: str, strict: bool, local_node: str) -> list[str]:
@@ -67,20 +74,25 @@ async def run_beside(path: str, strict: bool = False, local_node: str = "") -> O
     Signals that ask the daemon for something are often sent to all of its processes: a helper that one of them has ended is
     started again.
     """
-    while (outcome := await _attempt(path, strict, local_node)) is None:
-        pass
+    with closing(KeyPipe()) as key_pipe:
+        while (outcome := await _attempt(path, strict, local_node, key_pipe)) is None:
+            pass
+        if not outcome.errors and not outcome.knet_key:  # After a downgrade on disk, the answer has the key.
+            outcome.knet_key = key_pipe.take()
     return outcome
 
 
-async def _attempt(path: str, strict: bool, local_node: str) -> Outcome | None:
+async def _attempt(path: str, strict: bool, local_node: str, key_pipe: KeyPipe) -> Outcome | None:
     try:
-        process = await asyncio.create_subprocess_exec(
-            *command(path, strict, local_node),
-            env=environment(),
-            stdin=subprocess.DEVNULL,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.PIPE,
-        )
+        with key_pipe.writer() as key_writer:
+            process = await asyncio.create_subprocess_exec(
+                *command(path, strict, local_node),
+                env=environment() | {KEY_WRITER: str(key_writer)},
+                stdin=subprocess.DEVNULL,
+                stdout=subprocess.PIPE,
+                stderr=subprocess.PIPE,
+                pass_fds=[key_writer],
+            )
     except OSError as error:
         return failed(path, NOT_STARTED.format(error.strerror))
     try:
@@ -95,26 +107,41 @@ async def _attempt(path: str, strict: bool, local_node: str) -> Outcome | None:
     return None if -process.returncode in REQUESTS else decode(path, answer or complaint, process.returncode)
 
 
-def run(path: str, strict: bool = False, local_node: str = "", *, starting: bool = False) -> Outcome:
+def run(
+    path: str, strict: bool = False, local_node: str = "", *, starting: bool = False, key_pipe: KeyPipe | None = None
+) -> Outcome:
     """Read a configuration file in a process of its own: a fork, so call it before there is a loop or a thread.
 
     Blocks, at most TIMEOUT_SECONDS; whatever goes wrong is an error in the outcome, not an exception.
-    ``starting`` is that of ``load``.
+    ``starting`` is that of ``load``. With a ``key_pipe``, the key is left there instead of in the outcome.
     """
+    try:
+        with key_pipe.writer() if key_pipe else nullcontext(-1) as key_writer:
+            answer, status = in_child(partial(_answer, path, strict, local_node, starting, key_writer))
+    except OSError as error:
+        return failed(path, NOT_STARTED.format(error.strerror))
+    if status != -signal.SIGALRM:
+        return decode(path, answer, status)
+    return Outcome(awaited=failed(path, "name resolution to respond").errors) if starting else failed(path, TOO_SLOW)
+
+
+def in_child(work: Callable[[], bytes]) -> tuple[bytes, int]:
+    """Run ``work`` in a fork, so that nothing it reads stays in this process. Return its result and status. Raises OSError."""
     reader, writer = os.pipe()
     try:
         pid = os.fork()
-    except OSError as error:
+    except OSError:
         os.close(reader)
         os.close(writer)
-        return failed(path, NOT_STARTED.format(error.strerror))
+        raise
     if pid == 0:
         try:
             os.close(reader)
+            core_dumps.forbid()
             signal.signal(signal.SIGALRM, signal.SIG_DFL)  # It ends the process.
             signal.setitimer(signal.ITIMER_REAL, TIMEOUT_SECONDS)
             with open(writer, "wb") as file:
-                file.write(_answer(path, strict, local_node, starting))
+                file.write(work())
         finally:
             os._exit(0)
     os.close(writer)
@@ -126,12 +153,10 @@ def run(path: str, strict: bool = False, local_node: str = "", *, starting: bool
         raise
     finally:
         status = os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
-    if status != -signal.SIGALRM:
-        return decode(path, answer, status)
-    return Outcome(awaited=failed(path, "name resolution to respond").errors) if starting else failed(path, TOO_SLOW)
+    return answer, status
 
 
-def _answer(path: str, strict: bool, local_node: str, starting: bool = False) -> bytes:
+def _answer(path: str, strict: bool, local_node: str, starting: bool = False, key_writer: int = -1) -> bytes:
     """In the helper: what ``decode`` takes, or a traceback in its place."""
     try:
         # Here, since nothing of it belongs into the daemon's process.
@@ -140,6 +165,8 @@ def _answer(path: str, strict: bool, local_node: str, starting: bool = False) ->
         document = asdict(load(path, strict=strict, hint=local_node, starting=starting))
         if not starting:  # A running daemon of an earlier release rejects unknown fields.
             del document["awaited"], document["unresolved"]
+        if key_writer >= 0:
+            os.write(key_writer, document.pop("knet_key"))
         answer: bytes = msgpack.packb(document, unicode_errors="surrogateescape")
     except BaseException:
         answer = traceback.format_exc().encode(errors="replace")
@@ -147,4 +174,5 @@ def _answer(path: str, strict: bool, local_node: str, starting: bool = False) ->
 
 
 if __name__ == "__main__":
-    sys.stdout.buffer.write(_answer(sys.argv[1], bool(sys.argv[2]), sys.argv[3]))
+    core_dumps.forbid()
+    sys.stdout.buffer.write(_answer(sys.argv[1], bool(sys.argv[2]), sys.argv[3], False, int(os.environ.get(KEY_WRITER, -1))))

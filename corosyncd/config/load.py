@@ -224,6 +224,7 @@ def _settings(
         "sched_rr": text("system.sched_rr", "auto"),
         "priority": text("system.priority") or None,
         "move_to_root_cgroup": text("system.move_to_root_cgroup", "auto"),
+        "confinement": text("system.confinement", "yes") == "yes",
         "quorum_provider": text("quorum.provider"),
         "transport": text("totem.transport", "knet"),
         "ip_version": ip_version(document),

@@ -95,8 +95,8 @@ class Outcome:
     """Every node of the ring, in the order of the nodelist."""
     settings: DaemonSettings = field(default_factory=lambda: cast(DaemonSettings, {}))
     """Empty if the file could not be parsed."""
-    knet_key: bytes = field(default=b"", repr=False)
-    """The ring's key; apart from the settings, which are handed to engines."""
+    knet_key: bytes | bytearray = field(default=b"", repr=False)
+    """The ring's key; apart from the settings, which are handed to engines. The daemon erases it once it is loaded."""
     awaited: list[Problem] = field(default_factory=list)
     """At startup only: the errors that time may cure. If they leave ``local`` unset, the daemon waits."""
     unresolved: list[UnresolvedLink] = field(default_factory=list)

@@ -289,6 +289,7 @@ class System(Section):
     client_queue_limit = restart(Whole(T.UINT32, 1 << 20))
     user_connection_limit = restart(Whole(T.UINT32, 1))
     protect_settings = restart(YesNo)
+    confinement = restart(YesNo)
     local_node = restart(Text(maximum=255))
     engine_restart = live(YesNo)
     drain_on_stop = live(YesNo)
@@ -345,6 +346,7 @@ class LoadableEngine(Section):
     import_ = restart(ENGINE_CLASS)
     id = restart(Whole(T.UINT8, 8, 63))
     crash_policy = restart(Choice(("restart", "leave")))
+    confinement = restart(YesNo)
 
 
 SECTIONS: dict[str, type[Section]] = {

@@ -8,7 +8,7 @@ from typing import NotRequired, TypedDict
 
 DEFAULT_STATE_DIRECTORY = "/var/lib/corosync"
 
-EngineSettings = TypedDict("EngineSettings", {"name": str, "import": str, "id": int, "crash_policy": str})
+EngineSettings = TypedDict("EngineSettings", {"name": str, "import": str, "id": int, "crash_policy": str, "confinement": bool})
 
 
 class MulticastSettings(TypedDict):
@@ -58,6 +58,7 @@ class DaemonSettings(EngineProcessSettings):
     priority: str | None
     """None leaves the nice value unchanged."""
     move_to_root_cgroup: str
+    confinement: bool
     quorum_provider: str
     transport: str
     ip_version: str

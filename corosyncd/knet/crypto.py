@@ -14,7 +14,7 @@ import hmac
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple
 
-from corosyncd.knet.key import LARGEST_KEY, SMALLEST_KEY
+from corosyncd.knet.key import LARGEST_KEY, SMALLEST_KEY, erase
 from corosyncd.knet.packets import Overhead
 
 CIPHERS: Final = {"none": 0, "aes128": 16, "aes192": 24, "aes256": 32}
@@ -34,7 +34,7 @@ class Encryption(NamedTuple):
 
     cipher: str
     digest: str
-    key: bytes
+    key: bytes | bytearray
 
     def crypto(self, random: Callable[[int], bytes]) -> Crypto | None:
         """What seals the packets; None without encryption. ``random`` is that of ``Crypto``."""
@@ -53,9 +53,10 @@ class Encryption(NamedTuple):
 class Crypto:
     """One configuration of cipher, hash and key: seals packets, and opens those that others sealed with the same."""
 
-    def __init__(self, cipher: str, hash_name: str, key: bytes, random: Callable[[int], bytes]) -> None:
+    def __init__(self, cipher: str, hash_name: str, key: bytes | bytearray, random: Callable[[int], bytes]) -> None:
         """``key`` is the whole key file; ``random`` gives that many unpredictable bytes (``os.urandom``).
 
+        The caller may erase the key afterwards.
         Raises ValueError for a key of a length that is not allowed, and for a cipher without a hash.
         """
         if not SMALLEST_KEY <= len(key) <= LARGEST_KEY:
@@ -69,7 +70,9 @@ class Crypto:
         self._encrypt: Callable[[bytes], bytes] | None = None
         self._decrypt: Callable[[bytes], bytes] | None = None
         if CIPHERS[cipher]:
-            self._encrypt, self._decrypt = _contexts(key[: CIPHERS[cipher]], random(BLOCK))
+            cipher_key = key[: CIPHERS[cipher]]
+            self._encrypt, self._decrypt = _contexts(cipher_key, random(BLOCK))
+            erase(cipher_key)
         salted = BLOCK if CIPHERS[cipher] else 0
         self.overhead = Overhead(salt=salted, digest=len(self._digest(b"")), block=salted)
 
@@ -129,7 +132,7 @@ class Crypto:
         return digest
 
 
-def _hmacs(key: bytes, hash_name: str) -> Callable[[], Any]:
+def _hmacs(key: bytes | bytearray, hash_name: str) -> Callable[[], Any]:
     """What makes contexts that have taken the key already."""
     # Only a node that seals its packets loads the library.
     from cryptography.hazmat.primitives.hashes import MD5, SHA1, SHA256, SHA384, SHA512
@@ -139,7 +142,7 @@ def _hmacs(key: bytes, hash_name: str) -> Callable[[], Any]:
     return HMAC(key, hashes[hash_name]).copy
 
 
-def _contexts(key: bytes, iv: bytes) -> tuple[Callable[[bytes], bytes], Callable[[bytes], bytes]]:
+def _contexts(key: bytes | bytearray, iv: bytes) -> tuple[Callable[[bytes], bytes], Callable[[bytes], bytes]]:
     from cryptography.hazmat.primitives.ciphers import Cipher
     from cryptography.hazmat.primitives.ciphers.algorithms import AES
     from cryptography.hazmat.primitives.ciphers.modes import CBC

@@ -13,7 +13,7 @@ from collections.abc import Callable
 from corosyncd.log.api import make_logger
 from corosyncd.log.event import LogEvent
 from corosyncd.log.levels import BY_WORD, Priority
-from corosyncd.log.records import Message, Record, Reopen, pack
+from corosyncd.log.records import Message, Record, pack
 from corosyncd.log.settings import ALWAYS_RECORDED, Settings
 
 
@@ -27,14 +27,13 @@ class Channel:
         self._clock = clock
         self._pid = os.getpid()
         self._thresholds: dict[str, int] = {}
-        self._waiting: list[Message] = []
         self.logger = make_logger(self._emit, enabled=self.enabled)
         self.dropped = 0
         """Records lost since the last one that told of it."""
         self.apply(settings)
 
     def reconnect(self, sock: socket.socket) -> None:
-        """The log process was killed: go on with the socket of the next one."""
+        """Go on with the socket of the next log process."""
         self._socket = sock
         self.apply(self.settings)
 
@@ -44,23 +43,14 @@ class Channel:
         self._thresholds = {name: settings.threshold(name) for name in (*settings.subsystems, *ALWAYS_RECORDED.values())}
         self._base = settings.threshold("")
         self._where_wanted = settings.fileline or settings.function_name
-        # Only the newest settings matter.
-        self._waiting = [message for message in self._waiting if not isinstance(message, Settings)]
-        self._waiting.append(settings)
-        self.flush()
-
-    def reopen(self) -> None:
-        """Let the log process close its files and open them again (their names are read anew)."""
-        if not any(isinstance(message, Reopen) for message in self._waiting):
-            self._waiting.append(Reopen())
+        self._settings_sent = False
         self.flush()
 
     def flush(self) -> bool:
-        """Send what had no room: settings, a wish to reopen, the count of lost records. True where nothing waits any more."""
-        while self._waiting:
-            if not self._send(self._waiting[0]):
-                return False
-            self._waiting.pop(0)
+        """Send what had no room: the newest settings, the count of lost records. True where nothing waits any more."""
+        self._settings_sent = self._settings_sent or self._send(self.settings)
+        if not self._settings_sent:
+            return False
         if self.dropped:
             text = f"{self.dropped} log records were dropped: the log process did not keep up"
             lost = Record(self._pid, self._clock(), "MAIN", Priority.WARNING, text, dropped=self.dropped)

@@ -19,7 +19,7 @@ MAXIMUM_DATAGRAM = 256 * 1024
 LATEST_SECONDS = 253_402_300_799
 """The end of the year 9999: later ones have no date."""
 
-_RECORD, _SETTINGS, _REOPEN = 0, 1, 2
+_RECORD, _SETTINGS = 0, 1
 
 
 class Record(NamedTuple):
@@ -41,11 +41,7 @@ class Record(NamedTuple):
         return {"event": self.event, **self.fields} if self.event else {}
 
 
-class Reopen(NamedTuple):
-    """Close the log files and open them again."""
-
-
-Message = Record | Settings | Reopen
+Message = Record | Settings
 
 
 def pack(message: Message) -> bytes:
@@ -53,10 +49,8 @@ def pack(message: Message) -> bytes:
     if isinstance(message, Record):
         text, event = message.text[:MAXIMUM_TEXT], message.event[:MAXIMUM_NAME_LENGTH]
         content: list[Any] = [_RECORD, message._replace(text=text, event=event, fields=serializable(message.fields))]
-    elif isinstance(message, Settings):
-        content = [_SETTINGS, asdict(message)]
     else:
-        content = [_REOPEN, None]
+        content = [_SETTINGS, asdict(message)]
     packed: bytes = packb(content, unicode_errors="surrogateescape")
     return packed
 
@@ -73,8 +67,6 @@ def parse(datagram: bytes) -> Message:
     """What a datagram holds. Raises ValueError for anything else."""
     try:
         kind, body = unpackb(datagram, unicode_errors="surrogateescape")
-        if kind == _REOPEN:
-            return Reopen()
         if kind == _SETTINGS:
             return Settings.from_document(body)
         pid, seconds, subsystem, priority, text, where, dropped, event, fields = body

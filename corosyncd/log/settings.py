@@ -67,6 +67,11 @@ class Settings:
         return self.subsystems.get(subsystem, self.base)
 
     @property
+    def files(self) -> list[str]:
+        """The log files that are written, sorted."""
+        return sorted({own.logfile for own in (self.base, *self.subsystems.values()) if own.logfile and own.to_logfile})
+
+    @property
     def recorded(self) -> int:
         """The least grave priority that the flight recorder takes; -1 where it does not run."""
         return Priority.NOTICE if self.blackbox and self.state_directory else -1

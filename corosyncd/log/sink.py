@@ -15,7 +15,7 @@ from corosyncd.log.flight_recorder import FlightRecorder
 from corosyncd.log.layout import Target, renderer
 from corosyncd.log.levels import Priority
 from corosyncd.log.origin import compiled_call_sites
-from corosyncd.log.records import MAXIMUM_DATAGRAM, Record, Reopen, parse
+from corosyncd.log.records import MAXIMUM_DATAGRAM, Record, parse
 from corosyncd.log.settings import ALWAYS_RECORDED, Settings
 from corosyncd.log.targets import LogFile, Syslog, write_lines
 from corosyncd.log.text import one_line
@@ -47,17 +47,12 @@ class Sink:
             if self._recorder is not None:
                 self._recorder.close()
             self._recorder = FlightRecorder(settings.state_directory) if settings.recorded >= 0 else None
-        wanted = {own.logfile for own in (settings.base, *settings.subsystems.values()) if own.logfile and own.to_logfile}
+        wanted = set(settings.files)
         for path in self._files.keys() - wanted:
             self._files.pop(path).close()
         for path in sorted(wanted - self._files.keys()):
             self._files[path] = LogFile(path)
             self._open(self._files[path])
-
-    def reopen(self) -> None:
-        """Open every file anew."""
-        for file in self._files.values():
-            self._open(file)
 
     def take(self, datagram: bytes) -> None:
         """Work off one datagram; one that holds no record is ignored."""
@@ -67,8 +62,6 @@ class Sink:
             return
         if isinstance(message, Record):
             self.write(message)
-        elif isinstance(message, Reopen):
-            self.reopen()
         else:
             self.apply(message)
 
@@ -134,4 +127,4 @@ def main(descriptor: int) -> None:
             if not datagram:
                 break
             sink.take(datagram)
-    sink.close()
+        sink.close()  # Before the socket, whose end lets the next log process start.

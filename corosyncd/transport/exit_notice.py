@@ -1,7 +1,8 @@
 """The file in which a daemon prepares the announcement of its own death, for whichever process outlives it.
 
 The datagrams are stored sealed, so the sender needs no key. Every process of the daemon inherits the file's lock, so
-acquiring it proves that all of them have exited. See docs/reference/failover.md.
+acquiring it proves that all of them have exited. The lock is on a read-only descriptor: whoever can write the file chooses what
+root sends, and to whom. See docs/reference/failover.md.
 """
 
 from __future__ import annotations
@@ -41,7 +42,12 @@ class ExitNotice:
             os.unlink(path)
         self._path = path
         self._descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_EXCL, 0o600)
-        fcntl.flock(self._descriptor, fcntl.LOCK_EX)
+        self._lock = os.open(path, os.O_RDONLY)
+        fcntl.flock(self._lock, fcntl.LOCK_EX)
+
+    def fileno(self) -> int:
+        """The writable descriptor, which only the executive and the fork server may keep."""
+        return self._descriptor
 
     def prepare(self, routes: Sequence[Route]) -> None:
         """Replace the notice; an empty list withdraws it. Raises OSError."""
@@ -56,6 +62,7 @@ class ExitNotice:
         with suppress(FileNotFoundError):
             os.unlink(self._path)
         os.close(self._descriptor)
+        os.close(self._lock)
 
 
 def announce(path: str) -> bool:

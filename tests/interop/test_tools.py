@@ -474,6 +474,7 @@ ONLY_COROSYNCD_STATISTICS = {
     r"stats\.srp\.dropped\.": "frames and messages that were dropped, by reason",
     r"stats\.totem\.": "pairs of nodes that cannot hear each other, probes, early suspicions and pauses",
     r"stats\.knet\.handle\.key_(number|fingerprint)$": "which key encrypts packets",
+    r"stats\.confinement\.": "what each process has given up",
     r"stats\.net\.": "what the transport could not receive or send",
     r"stats\.services\.": "messages that no engine could take or decode",
 }

@@ -16,6 +16,7 @@ from typing import Final
 
 from coroipc.server.listener import close_listener
 from corosyncd.config.settings import EngineProcessSettings
+from corosyncd.confinement.policy import Policy
 from corosyncd.daemon.children.client_sockets import ClientSockets
 from corosyncd.daemon.children.engine_specs import EngineSpec
 from corosyncd.daemon.children.fork_server import Exited, ForkServer, NewEngine, PriorityRefused, Spawned, SpawnFailed
@@ -67,9 +68,10 @@ class EngineLinks:
         node_id: int,
         settings: EngineProcessSettings,
         log: Logger,
+        policies: Mapping[str, Policy] | None = None,
     ) -> None:
         """``listeners``: the sockets of engines that serve clients. ``settings`` are the daemon's: the kind of the links, the
-        engines' priority, and the limits of clients."""
+        engines' priority, and the limits of clients. ``policies``: of the engines that are confined."""
         self._loop = loop
         self._fork_server = fork_server
         self._specs = {spec.name: spec for spec in specs}
@@ -77,6 +79,7 @@ class EngineLinks:
         self._node_id = node_id
         self._settings = settings
         self._log = log
+        self._policies = policies or {}
         self._client_sockets: ClientSockets | None = None
         self._children: dict[str, _Child] = {}
         self._touched: list[_Child] = []
@@ -121,7 +124,7 @@ class EngineLinks:
         assert self._client_sockets is not None
         listener = self._listeners.get(name)
         for_clients = () if listener is None else (listener, self._client_sockets.channel)
-        engine = NewEngine(name, options, (doorbell, writer, *for_clients))
+        engine = NewEngine(name, options, (doorbell, writer, *for_clients), self._policies.get(name))
         if spec.shares_process:
             if not self._sharing:
                 self._loop.call_soon(self._fork_shared)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 from corosyncd.config.settings import DaemonSettings
@@ -25,6 +25,7 @@ class EngineSpec:
     """It has so little to do that it lives in one process with the others that say so: each would take 4 MB of its own."""
     crash_policy: str = "restart"
     """After the engine's death: "restart" starts it again, "leave" stops the node."""
+    confined: bool = True
 
     @property
     def module(self) -> str:
@@ -54,6 +55,6 @@ def engine_specs(settings: DaemonSettings) -> list[EngineSpec]:
     """Every engine of a node with these settings, in the order of loading."""
     specs = [spec for spec in UPSTREAM_ENGINES if spec.name != "votequorum" or uses_votequorum(settings)]
     for loaded in settings["engines"]:
-        name, crash_policy = loaded["name"], loaded.get("crash_policy", "restart")
-        specs.append(EngineSpec(name, loaded["import"], name.upper()[:6], ring_bytes=RING_BYTES, crash_policy=crash_policy))
+        spec = EngineSpec(loaded["name"], loaded["import"], loaded["name"].upper()[:6], ring_bytes=RING_BYTES)
+        specs.append(replace(spec, crash_policy=loaded.get("crash_policy", "restart"), confined=loaded.get("confinement", False)))
     return specs

@@ -1,8 +1,8 @@
 """The process that forks engines and helpers: it has loaded every engine's modules, so that a fork is quick and shares memory.
 
-The executive forks it first, before it has a loop, sockets or real-time priority, and asks it for processes over a seqpacket
-socket; their descriptors travel with the request. When that socket closes, the server kills its engines, sends the exit
-notice, waits for its helpers to finish what they were sent, and exits.
+The executive forks it first, before it has the key, a loop, sockets or real-time priority, and asks it for processes over a
+seqpacket socket; their descriptors and their policy travel with the request. When that socket closes, the server kills its
+engines, sends the exit notice, waits for its helpers to finish what they were sent, and exits.
 """
 
 from __future__ import annotations
@@ -26,12 +26,14 @@ from msgpack import packb, unpackb
 from coroipc.liveness import is_dead
 from coroipc.server import files
 from coroipc.syscalls import memfd_create, pidfd_open
+from corosyncd.confinement.policy import Policy, Result, confine
 from corosyncd.daemon.system.engine_options import EngineOptions
 from corosyncd.daemon.system.process import die_with_parent, ignore_stop_signals, outlive_parent, set_realtime, set_title
 
 EXIT_ENGINE_FAILED: Final = 70
 """Exit status of an engine's process that ended by an error of its own, after logging it (EX_SOFTWARE)."""
-_REQUEST_LIMIT: Final = 4096
+_REQUEST_LIMIT: Final = 1 << 18
+"""Bytes; a policy may name a log file for each subsystem."""
 _REPORT_LIMIT: Final = 4096
 _REPORTS_AT_ONCE: Final = 64
 _DESCRIPTOR_LIMIT: Final = 16
@@ -49,6 +51,8 @@ class NewEngine(NamedTuple):
     options: EngineOptions
     sockets: tuple[socket.socket, ...]
     """Its ends of the doorbell and of the log, and the socket at which its clients connect, if it has any."""
+    policy: Policy | None = None
+    """Engines that share a process must have the same."""
 
 
 class Spawned(NamedTuple):
@@ -79,6 +83,14 @@ class PriorityRefused(NamedTuple):
     reason: str
 
 
+class _Confined(NamedTuple):
+    """What a process has given up. It reports this itself, before it reads any input."""
+
+    names: list[str]
+    active: list[str]
+    missing: dict[str, str]
+
+
 Report = Spawned | SpawnFailed | Exited | PriorityRefused
 _REPORTS: Final[dict[str, type[Any]]] = {kind.__name__: kind for kind in (Spawned, SpawnFailed, Exited, PriorityRefused)}
 
@@ -94,14 +106,23 @@ class ForkServer:
         """Use ``start``."""
         self.pid = pid
         self.closed = False
+        self.on_confined: Callable[[Sequence[str], Result], None] = lambda _names, _result: None
+        """Called by ``read_reports`` with the names of a confined process."""
         self._control = control
         self._status: int | None = None
 
     @classmethod
-    def start(cls, engines_gone: Callable[[], None] = lambda: None) -> ForkServer:
+    def start(
+        cls,
+        engines_gone: Callable[[], None] = lambda: None,
+        private: Sequence[int] = (),
+        policy: Policy | None = None,
+        sweeper_policy: Policy | None = None,
+    ) -> ForkServer:
         """Fork the server. The caller must still be single-threaded and have no event loop.
 
         The server calls ``engines_gone`` once the executive has closed it or died, and no engine is left.
+        Its children close the ``private`` descriptors. Here and below, a policy of None leaves a process unconfined.
         """
         own, other = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         sys.stdout.flush()
@@ -113,7 +134,7 @@ class ForkServer:
             status = EXIT_ENGINE_FAILED
             try:
                 own.close()
-                _Server(other, parent).run(engines_gone)
+                _Server(other, parent, private, sweeper_policy).run(engines_gone, policy)
                 status = 0
             except BaseException:
                 traceback.print_exc()
@@ -131,13 +152,13 @@ class ForkServer:
         """Import engines' modules: behind what was asked for before, and ahead of the engines. Raises OSError."""
         self._ask([_LOAD, *modules])
 
-    def run(self, title: str, target: str, *descriptors: int) -> None:
+    def run(self, title: str, target: str, *descriptors: int, policy: Policy | None = None) -> None:
         """Start a helper: ``module:function``, called with copies of the descriptors. Raises OSError as ``spawn`` does."""
-        self._ask([_HELPER, [title], target], *descriptors)
+        self._ask([_HELPER, [title], target, policy], *descriptors)
 
     def _ask(self, request: list[Any], *descriptors: int) -> None:
         try:
-            socket.send_fds(self._control, [packb(request)], descriptors)
+            socket.send_fds(self._control, [packb(request, unicode_errors="surrogateescape")], descriptors)
         except ConnectionError as error:
             raise ServerGone(error.errno, self.describe_end()) from error
 
@@ -158,7 +179,8 @@ class ForkServer:
             with open(descriptor, "wb", closefd=False) as file:
                 file.write(packb([(len(engine.sockets), asdict(engine.options)) for engine in engines]))
             sockets = [sock.fileno() for engine in engines for sock in engine.sockets]
-            self._ask([_ENGINE, [engine.name for engine in engines], realtime], descriptor, *sockets)
+            policy = engines[0].policy if engines else None
+            self._ask([_ENGINE, [engine.name for engine in engines], realtime, policy], descriptor, *sockets)
         finally:
             os.close(descriptor)
 
@@ -176,7 +198,10 @@ class ForkServer:
                 self.closed = True
                 break
             kind, *fields = unpackb(datagram)
-            reports.append(_REPORTS[kind](*fields))
+            if kind == _Confined.__name__:
+                self.on_confined(fields[0], Result(*fields[1:]))
+            else:
+                reports.append(_REPORTS[kind](*fields))
         return reports
 
     def close(self) -> int:
@@ -191,6 +216,11 @@ class ForkServer:
         if self._status is None:
             self._status = os.waitstatus_to_exitcode(os.waitpid(self.pid, 0)[1])
         return self._status
+
+
+def engine_label(name: str) -> str:
+    """What ``on_confined`` calls an engine, which may have the name of a helper."""
+    return f"engine {name}"
 
 
 def _keep_pages_shared() -> None:
@@ -208,19 +238,22 @@ def _keep_pages_shared() -> None:
 class _Server:
     """The forked side: a request forks a process, and a dead one is reaped and reported."""
 
-    def __init__(self, control: socket.socket, parent: int) -> None:
+    def __init__(self, control: socket.socket, parent: int, private: Sequence[int], sweeper_policy: Policy | None) -> None:
         self._control = control
         self._parent = parent
+        self._private = private
+        self._sweeper_policy = sweeper_policy
         self._children: dict[int, tuple[int, list[str], int]] = {}
         """Process descriptor to kind, names and pid."""
         self._realtime_permitted = True
         self._poll = select.poll()
 
-    def run(self, engines_gone: Callable[[], None]) -> None:
+    def run(self, engines_gone: Callable[[], None], policy: Policy | None) -> None:
         """Serve until the executive closes the control socket."""
         ignore_stop_signals()
         die_with_parent(self._parent)
         set_title("fork server")
+        self._confine(["fork server"], policy)
         _keep_pages_shared()
         self._poll.register(self._control, select.POLLIN)
         serving = True
@@ -243,11 +276,12 @@ class _Server:
             return False  # It has closed without reading all reports.
         if not message:
             return False
-        kind, *arguments = unpackb(message)
+        kind, *arguments = unpackb(message, unicode_errors="surrogateescape")
         if kind == _LOAD:
             self._load(arguments)
         else:
-            self._fork(kind, arguments[0], arguments[1], descriptors)
+            names, detail, policy = arguments
+            self._fork(kind, names, detail, descriptors, policy and Policy(*policy))
         return True
 
     def _load(self, modules: list[str]) -> None:
@@ -257,7 +291,7 @@ class _Server:
                 importlib.import_module(module)
         _keep_pages_shared()
 
-    def _fork(self, kind: int, names: list[str], detail: Any, descriptors: list[int]) -> None:
+    def _fork(self, kind: int, names: list[str], detail: Any, descriptors: list[int], policy: Policy | None) -> None:
         """``detail``: whether an engine runs in real time, or what a helper runs."""
         server = os.getpid()
         try:
@@ -267,7 +301,7 @@ class _Server:
                 self._report(SpawnFailed(name, str(error)))
         else:
             if pid == 0:
-                self._become(kind, names, detail, server, descriptors)
+                self._become(kind, names, detail, server, descriptors, policy)
             descriptor = pidfd_open(pid)
             self._children[descriptor] = (kind, names, pid)
             self._poll.register(descriptor, select.POLLIN)
@@ -289,17 +323,21 @@ class _Server:
             self._realtime_permitted = False
             self._report(PriorityRefused(str(error)))
 
-    def _become(self, kind: int, names: list[str], detail: Any, server: int, descriptors: list[int]) -> None:
+    def _become(
+        self, kind: int, names: list[str], detail: Any, server: int, descriptors: list[int], policy: Policy | None
+    ) -> None:
         """In the child: never returns."""
         status = EXIT_ENGINE_FAILED
         try:
-            self._control.close()
-            for descriptor in self._children:
+            for descriptor in (*self._children, *self._private):
                 os.close(descriptor)
+            if kind == _ENGINE:
+                die_with_parent(server)
+            self._confine([engine_label(name) for name in names] if kind == _ENGINE else names, policy)
+            self._control.close()
             set_title(", ".join(names))
             gc.enable()
             if kind == _ENGINE:
-                die_with_parent(server)
                 status = _run_engines(descriptors)
             else:
                 module, _, function = detail.partition(":")
@@ -310,6 +348,11 @@ class _Server:
         finally:
             os._exit(status)
 
+    def _confine(self, names: list[str], policy: Policy | None) -> None:
+        if policy is not None:
+            result = confine(policy)
+            self._report(_Confined(names, list(result.active), result.missing))
+
     def _reap(self, descriptor: int) -> None:
         kind, names, pid = self._children.pop(descriptor)
         self._poll.unregister(descriptor)
@@ -317,7 +360,7 @@ class _Server:
         status = os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
         if kind == _ENGINE:  # The end of a helper is told by its socket.
             if status:
-                self._fork(_SWEEP, ["sweeper"], f"{__name__}:sweep_connections", [])
+                self._fork(_SWEEP, ["sweeper"], f"{__name__}:sweep_connections", [], self._sweeper_policy)
             for name in names:
                 self._report(Exited(name, pid, status))
 
@@ -330,7 +373,7 @@ class _Server:
                 os.waitpid(pid, 0)
                 del self._children[descriptor]
 
-    def _report(self, report: Report) -> None:
+    def _report(self, report: Report | _Confined) -> None:
         try:
             self._control.send(packb([type(report).__name__, *report]))
         except OSError:

@@ -17,6 +17,7 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
+from corosyncd.confinement.policy import Policy
 from corosyncd.daemon.children.fork_server import ForkServer
 from corosyncd.daemon.children.helper_process import HelperProcess
 from corosyncd.daemon.system.start_error import StartError
@@ -90,16 +91,17 @@ def highest_expected_votes(state_directory: Path) -> CounterFile:
 class PersistentCounter:
     """Sends numbers to the process that writes them."""
 
-    def __init__(self, stored: CounterFile, fork_server: ForkServer) -> None:
+    def __init__(self, stored: CounterFile, fork_server: ForkServer, policy: Policy | None = None) -> None:
         """Raises StoreError when the file cannot be used, ServerGone."""
         self._stored = stored
+        self.title = stored.title
         self.number = stored.load()
         """The newest one."""
         try:
             self._file = os.open(stored.path, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600)
         except OSError as error:
             raise StoreError(f"cannot write the {stored.title} file {stored.path}: {error.strerror}") from error
-        self.process = HelperProcess(fork_server, stored.title, f"{__name__}:write_numbers", self._file)
+        self.process = HelperProcess(fork_server, stored.title, f"{__name__}:write_numbers", self._file, policy=policy)
 
     def store(self, number: int) -> None:
         """Hand over one number. Raises StoreError when the writer is so far behind that the socket's buffer is full."""

@@ -63,7 +63,7 @@ class WatchdogDevice:
         finally:
             os.close(self._descriptor)
         if self._marker is not None:
-            self._marker.remove()
+            self._marker.clear()
 
 
 class LocalMachine(Machine):

@@ -16,6 +16,7 @@ from corosyncd.executive.executive import Executive
 from corosyncd.executive.reload_plan import refusals
 from corosyncd.icmap import runtime_keys
 from corosyncd.icmap.values import Value, text, text_of
+from corosyncd.knet.key import erase
 from corosyncd.log.producer import Channel
 from corosyncd.log.settings import from_keys
 from corosyncd.totem.config import DEFAULTS, DEVICE_KEY, derive
@@ -136,6 +137,7 @@ class Reload:
             problems = self._take(outcome)
             if self.key_change is not None:
                 self.key_change.file_read(None if problems else self.control.encryption(outcome))
+            erase(outcome.knet_key)
             for problem in problems:
                 self.log.logger.error("reload_failed", reason=problem)
             if problems:

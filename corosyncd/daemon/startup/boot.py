@@ -19,13 +19,16 @@ from typing import Final
 from coroipc.server.listener import close_listener
 from corosyncd import UPSTREAM_RELEASE
 from corosyncd.config.helper import run_beside
+from corosyncd.config.key_pipe import KeyPipe
 from corosyncd.config.problems import Outcome
 from corosyncd.daemon.children import persistent_counter
 from corosyncd.daemon.children.engine_links import EngineLinks
 from corosyncd.daemon.children.engine_specs import UPSTREAM_ENGINES, engine_specs, uses_votequorum
-from corosyncd.daemon.children.fork_server import ForkServer, ServerGone
-from corosyncd.daemon.children.helper_process import HelperProcess
+from corosyncd.daemon.children.fork_server import ForkServer, ServerGone, engine_label
+from corosyncd.daemon.children.log_process import LogProcess
 from corosyncd.daemon.children.persistent_counter import PersistentCounter
+from corosyncd.daemon.children.policies import Policies
+from corosyncd.daemon.runtime.confinement import Confinement
 from corosyncd.daemon.runtime.late_names import LateNames
 from corosyncd.daemon.runtime.node import Node, Parts
 from corosyncd.daemon.runtime.reload import Reload
@@ -45,8 +48,8 @@ from corosyncd.icmap import runtime_keys
 from corosyncd.icmap.config_map import ConfigMap
 from corosyncd.icmap.rules import EXPECTED_VOTES_BARRIER, VOTEQUORUM_READ_ONLY_KEYS
 from corosyncd.icmap.values import Value, uint32
+from corosyncd.knet.key import erase
 from corosyncd.log.api import Logger
-from corosyncd.log.producer import Channel
 from corosyncd.log.settings import from_keys
 from corosyncd.totem.config import derive
 from corosyncd.totem.ring import Ring
@@ -59,19 +62,22 @@ FILE_LIMIT: Final = 65_536
 class Boot:
     """Makes the parts of a node and takes them apart again, in reverse, however far it came."""
 
-    def __init__(self, outcome: Outcome, config_file: str, strict: bool, lock_file: Path | None, *, waited: bool = False) -> None:
+    def __init__(
+        self, outcome: Outcome, key_pipe: KeyPipe, config_file: str, strict: bool, lock_file: Path | None, *, waited: bool = False
+    ) -> None:
         """``outcome`` has no errors; ``config_file`` is "" where the default is meant, which each reload looks up again.
 
-        If the daemon has ``waited`` for its configuration, its start is logged already.
+        ``key_pipe`` holds the outcome's key. If the daemon has ``waited`` for its configuration, its start is logged already.
         """
         assert outcome.local is not None
         self._outcome = outcome
+        self._key_pipe = key_pipe
         self._settings = outcome.settings
         self._node_id = outcome.local.node_id
         self._read_again = partial(run_beside, config_file, strict, str(self._node_id))
         self._pid_file = start_steps.pid_file(outcome.settings, lock_file)
         self._stack = ExitStack()
-        self._log: Channel | None = None
+        self._log: LogProcess | None = None
         self._waited = waited
 
     @property
@@ -112,14 +118,17 @@ class Boot:
         process.keep_heap()
         start_steps.sweep_leftovers()
         exit_notice = self._open_exit_notice()
-        # Before the loop, sockets, real-time priority and locked memory: children should have none of these.
-        fork_server = ForkServer.start(exit_notice.send)
+        marker = WatchdogMarker(settings["run_dir"])
+        self._stack.callback(marker.remove_if_clear)
+        specs = engine_specs(settings)
+        policies = Policies(self._outcome, specs)
+        # Before the key, the loop, sockets, real-time priority and locked memory: children should have none of these.
+        private = (lock.fileno(), exit_notice.fileno(), self._key_pipe.reader)
+        fork_server = ForkServer.start(exit_notice.send, private, policies.fork_server(), policies.sweeper())
         self._stack.callback(fork_server.close)
         # Before it forks anything, so that its children share them. Engines of the user may fail to load: they follow the log.
         fork_server.load(["corosyncd.log.sink", *[spec.module for spec in UPSTREAM_ENGINES]])
-        log_process = HelperProcess(fork_server, "log", "corosyncd.log.sink:main")
-        self._stack.callback(log_process.close)
-        log = self._log = self._open_log(log_process)
+        log = self._log = self._open_log(fork_server, policies)
         logger = log.logger
         if not self._waited:
             logger.notice("daemon_starting", version=UPSTREAM_RELEASE)
@@ -129,14 +138,23 @@ class Boot:
             logger.warning("config_warning", reason=str(warning))
         if "INVOCATION_ID" in os.environ and (reason := outdated_unit.warning()):  # Set by systemd.
             logger.warning("config_warning", reason=reason)
-        WatchdogMarker(settings["run_dir"]).wait_for_reset(logger)
-        ring_store = PersistentCounter(persistent_counter.ring_sequence(Path.cwd(), self._node_id), fork_server)
+        marker.wait_for_reset(logger)
+        confinement = Confinement(logger)
+        fork_server.on_confined = confinement.record
+        confinement.confine_executive(policies.executive())
+        self._outcome.knet_key = self._key_pipe.take()
+        ring_store = PersistentCounter(
+            persistent_counter.ring_sequence(Path.cwd(), self._node_id), fork_server, policies.state_writer()
+        )
         self._stack.callback(ring_store.close)
         votes_store = None
         if start_steps.tracks_expected_votes(self._outcome):
-            votes_store = PersistentCounter(persistent_counter.highest_expected_votes(Path.cwd()), fork_server)
+            votes_store = PersistentCounter(
+                persistent_counter.highest_expected_votes(Path.cwd()), fork_server, policies.state_writer()
+            )
             self._stack.callback(votes_store.close)
-        specs = engine_specs(settings)
+        confinement.expect(["fork server", "log", ring_store.title, *([votes_store.title] if votes_store else [])])
+        confinement.expect(engine_label(spec.name) for spec in specs)
         fork_server.load([spec.module for spec in specs])
         listeners = {}
         # Now, since a restarted engine inherits its socket: clients queue instead of being refused.
@@ -155,8 +173,8 @@ class Boot:
         lock_memory(logger)
         loop = new_event_loop()
         self._stack.callback(_close_loop, loop)
-        log_process.watch(loop, logger, lambda: log.reconnect(log_process.socket), lambda _reason: None)
-        links = EngineLinks(loop, fork_server, specs, listeners, self._node_id, settings, logger)
+        log.watch(loop)
+        links = EngineLinks(loop, fork_server, specs, listeners, self._node_id, settings, logger, policies.engines())
         self._stack.callback(links.close)
         priority.engine_pids = lambda: links.pids(ESSENTIAL_ENGINES)
         priority.polled_pids = lambda: links.pids(("votequorum",))
@@ -172,7 +190,7 @@ class Boot:
             space,
             [EngineState(spec.name, spec.crash_policy) for spec in specs],
             addresses,
-            lambda: _own_statistics(ring, control, delays, loop.time()),
+            lambda: _own_statistics(ring, control, delays, loop.time()) | confinement.keys,
             parameters.token_retransmit / 4,
             parameters.token,
         )
@@ -181,6 +199,7 @@ class Boot:
         executive.on_clear("knet", transport.clear)
         executive.on_clear("schedmiss", delays.clear)
         change = control.key_change(self._outcome, loop.time, ring, logger)
+        erase(self._outcome.knet_key)
         if change is not None:
             executive.router.watchers["cfg"] = change.delivered
         self._announce(addresses, logger)
@@ -213,9 +232,10 @@ class Boot:
         self._stack.callback(exit_notice.close)
         return exit_notice
 
-    def _open_log(self, log_process: HelperProcess) -> Channel:
+    def _open_log(self, fork_server: ForkServer, policies: Policies) -> LogProcess:
         settings, complaints = from_keys(self._outcome.keys, self._settings["log_dir"], self._settings["state_dir"])
-        log = Channel(log_process.socket, settings)
+        log = LogProcess(fork_server, settings, policies.log)
+        self._stack.callback(log.close)
         for complaint in complaints:
             log.logger.warning("config_warning", reason=complaint)
         return log

@@ -8,6 +8,7 @@ from pathlib import Path
 
 from corosyncd import version_text
 from corosyncd.config import helper
+from corosyncd.config.key_pipe import KeyPipe
 from corosyncd.config.problems import Outcome
 from corosyncd.daemon.announce_exit import announce_exit, configured_pid_file
 from corosyncd.daemon.startup import background, waiting
@@ -46,7 +47,8 @@ def _test(outcome: Outcome, lock_file: Path | None) -> int:
 
 
 def _start(options: command_line.Options) -> int:
-    read = partial(helper.run, options.file, options.strict, starting=True)
+    key_pipe = KeyPipe()
+    read = partial(helper.run, options.file, options.strict, starting=True, key_pipe=key_pipe)
     outcome = read()
     _print_problems(outcome)
     log = EarlyLog(outcome, options.file, options.lock_file)
@@ -59,7 +61,7 @@ def _start(options: command_line.Options) -> int:
         if outcome.errors:
             log.refused([str(problem) for problem in outcome.errors], outcome.exit_status)
             return outcome.exit_status
-        boot = Boot(outcome, options.file, options.strict, options.lock_file, waited=log.started)
+        boot = Boot(outcome, key_pipe, options.file, options.strict, options.lock_file, waited=log.started)
         return boot.run(caller)
     except waiting.Stopped:
         return 0

@@ -11,9 +11,10 @@ from pathlib import Path
 from typing import Final
 
 from corosyncd import UPSTREAM_RELEASE
+from corosyncd.config.helper import in_child
 from corosyncd.config.problems import Outcome
 from corosyncd.config.settings import default_state_directory
-from corosyncd.daemon.announce_exit import configured_pid_file
+from corosyncd.daemon.announce_exit import DEFAULT_PID_FILE, configured_pid_file
 from corosyncd.daemon.system.notify import notify
 from corosyncd.daemon.system.pid_lock import is_held
 from corosyncd.log.api import make_logger
@@ -26,6 +27,15 @@ from corosyncd.log.text import one_line
 REASONS_LOGGED: Final = 20
 
 
+def _pid_file_of(config_file: str) -> Path:
+    """The file may hold the key, which a start that succeeds later would pass on to its children: it is not read here."""
+    try:
+        answer, _status = in_child(lambda: os.fsencode(configured_pid_file(config_file)))
+    except OSError:
+        answer = b""
+    return Path(os.fsdecode(answer) or DEFAULT_PID_FILE)
+
+
 class EarlyLog:
     """Writes to the flight record, the log file and syslog, as far as they can be opened. Stderr is left to the caller."""
 
@@ -33,7 +43,7 @@ class EarlyLog:
         """``outcome`` may have errors. If the file could not be parsed, the default settings apply."""
         known = outcome.settings
         if lock_file is None:
-            lock_file = Path(known["run_dir"], "corosync.pid") if known else Path(configured_pid_file(config_file))
+            lock_file = Path(known["run_dir"], "corosync.pid") if known else _pid_file_of(config_file)
         self.pid_file = lock_file.absolute()
         state_directory = os.path.abspath(known["state_dir"] if known else default_state_directory())
         settings, _complaints = from_keys(outcome.keys, known.get("log_dir", ""), state_directory)

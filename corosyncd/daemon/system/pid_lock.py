@@ -51,6 +51,10 @@ class PidLock:
         os.ftruncate(self._descriptor, 0)
         os.write(self._descriptor, f"{os.getpid()}\n".encode())
 
+    def fileno(self) -> int:
+        """Children may close their copies: the lock belongs to this process."""
+        return self._descriptor
+
     def release(self) -> None:
         """Remove the file and let the lock go."""
         self._file.unlink(missing_ok=True)

@@ -1,12 +1,14 @@
-"""A file that exists while the watchdog is armed.
+"""A file that has content while the watchdog is armed.
 
 Opening the device restarts its timer, so a daemon that is restarted after a failure would cancel the reset. If it finds this
-file, it waits for the reset instead.
+file filled, it waits for the reset instead. The confined engine may write the file, but not create or remove it.
 """
 
 from __future__ import annotations
 
+import os
 import signal
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -23,22 +25,29 @@ class WatchdogMarker:
     """The file holds the timeout and the boot id, because ``system.run_dir`` may survive a reboot."""
 
     def __init__(self, run_dir: str) -> None:
-        self._path = Path(run_dir, "corosync.watchdog")
+        self.path = Path(run_dir, "corosync.watchdog")
 
     def write(self, timeout_seconds: int) -> None:
         """Record that the watchdog is armed. Raises OSError."""
-        new = self._path.with_suffix(".watchdog.new")
-        new.write_text(f"{timeout_seconds} {_BOOT_ID.read_text()}")
-        new.replace(self._path)
+        content = f"{timeout_seconds:10} {_BOOT_ID.read_text()}"  # Of one length, so a single write replaces it.
+        with open(os.open(self.path, os.O_WRONLY | os.O_CREAT, 0o644), "w") as file:
+            file.write(content)
 
-    def remove(self) -> None:
+    def clear(self) -> None:
         """Record that no reset is pending. Raises OSError."""
-        self._path.unlink(missing_ok=True)
+        with suppress(FileNotFoundError):
+            os.close(os.open(self.path, os.O_WRONLY | os.O_TRUNC))
+
+    def remove_if_clear(self) -> None:
+        """Leave no file behind unless a reset is pending."""
+        with suppress(OSError):
+            if not self.path.stat().st_size:
+                self.path.unlink()
 
     def wait_for_reset(self, log: Logger) -> None:
         """Block until a pending reset is overdue. Stop signals must be blocked; one that arrives raises StartError."""
         try:
-            timeout, boot_id = self._path.read_text().split()
+            timeout, boot_id = self.path.read_text().split()
             seconds = TIMEOUTS_TO_WAIT * int(timeout)
         except (OSError, ValueError):
             return
@@ -47,4 +56,4 @@ class WatchdogMarker:
             if signal.sigtimedwait(STOP_SIGNALS, seconds) is not None:
                 raise StartError("stopped while waiting for the watchdog to reset this host", 1)
             log.error("watchdog_reset_missed")
-        self.remove()
+        self.path.unlink(missing_ok=True)

@@ -24,6 +24,8 @@ MAIN: Final[Templates] = {
     "reload_signal": "{signal}: requesting a configuration reload on every node",
     "signal_ignored": "{signal} has no effect: the flight record is always on disk",
     "helper_restarted": "The helper process '{helper}' was killed and has been restarted",
+    "confinement_incomplete": "Processes run without {mechanism} ({reason}); see the manual's security page",
+    "confinement_off": "Processes are not confined: system.confinement is off",
     "expected_votes_not_stored": "Expected votes will not survive a restart: {reason}",
     "cgroup_move_failed": "Could not move to the root cgroup: {reason}",
     "nice_failed": "Could not set nice value {nice}: {reason}",

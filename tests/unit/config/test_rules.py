@@ -348,6 +348,7 @@ def test_settings_hold_the_defaults(tmp_path: Path) -> None:
         "sched_rr": "auto",
         "priority": None,
         "move_to_root_cgroup": "auto",
+        "confinement": True,
         "quorum_provider": "corosync_votequorum",
         "transport": "udpu",
         "port": 5405,

@@ -464,8 +464,8 @@ def test_engines_are_kept_for_the_daemon_and_in_the_map(tmp_path: Path) -> None:
     loaded = load_text(tmp_path, with_section(section))
     assert errors(loaded) == []
     assert loaded.settings["engines"] == [
-        {"name": "inventory", "import": "company.inventory:Engine", "id": 9, "crash_policy": "leave"},
-        {"name": "b", "import": "m:C", "id": 8, "crash_policy": "restart"},
+        {"name": "inventory", "import": "company.inventory:Engine", "id": 9, "crash_policy": "leave", "confinement": False},
+        {"name": "b", "import": "m:C", "id": 8, "crash_policy": "restart", "confinement": False},
     ]
     keys = dict(loaded.keys)
     assert keys["system.engines.0.import"] == text("company.inventory:Engine")

@@ -10,7 +10,7 @@ import pytest
 from corosyncd.log.levels import Priority
 from corosyncd.log.producer import Channel
 from corosyncd.log.rate_limit import MAXIMUM_SUBJECTS, RateLimit
-from corosyncd.log.records import Message, Record, Reopen, pack, parse
+from corosyncd.log.records import Message, Record, pack, parse
 from corosyncd.log.settings import Settings, SubsystemSettings
 
 Pair = tuple[socket.socket, socket.socket]
@@ -98,27 +98,24 @@ def test_a_full_socket_never_blocks_and_the_lost_records_are_counted_and_told(pa
     assert channel.dropped == 0
 
 
-def test_settings_and_reopening_wait_for_room_instead_of_being_lost(pair: Pair) -> None:
+def test_settings_wait_for_room_instead_of_being_lost(pair: Pair) -> None:
     channel = Channel(pair[0], Settings())
     while not channel.dropped:
         channel.logger.log("info", "", message="x" * 1000)
-    channel.reopen()
-    channel.reopen()
     channel.apply(Settings(timestamp="on"))
     channel.apply(Settings(timestamp="off"))
     assert not channel.flush()
     received(pair[1])
     assert channel.flush()
     items = received(pair[1])
-    assert items[:2] == [Reopen(), Settings(timestamp="off")]
-    assert len(items) == 3
+    assert items[0] == Settings(timestamp="off")
+    assert len(items) == 2
 
 
 def test_a_log_process_that_is_gone_costs_records_only(pair: Pair) -> None:
     channel = Channel(pair[0], Settings())
     pair[1].close()
     channel.logger.log("error", "", message="x")
-    channel.reopen()
     assert channel.dropped == 1
 
 
@@ -146,7 +143,7 @@ def test_records_survive_the_way_with_their_texts_cut() -> None:
 
 
 @pytest.mark.parametrize(
-    "datagram", [b"", b"\xc1", b"\x93\x01\x02\x03", pack(Reopen())[:1], b"\x92\x00\x91\x01", b"\x92\x01\xc0"]
+    "datagram", [b"", b"\xc1", b"\x93\x01\x02\x03", pack(Settings())[:1], b"\x92\x00\x91\x01", b"\x92\x01\xc0"]
 )
 def test_datagrams_of_another_form_are_refused(datagram: bytes) -> None:
     with pytest.raises(ValueError):

@@ -15,7 +15,7 @@ from corosyncd.daemon.children.helper_process import HelperProcess
 from corosyncd.icmap.values import Value, text, uint32
 from corosyncd.log.levels import FACILITIES, Priority
 from corosyncd.log.producer import Channel
-from corosyncd.log.records import Record, Reopen, pack
+from corosyncd.log.records import Record, pack
 from corosyncd.log.settings import Settings, SubsystemSettings, from_keys
 from corosyncd.log.sink import Sink
 from corosyncd.log.targets import LogFile, Syslog, write_lines
@@ -110,16 +110,6 @@ def test_a_subsystem_may_have_its_own_file_or_none(setup: Setup) -> None:
     own = {"CPG": SubsystemSettings(to_logfile=True, logfile=other), "QB": SubsystemSettings(logfile=setup.path)}
     setup.log(to_file(setup.path, subsystems=own), ("MAIN", 6, "main"), ("CPG", 6, "cpg"), ("QB", 6, "qb"))
     assert (body(setup.path), body(other)) == (["main"], ["cpg"])
-
-
-def test_a_renamed_file_is_left_at_reopening(setup: Setup) -> None:
-    setup.log(to_file(setup.path), ("MAIN", 6, "one"))
-    os.rename(setup.path, setup.path + ".1")
-    setup.log(to_file(setup.path), ("MAIN", 6, "two"))
-    setup.sink.take(pack(Reopen()))
-    setup.log(to_file(setup.path), ("MAIN", 6, "three"))
-    assert body(setup.path + ".1") == ["one", "two"]
-    assert body(setup.path) == ["three"]
 
 
 def test_a_log_file_is_not_for_others_to_write_to_whatever_the_umask(setup: Setup) -> None:

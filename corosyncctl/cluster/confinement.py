@@ -1,0 +1,31 @@
+"""Reads from the statistics map how each process of the local daemon is confined."""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple
+
+from corosyncctl.tool import printable
+from libcmap import Cmap
+
+PREFIX: Final = "stats.confinement."
+
+
+class Confinement(NamedTuple):
+    """One process, such as ``executive``, ``log`` or ``engine cpg``. Without anything active or missing, it has opted out."""
+
+    process: str
+    active: tuple[str, ...]
+    """Of ``no_new_privs``, ``landlock``, ``capabilities`` and ``seccomp``."""
+    missing: dict[str, str]
+    """The mechanisms that the host does not allow, each with the reason."""
+
+
+def confinement(statistics: Cmap) -> list[Confinement]:
+    """Return the processes by name; none for Corosync, or for a corosyncd from before confinement."""
+    values = {key.removeprefix(PREFIX): printable(str(value)) for key, value in statistics.items(PREFIX)}
+    processes = []
+    for name in sorted({key.rpartition(".")[0] for key in values}):
+        missing = (entry.partition(": ") for entry in values.get(f"{name}.missing", "").split("; ") if entry)
+        active = tuple(values.get(f"{name}.active", "").split())
+        processes.append(Confinement(name.replace("-", " "), active, {mechanism: reason for mechanism, _, reason in missing}))
+    return processes

@@ -1,0 +1,46 @@
+"""Carries the key from the process that reads the configuration to the executive, apart from the rest of the answer.
+
+The key stays in the kernel until the executive has forked the fork server, and then exists as one copy that can be erased.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from corosyncd.knet.key import LARGEST_KEY, erase
+
+
+class KeyPipe:
+    """Holds the key of the latest reading. A pipe has room for the largest key, so the writer never blocks."""
+
+    def __init__(self) -> None:
+        self.reader = -1
+
+    @contextmanager
+    def writer(self) -> Iterator[int]:
+        """Discard an earlier key unread, and yield the descriptor for a new helper. Raises OSError."""
+        self.close()
+        self.reader, writer = os.pipe2(os.O_CLOEXEC | os.O_NONBLOCK)
+        try:
+            yield writer
+        finally:
+            os.close(writer)
+
+    def take(self) -> bytearray:
+        """Return the key of a helper that has exited; empty if it wrote none."""
+        buffer = bytearray(LARGEST_KEY)
+        try:
+            key = buffer[: os.readv(self.reader, [buffer])]
+        except BlockingIOError:  # Another child that is just starting still has the other end.
+            key = bytearray()
+        erase(buffer)
+        self.close()
+        return key
+
+    def close(self) -> None:
+        """Discard the key."""
+        if self.reader >= 0:
+            os.close(self.reader)
+            self.reader = -1

@@ -1,0 +1,126 @@
+"""What a process may keep, and how it gives up the rest. A mechanism that is unavailable is reported, never fatal."""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from functools import cache
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from corosyncd.confinement import capabilities, core_dumps, landlock, seccomp, syscalls
+from corosyncd.confinement.kernel import call
+
+_PR_GET_SECCOMP: Final = 21
+_PR_SET_NO_NEW_PRIVS: Final = 38
+_LIBRARIES: Final = ("/lib", "/lib64", "/usr/lib", "/usr/lib64", "/usr/local/lib", "/etc/ld.so.cache")
+
+
+class Policy(NamedTuple):
+    """Plain values, because it travels to the fork server."""
+
+    capabilities: int = 0
+    sandbox: bool = True
+    """Whether files and system calls are restricted too, as the other fields say."""
+    calls: Sequence[str] = ()
+    """Groups of ``syscalls.GROUPS``."""
+    modules: Sequence[str] = ()
+    """It may import from the packages of these loaded modules, and from the search path. Without any, it reads no code."""
+    secrets: Sequence[str] = ()
+    """Files that the right to read code must not expose."""
+    readable: Sequence[str] = ()
+    directories: Sequence[str] = ()
+    """In which it may create, change and remove files."""
+    files: Sequence[str] = ()
+    """That it may write; created if missing."""
+    devices: Sequence[str] = ()
+
+
+class Result(NamedTuple):
+    """What ``confine`` has achieved."""
+
+    active: Sequence[str]
+    missing: dict[str, str]
+    """The reason, by mechanism."""
+
+
+def _code_paths(secrets: Sequence[str], modules: Sequence[str]) -> list[str]:
+    """What a late import may read: libraries, the module search path, and the packages of these loaded modules.
+
+    A directory that contains a secret is left out, as the working directory of ``python -m`` may.
+    """
+    packages = [sys.modules.get(module.partition(".")[0]) for module in modules]
+    paths = [*_LIBRARIES, f"{sys.base_prefix}/lib", *sys.path]
+    paths += [path for package in packages for path in getattr(package, "__path__", ())]
+    exposing = {str(parent) for secret in secrets for parent in Path(os.path.realpath(secret)).parents}
+    return [
+        path for path in dict.fromkeys(os.path.realpath(path) for path in paths if os.path.isabs(path)) if path not in exposing
+    ]
+
+
+def _no_new_privs(_policy: Policy) -> None:
+    call("prctl", _PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
+
+
+def _landlock(policy: Policy) -> None:
+    for path in policy.files:
+        with suppress(OSError, ValueError):  # Whoever opens it reports the error.
+            if not os.path.exists(path):
+                os.close(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o644))
+    rights = (
+        (_code_paths(policy.secrets, policy.modules) if policy.modules else (), landlock.READ),
+        (policy.readable, landlock.READ),
+        (policy.directories, landlock.MANAGE),
+        ((*policy.files, *policy.devices), landlock.WRITE),
+    )
+    landlock.restrict((path, granted) for paths, granted in rights for path in paths)
+
+
+_MECHANISMS: Final[dict[str, Callable[[Policy], None]]] = {
+    "no_new_privs": _no_new_privs,
+    "landlock": _landlock,
+    "capabilities": lambda policy: capabilities.keep_only(policy.capabilities),
+    "seccomp": lambda policy: seccomp.install(syscalls.permitted(policy.calls)),
+}
+"""In the order of use: each may forbid what the earlier ones need."""
+_OF_A_SANDBOX: Final = ("landlock", "seccomp")
+
+
+@cache
+def fatal_mechanisms() -> frozenset[str]:
+    """Those whose use an inherited seccomp filter punishes with death. Forks, so call it first before there is a thread."""
+    with suppress(OSError):
+        if call("prctl", _PR_GET_SECCOMP, 0, 0, 0, 0) and _is_fatal(list(_MECHANISMS)):
+            return frozenset(name for name in _MECHANISMS if _is_fatal([name]))
+    return frozenset()
+
+
+def _is_fatal(names: list[str]) -> bool:
+    pid = os.fork()
+    if pid == 0:
+        try:
+            core_dumps.forbid()
+            _apply(Policy(), names)
+        finally:
+            os._exit(0)
+    return os.WIFSIGNALED(os.waitpid(pid, 0)[1])
+
+
+def confine(policy: Policy) -> Result:
+    """Confine this process for good. It must have a single thread."""
+    wanted = [name for name in _MECHANISMS if policy.sandbox or name not in _OF_A_SANDBOX]
+    missing = {name: "forbidden by an inherited seccomp filter" for name in wanted if name in fatal_mechanisms()}
+    missing |= _apply(policy, [name for name in wanted if name not in missing])
+    return Result([name for name in wanted if name not in missing], missing)
+
+
+def _apply(policy: Policy, names: list[str]) -> dict[str, str]:
+    failures = {}
+    for name in names:
+        try:
+            _MECHANISMS[name](policy)
+        except OSError as error:
+            failures[name] = error.strerror or str(error)
+    return failures

@@ -1,0 +1,72 @@
+"""Compiles a list of permitted system calls to a filter, and installs it. Source: seccomp(2)."""
+
+from __future__ import annotations
+
+import ctypes
+import errno
+import os
+import struct
+from collections.abc import Iterable
+from typing import Final, NamedTuple
+
+from corosyncd.confinement.kernel import call
+from corosyncd.confinement.syscall_numbers import ARCHITECTURES, NUMBERS
+
+_LOAD, _AND, _JUMP_IF_EQUAL, _JUMP_IF_AT_LEAST, _RETURN = 0x20, 0x54, 0x15, 0x35, 0x06
+_NUMBER, _ARCHITECTURE, _ARGUMENTS = 0, 4, 16
+"""Offsets in struct seccomp_data. Both architectures are little-endian, so an argument's low half comes first."""
+_ALLOW: Final = 0x7FFF0000
+_FAIL: Final = 0x00050000
+_FIRST_RECENT_CALL: Final = 424
+"""From here on calls fail with ENOSYS, so that libraries fall back to older ones, as from clone3 to clone."""
+_SET_MODE_FILTER: Final = 1
+_FLAG_SPEC_ALLOW: Final = 4
+"""Otherwise kernels before 5.16 would disable speculative store bypass, which slows the process down."""
+_INSTRUCTION: Final = struct.Struct("=HBBI")
+
+
+class Condition(NamedTuple):
+    """The low 32 bits of an argument, masked, are one of the values."""
+
+    argument: int
+    values: tuple[int, ...]
+    mask: int = 0xFFFFFFFF
+
+
+Rule = tuple[str, tuple[Condition, ...]]
+"""A call is permitted if all conditions of one of its rules hold."""
+
+
+def install(rules: Iterable[Rule]) -> None:
+    """Make every other call fail with an error. Needs no_new_privs. Raises OSError."""
+    machine = os.uname().machine if ctypes.sizeof(ctypes.c_void_p) == 8 else "32-bit systems"
+    if machine not in ARCHITECTURES:
+        raise OSError(errno.ENOTSUP, f"no filter for {machine}")
+    column, audit_architecture = ARCHITECTURES[machine]
+    program = [_statement(_LOAD, _ARCHITECTURE), _statement(_JUMP_IF_EQUAL, audit_architecture, 1)]
+    program += [_statement(_RETURN, _FAIL | errno.ENOSYS), _statement(_LOAD, _NUMBER)]
+    for name, conditions in rules:
+        if (number := NUMBERS[name][column]) is not None:
+            block = _block(conditions)
+            program += [_statement(_JUMP_IF_EQUAL, number, 0, len(block)), *block]
+    program += [_statement(_JUMP_IF_AT_LEAST, _FIRST_RECENT_CALL, 1)]
+    program += [_statement(_RETURN, _FAIL | errno.EPERM), _statement(_RETURN, _FAIL | errno.ENOSYS)]
+    code = ctypes.create_string_buffer(b"".join(program))
+    header = struct.pack("HP", len(program), ctypes.addressof(code))
+    call("syscall", NUMBERS["seccomp"][column], _SET_MODE_FILTER, _FLAG_SPEC_ALLOW, header)
+
+
+def _block(conditions: tuple[Condition, ...]) -> list[bytes]:
+    """Allow the call if the conditions hold; otherwise load its number again, for the next rule."""
+    rest = [_statement(_RETURN, _ALLOW)]
+    for argument, values, mask in reversed(conditions):
+        tests = [
+            _statement(_JUMP_IF_EQUAL, value, following, 0 if following else len(rest))
+            for following, value in reversed(list(enumerate(values)))
+        ]
+        rest = [_statement(_LOAD, _ARGUMENTS + 8 * argument), _statement(_AND, mask), *tests, *rest]
+    return [*rest, _statement(_LOAD, _NUMBER)] if conditions else rest
+
+
+def _statement(code: int, value: int, skip_if_true: int = 0, skip_if_false: int = 0) -> bytes:
+    return _INSTRUCTION.pack(code, skip_if_true, skip_if_false, value)

@@ -1,0 +1,107 @@
+"""What each process of the daemon may keep. docs/howto/security.md has the same as a table."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import Final
+
+from coroipc.server.files import DEFAULT_DIRECTORY as SHARED_MEMORY
+from corosyncd.config.problems import Outcome
+from corosyncd.confinement.capabilities import Capability, is_held
+from corosyncd.confinement.policy import Policy, fatal_mechanisms
+from corosyncd.daemon.children.engine_specs import EngineSpec
+from corosyncd.daemon.system.watchdog_marker import WatchdogMarker
+from corosyncd.icmap.values import text_of
+from corosyncd.knet.key import KEY_FILE
+from corosyncd.log.settings import Settings
+
+_FOR_CLIENTS: Final = Capability.CHOWN | Capability.DAC_OVERRIDE | Capability.FOWNER
+"""A connection's files are given to the client's user, and removed later."""
+_FOR_THE_RING: Final = Capability.NET_ADMIN | Capability.NET_BIND_SERVICE | Capability.IPC_LOCK
+"""Large socket buffers, ports below 1024, and locked memory."""
+_FOR_CHILDREN: Final = Capability.SYS_NICE | Capability.KILL
+_USER_DATABASE: Final = ("/etc/nsswitch.conf", "/etc/passwd", "/etc/group")
+_TIME_ZONES: Final = ("/etc/localtime", "/usr/share/zoneinfo")
+
+
+class Policies:
+    """Each method returns None, or nothing, for what stays unconfined."""
+
+    def __init__(self, outcome: Outcome, specs: Sequence[EngineSpec]) -> None:
+        """Create it before any other process or thread."""
+        keys = dict(outcome.keys)
+        self._settings = outcome.settings
+        self._enabled = outcome.settings["confinement"]
+        self._specs = specs
+        self._secrets = (outcome.settings["file"], KEY_FILE, text_of(keys.get("totem.keyfile")) or KEY_FILE)
+        self._watchdog = text_of(keys.get("resources.watchdog_device")) or "off"
+        if self._enabled:
+            fatal_mechanisms()  # Children inherit the answer.
+
+    def executive(self) -> Policy | None:
+        """It needs the network and the configuration, and so do the programs that it runs."""
+        kept = _FOR_THE_RING | _FOR_CHILDREN | Capability.DAC_OVERRIDE
+        with suppress(OSError):
+            if not is_held(Capability.SYS_NICE):  # Then it can schedule only engines that have no capability that it lacks.
+                kept |= _FOR_CLIENTS
+        return self._if_enabled(Policy(kept, sandbox=False))
+
+    def fork_server(self) -> Policy | None:
+        """It keeps what its children need, and sends the exit notice."""
+        if not all(spec.confined for spec in self._specs):
+            return None
+        return self._if_enabled(Policy(_FOR_CLIENTS | _FOR_CHILDREN | Capability.SYS_BOOT, sandbox=False))
+
+    def engines(self) -> dict[str, Policy]:
+        """By name. Engines that share a process have the same."""
+        return {
+            spec.name: self._watchdog_process() if spec.shares_process else self._engine(spec)
+            for spec in self._specs
+            if spec.confined and self._enabled
+        }
+
+    def sweeper(self) -> Policy | None:
+        """It removes what clients own."""
+        return self._if_enabled(self._sandbox(Capability.DAC_OVERRIDE | Capability.FOWNER)._replace(directories=[SHARED_MEMORY]))
+
+    def state_writer(self) -> Policy | None:
+        """Its file is open already."""
+        return self._if_enabled(Policy())
+
+    def log(self, settings: Settings) -> Policy | None:
+        """Its files may belong to another user."""
+        policy = self._sandbox(Capability.DAC_OVERRIDE)._replace(
+            calls=["syslog"],
+            readable=[*_TIME_ZONES, "/proc/sys/kernel/random/boot_id"],
+            directories=[self._settings["state_dir"]],
+            files=settings.files,
+        )
+        return self._if_enabled(policy)
+
+    def _engine(self, spec: EngineSpec) -> Policy:
+        return self._sandbox(_FOR_CLIENTS)._replace(
+            calls=["clients", *self._link_calls()],
+            modules=["corosyncd", spec.module],
+            readable=["/proc", *_USER_DATABASE],
+            directories=[SHARED_MEMORY],
+        )
+
+    def _watchdog_process(self) -> Policy:
+        has_device = self._watchdog != "off"
+        return self._sandbox(Capability.DAC_OVERRIDE | Capability.SYS_BOOT)._replace(
+            calls=["watchdog", *self._link_calls()],
+            readable=["/proc"],
+            directories=[SHARED_MEMORY],
+            files=[str(WatchdogMarker(self._settings["run_dir"]).path)] if has_device else [],
+            devices=[self._watchdog] if has_device else [],
+        )
+
+    def _link_calls(self) -> list[str]:
+        return ["sysv"] if self._settings["link_semaphores"] == "sysv" else []
+
+    def _sandbox(self, capabilities: Capability) -> Policy:
+        return Policy(capabilities, modules=["corosyncd"], secrets=self._secrets)
+
+    def _if_enabled(self, policy: Policy) -> Policy | None:
+        return policy if self._enabled else None

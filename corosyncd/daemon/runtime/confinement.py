@@ -1,0 +1,43 @@
+"""Confines the executive, and records what is in force in each process: in the statistics map, and once in the log."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from corosyncd.confinement import core_dumps
+from corosyncd.confinement.policy import Policy, Result, confine
+from corosyncd.icmap.values import Value, text
+from corosyncd.log.api import Logger
+
+
+class Confinement:
+    """``keys`` are ``stats.confinement.*``; see docs/reference/statistics.md."""
+
+    def __init__(self, log: Logger) -> None:
+        self.keys: dict[str, Value] = {}
+        self._log = log
+        self._logged: set[str] = set()
+
+    def confine_executive(self, policy: Policy | None) -> None:
+        """Call it before the key is loaded. None means that confinement is turned off."""
+        if policy is None:
+            self._log.notice("confinement_off")
+            self.expect(["executive"])
+        else:
+            core_dumps.forbid()
+            self.record(["executive"], confine(policy))
+
+    def expect(self, names: Iterable[str]) -> None:
+        """List these processes as unconfined until they report otherwise."""
+        self.record(names, Result((), {}))
+
+    def record(self, names: Iterable[str], result: Result) -> None:
+        """Take the report of a process, which may run several engines."""
+        for name in names:
+            prefix = f"stats.confinement.{name.replace(' ', '-')}"
+            self.keys[f"{prefix}.active"] = text(" ".join(result.active))
+            self.keys[f"{prefix}.missing"] = text("; ".join(f"{each}: {reason}" for each, reason in result.missing.items()))
+        for mechanism, reason in result.missing.items():
+            if mechanism not in self._logged:
+                self._logged.add(mechanism)
+                self._log.warning("confinement_incomplete", mechanism=mechanism, reason=reason)
