@@ -22,7 +22,7 @@ class Confinement(NamedTuple):
 
 def confinement(statistics: Cmap) -> list[Confinement]:
     """Return the processes by name; none for Corosync, or for a corosyncd from before confinement."""
-    values = {key.removeprefix(PREFIX): printable(str(value)) for key, value in statistics.items(PREFIX)}
+    values = {key.removeprefix(PREFIX): printable(str(entry.value)) for key, entry in statistics.items(PREFIX)}
     processes = []
     for name in sorted({key.rpartition(".")[0] for key in values}):
         missing = (entry.partition(": ") for entry in values.get(f"{name}.missing", "").split("; ") if entry)

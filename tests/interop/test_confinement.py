@@ -13,7 +13,7 @@ from corosynclab import Lab, wait_until
 from libcfg import Cfg
 from libcmap import Cmap, Map
 from libcpg import Cpg
-from tests.support.confinement import attempts, holds, prepare
+from tests.support.confinement import attempts, prepare, secrets_in
 
 pytestmark = pytest.mark.interop
 
@@ -66,8 +66,10 @@ def status(pid):
     return dict(line.split(":\t", 1) for line in Path(f"/proc/{pid}/status").read_text().splitlines())
 
 
-def holders(node, key):
-    return [role for pid, role in node.processes().items() if holds(pid, key)]
+def holders(node, keys):
+    """The roles of the processes that hold each key."""
+    held = {role: secrets_in(pid, keys) for pid, role in node.processes().items()}
+    return [[role for role in held if key in held[role]] for key in keys]
 
 
 @pytest.mark.parametrize(("role", "permitted"), [*PERMITTED.items(), ("example", OF_AN_ENGINE)])
@@ -156,7 +158,7 @@ def test_only_the_executive_holds_the_key_and_it_forgets_the_old_one(inline):
         node = lab[1]
         keys = [install_key()]
         lab.start()
-        assert holders(node, keys[0]) == ["executive"]
+        assert holders(node, keys) == [["executive"]]
         for rotation in (1, 2):
             keys.append(install_key())
             with node.connect(Cfg) as cfg:
@@ -164,7 +166,7 @@ def test_only_the_executive_holds_the_key_and_it_forgets_the_old_one(inline):
             node.wait_logged("the ring now uses the new key", rotation)
         os.kill(node.pid_of("cmap"), signal.SIGKILL)
         node.wait_logged("Engine cmap is back")
-        assert [holders(node, key) for key in keys] == [[], [], ["executive"]]
+        assert holders(node, keys) == [[], [], ["executive"]]
 
 
 def test_the_log_follows_a_rotation_and_a_reload(tmp_path):

@@ -135,14 +135,13 @@ def attempts(node, role):
     return json.loads(wait_until(answer, f"the results of {role}", node.log)[1])
 
 
-def holds(pid, secret):
-    """Whether any 32-byte piece of the secret is in the process's private memory."""
-    pieces = [secret[start : start + 32] for start in range(0, len(secret) - 31, 32)]
-    with open(f"/proc/{pid}/mem", "rb", 0) as memory:
+def secrets_in(pid, secrets):
+    """Those whose first or last 32 bytes are in the process's private memory. The first are the cipher's key."""
+    found = set()
+    with suppress(FileNotFoundError, ProcessLookupError), open(f"/proc/{pid}/mem", "rb", 0) as memory:  # A helper may end.
         for span, mode, *_ in map(str.split, Path(f"/proc/{pid}/maps").read_text().splitlines()):
             start, end = (int(each, 16) for each in span.split("-"))
             with suppress(OSError):  # It was unmapped meanwhile.
                 content = os.pread(memory.fileno(), end - start, start) if mode == "rw-p" else b""
-                if any(piece in content for piece in pieces):
-                    return True
-    return False
+                found |= {secret for secret in secrets if secret[:32] in content or secret[-32:] in content}
+    return found
