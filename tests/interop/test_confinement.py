@@ -13,25 +13,22 @@ from corosynclab import Lab, wait_until
 from libcfg import Cfg
 from libcmap import Cmap, Map
 from libcpg import Cpg
-from tests.support.confinement import attempts, prepare, secrets_in
+from tests.support.confinement import OF_AN_ENGINE, PERMITTED, WATCHDOG, attempts, prepare, secrets_in, successes
 
 pytestmark = pytest.mark.interop
 
-WATCHDOG = "pload, mon, wd"
 EVERYTHING = ("no_new_privs", "landlock", "capabilities", "seccomp")
-OF_AN_ENGINE = {"import a module", "look up a group", "change the key file's mode", "change the key file's owner"}
-PERMITTED = {
-    **dict.fromkeys(("cmap", "cfg", "cpg", "quorum", "votequorum"), OF_AN_ENGINE),
-    WATCHDOG: {"import a module"},
-    "log": {"import a module"},
-    "ring id": set(),
-}
 EXAMPLE = {"import": "docs.example_engine:Example", "name": "example", "id": 8}
 INHERITED_FILTER = """
 import ctypes, struct
 program = [(0x20, 0, 0, 0), (0x15, 0, 1, 444), (6, 0, 0, {action}), (6, 0, 0, 0x7FFF0000)]  # landlock_create_ruleset
 code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *each) for each in program))
 assert ctypes.CDLL(None).prctl(22, 2, struct.pack("HP", len(program), ctypes.addressof(code))) == 0
+"""
+REPORT_POLICY = """
+import os, sys
+if "corosyncd.config.helper" in sys.orig_argv:
+    open("policy", "w").write(str(os.sched_getscheduler(0)))
 """
 
 
@@ -51,10 +48,6 @@ def probed(customize="", **sections):
 def node():
     with probed(engines=[EXAMPLE | {"confinement": "yes"}]) as node:
         yield node
-
-
-def successes(node, role):
-    return {action for action, succeeded in attempts(node, role).items() if succeeded}
 
 
 def in_force(node):
@@ -192,9 +185,8 @@ def test_the_log_follows_a_rotation_and_a_reload(tmp_path):
 
 
 def test_a_reload_imports_nothing_from_the_state_directory_and_does_not_run_in_real_time(monkeypatch):
-    report = "import os, sys\nif 'corosyncd.config.helper' in sys.orig_argv: open('policy', 'w').write(str(os.sched_getscheduler(0)))\n"
     monkeypatch.setenv("PYTHONPATH", ".", prepend=":")
-    with probed(report, system={"sched_rr": "yes"}) as node:
+    with probed(REPORT_POLICY, system={"sched_rr": "yes"}) as node:
         (node.state / "msgpack.py").write_text("open('imported', 'w').close()\n")
         assert os.sched_getscheduler(node.process.pid) & ~os.SCHED_RESET_ON_FORK == os.SCHED_RR
         with node.connect(Cfg) as cfg:

@@ -90,15 +90,26 @@ def system(board):
     )
 
 
-def boot(board, module):
+def debian_12_kernel():
+    """Return Linux 6.1 for AMD64, whose Landlock has ABI version 2. Its modules are left out."""
+    script = """
+        mmdebstrap --quiet --variant=extract --include=linux-image-amd64 bookworm root
+        mv root/boot/vmlinuz-* kernel
+        rm -r root
+    """
+    return cached("kernel-bookworm", script) / "kernel"
+
+
+def boot(board, module, kernel=None):
     """Run a module of the checkout in a new machine, and return the console's output up to power-off or reset."""
     files = system(board)
+    kernel = kernel or files / "kernel"
     with TemporaryDirectory(prefix="emulator-") as folder:
         Path(folder, "init").write_text(INIT.format(module=module))
         copy_source(Path(folder, "src"), "*.py")
         shell(COMPILE + IMAGE, cwd=folder, SYSTEM=files, BUILDER=builder("trixie"))
         options = "-accel tcg -m 3G -nodefaults -display none -serial stdio -no-reboot"
-        command = [*board.qemu.split(), *options.split(), "-kernel", files / "kernel", "-initrd", f"{folder}/initrd"]
+        command = [*board.qemu.split(), *options.split(), "-kernel", kernel, "-initrd", f"{folder}/initrd"]
         command += ["-append", f"console={board.console} quiet panic=-1 mitigations=off cryptomgr.notests"]
         done = subprocess.run(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, timeout=TIME_LIMIT, check=True)
     return done.stdout.decode(errors="replace").replace("\r", "")

@@ -1,5 +1,6 @@
 """The compiled package on booted Debian 12 and 13. The tests of the pure package run here again."""
 
+import re
 import shutil
 from contextlib import contextmanager
 
@@ -42,6 +43,19 @@ NEW_CLUSTER = (
     f"pcs cluster setup another {NAME} addr=127.0.0.1 --start --wait=60",
 )
 """A changed setting, which pcs sends to all nodes and has them read; then a cluster that pcs makes, with a key of its own."""
+HARDENED = r"""
+apt-get install --yes --no-install-recommends corosync-qdevice corosync-qnetd logrotate
+systemctl disable corosync-qdevice corosync-qnetd
+mkdir -p /srv/state /srv/log /etc/corosync/uidgid.d /etc/systemd/system/corosync.service.d
+printf 'uidgid {\n uid: nobody\n}\n' >/etc/corosync/uidgid.d/nobody
+printf '[Service]\nExecStartPre=/bin/mount -t tmpfs tmpfs /mnt\n' >/etc/systemd/system/corosync.service.d/privileged.conf
+cd /etc/corosync
+sed -i '/^logging {/,/^}/d' corosync.conf
+sed -i 's/^quorum {/&\n device {\n model: net\n votes: 1\n net {\n host: 127.0.0.1\n tls: off\n }\n }/' corosync.conf
+printf 'logging {\n to_syslog: yes\n to_logfile: yes\n logfile: /var/log/corosync/corosync.log\n}\n' >>corosync.conf
+printf 'system {\n state_dir: /srv/state\n}\n' >>corosync.conf
+"""
+"""A quorum device, an unprivileged client, paths of the administrator's choice, and a drop-in that needs CAP_SYS_ADMIN."""
 
 
 def build(name, release, script, source, recipe):
@@ -102,6 +116,54 @@ def test_daemon_and_libraries_are_compiled(node):
     node.run("journalctl", "--sync")
     assert "corosyncd runs compiled" in node.run("journalctl", "--unit=corosync").stdout
     assert node.run("python3", "-c", "import coroipc.ringbuffer as module; print(module.__file__)").stdout.endswith(".so\n")
+
+
+def test_everything_works_under_the_hardened_unit(installed, monkeypatch):
+    def shell(script):
+        return node.run("sh", "-euc", script).stdout
+
+    def wait_for(script):
+        wait_until(lambda: not node.run("sh", "-c", script, check=False).returncode, script, lambda: shell("journalctl -n 100"))
+
+    def check_client():
+        wait_for("setpriv --reuid nobody --regid nogroup --clear-groups corosync-quorumtool | grep 'Total votes: *2'")
+
+    monkeypatch.setenv("SYSTEMD_SECCOMP", "0")  # The filter of systemd-nspawn 252 rejects Landlock.
+    with Machine(installed.root) as node:
+        node.prepare(HARDENED, CHECKOUT)
+        node.boot()
+        wait_online(node)
+        daemon = running(node)
+        shell("systemd-analyze security --threshold=50 corosync.service; test -s /srv/state/ringid_1")
+        in_force = shell("corosync-cmapctl -m stats stats.confinement.")
+        assert "engine-cpg.active (str) = no_new_privs landlock capabilities seccomp" in in_force
+        assert not re.search(r"missing \(str\) = \S", in_force)
+        shell("systemd-run corosync-qnetd -f -s off; systemctl start corosync-qdevice; useradd another")
+        check_client()
+
+        shell("corosync-keygen; systemctl reload corosync")
+        wait_for("grep 'now uses the new key' /var/log/corosync/corosync.log")
+        shell("logrotate --force /etc/logrotate.d/corosync*; systemctl restart systemd-journald-dev-log.socket systemd-journald")
+        shell("sed -i 's|logfile: /var/log/corosync|logfile: /srv/log|' /etc/corosync/corosync.conf; corosyncctl reload")
+        wait_for("grep 'Config reload requested' /var/log/corosync/corosync.log")
+        shell("systemctl kill --kill-who=main --signal=USR1 corosync")
+        wait_for("grep SIGUSR1 /srv/log/corosync.log && journalctl -u corosync | grep 'SIGUSR1 has no effect'")
+        wait_online(node)
+
+        shell("systemctl stop pacemaker")
+        for engine in ("cmap", "cpg", "wd"):
+            shell(f"kill -KILL $(pgrep --full '^corosyncd: .*{engine}')")
+            wait_for(f"grep 'Engine {engine} is back' /srv/log/corosync.log")
+        shell("systemctl restart corosync-qdevice; systemctl start pacemaker")
+        check_client()
+        wait_online(node)
+        assert running(node) == daemon
+        assert not re.search("Traceback|Can't open|cannot be written|run without", shell("journalctl --unit=corosync"))
+
+        shell("systemctl stop pacemaker; systemctl kill --signal=KILL corosync")
+        wait_for("systemctl is-failed corosync")
+        assert "status=0" in shell("systemctl show --property=ExecStopPost corosync")
+        shell("systemctl start corosync")
 
 
 def test_metrics_unit_is_disabled_and_works_with_the_recommended_packages(installed):

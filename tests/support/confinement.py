@@ -17,6 +17,15 @@ if "corosyncd.daemon" in sys.orig_argv:
     runpy.run_path({__file__!r})["install"]()
 """
 """The daemon's processes inherit the signal handler that this installs."""
+WATCHDOG = "pload, mon, wd"
+OF_AN_ENGINE = {"import a module", "look up a group", "change the key file's mode", "change the key file's owner"}
+PERMITTED = {
+    **dict.fromkeys(("cmap", "cfg", "cpg", "quorum", "votequorum"), OF_AN_ENGINE),
+    WATCHDOG: {"import a module"},
+    "log": {"import a module"},
+    "ring id": set(),
+}
+"""The actions that succeed under confinement, by the title of the process."""
 _libc = ctypes.CDLL(None, use_errno=True)
 _PTRACE_SEIZE, _PTRACE_INTERRUPT, _PTRACE_DETACH, _WAIT_ALL = 0x4206, 0x4207, 17, 0x40000000
 
@@ -133,6 +142,10 @@ def attempts(node, role):
         return re.search(rf"probe {pid}: (.*)\n", node.written())
 
     return json.loads(wait_until(answer, f"the results of {role}", node.log)[1])
+
+
+def successes(node, role):
+    return {action for action, succeeded in attempts(node, role).items() if succeeded}
 
 
 def secrets_in(pid, secrets):
