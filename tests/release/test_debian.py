@@ -135,6 +135,7 @@ def test_everything_works_under_the_hardened_unit(installed, monkeypatch):
         wait_online(node)
         daemon = running(node)
         shell("systemd-analyze security --threshold=50 corosync.service; test -s /srv/state/ringid_1")
+        shell(f"nsenter --mount --target {daemon.split()[0]} test -w /sys/fs/cgroup/cgroup.procs")  # For move_to_root_cgroup.
         in_force = shell("corosync-cmapctl -m stats stats.confinement.")
         assert "engine-cpg.active (str) = no_new_privs landlock capabilities seccomp" in in_force
         assert not re.search(r"missing \(str\) = \S", in_force)
@@ -143,11 +144,14 @@ def test_everything_works_under_the_hardened_unit(installed, monkeypatch):
 
         shell("corosync-keygen; systemctl reload corosync")
         wait_for("grep 'now uses the new key' /var/log/corosync/corosync.log")
-        shell("logrotate --force /etc/logrotate.d/corosync*; systemctl restart systemd-journald-dev-log.socket systemd-journald")
+        shell("logrotate --force /etc/logrotate.d/corosync*")
         shell("sed -i 's|logfile: /var/log/corosync|logfile: /srv/log|' /etc/corosync/corosync.conf; corosyncctl reload")
         wait_for("grep 'Config reload requested' /var/log/corosync/corosync.log")
         shell("systemctl kill --kill-who=main --signal=USR1 corosync")
         wait_for("grep SIGUSR1 /srv/log/corosync.log && journalctl -u corosync | grep 'SIGUSR1 has no effect'")
+        shell("systemctl stop 'systemd-journald*'; systemctl start systemd-journald-dev-log.socket systemd-journald")
+        shell("systemctl kill --kill-who=main --signal=USR2 corosync")
+        wait_for("journalctl -u corosync | grep 'SIGUSR2 has no effect'")
         wait_online(node)
 
         shell("systemctl stop pacemaker")
@@ -158,7 +162,7 @@ def test_everything_works_under_the_hardened_unit(installed, monkeypatch):
         check_client()
         wait_online(node)
         assert running(node) == daemon
-        assert not re.search("Traceback|Can't open|cannot be written|run without", shell("journalctl --unit=corosync"))
+        assert not re.search("Traceback|Can't open|cannot be written|run without|Could not", shell("journalctl --unit=corosync"))
 
         shell("systemctl stop pacemaker; systemctl kill --signal=KILL corosync")
         wait_for("systemctl is-failed corosync")
