@@ -132,8 +132,8 @@ class Crypto:
         return digest
 
 
-def _hmacs(key: bytes | bytearray, hash_name: str) -> Callable[[], Any]:
-    """What makes contexts that have taken the key already."""
+def _hmacs(key: Any, hash_name: str) -> Callable[[], Any]:
+    """What makes contexts that have taken the key already. Older releases of cryptography accept a bytearray undeclared."""
     # Only a node that seals its packets loads the library.
     from cryptography.hazmat.primitives.hashes import MD5, SHA1, SHA256, SHA384, SHA512
     from cryptography.hazmat.primitives.hmac import HMAC
@@ -142,7 +142,7 @@ def _hmacs(key: bytes | bytearray, hash_name: str) -> Callable[[], Any]:
     return HMAC(key, hashes[hash_name]).copy
 
 
-def _contexts(key: bytes | bytearray, iv: bytes) -> tuple[Callable[[bytes], bytes], Callable[[bytes], bytes]]:
+def _contexts(key: Any, iv: bytes) -> tuple[Callable[[bytes], bytes], Callable[[bytes], bytes]]:
     from cryptography.hazmat.primitives.ciphers import Cipher
     from cryptography.hazmat.primitives.ciphers.algorithms import AES
     from cryptography.hazmat.primitives.ciphers.modes import CBC

@@ -6,8 +6,9 @@ Source: corosync.conf(5) "logging", docs/protocol/configuration.md §7 and §18.
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from pathlib import PurePath
 from typing import Any
 
 from corosyncd.icmap.values import Value
@@ -155,6 +156,26 @@ def from_keys(
     common = _absolute(SubsystemSettings(**base), log_directory)
     own = {name: _absolute(replace(common, **fields), log_directory) for name, fields in subsystems.items()}
     return Settings(**top, base=common, subsystems=own), complaints
+
+
+def without_foreign_files(
+    items: Sequence[tuple[str, Value]], configured: Sequence[tuple[str, Value]], log_directory: str
+) -> tuple[list[tuple[str, Value]], list[str]]:
+    """Return the keys with each log file outside ``log_directory`` as ``configured``, and a sentence for each that differed.
+
+    Engines can change the map, and must not make the log process append to a file of their choice.
+    """
+    keys, original = dict(items), dict(configured)
+    complaints = []
+    for name, value in items:
+        if name.startswith(PREFIX) and name.endswith(".logfile") and value != original.get(name):
+            path = os.path.abspath(os.path.join(log_directory, str(value.python())))
+            if value.python() != "" and not PurePath(path).is_relative_to(log_directory):
+                complaints.append(f"{name} is ignored: only the configuration file can name a log file outside {log_directory}")
+                del keys[name]
+                if name in original:
+                    keys[name] = original[name]
+    return list(keys.items()), complaints
 
 
 def _absolute(settings: SubsystemSettings, directory: str) -> SubsystemSettings:

@@ -184,6 +184,16 @@ def test_the_log_follows_a_rotation_and_a_reload(tmp_path):
         assert not node.logged("was killed and has been restarted")
 
 
+def test_the_map_cannot_direct_the_log_outside_the_log_directory(node):
+    with node.connect(Cmap) as cmap:
+        cmap.set("logging.to_logfile", "yes")
+        cmap.set("logging.logfile", "../etc/foreign.log")
+        node.wait_logged("logging.logfile is ignored")
+        cmap.set("logging.logfile", "debug.log")
+        wait_until(node.output.with_name("debug.log").exists, "the log file", node.log)
+    assert not node.file.with_name("foreign.log").exists()
+
+
 def test_a_reload_imports_nothing_from_the_state_directory_and_does_not_run_in_real_time(monkeypatch):
     monkeypatch.setenv("PYTHONPATH", ".", prepend=":")
     with probed(REPORT_POLICY, system={"sched_rr": "yes"}) as node:

@@ -18,7 +18,7 @@ from corosyncd.icmap import runtime_keys
 from corosyncd.icmap.values import Value, text, text_of
 from corosyncd.knet.key import erase
 from corosyncd.log.producer import Channel
-from corosyncd.log.settings import from_keys
+from corosyncd.log.settings import from_keys, without_foreign_files
 from corosyncd.totem.config import DEFAULTS, DEVICE_KEY, derive
 from corosyncd.totem.ring import Ring
 from corosyncd.transport.datagrams import BindError
@@ -95,10 +95,7 @@ class Reload:
 
         A program may set what makes no ring: then the parameters in force stay, and the log says so.
         """
-        settings, complaints = from_keys(keys, self.outcome.settings["log_dir"], self.outcome.settings["state_dir"])
-        self.log.apply(settings)
-        for complaint in complaints:
-            self.log.logger.warning("config_warning", reason=complaint)
+        self._apply_logging(keys)
         try:
             parameters = derive(totem_settings(keys), self.outcome.settings["node_count"])
             self.control.apply_settings(self.outcome, dict(keys), parameters.published)
@@ -109,6 +106,16 @@ class Reload:
         self.ring.set_parameters(parameters)
         self.executive.flow_control.throttle_delay = parameters.token_retransmit / 4
         self.publish()
+
+    def _apply_logging(self, keys: Sequence[tuple[str, Value]]) -> None:
+        daemon = self.outcome.settings
+        refused: list[str] = []
+        if daemon["confinement"]:
+            keys, refused = without_foreign_files(keys, self.outcome.keys, daemon["log_dir"])
+        settings, complaints = from_keys(keys, daemon["log_dir"], daemon["state_dir"])
+        self.log.apply(settings)
+        for complaint in (*refused, *complaints):
+            self.log.logger.warning("config_warning", reason=complaint)
 
     def add_addresses(self, outcome: Outcome) -> None:
         """Take over the configuration in force, with more of its names resolved. Raises BindError."""
