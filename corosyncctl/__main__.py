@@ -105,7 +105,7 @@ def parser(chosen: str | None) -> argparse.ArgumentParser:
 def explain(error: CorosyncError) -> str:
     """What an error means to an administrator, and what to do."""
     if isinstance(error, AccessDenied):
-        return "permission denied; run as root, or add the user to the uidgid section of the configuration"
+        return "permission denied; run as root, or add the user to the group corosync-monitor (read-only) or to uidgid"
     if not isinstance(error, LibraryError):
         return str(error)
     instance = os.environ.get("COROSYNC_INSTANCE")

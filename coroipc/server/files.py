@@ -59,9 +59,7 @@ class ConnectionFiles:
             self._identity = (status.st_dev, status.st_ino)
             for prefix in prefixes:
                 rings.append(ClientRing(partial(RingBuffer.create, prefix, max_message_size, uid, gid), client, note))
-            os.chmod(self.directory, 0o770)
-            with suppress(PermissionError):  # Not root: the peer is our own user, or its open fails.
-                os.chown(self.directory, uid, gid)
+            _hand_over(self.directory, uid, gid)
         except BaseException as error:
             for ring in rings:
                 ring.close()
@@ -148,6 +146,17 @@ def _make_directory(template: str) -> str:
         number = ctypes.get_errno()
         raise OSError(number, os.strerror(number), template)
     return os.fsdecode(buffer.value)
+
+
+def _hand_over(directory: str, uid: int, gid: int) -> None:
+    """Through a descriptor, because a confined engine may change only the files that it can open."""
+    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC)
+    try:
+        os.fchmod(descriptor, 0o770)
+        with suppress(PermissionError):  # Not root: the peer is our own user, or its open fails.
+            os.fchown(descriptor, uid, gid)
+    finally:
+        os.close(descriptor)
 
 
 def _refuse(header: str, uid: int) -> None:

@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from corosyncctl.cluster import programs
+from corosyncctl.cluster.confinement import Confinement, confinement
 from corosyncctl.cluster.snapshot import Snapshot
 from corosyncctl.diagnose import restart_policy
 from corosyncctl.diagnose.diagnosis import diagnose
@@ -93,6 +94,8 @@ class Facts:
     """Installed software, such as pcs."""
     real_time: bool | None = None
     """Whether the daemon runs in real time; None where its process is not known."""
+    confinement: tuple[Confinement, ...] = ()
+    """Of the daemon's processes; empty for Corosync."""
     now: float = 0.0
     """Seconds since the epoch."""
     findings: tuple[Finding, ...] = ()
@@ -125,6 +128,7 @@ def gather(path: str = "", case: Case | None = None) -> Facts:
         restart=restart_policy.find(),
         relying_on_fencing=programs.relying_on_fencing(),
         needing_corosync_conf=programs.needing_corosync_conf(),
+        confinement=_confinement() if snapshot else (),
         now=time.time(),
         findings=tuple(diagnose(case).findings),
         network=case.network,
@@ -164,6 +168,11 @@ def _from_daemon(case: Case, running: Mapping[str, Plain], *, readable: bool) ->
 def _map(which: Map, *prefixes: str) -> dict[str, Plain]:
     with Cmap(which) as cmap:
         return {key: value.value for prefix in prefixes for key, value in cmap.items(prefix)}
+
+
+def _confinement() -> tuple[Confinement, ...]:
+    with Cmap(Map.STATS) as statistics:
+        return tuple(confinement(statistics))
 
 
 def _free(folder: str) -> int | None:

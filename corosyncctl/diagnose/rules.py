@@ -389,6 +389,20 @@ def encryption(facts: Facts) -> Result:
     return Result(Severity.WARN, f"the ring's packets are not encrypted ({facts.transport})", advice)
 
 
+def confinement(facts: Facts) -> Result:
+    """A client that exploits an engine gains only what that process has kept. A node works without confinement."""
+    if facts.snapshot is None:
+        return Result(Severity.SKIP, "no daemon is responding")
+    active = dict.fromkeys(name for each in facts.confinement for name in each.active)
+    missing = {name: reason for each in facts.confinement for name, reason in each.missing.items()}
+    if not active and not missing:
+        return Result(Severity.PASS, "off (system.confinement)" if facts.confinement else "this daemon has none")
+    unconfined = [each.process for each in facts.confinement if not each.active]
+    text = f"in force: {listed(active) or 'nothing'}" + (f"; unconfined: {listed(unconfined)}" if unconfined else "")
+    lacking = listed(f"{name} ({reason})" for name, reason in missing.items())
+    return Result(Severity.PASS, text, suggestion=f"The kernel or container does not allow {lacking}." if missing else "")
+
+
 RULES: Final = {
     "cluster": Rule(cluster, "quorum; messages are delivered; every node and link is up", "votequorum(5)"),
     "quarantine": Rule(
@@ -441,5 +455,6 @@ RULES: Final = {
     "pauses": Rule(pauses, "none in 24 h", "cmap_keys(8), stats.schedmiss"),
     "losses": Rule(losses, f"warning above {LOST_SHARE:.0%} of the frames", "cmap_keys(8), stats.srp.mcast_retx"),
     "encryption": Rule(encryption, "every packet is encrypted", "corosync.conf(5), crypto_cipher"),
+    "confinement": Rule(confinement, "none: it shows what is in force", "landlock(7), seccomp(2), capabilities(7)"),
 }
 """Every rule, in the order in which the findings are shown."""

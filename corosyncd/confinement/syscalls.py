@@ -55,7 +55,7 @@ _BASE: Final = [
 ]
 
 GROUPS: Final[dict[str, list[Rule]]] = {
-    "clients": _any("accept accept4 fchmod fchown chmod fchmodat chown fchownat"),
+    "clients": _any("accept accept4 fchmod fchown"),  # Not by path: Landlock would let those reach any file.
     "syslog": [_only("socket", _UNIX, Condition(1, (socket.SOCK_DGRAM,), _SOCKET_TYPE)), *_any("connect")],
     "sysv": _any("shmget shmat shmdt shmctl semget semop semtimedop semctl"),
     "watchdog": [_only("ioctl", Condition(1, (_WDIOC_SETTIMEOUT, _WDIOC_GETTIMEOUT))), *_any("reboot")],

@@ -18,7 +18,7 @@ if "corosyncd.daemon" in sys.orig_argv:
 """
 """The daemon's processes inherit the signal handler that this installs."""
 WATCHDOG = "pload, mon, wd"
-OF_AN_ENGINE = {"import a module", "look up a group", "change the key file's mode", "change the key file's owner"}
+OF_AN_ENGINE = {"import a module", "look up a group"}
 PERMITTED = {
     **dict.fromkeys(("cmap", "cfg", "cpg", "quorum", "votequorum"), OF_AN_ENGINE),
     WATCHDOG: {"import a module"},

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from corosyncctl.__main__ import main
+from corosyncctl.cluster.confinement import Confinement
 from corosyncctl.cluster.snapshot import Link, Node, Snapshot, Votes
 from corosyncctl.diagnose import doctor, facts
 from corosyncctl.diagnose.diagnosis import diagnose
@@ -119,7 +120,15 @@ esac
 def test_a_sound_host_passes_and_each_rule_has_a_host_that_does_not(name: str) -> None:
     finding = RULES[name].check(SOUND)
     assert (finding.severity, finding.next_step) == (Severity.PASS, "")
-    assert name in CHECKS or any(rule == name and severity >= Severity.WARN for rule, _, severity, _ in SICK)
+    assert name in (*CHECKS, "confinement") or any(rule == name and severity >= Severity.WARN for rule, _, severity, _ in SICK)
+
+
+def test_confinement_is_shown_and_never_fails():
+    processes = (Confinement("engine cpg", ("seccomp",), {"landlock": "not built in"}), Confinement("engine own", (), {}))
+    result = RULES["confinement"].check(replace(SOUND, confinement=processes))
+    assert result[:2] == (Severity.PASS, "in force: seccomp; unconfined: engine own")
+    assert "landlock (not built in)" in result.suggestion
+    assert RULES["confinement"].check(replace(SOUND, confinement=processes[1:])).measured.startswith("off")
 
 
 @pytest.mark.parametrize(("name", "sick", "severity", "text"), SICK, ids=lambda value: value if isinstance(value, str) else "")
@@ -188,7 +197,7 @@ def test_the_timers_of_0_1_0_get_a_suggestion():
 def test_a_rule_that_could_not_look_is_shown_as_unknown():
     report = doctor.report(doctor.examine(replace(UDPU, peers=None)))
     assert "UNKNOWN  network " in report
-    assert report.endswith("\n1 warning, 17 passed, 2 unknown")
+    assert report.endswith("\n1 warning, 18 passed, 2 unknown")
 
 
 def test_a_bond_is_read_from_the_kernel() -> None:
