@@ -44,6 +44,7 @@ def service_manager(node: Node, other_units: Mapping[str, str]) -> Iterator[Serv
         (units / name).write_text(text)
     group = f"/run/cgroup/{node.lab.name}-{os.getpid()}-{node.number}"
     node.run("sh", "-ec", f"mkdir -p /run/systemd/system {RUNTIME} /run/cgroup; mount -t cgroup2 none /run/cgroup; mkdir {group}")
+    node.run("ln", "-s", f"{RUNTIME}/systemd/inaccessible", "/run/systemd")  # The unit's sandbox expects the system manager's.
     variables = f"HOME={RUNTIME} XDG_RUNTIME_DIR={RUNTIME} SYSTEMD_UNIT_PATH={units}"
     mounts = "mount -t tmpfs none /sys/fs/cgroup; mount -t cgroup2 none /sys/fs/cgroup"
     systemd = f"{mounts}; {variables} exec /lib/systemd/systemd --user --unit=basic.target"

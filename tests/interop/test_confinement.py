@@ -96,6 +96,7 @@ def test_children_can_write_neither_the_exit_notice_nor_the_pid_file(node):
 
 
 def test_clients_see_what_is_in_force(node):
+    wait_until(lambda: all(each.active for each in in_force(node).values()), "every process's report", node.log)
     found = in_force(node)
     assert {name for name, each in found.items() if each.active != EVERYTHING} == {"executive", "fork server"}
     assert {"engine cpg", "engine wd", "engine example", "log", "ring id"} < found.keys()
@@ -169,7 +170,7 @@ def test_the_log_follows_a_rotation_and_a_reload(tmp_path):
         lab.start()
         node = lab[1]
         with node.connect(Cfg) as cfg:
-            wait_until(lambda: "ready to provide service" in first.read_text(), "the log file", node.log)
+            wait_until(lambda: first.exists() and "ready to provide service" in first.read_text(), "the log file", node.log)
             first.rename(tmp_path / "first.log.1")
             cfg.reopen_log_files()
             wait_until(first.exists, "a new log file", node.log)

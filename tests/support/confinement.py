@@ -96,7 +96,7 @@ def _actions(executive, folder):
         "create a device": make_device,
         "run a program": lambda: os.waitpid(os.posix_spawn("/bin/true", ["true"], {}), 0),
         "import a module": lambda: __import__("_decimal") and __import__("colorsys"),
-        "look up a group": lambda: __import__("grp").getgrgid(0),
+        "look up a group": lambda: __import__("grp").getgrgid(1),
     }
 
 
