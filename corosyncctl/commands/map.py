@@ -53,7 +53,9 @@ def _explained(key: str) -> Iterator[None]:
     except NotExist:
         raise Failed(f"there is no key {key}; corosyncctl map list shows all") from None
     except AccessDenied:
-        raise Failed(f"{key} is read-only, or this user may not change it; the configuration file may have a setting for it") from None
+        raise Failed(
+            f"{key} is read-only, or this user may not change it; the configuration file may have a setting for it"
+        ) from None
 
 
 def _plain(value: Value) -> Any:

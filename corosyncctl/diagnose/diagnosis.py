@@ -42,11 +42,15 @@ def diagnose(case: Case) -> Diagnosis:
         for seen in case.vantages.values():
             found += link_rule(seen, _unexplained(seen, found, found[before:]), found[:before])
     found += faults.down_by_record(case)
-    found += _peers(case, absences, found) if case.snapshot else []
+    ring_case = case if case.snapshot else case.from_largest_partition()
+    if ring_case is not case:
+        absences += [why(ring_case, node) for node in ring_case.absent if node not in case.absent]
+    if ring_case.snapshot:
+        found += _peers(ring_case, [each for each in absences if case.snapshot or each.node not in case.absent], found)
     for ring_rule in (ring.quarantines, ring.flapping, ring.stall, ring.unstable, ring.device, ring.expected_votes):
         found += _once_each(each for seen in case.witnesses for each in ring_rule(seen, found))
-    if own := case.vantages.get(case.here):
-        found += [*ring.second_quorum(case, own, absences), *ring.no_quorum(case, own, found)]
+    if own := case.vantages.get(ring_case.here):
+        found += [*ring.second_quorum(ring_case, own, absences), *ring.no_quorum(ring_case, own, found)]
     if not any(each.id == "daemon-waiting" and case.here in each.nodes for each in found):  # It names the file's error.
         found += local.files(case)
     # Split brain comes first, because repairing its cause merges two sets of running services.

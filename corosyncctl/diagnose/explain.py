@@ -196,7 +196,7 @@ def as_json(case: Case, found: Iterable[Explanation]) -> dict[str, Any]:
         "explanations": [
             {
                 "node": each.node,
-                "name": case.names[each.node],
+                "name": case.name(each.node),
                 "cause": each.cause.value,
                 "confidence": each.confidence.value,
                 "left": each.at and each.at.isoformat(),

@@ -25,6 +25,7 @@ _SAME_OUTAGE: Final = timedelta(seconds=3)
 _MTU_AFTERMATH: Final = timedelta(seconds=30)
 _MTU_STEP: Final = "Correct the MTU of the switches, tunnels and interfaces on that path. Test it with: ping -M do -s SIZE"
 _PORT: Final = "Allow the link's UDP port (5405 plus the link number) in the firewalls of both nodes."
+_FLAPPING: Final = ("packet loss", "an overloaded host", "a daemon that crashes and restarts")
 _DOWN: Final = {
     "refused": ("link-blocked", "down: its packets are refused, although the daemon there is running", _PORT),
     "one way": ("link-blocked", "down in one direction: packets arrive here, but ours do not arrive there", _PORT),
@@ -131,7 +132,8 @@ def narrow(seen: Vantage, links: Links, inner: Sequence[Finding]) -> Iterator[Fi
 
 def lossy(seen: Vantage, links: Links, inner: Sequence[Finding]) -> Iterator[Finding]:
     """The log shows packet loss, or links that flap while their node stays a member."""
-    open_links = set(_keys(links))
+    crashing = {node for each in inner if each.id == "crash-loop" for node in each.nodes}
+    open_links = {key for key in _keys(links) if key[0] not in crashing}
     peers = [node for node in seen.view.nodes if node.links and all((node.id, each.number) in open_links for each in node.links)]
     signs = {node.name: found for node in peers if (found := _signs_of_loss(seen, node.id))}
     if not signs:
@@ -147,9 +149,12 @@ def lossy(seen: Vantage, links: Links, inner: Sequence[Finding]) -> Iterator[Fin
             "path-mtu", Severity.WARN, summary, _MTU_STEP, events + shrunk, links=tuple(key for key in keys if key in up)
         )
         return
-    what = "Flapping links (packet loss, or an overloaded host)" if all(e.name == "link_down" for e in events) else "Packet loss"
+    what, doubt = "Packet loss", dict[str, Any]()
+    if all(each.name == "link_down" for each in events):
+        what = "Flapping links"
+        doubt = {"candidates": _FLAPPING, "command": f"corosyncctl explain {next(iter(signs))} --ssh"}
     step = "Check both ends for errors and drops (ip -s link), and their load. To test the path MTU: corosyncctl doctor"
-    yield seen.finding("packet-loss", Severity.WARN, f"{what} {where}", step, events, links=keys)
+    yield seen.finding("packet-loss", Severity.WARN, f"{what} {where}", step, events, links=keys, **doubt)
 
 
 def _concerns(signs: Sequence[Event], link: Link) -> bool:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from enum import Enum
 from functools import cached_property
@@ -130,6 +130,15 @@ class Case:
     def within(self, events: Sequence[Event], age: timedelta) -> list[Event]:
         """Return the end of a record. Events from before a backward step of the clock lie in the future, and are not recent."""
         return list(takewhile(lambda each: abs(self.now - each.time) <= age, reversed(events)))[::-1]
+
+    def from_largest_partition(self) -> Case:
+        """Return the case as another node sees it, for want of a local daemon; this one if no daemon is running."""
+        if not self.views:
+            return self
+        node = max(self.views, key=lambda node: (self.views[node].quorate, -len(self.views[node].missing)))
+        views = {each: view for each, view in self.views.items() if each != node}
+        stopped = {*self.stopped, self.here} - self.hung
+        return replace(self, here=node, snapshot=self.views[node], views=views, stopped=stopped, process=None, probed=False)
 
     @property
     def absent(self) -> list[int]:

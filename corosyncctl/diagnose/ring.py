@@ -108,7 +108,7 @@ def disagreements(case: Case, inner: Sequence[Finding]) -> Iterator[Finding]:
     listed_here = [node for node in members if node.member and node.votes is not None and node.name != f"node {node.id}"]
     odd = {node.id: ["its votes"] for node in listed_here if node.votes != node.configured_votes and node.id != case.here}
     for table in tables:
-        odd = _deviations(table) | odd
+        odd = _deviations(table, odd) | odd
     known = {node for each in inner if IDS[each.id] in ("configuration", "encryption") for node in each.nodes}
     for node, keys in odd.items():
         if node not in known and not (node == case.here and known):
@@ -117,11 +117,12 @@ def disagreements(case: Case, inner: Sequence[Finding]) -> Iterator[Finding]:
             yield Finding("config-differs", Severity.WARN, summary, step, (node,), observer=case.here)
 
 
-def _deviations(table: Mapping[int, Mapping[str, object]]) -> dict[int, list[str]]:
-    """The keys in which each node deviates from the commonest set of values."""
+def _deviations(table: Mapping[int, Mapping[str, object]], odd: Collection[int]) -> dict[int, list[str]]:
+    """The keys in which each node deviates from the commonest set of values. Nodes that are already ``odd`` lose a tie."""
     if not table:
         return {}
-    usual = dict(Counter(frozenset(each.items()) for each in table.values()).most_common(1)[0][0])
+    sets = (frozenset(table[node].items()) for node in sorted(table, key=lambda node: node in odd))
+    usual = dict(Counter(sets).most_common(1)[0][0])
     found = {node: [key for key in sorted({*own, *usual}) if own.get(key) != usual.get(key)] for node, own in table.items()}
     return {node: keys for node, keys in found.items() if keys}
 

@@ -74,7 +74,13 @@ class Incident:
         """The truth."""
         struck = [Cause(fault.kind, fault.nodes, fault.link, self.healed) for fault in self.faults]
         lossy = [Cause(Kind.LOSS, self.network.distant)] if self.network.cable.loss_percent else []
-        return list(dict.fromkeys((*self.mistakes, *struck, *lossy)))
+        # Corosync puts a replaced key in force when any node reloads.
+        rekeyed = self.cluster.upstream if any(fault.kind is Kind.RELOAD for fault in self.faults) else ()
+        mistakes = [
+            each._replace(kind=Mistake.WRONG_KEY) if each.kind is Mistake.KEY_REPLACED and each.nodes[0] in rekeyed else each
+            for each in self.mistakes
+        ]
+        return list(dict.fromkeys((*mistakes, *struck, *lossy)))
 
     def __str__(self) -> str:
         cluster = str(self.cluster).replace("in the mixed ring, ", "").replace("runs on .", "runs nowhere.")

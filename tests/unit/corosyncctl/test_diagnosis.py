@@ -127,6 +127,18 @@ INCIDENTS = {
         "network-failed config-differs",
     ),
     "a member has other votes": (case(changed(view(), 2, votes=3)), "config-differs"),
+    "daemon stopped here, and the others are parted": (
+        case(None, (9, EXIT), views={2: view(members=(2,), node=2), 3: THIRD}, asked=True),
+        "daemon-stopped network-failed no-quorum",
+    ),
+    "a crash loop makes links flap": (
+        case(
+            view(),
+            *[(age, "link_down", {"node": 3, "link": 0, "reason": ""}) for age in (200, 100)],
+            records={3: record(*repeated(START, "x", ALL))},
+        ),
+        "crash-loop",
+    ),
     "a partition recurs": (case(view(4, (1, 2, 3, 4)), *repeated(f"{LEFT} 4", f"{UNANNOUNCED} 4", f"{BACK} 4")), "node-flapping"),
     "engine dies repeatedly": (case(view(), *[(9, "engine_died", {"engine": "cfg"})] * 2), "engine-restarting"),
     "engine disabled on a peer": (case(view(), views={3: view(node=3, disabled_engines=("cfg",))}), "engine-disabled"),
@@ -340,3 +352,10 @@ def test_metrics_keep_their_findings_if_comparing_the_files_takes_too_long(monke
     monkeypatch.setattr(serve, "compare_files", Mock(side_effect=Hung("slow")))
     assert main(["metrics"]) == 0
     assert re.search(r"^corosync_health\S* 1", capsys.readouterr().out, re.MULTILINE)
+
+
+def test_of_two_running_nodes_the_one_with_the_odd_file_differs():
+    observed = case(view(members=(1, 3), token_timeout_seconds=5), views={3: view(members=(1, 3), node=3)}, stopped={2})
+    usual = files()[1]
+    observed = replace(observed, files={1: usual._replace(settings={"totem.token": "5000"}), 2: usual, 3: usual})
+    assert [each.nodes for each in diagnose(observed).findings if each.id == "config-differs"] == [(1,)]
