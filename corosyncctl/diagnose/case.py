@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Sequence
 from dataclasses import replace
 from datetime import timedelta
@@ -179,15 +180,22 @@ def _settings(case: Case, node: Node, _past: Explanation) -> Explanation | None:
 def _pair(case: Case, node: Node, past: Explanation) -> Explanation | None:
     """The node reaches some members but not another, by its own links or by what a third node has recorded."""
     assert case.snapshot is not None
+    # Heavy loss takes all links down in turn, so any one pair may look broken for a moment.
+    outages = Counter(
+        (end, each.fields["node"], each.fields["link"])
+        for end in (case.here, node.id)
+        for each in case.within(case.history.get(end, []), REPEATED)
+        if each.name == "link_down" and node.id in (end, each.fields["node"])
+    )
+    steady = max(outages.values(), default=0) < 2
     if view := case.views.get(node.id):
         members = {each.id for each in case.snapshot.nodes if each.member}
         lost = [each.id for each in view.nodes if each.id in members and not each.reachable]
         if len(lost) == 1 < len(members):
-            # Heavy loss takes all links down in turn, so a look at them may find any one missing.
-            downs = [each.fields["node"] for each in case.vantages[node.id].lately if each.name == "link_down"]
-            steady = all(downs.count(peer) <= 2 * len(node.links) for peer in members)
             return replace(_found(node, Cause.BROKEN_PAIR, steady), culprits=tuple(sorted((node.id, *lost))))
-    return past if past.cause is Cause.BROKEN_PAIR and (node.reachable or case.here in past.culprits) else None
+    if past.cause is Cause.BROKEN_PAIR and (node.reachable or case.here in past.culprits):
+        return past if steady else replace(past, confidence=Confidence.LIKELY)
+    return None
 
 
 def _links_up(case: Case, node: Node, past: Explanation) -> Explanation | None:

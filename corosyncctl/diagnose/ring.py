@@ -85,7 +85,8 @@ def unstable(seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]:
             rings = [*rings, each] if joined == left else []
         elif each.name in ("engine_died", "config_reloaded"):  # These re-form the ring on purpose.
             rings = []
-    if len(rings) >= REPEATS and not any(each.links for each in inner) and not any(node.reachable for node in seen.view.missing):
+    explained = any(each.links or each.id == "node-flapping" for each in inner)
+    if len(rings) >= REPEATS and not explained and not any(node.reachable for node in seen.view.missing):
         summary = f"The ring has re-formed {len(rings)} times since {moment(rings[0].time)}, although no node came or went."
         doubt: dict[str, Any] = {"candidates": ("packet loss", "a member pauses", "a second host has a node's address")}
         doubt["command"] = "corosyncctl doctor, on each node"

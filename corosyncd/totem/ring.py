@@ -208,9 +208,9 @@ class Ring:
         state.standstill_since = state.blocked_since = state.lagging_since = now
         state.drop_joins = True
         state.statistics.pauses += 1
-        state.effects.logger.throttled(now).warning(
-            "process_paused", pause_ms=int(gap * 1000), token_ms=int(state.config.token * 1000)
-        )
+        # A pause that cost the node its place is always logged: it is the only evidence against a network fault.
+        logger = state.effects.logger if gap > state.config.token else state.effects.logger.throttled(now)
+        logger.warning("process_paused", pause_ms=int(gap * 1000), token_ms=int(state.config.token * 1000))
         drain()
         self.handle_timer(now)
 

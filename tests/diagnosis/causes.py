@@ -76,7 +76,7 @@ NATURES: Final[dict[Kind | Mistake, Nature]] = {
     Kind.REJECT_ALL: _FILTERED,
     Kind.ONE_WAY: Nature(Trace.LINKS, "broken-pair firewall network-failed", _PATH, f"link-down link-blocked {_UNSTABLE}", True),
     Kind.CUT_LINK: Nature(Trace.LINKS, "link-down link-blocked", "link"),
-    Kind.LOSSY_NODE: Nature(Trace.NONE, "packet-loss", f"loss|{_PATH}", f"network-failed link-down {_UNSTABLE}", True),
+    Kind.LOSSY_NODE: Nature(Trace.NONE, "packet-loss", f"loss|re-forming|{_PATH}", f"network-failed link-down {_UNSTABLE}", True),
     Kind.LOSS: Nature(Trace.NONE, "packet-loss", "loss"),
     Kind.KILL_ENGINE: Nature(Trace.NONE, "engine-restarting", "engine"),
     Kind.RELOAD: Nature(Trace.NONE, "", "reload"),

@@ -359,3 +359,10 @@ def test_of_two_running_nodes_the_one_with_the_odd_file_differs():
     usual = files()[1]
     observed = replace(observed, files={1: usual._replace(settings={"totem.token": "5000"}), 2: usual, 3: usual})
     assert [each.nodes for each in diagnose(observed).findings if each.id == "config-differs"] == [(1,)]
+
+
+@pytest.mark.parametrize(("outages", "certain"), [(1, True), (2, False)])
+def test_a_pair_is_certainly_broken_only_if_its_links_do_not_flap(outages, certain):
+    lines = [(60 - 10 * each, "link_down", {"node": 1, "link": 0, "reason": ""}) for each in range(outages)]
+    observed = case(TWO, records={3: record(*lines)}, views={3: view(members=(3,), up=(2, 3), node=3)}, asked=True)
+    assert [(each.id, not each.candidates) for each in diagnose(observed).findings] == [("broken-pair", certain)]

@@ -37,10 +37,10 @@ def test_after_a_pause_waiting_joins_are_dropped_and_the_token_gets_a_grace() ->
     assert ring.state is State.GATHER
 
 
-def test_pauses_are_logged_with_their_length_and_a_remedy_at_most_once_a_minute() -> None:
+def test_short_pauses_are_logged_at_most_once_a_minute_and_long_ones_always() -> None:
     cluster = formed(2)
     ring = cluster[1].ring
-    for pause in (1.25, 2.0, 60.0):
+    for pause in (1.25, 2.0, 10.0):
         cluster.now += pause
         ring.resume_after_pause(pause, cluster.now, nothing_waits)
     cluster[1].act()
@@ -48,7 +48,7 @@ def test_pauses_are_logged_with_their_length_and_a_remedy_at_most_once_a_minute(
     assert first.text.startswith("Process pause detected for 1250 ms, flushing membership messages: ")
     assert "a fifth of the token timeout (3000 ms)" in first.text
     assert "raise totem.token" in first.text
-    assert " 60000 ms" in second.text
+    assert " 10000 ms" in second.text
     assert ring.statistics.pauses == 3
 
 
