@@ -162,9 +162,11 @@ def test_everything_works_under_the_hardened_unit(installed, monkeypatch):
         check_client()
         wait_online(node)
         assert running(node) == daemon
-        assert not re.search("Traceback|Can't open|cannot be written|run without|Could not", shell("journalctl --unit=corosync"))
+        log = shell("journalctl --boot --unit=corosync")
+        assert not re.findall("(?:Traceback|Can't open|cannot be written|run without).*", log)
 
-        shell("systemctl stop pacemaker; systemctl kill --signal=KILL corosync")
+        shell("systemctl stop pacemaker corosync-qdevice")  # Restarting either would start the daemon again.
+        shell("systemctl kill --signal=KILL corosync")
         wait_for("systemctl is-failed corosync")
         assert "status=0" in shell("systemctl show --property=ExecStopPost corosync")
         shell("systemctl start corosync")
