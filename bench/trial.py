@@ -68,7 +68,8 @@ class Cluster:
     def realtime(self) -> frozenset[bool]:
         """Whether the nodes' main processes have real-time priority now: both values where they differ."""
         mains = [node.process for node in self.lab.nodes.values()]
-        return frozenset(main is not None and os.sched_getscheduler(main.pid) == os.SCHED_RR for main in mains)
+        mask = ~os.SCHED_RESET_ON_FORK
+        return frozenset(main is not None and os.sched_getscheduler(main.pid) & mask == os.SCHED_RR for main in mains)
 
 
 @dataclass(frozen=True, slots=True)

@@ -193,7 +193,8 @@ def _log_disk(loaded: Outcome) -> tuple[int, str] | None:
 def _real_time(run_dir: Path) -> bool | None:
     """Source: docs/protocol/configuration.md §19.4, the pid file."""
     try:
-        return os.sched_getscheduler(int((run_dir / "corosync.pid").read_text())) in (os.SCHED_RR, os.SCHED_FIFO)
+        policy = os.sched_getscheduler(int((run_dir / "corosync.pid").read_text()))
+        return policy & ~os.SCHED_RESET_ON_FORK in (os.SCHED_RR, os.SCHED_FIFO)
     except (OSError, ValueError):
         return None
 
