@@ -216,6 +216,7 @@ def test_programs_take_turns_where_the_room_on_the_ring_is_short(executive: Exec
         for _ in range(3):
             client.send(messages.request(MULTICAST, bytes([number]) * 250_000), flow_limit=1)
     senders = [executive.multicasts(1)[0][0]]
+    clients.append(executive.connect())  # Accepting it takes a poll, which shows the engine that all three are waiting.
     for _ in range(8):
         executive.send(Credit(250_016))
         senders.append(executive.multicasts(1)[0][0])
