@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import os
 import signal
-import subprocess
 import sys
 import traceback
 from collections.abc import Callable
@@ -16,10 +15,12 @@ from pathlib import Path
 
 import msgpack
 
+from coroipc.syscalls import memfd_create
 from corosyncd.config.key_pipe import KeyPipe
 from corosyncd.config.problems import STATUS_CONFIGURATION, Outcome, Problem, RingNode, UnresolvedLink
 from corosyncd.confinement import core_dumps
 from corosyncd.icmap.values import Value
+from corosyncd.spawning import NOT_EXECUTED, Child
 
 TIMEOUT_SECONDS = 60.0
 """For name servers that do not answer."""
@@ -84,27 +85,22 @@ async def run_beside(path: str, strict: bool = False, local_node: str = "") -> O
 
 async def _attempt(path: str, strict: bool, local_node: str, key_pipe: KeyPipe) -> Outcome | None:
     try:
-        with key_pipe.writer() as key_writer:
-            process = await asyncio.create_subprocess_exec(
-                *command(path, strict, local_node),
-                env=environment() | {KEY_WRITER: str(key_writer)},
-                stdin=subprocess.DEVNULL,
-                stdout=subprocess.PIPE,
-                stderr=subprocess.PIPE,
-                pass_fds=[key_writer],
-            )
-    except OSError as error:
-        return failed(path, NOT_STARTED.format(error.strerror))
-    try:
-        answer, complaint = await asyncio.wait_for(process.communicate(), TIMEOUT_SECONDS)
+        with open(memfd_create("answer"), "rb") as answer, open(memfd_create("complaint"), "rb") as complaint:
+            with key_pipe.writer() as key_writer:
+                outputs = (answer.fileno(), complaint.fileno(), key_writer)
+                child = Child(command(path, strict, local_node), environment() | {KEY_WRITER: "3"}, outputs)
+            async with child, asyncio.timeout(TIMEOUT_SECONDS):
+                status = await child.wait(urgent=True)  # A node with a key holds the token meanwhile.
+            answer.seek(0)
+            complaint.seek(0)
+            said = answer.read() or complaint.read()
     except TimeoutError:
         return failed(path, TOO_SLOW)
-    finally:
-        if process.returncode is None:
-            process.kill()
-            await process.wait()
-    assert process.returncode is not None
-    return None if -process.returncode in REQUESTS else decode(path, answer or complaint, process.returncode)
+    except OSError as error:
+        return failed(path, NOT_STARTED.format(error.strerror))
+    if status == NOT_EXECUTED:
+        return failed(path, NOT_STARTED.format(said.decode(errors="replace")))
+    return None if -status in REQUESTS else decode(path, said, status)
 
 
 def run(

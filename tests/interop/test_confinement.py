@@ -28,7 +28,12 @@ assert ctypes.CDLL(None).prctl(22, 2, struct.pack("HP", len(program), ctypes.add
 REPORT_POLICY = """
 import os, sys
 if "corosyncd.config.helper" in sys.orig_argv:
-    open("policy", "w").write(str(os.sched_getscheduler(0)))
+    import time
+    for _ in range(6000):  # It gets hardly any CPU time, as on an overloaded host.
+        if os.sched_getparam(0).sched_priority:
+            break
+        time.sleep(0.01)
+    open("priority", "w").write(str(os.sched_getparam(0).sched_priority))
 """
 
 
@@ -195,12 +200,12 @@ def test_the_map_cannot_direct_the_log_outside_the_log_directory(node):
     assert not node.file.with_name("foreign.log").exists()
 
 
-def test_a_reload_imports_nothing_from_the_state_directory_and_does_not_run_in_real_time(monkeypatch):
+def test_a_reload_imports_nothing_from_the_state_directory_and_gets_the_lowest_real_time_priority_if_starved(monkeypatch):
     monkeypatch.setenv("PYTHONPATH", ".", prepend=":")
     with probed(REPORT_POLICY, system={"sched_rr": "yes"}) as node:
         (node.state / "msgpack.py").write_text("open('imported', 'w').close()\n")
         assert os.sched_getscheduler(node.process.pid) & ~os.SCHED_RESET_ON_FORK == os.SCHED_RR
         with node.connect(Cfg) as cfg:
             cfg.reload_configuration()
-        assert (node.state / "policy").read_text() == str(os.SCHED_OTHER)
+        assert (node.state / "priority").read_text() == "1"
         assert not (node.state / "imported").exists()

@@ -22,6 +22,7 @@ from corosyncctl.cluster.probe import Probe
 from corosyncd.daemon.children.engine_specs import UPSTREAM_ENGINES
 from corosyncd.daemon.engine_process.engine_host import load_engine
 from corosynclab import Lab, wait_until
+from libcfg import Cfg
 from libcmap import Cmap, Map
 from libcpg import Cpg, Deliver, messages
 from tests.interop.test_permissions import become, cut_own_files
@@ -311,6 +312,16 @@ def test_metrics_compare_the_configuration_without_the_key(node):
         assert 'corosync_config_in_force{cluster_name="lab"} 0' in ctl(node, "metrics").stdout
     finally:
         node.file.write_text(written)
+
+
+def test_a_file_of_users_that_a_member_cannot_read_is_no_difference(node):
+    file = node.file.with_name("uidgid.d") / "application"
+    file.parent.mkdir(0o755)
+    file.write_text("uidgid {\n  uid: 4711\n}\n")
+    file.chmod(0o600)
+    with node.connect(Cfg) as cfg:
+        cfg.reload_configuration()
+    assert 'corosync_config_in_force{cluster_name="lab"} 1' in ctl(node, "metrics").stdout
 
 
 def test_a_new_group_works_without_a_restart_reveals_no_key_and_loses_access_by_crashing_engines():

@@ -7,6 +7,7 @@ from contextlib import suppress
 from typing import Final
 
 from coroipc.server.files import DEFAULT_DIRECTORY as SHARED_MEMORY
+from coroipc.server.local_group import GROUP_FILE
 from corosyncd.config.problems import Outcome
 from corosyncd.confinement.capabilities import Capability, is_held
 from corosyncd.confinement.policy import Policy, fatal_mechanisms
@@ -21,7 +22,6 @@ _FOR_CLIENTS: Final = Capability.CHOWN | Capability.DAC_OVERRIDE | Capability.FO
 _FOR_THE_RING: Final = Capability.NET_ADMIN | Capability.NET_BIND_SERVICE | Capability.IPC_LOCK
 """Large socket buffers, ports below 1024, and locked memory."""
 _FOR_CHILDREN: Final = Capability.SYS_NICE | Capability.KILL
-_USER_DATABASE: Final = ("/etc/nsswitch.conf", "/etc/passwd", "/etc/group")
 _TIME_ZONES: Final = ("/etc/localtime", "/usr/share/zoneinfo")
 
 
@@ -83,7 +83,7 @@ class Policies:
         return self._sandbox(_FOR_CLIENTS)._replace(
             calls=["clients", *self._link_calls()],
             modules=["corosyncd", spec.module],
-            readable=["/proc", *_USER_DATABASE],
+            readable=["/proc", GROUP_FILE],
             directories=[SHARED_MEMORY],
         )
 

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import os
-import subprocess
 import sys
-from contextlib import suppress
+from contextlib import closing, suppress
 from dataclasses import replace
 from typing import Final
 
@@ -19,6 +18,7 @@ from corosyncd.daemon.runtime.reload import Reload
 from corosyncd.daemon.system.notify import notify
 from corosyncd.log.api import Logger
 from corosyncd.log.text import one_line
+from corosyncd.spawning import Child
 from corosyncd.transport.datagrams import BindError
 
 NAMES_LISTED: Final = 5
@@ -74,27 +74,25 @@ class LateNames:
     async def _follow(self, links: list[UnresolvedLink]) -> None:
         """Take the answers of one lookup process, until none is needed or it has died."""
         arguments = [str(os.getpid()), self._reload.outcome.settings["ip_version"], *(each.host for each in links)]
-        child = await asyncio.create_subprocess_exec(
-            sys.executable,
-            *("-P", "-m", name_lookup.MODULE, *arguments),
-            env=helper.environment(),
-            stdin=subprocess.DEVNULL,
-            stdout=subprocess.PIPE,
-        )
-        assert child.stdout is not None
-        try:
-            while self._reload.outcome.unresolved and not child.stdout.at_eof():
-                self._report()
-                with suppress(TimeoutError):
-                    async with asyncio.timeout(RETRY_SECONDS):
-                        line = await child.stdout.readline()
-                    if line.endswith(b"\n"):
-                        number, address = os.fsdecode(line).split()
-                        self._add(links[int(number)], address)
-        finally:
-            with suppress(ProcessLookupError):
-                child.kill()
-            await child.wait()
+        answers, (reader, writer) = asyncio.StreamReader(), os.pipe()
+        with open(reader, "rb", 0) as pipe:
+            with open(writer, "wb"):
+                child = Child((sys.executable, "-P", "-m", name_lookup.MODULE, *arguments), helper.environment(), [writer, 2])
+            async with child:
+                protocol = asyncio.StreamReaderProtocol(answers)
+                transport, _ = await asyncio.get_running_loop().connect_read_pipe(lambda: protocol, pipe)
+                with closing(transport):
+                    await self._read(answers, links)
+
+    async def _read(self, answers: asyncio.StreamReader, links: list[UnresolvedLink]) -> None:
+        while self._reload.outcome.unresolved and not answers.at_eof():
+            self._report()
+            with suppress(TimeoutError):
+                async with asyncio.timeout(RETRY_SECONDS):
+                    line = await answers.readline()
+                if line.endswith(b"\n"):
+                    number, address = os.fsdecode(line).split()
+                    self._add(links[int(number)], address)
 
     def _add(self, late: UnresolvedLink, address: str) -> None:
         if late not in self._reload.outcome.unresolved:

@@ -15,6 +15,7 @@ import pytest
 from corosyncd.config import helper
 from corosyncd.config.problems import RingNode
 from corosyncd.icmap.values import uint32
+from corosyncd.spawning import Child
 
 FILE = """\
 totem: {version: 2, transport: udpu}
@@ -124,19 +125,13 @@ def test_beside_a_running_loop_a_helper_that_cannot_start_is_an_error(file: Path
 
 
 def test_beside_a_running_loop_a_helper_that_does_not_end_is_ended(file: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    children: list[asyncio.subprocess.Process] = []
-    start = asyncio.create_subprocess_exec
-
-    async def remembered(*line: str, **options: Any) -> asyncio.subprocess.Process:
-        children.append(await start(*line, **options))
-        return children[-1]
-
-    monkeypatch.setattr(asyncio, "create_subprocess_exec", remembered)
+    children: list[Child] = []
+    monkeypatch.setattr(helper, "Child", lambda *arguments: children.append(Child(*arguments)) or children[0])
     monkeypatch.setattr(helper, "TIMEOUT_SECONDS", 0.1)
     monkeypatch.setattr(helper, "command", lambda *_arguments: ["sleep", "1000"])
     outcome = asyncio.run(helper.run_beside(str(file)))
     assert "was not checked within" in str(outcome.errors[0])
-    assert children[0].returncode == -signal.SIGKILL
+    assert children[0]._status == -signal.SIGKILL
 
 
 def test_a_helper_that_was_killed_is_named_as_the_reason() -> None:

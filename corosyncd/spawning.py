@@ -1,0 +1,99 @@
+"""Starts programs from the executive without ever waiting for them.
+
+``subprocess`` blocks until the child has called exec. The child does not inherit real-time priority, so on an overloaded host
+that would stall the ring.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import signal
+import time
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from typing import Final
+
+from coroipc.syscalls import pidfd_open
+
+NOT_EXECUTED: Final = 127
+"""The exit status if exec fails. The reason is on the child's standard error."""
+STARVED_SECONDS: Final = 0.04
+_WATCH_SECONDS: Final = 0.01
+_CPUCLOCK_SCHED: Final = 2
+"""As in clock_getcpuclockid(3)."""
+
+
+class Child:
+    """A running program. Use it with ``async with``, which kills and reaps it."""
+
+    def __init__(self, command: Sequence[str], environment: Mapping[str, str], outputs: Sequence[int]) -> None:
+        """``outputs`` become its descriptors from 1 on. Raises OSError."""
+        self._status: int | None = None
+        self._started = time.monotonic()
+        mask = signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())  # The handlers are the parent's.
+        try:
+            self.pid = os.fork()
+            if self.pid == 0:
+                _execute(command, environment, outputs)
+        finally:
+            signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+        try:
+            self._pidfd = pidfd_open(self.pid)
+        except OSError:
+            os.kill(self.pid, signal.SIGKILL)
+            os.waitpid(self.pid, 0)
+            raise
+
+    async def wait(self, *, urgent: bool = False) -> int:
+        """Return the exit status, or minus the signal.
+
+        An ``urgent`` child that is starved gets the lowest real-time priority, if the caller runs in real time.
+        """
+        loop, ended = asyncio.get_running_loop(), asyncio.Event()
+        loop.add_reader(self._pidfd, ended.set)
+        try:
+            while not ended.is_set():
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(_WATCH_SECONDS if urgent else None):
+                        await ended.wait()
+                urgent = urgent and not self._raise_if_starved()
+        finally:
+            loop.remove_reader(self._pidfd)
+        if self._status is None:
+            self._status = os.waitstatus_to_exitcode(os.waitpid(self.pid, 0)[1])
+        return self._status
+
+    def _raise_if_starved(self) -> bool:
+        with suppress(OSError):
+            waited = time.monotonic() - self._started - time.clock_gettime(~self.pid << 3 | _CPUCLOCK_SCHED)
+            if waited > STARVED_SECONDS and os.sched_getparam(0).sched_priority:
+                os.sched_setscheduler(self.pid, os.SCHED_RR | os.SCHED_RESET_ON_FORK, os.sched_param(1))
+                return True
+        return False
+
+    async def __aenter__(self) -> Child:
+        return self
+
+    async def __aexit__(self, *unused: object) -> None:
+        try:
+            if self._status is None:
+                os.kill(self.pid, signal.SIGKILL)
+                await self.wait()
+        finally:
+            os.close(self._pidfd)
+
+
+def _execute(command: Sequence[str], environment: Mapping[str, str], outputs: Sequence[int]) -> None:
+    """In the child; never returns."""
+    try:
+        for number, descriptor in enumerate((os.open(os.devnull, os.O_RDONLY), *outputs)):
+            os.set_inheritable(os.dup2(descriptor, number), True)
+        signal.set_wakeup_fd(-1)
+        os.closerange(len(outputs) + 1, os.sysconf("SC_OPEN_MAX"))
+        signal.pthread_sigmask(signal.SIG_SETMASK, ())
+        os.execvpe(command[0], list(command), environment)
+    except OSError as error:
+        os.write(2, str(error.strerror).encode())
+    finally:
+        os._exit(NOT_EXECUTED)
