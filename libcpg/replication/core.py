@@ -15,13 +15,14 @@ from typing import Final
 from coroipc.errors import BadHandle, BadOperation, InvalidParameter
 from libcpg.messages import ConfigurationChange, Deliver, TotemConfiguration
 from libcpg.replication import wire
+from libcpg.replication.echo import Echo
 from libcpg.replication.election import Ballot, Quorums, Reports
 from libcpg.replication.errors import StateLost
 from libcpg.replication.log import Log, StateMachine, logger
 from libcpg.replication.peers import Peers
 from libcpg.replication.status import State, Status
 from libcpg.replication.submissions import Outcome, Submission, Submissions, check_command
-from libcpg.replication.transfer import Sizes, SnapshotSource, Transfer
+from libcpg.replication.transfer import Backlog, Sizes, SnapshotSource, Transfer
 from libcpg.replication.wire import ENTRY, HEADER, NUMBER, Kind, Report
 from libcpg.session import Event
 
@@ -84,6 +85,8 @@ class Core:
         self._ballot: Ballot | None = None
         """Set while this replica is a candidate or the leader."""
         self._transfer: Transfer | None = None
+        self._backlog = Backlog(sizes)
+        self._echo = Echo(self._node, self._interval)
         self._tick_at = -math.inf
         self._ballot_sent_at = self._batch_sent_at = -math.inf
         self._announced: Report | None = None
@@ -206,6 +209,14 @@ class Core:
     def _is_overdue(self, sent_at: float, now: float) -> bool:
         return sent_at == -math.inf or (now - sent_at >= self._interval and not self.congested)
 
+    def _is_lost(self, sent_at: float, now: float) -> bool:
+        """Return whether a request to the leader will never be answered. If it is merely overdue, find out."""
+        if sent_at < self._echo.settled:
+            return True
+        if self._is_overdue(sent_at, now) and (probe := self._echo.probe(self._log.last, now)):
+            self._post(Kind.FETCH, probe)
+        return False
+
     def _receive(self, message: Deliver, kind: int, sender: Report, now: float) -> None:
         data = message.data
         if kind == Kind.ELECT:
@@ -276,6 +287,7 @@ class Core:
         if ballot.creates and not self.has_state:
             self._history = ballot.creates  # It has nothing to forget in a history that begins now.
         self._peers.clear_outbox()
+        self._backlog.clear()
         self._retransmit()
 
     def _enter_epoch(self, history: int) -> None:
@@ -307,10 +319,24 @@ class Core:
         return self._node if self._leads() else None
 
     def _accept(self, first: int, entries: list[bytes]) -> None:
-        if self._transfer is not None and self._transfer.epoch == self._promised:
-            self._transfer.add_entries(first, entries)
-        elif self._log_epoch == self._promised and first <= self._log.last + 1:
-            for entry in entries[self._log.last + 1 - first :]:
+        if entries:
+            self._extend(first, entries)
+        else:
+            self._echo.answered(first)
+
+    def _extend(self, first: int, entries: list[bytes]) -> None:
+        """Add entries to the transfer or the log, with whatever follows them in the backlog."""
+        transfer = self._transfer if self._transfer is not None and self._transfer.epoch == self._promised else None
+        last = transfer.last if transfer else self._log.last if self._log_epoch == self._promised else -1
+        if last < 0 or first > last + 1:
+            self._backlog.keep(first, entries)
+            return
+        entries = entries[last + 1 - first :]
+        entries += self._backlog.take(last + len(entries))
+        if transfer:
+            transfer.add_entries(last + 1, entries)
+        else:
+            for entry in entries:
                 self._log.append(entry)
 
     def _follow(self, peers: Reports, now: float) -> None:
@@ -319,11 +345,14 @@ class Core:
         if node is None or node == self._node:
             return
         leader, transfer = peers[node], self._transfer
+        if transfer is not None:
+            self._extend(1, [])
         if transfer is not None and transfer.epoch == self._promised and transfer.complete:
             self._install(transfer, leader.history)
             transfer = None
         in_epoch = self._log_epoch == self._promised
         if in_epoch and self._log.last >= leader.last:
+            self._backlog.clear()
             return
         if transfer is None or transfer.source != (leader.incarnation, leader.history):
             transfer = self._transfer = Transfer(leader.incarnation, leader.history, self._sizes)
@@ -331,10 +360,11 @@ class Core:
             shares_history = self.has_state and self._history == leader.history
             held = self._log.last if in_epoch else self._log.commit if shares_history else -1
             transfer.begin_epoch(self._promised, leader.last, held)
+            self._extend(1, [])
         if transfer.complete:
             self._install(transfer, leader.history)
             return
-        if transfer.asked_at is not None and self._is_overdue(transfer.asked_at, now):
+        if transfer.asked_at is not None and self._is_lost(transfer.asked_at, now):
             transfer.retry()
         for request in transfer.requests(now):
             self._post(Kind.FETCH, request)
@@ -382,7 +412,7 @@ class Core:
 
     def _send_batches(self, now: float) -> None:
         submissions = self._submissions
-        while self._is_overdue(self._batch_sent_at, now) if submissions.batch else submissions.start_batch(self._sizes.batch):
+        while self._must_resend(now) if submissions.batch else submissions.start_batch(self._sizes.batch):
             self._batch_sent_at = now
             entry = ENTRY.pack(self._node, self._incarnation, submissions.number) + submissions.encode_batch()
             if self._leads():
@@ -390,6 +420,14 @@ class Core:
                 self._commit()  # A single replica is its own majority.
             else:
                 self._post(Kind.REQUEST, entry)
+
+    def _must_resend(self, now: float) -> bool:
+        # While this replica catches up, the batch may be among the entries that it lacks.
+        can_tell = self._transfer is None and not self._leads()
+        if self._batch_sent_at > -math.inf and not (can_tell and self._is_lost(self._batch_sent_at, now)):
+            return False
+        self._batch_sent_at = now
+        return not self._log.contains(self._node, self._incarnation, self._submissions.number)
 
     def _update_status(self, peers: Reports) -> None:
         leader, epoch = self._find_leader(peers), self._promised

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from typing import Final, NamedTuple
 
-from libcpg.replication.log import Log, logger
+from libcpg.replication.log import ENTRY_OVERHEAD, Log, logger
 from libcpg.replication.wire import CHUNK, FETCH
 
 SNAPSHOT_LIMIT: Final = 1 << 30
@@ -22,12 +22,13 @@ class Sizes(NamedTuple):
     chunk: int = 256 << 10
     """One part of a snapshot."""
     catch_up: int = 768 << 10
-    """The entries in one reply to a fetch. It exceeds ``batch``, so that a replica can catch up under load."""
+    """The entries in one reply to a fetch."""
     window: int = 2 << 20
     """Snapshot data in flight. Commands queue behind it on the ring."""
     log: int = 16 << 20
     """Applied entries kept for replicas that fall behind."""
     log_during_transfer: int = 256 << 20
+    """The same while a snapshot is transferred; also the new entries that a receiver keeps meanwhile."""
 
 
 class SnapshotSource:
@@ -163,3 +164,30 @@ class Transfer:
             self.asked_at = None
             if self.has_snapshot:
                 self.last = index
+
+
+class Backlog:
+    """The entries of the current epoch that arrived beyond a gap. Without them, a follower could not catch up under load."""
+
+    def __init__(self, sizes: Sizes) -> None:
+        self._entries: dict[int, bytes] = {}
+        self._limit = self._room = sizes.log_during_transfer
+
+    def keep(self, first: int, entries: list[bytes]) -> None:
+        """Entries that do not fit are fetched later."""
+        for index, entry in enumerate(entries, first):
+            if index not in self._entries and self._room > 0:
+                self._entries[index] = entry
+                self._room -= len(entry) + 2 * ENTRY_OVERHEAD
+
+    def take(self, last: int) -> list[bytes]:
+        """Remove and return the consecutive entries after ``last``."""
+        entries: list[bytes] = []
+        while (entry := self._entries.pop(last + 1 + len(entries), None)) is not None:
+            entries.append(entry)
+            self._room += len(entry) + 2 * ENTRY_OVERHEAD
+        return entries
+
+    def clear(self) -> None:
+        self._entries.clear()
+        self._room = self._limit

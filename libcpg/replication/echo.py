@@ -1,0 +1,43 @@
+"""Tells a lost request from a slow one, so that a congested ring does not get the same large message again and again.
+
+The group delivers each sender's messages in order, and the leader answers in order. So once it has answered a small probe,
+whatever was sent to it earlier has been answered or lost. The probe fetches entries far beyond the end of the log, which a leader
+of any version answers with an empty list.
+"""
+
+from __future__ import annotations
+
+import math
+from typing import Final
+
+from libcpg.replication.wire import FETCH
+
+_BEYOND: Final = 1 << 30
+_PROBE_LIMIT: Final = 256
+
+
+class Echo:
+    """A follower's probes of its leader."""
+
+    def __init__(self, node: int, interval: float) -> None:
+        self.settled = -math.inf
+        """What was sent before this time has been answered or lost."""
+        self._interval = interval
+        self._number = node * 4099  # Other followers see the answers too.
+        self._probes: dict[int, float] = {}
+        self._probed_at = -math.inf
+
+    def probe(self, last: int, now: float) -> bytes | None:
+        """Return the body of a FETCH, at most once per interval."""
+        if now - self._probed_at < self._interval:
+            return None
+        self._number, self._probed_at = self._number + 1, now
+        index = last + _BEYOND + self._number % (_BEYOND >> 4)
+        self._probes[index + 1] = now
+        if len(self._probes) > _PROBE_LIMIT:
+            del self._probes[next(iter(self._probes))]
+        return FETCH.pack(index, 0, 0)
+
+    def answered(self, first: int) -> None:
+        """Note an empty APPEND."""
+        self.settled = max(self.settled, self._probes.pop(first, -math.inf))
