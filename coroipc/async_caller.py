@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import asyncio
 import time
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from typing import Self, Unpack
 
@@ -16,6 +15,7 @@ from coroipc.channel import HARD_STOP, SOFT_STOP, Channel
 from coroipc.errors import BadHandle, LibraryError, TimedOut, check
 from coroipc.handshake import BACKLOG_PAUSE, LARGE_MESSAGES, Daemon, locate, shake_hands
 from coroipc.messages import status_of
+from coroipc.worker import Worker
 
 _SPINS = 3
 """Turns of the loop that an asyncio call looks for its response before a thread waits for it."""
@@ -44,7 +44,7 @@ class AsyncCaller:
         self._event_waiter: asyncio.Future[None] | None = None
         self._closing = False
         # A thread of its own: in the loop's shared pool a few slow calls would hold up everybody.
-        self._thread = ThreadPoolExecutor(1, f"coroipc-{service}")
+        self._thread = Worker(f"coroipc-{service}")
 
     async def connect(self, timeout: float | None = None) -> None:
         """Connect, waiting up to ``timeout`` seconds. Raises as the constructor of BlockingCaller does; BadHandle when closed."""
@@ -208,7 +208,7 @@ class AsyncCaller:
             channel = self._open_channel()
             if self._waiting is None:
                 channel.check_alive()
-                # One bounded wait at a time: the interpreter joins the thread at exit.
+                # One bounded wait at a time, so that a dead daemon is noticed.
                 self._waiting = asyncio.get_running_loop().run_in_executor(self._thread, channel.take_response, LIVENESS_INTERVAL)
             # A cancelled call leaves the future behind, and the next call takes its result.
             response = await asyncio.shield(self._waiting)

@@ -1,0 +1,47 @@
+"""An executor with one thread. Unlike ``ThreadPoolExecutor``, it still works after the main thread has returned."""
+
+from __future__ import annotations
+
+import threading
+import weakref
+from collections.abc import Callable
+from concurrent.futures import Executor, Future
+from functools import partial
+from queue import SimpleQueue
+from typing import Any, ParamSpec, TypeVar
+
+P = ParamSpec("P")
+R = TypeVar("R")
+_Calls = SimpleQueue[tuple[Future[Any], Callable[[], object]] | None]
+
+
+class Worker(Executor):
+    """Runs calls in order. The thread starts with the first, and ends after ``shutdown`` or with this object."""
+
+    def __init__(self, name: str) -> None:
+        self._calls: _Calls = SimpleQueue()
+        self._thread = threading.Thread(target=_run, args=(self._calls,), name=name, daemon=True)
+        self._end = weakref.finalize(self, self._calls.put, None)
+        self._end.atexit = False  # An exit handler may still close a connection.
+
+    def submit(self, function: Callable[P, R], /, *args: P.args, **kwargs: P.kwargs) -> Future[R]:
+        if self._thread.ident is None:
+            self._thread.start()
+        future: Future[R] = Future()
+        self._calls.put((future, partial(function, *args, **kwargs)))
+        return future
+
+    def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
+        self._end()
+        if wait and self._thread.ident is not None:
+            self._thread.join()
+
+
+def _run(calls: _Calls) -> None:
+    for future, call in iter(calls.get, None):
+        if future.set_running_or_notify_cancel():
+            try:
+                future.set_result(call())
+            except BaseException as error:
+                future.set_exception(error)
+        del future, call  # An idle thread must not keep the connection alive.
