@@ -10,25 +10,31 @@ Example::
 from libcpg.replication.async_replica import AsyncReplica
 from libcpg.replication.core import Core
 from libcpg.replication.dictionary import AsyncReplicatedDictionary, ReplicatedDictionary
-from libcpg.replication.dictionary_state import Change
+from libcpg.replication.dictionary_state import Change, Entry
 from libcpg.replication.errors import CommandFailed, NotApplied, OutcomeUnknown, StateLost
+from libcpg.replication.lock import AsyncLock, Lock
 from libcpg.replication.log import StateMachine
 from libcpg.replication.replica import Replica
 from libcpg.replication.status import State, Status
+from libcpg.replication.storage import StateDirectory
 from libcpg.replication.watch import AsyncWatch, Watch
 
 __all__ = [
+    "AsyncLock",
     "AsyncReplica",
     "AsyncReplicatedDictionary",
     "AsyncWatch",
     "Change",
     "CommandFailed",
     "Core",
+    "Entry",
+    "Lock",
     "NotApplied",
     "OutcomeUnknown",
     "Replica",
     "ReplicatedDictionary",
     "State",
+    "StateDirectory",
     "StateLost",
     "StateMachine",
     "Status",

@@ -20,9 +20,11 @@ from coroipc.handshake import Daemon, locate
 from coroipc.layouts import encode
 from libcpg.async_api import AsyncCpg
 from libcpg.messages import McastRequest
-from libcpg.replication.core import FAILURE_TIMEOUT, Core, check_settings
+from libcpg.replication.core import FAILURE_TIMEOUT, Core
 from libcpg.replication.log import StateMachine, logger
+from libcpg.replication.peers import check_settings
 from libcpg.replication.status import State, Status
+from libcpg.replication.storage import StateDirectory
 from libcpg.replication.submissions import Outcome, Submission
 from libcpg.session import MCAST_FLOW_LIMIT, Event, Group, group_name
 
@@ -62,6 +64,7 @@ class AsyncReplica(Generic[M]):
         create: bool = False,
         failure_timeout: float = FAILURE_TIMEOUT,
         on_change: Callable[[Status], object] | None = None,
+        state_directory: str | os.PathLike[str] | None = None,
         **daemon: Unpack[Daemon],
     ) -> None:
         """Takes the same arguments as ``Replica``, but does not connect yet."""
@@ -69,6 +72,9 @@ class AsyncReplica(Generic[M]):
         self._group = group_name(group)
         self._machine = machine
         self._make_core = partial(Core, machine, replicas=replicas, create=create, failure_timeout=failure_timeout)
+        self._replicas, self._failure_timeout = replicas, failure_timeout
+        self._directory = None if state_directory is None else os.path.abspath(state_directory)
+        self._warned = False
         self._on_change = on_change
         self._daemon = daemon
         self._status = Status(State.DISCONNECTED)
@@ -82,14 +88,21 @@ class AsyncReplica(Generic[M]):
         self._task: asyncio.Task[None] | None = None
         """Replaces or closes a connection."""
         self._timer: asyncio.TimerHandle | None = None
+        self._timer_due = math.inf
         self._turn_due = False
         self._failure: BaseException | None = None
         self._pid = os.getpid()
 
     @property
     def status(self) -> Status:
-        """The current Status."""
+        """The current Status. In a forked child it is CLOSED."""
+        if self._is_inherited:
+            return Status(State.CLOSED)
         return self._status if self._core is None else self._core.status
+
+    @property
+    def _is_inherited(self) -> bool:
+        return os.getpid() != self._pid
 
     async def connect(self) -> None:
         """Join the group, once. Raises as the constructor of ``Replica`` does."""
@@ -131,7 +144,7 @@ class AsyncReplica(Generic[M]):
 
     async def aclose(self) -> None:
         """``Replica.close`` for asyncio."""
-        if os.getpid() == self._pid and self._core is not None:
+        if not self._is_inherited and self._core is not None:
             self._stop("the replica was closed")
             if self._task is not None:
                 await asyncio.shield(self._task)
@@ -144,12 +157,17 @@ class AsyncReplica(Generic[M]):
         await self.aclose()
 
     def _open_core(self) -> Core:
-        if os.getpid() != self._pid:
+        if self._is_inherited:
             raise InheritedConnection(f"process {self._pid} runs this replica")
         if self._core is None or self._core.status.state is State.CLOSED:
             reason = "the replica is not running" if self._failure is None else f"the replica stopped on {self._failure!r}"
             raise BadHandle(reason) from self._failure
         return self._core
+
+    def _warn_without_directory(self) -> None:
+        if self._directory is None and not self._warned:
+            self._warned = True
+            logger.warning("this replica has no state_directory, so fencing tokens start again if the service loses its state")
 
     def _start(
         self, queue: Callable[[Callable[[Outcome], object], float], Submission], timeout: float | None
@@ -165,7 +183,8 @@ class AsyncReplica(Generic[M]):
             await connection.connect()
             node = await connection.local_nodeid()
             if self._core is None:
-                self._core, self._node = self._make_core((node, self._pid)), node
+                storage = StateDirectory(self._directory, self._group, node, self._replicas) if self._directory else None
+                self._core, self._node = self._make_core((node, self._pid), storage=storage), node
             elif node != self._node:
                 raise InvalidParameter(f"the daemon's node id has changed from {self._node} to {node}")
             await connection.join(self._group)
@@ -177,15 +196,15 @@ class AsyncReplica(Generic[M]):
         self._wake()
 
     async def _reconnect(self, broken: _Connection) -> None:
-        await broken.aclose()
         reported = ""
         while True:
-            await asyncio.sleep(RECONNECT_PAUSE)
             try:
+                await broken.aclose()
+                await asyncio.sleep(RECONNECT_PAUSE)
                 return await self._join()
-            except (CorosyncError, OSError) as error:
+            except Exception as error:
                 if reported != (reported := str(error)):
-                    logger.warning("cannot reconnect yet: %s", error)
+                    logger.warning("cannot reconnect yet: %s", error, exc_info=not isinstance(error, (CorosyncError, OSError)))
 
     def _detach(self) -> _Connection | None:
         connection, self._connection = self._connection, None
@@ -202,7 +221,7 @@ class AsyncReplica(Generic[M]):
     def _turn(self) -> None:
         self._turn_due = False
         core = self._core
-        if core is None or self._status.state is State.CLOSED or os.getpid() != self._pid:
+        if core is None or self._status.state is State.CLOSED or self._is_inherited:
             return
         try:
             with self._exclusive:
@@ -217,14 +236,14 @@ class AsyncReplica(Generic[M]):
         due = min(core.deadline, self._loop.time() + _CONGESTION_PAUSE) if core.congested else core.deadline
         if due == -math.inf:
             self._wake()
-        elif self._timer is None or due < self._timer.when():
+        elif due < self._timer_due:  # uvloop's handles do not always know their time.
             if self._timer is not None:
                 self._timer.cancel()
-            self._timer = self._loop.call_at(due, self._on_timer)
+            self._timer, self._timer_due = self._loop.call_at(due, self._on_timer), due
         self._publish(core.status)
 
     def _on_timer(self) -> None:
-        self._timer = None
+        self._timer, self._timer_due = None, math.inf
         self._turn()
 
     def _exchange(self, core: Core) -> None:
@@ -264,7 +283,7 @@ class AsyncReplica(Generic[M]):
                 logger.exception("on_change raised an exception")
 
     def _stop(self, reason: str) -> None:
-        if self._core is None or self._status.state is State.CLOSED:
+        if self._core is None or self._core.status.state is State.CLOSED:
             return
         self._core.close(reason)
         if self._timer is not None:
@@ -272,6 +291,7 @@ class AsyncReplica(Generic[M]):
         if self._task is not None:
             self._task.cancel()
         self._task = self._loop.create_task(self._release(self._task, self._detach()))
+        self._task.add_done_callback(_log_failure)
         self._publish(self._core.status)
 
     async def _release(self, reconnecting: asyncio.Task[None] | None, connection: _Connection | None) -> None:
@@ -281,8 +301,10 @@ class AsyncReplica(Generic[M]):
             if connection is not None:
                 await connection.aclose()
         finally:
-            if self._claim is not None:
-                self._claim.close()
+            # After leaving the group, so that the others need not wait; before the next process may take this place.
+            with self._claim or nullcontext():
+                if self._core is not None and self._failure is None:
+                    self._core.save()
 
 
 class _Confirmation(asyncio.Future[bytes]):
@@ -301,6 +323,11 @@ class _Confirmation(asyncio.Future[bytes]):
         if not self.done():
             self.submission.cancel()
         return super().cancel(msg)
+
+
+def _log_failure(task: asyncio.Task[None]) -> None:
+    if not task.cancelled() and (error := task.exception()):
+        logger.error("the replica was not closed cleanly", exc_info=error)
 
 
 def deadline_for(timeout: float | None, now: float) -> float:

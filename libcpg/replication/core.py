@@ -19,8 +19,9 @@ from libcpg.replication.echo import Echo
 from libcpg.replication.election import Ballot, Quorums, Reports
 from libcpg.replication.errors import StateLost
 from libcpg.replication.log import Log, StateMachine, logger
-from libcpg.replication.peers import Peers
+from libcpg.replication.peers import Peers, check_settings
 from libcpg.replication.status import State, Status
+from libcpg.replication.storage import StateDirectory
 from libcpg.replication.submissions import Outcome, Submission, Submissions, check_command
 from libcpg.replication.transfer import Backlog, Sizes, SnapshotSource, Transfer
 from libcpg.replication.wire import ENTRY, HEADER, NUMBER, Kind, Report
@@ -28,18 +29,15 @@ from libcpg.session import Event
 
 FAILURE_TIMEOUT: Final = 3.0
 """Default seconds of silence after which a replica that is still in the group counts as failed."""
-REPLICA_LIMIT: Final = 32
 _TICKS_PER_TIMEOUT: Final = 6
 """Heartbeats and retransmissions per failure timeout."""
 
 
-def check_settings(replicas: Collection[int], failure_timeout: float) -> None:
-    """Raise InvalidParameter unless these are valid."""
-    valid = isinstance(replicas, Collection) and all(isinstance(node, int) and 0 < node < 1 << 32 for node in replicas)
-    if not valid or not 0 < len(replicas) == len(set(replicas)) <= REPLICA_LIMIT:
-        raise InvalidParameter(f"replicas: expected 1 to {REPLICA_LIMIT} distinct node ids, such as [1, 2, 3], got {replicas!r}")
-    if not 0 < failure_timeout < math.inf:
-        raise InvalidParameter(f"failure_timeout: expected a positive number of seconds, got {failure_timeout!r}")
+class Managed:
+    """A state machine of this library that also acts on its own."""
+
+    def manage(self, core: Core, now: float) -> None:
+        """Called in every turn, and once the replica is closed."""
 
 
 class Core:
@@ -59,10 +57,12 @@ class Core:
         failure_timeout: float = FAILURE_TIMEOUT,
         random_bytes: Callable[[int], bytes] = os.urandom,
         sizes: Sizes = Sizes(),  # noqa: B008 - immutable
+        storage: StateDirectory | None = None,
     ) -> None:
         """``address`` is this member's node id and pid. Only one Core per node and group may exist at a time.
 
-        See Replica for the other arguments. Simulations can replace ``random_bytes`` and ``sizes``. Raises InvalidParameter.
+        See Replica for the other arguments. Simulations can replace ``random_bytes`` and ``sizes``.
+        Raises InvalidParameter, OSError.
         """
         check_settings(replicas, failure_timeout)
         if address[0] not in replicas:
@@ -72,6 +72,8 @@ class Core:
         self._node = address[0]
         self._random_bytes = random_bytes
         self._incarnation = self._random_id()
+        self._owner = self._node, self._incarnation
+        self._managed = machine if isinstance(machine, Managed) else None
         self._sizes = sizes
         self._interval = failure_timeout / _TICKS_PER_TIMEOUT
         self._quorums = Quorums(len(replicas))
@@ -87,15 +89,20 @@ class Core:
         self._transfer: Transfer | None = None
         self._backlog = Backlog(sizes)
         self._echo = Echo(self._node, self._interval)
-        self._tick_at = -math.inf
+        self._now = self._tick_at = -math.inf
         self._ballot_sent_at = self._batch_sent_at = -math.inf
         self._announced: Report | None = None
-        self._diverged = self._lingering = False
+        self._diverged = self._lingering = self._cannot_promise = False
+        self._storage = storage
+        self._traits = wire.EXTENDED | (wire.RESTARTED if storage and storage.used else 0)
+        if storage is not None:
+            # The leader stays unknown: even with a current snapshot, a new process is admitted by an election.
+            self._promised, self._history, self._log_epoch = storage.load(self._log)
 
     @property
     def has_state(self) -> bool:
-        """Whether the state machine holds the group's state, however old, rather than its initial one."""
-        return self._log_epoch > 0
+        """Whether the state machine holds the group's state, however old, rather than its initial one or a stale snapshot."""
+        return bool(self._log_epoch and self._history)
 
     @property
     def deadline(self) -> float:
@@ -132,6 +139,15 @@ class Core:
         self._peers.disconnect()
         self._submissions.expire(math.inf, reason)
         self._submissions.report()
+        if self._managed is not None:
+            self._managed.manage(self, self._now)
+
+    def save(self) -> None:
+        """After ``close``, write the state to the storage. Do not call it if ``advance`` has raised. Raises OSError."""
+        if self.status.state is not State.CLOSED:
+            raise BadOperation("save: the replica is still running")
+        if self._storage is not None and self.has_state:
+            self._storage.save(self._log, self._promised, self._history, self._log_epoch)
 
     def handle(self, event: Event, now: float) -> None:
         """Process an event of the group."""
@@ -145,7 +161,7 @@ class Core:
                     self._peers.warn(event, f"it is malformed ({error})")
             return
         if isinstance(event, ConfigurationChange):
-            self._peers.change_members(event)
+            self._peers.change_members(event, now)
         elif isinstance(event, TotemConfiguration):
             self._peers.excuse_silence(now)
         self._retransmit()
@@ -158,6 +174,7 @@ class Core:
         """
         if self.status.state is State.CLOSED:
             return
+        self._now = now
         if now >= self._tick_at:
             self._tick_at = now + self._interval
             self._announced = None
@@ -170,6 +187,8 @@ class Core:
             self._elect(present, now)
             self._commit()
         self._update_status(present)
+        if self._managed is not None:
+            self._managed.manage(self, now)
         if now >= self._submissions.expiry:
             self._submissions.expire(now, f"no confirmation in time ({self.status.state.value})")
         self._lingering = linger and self._submissions.has_queue and bool(self._submissions.finished)
@@ -179,14 +198,18 @@ class Core:
             self._submissions.fail_queue(lambda: StateLost(State.LOST.value))
         if self._peers.joined:
             self._flush(send)
+        had_results = bool(self._submissions.finished)
         self._submissions.report()
+        if self._managed is not None and had_results and self.status.state is State.READY:
+            self._managed.manage(self, now)
+            self._lingering |= self._submissions.has_queue and not self._submissions.batch
 
     # Messages
 
     def _report(self) -> Report:
         log = self._log
         promise = self._incarnation, self._history, self._promised, self._leader
-        return Report(*promise, self._log_epoch, log.last, log.commit, log.digest, self._flags)
+        return Report(*promise, self._log_epoch, log.last, log.commit, log.digest, self._flags | self._traits)
 
     def _post(self, kind: Kind, *body: bytes | memoryview) -> None:
         self._announced = self._report()
@@ -269,7 +292,8 @@ class Core:
             voters = {node: (report.incarnation, report.promised) for node, report in present.items()}
             epoch = max(report.promised for report in present.values()) + 1
             ballot = Ballot(epoch, self._incarnation, self._random_id() if nomination.creates else 0, voters)
-            self._promise(ballot)
+            if not self._promise(ballot):
+                return
             missing = list(peers)
         if missing and self._is_overdue(self._ballot_sent_at, now):
             self._ballot_sent_at = now
@@ -277,18 +301,28 @@ class Core:
         supporters = {node: report for node, report in present.items() if node not in missing}
         if not self._leads() and self._quorums.nominate(supporters) == (self._node, bool(ballot.creates)):
             if ballot.creates:
-                logger.warning("starting a new history from %s", "this replica's state" if self.has_state else "an empty state")
+                logger.warning("starting a new history from %s", "this replica's state" if self._log_epoch else "an empty state")
             self._enter_epoch(ballot.creates or self._history)
 
-    def _promise(self, ballot: Ballot) -> None:
+    def _promise(self, ballot: Ballot) -> bool:
+        try:
+            if self._storage is not None:
+                self._storage.promise(ballot.epoch)
+        except OSError as error:
+            if not self._cannot_promise:
+                logger.error("this replica cannot take part in elections: %s", error)
+            self._cannot_promise = True
+            return False
+        self._cannot_promise = False
         self._promised, self._leader = ballot.epoch, ballot.candidate
         self._ballot = ballot if ballot.candidate == self._incarnation else None
         self._flags &= ~wire.READY
-        if ballot.creates and not self.has_state:
+        if ballot.creates and not self._log_epoch:
             self._history = ballot.creates  # It has nothing to forget in a history that begins now.
         self._peers.clear_outbox()
         self._backlog.clear()
         self._retransmit()
+        return True
 
     def _enter_epoch(self, history: int) -> None:
         self._history, self._log_epoch = history, self._promised
@@ -397,12 +431,19 @@ class Core:
             confirmed = max([lengths[-majority] if len(lengths) >= majority else 0, *(report.commit for report in alike)])
             log.apply_up_to(min(confirmed, log.last))
             self._snapshots.trim_log()
-        if not self._diverged and any(report.commit == log.commit and report.digest != log.digest for report in alike):
-            self._diverged = True
-            logger.error("replicas have computed different results from the same commands: apply() is not deterministic")
+        self._compare([report.digest == log.digest for report in alike if report.commit == log.commit])
         session = log.sessions.get(self._node)
         if self._submissions.batch and session is not None and session[:2] == (self._incarnation, self._submissions.number):
             self._submissions.confirm_batch(session.results)
+
+    def _compare(self, agreements: list[bool]) -> None:
+        if any(agreements):
+            self._log.suspect = None
+        elif agreements and self._log.suspect is not None:
+            raise self._log.suspect
+        if not self._diverged and not all(agreements):
+            self._diverged = True
+            logger.error("replicas have computed different results from the same commands: apply() is not deterministic")
 
     def _queue(self, submission: Submission) -> Submission:
         if self.status.state is State.CLOSED:

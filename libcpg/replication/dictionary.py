@@ -2,13 +2,26 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable, Collection
 from functools import partial
 from typing import Unpack
 
+from coroipc.errors import InvalidParameter, NotSupported
 from coroipc.handshake import Daemon
 from libcpg.replication.async_replica import TIMEOUT, AsyncReplica
-from libcpg.replication.dictionary_state import SUCCEEDED, DictionaryState, swap_command, write_command
+from libcpg.replication.dictionary_state import (
+    NOT_UPGRADED,
+    SUCCEEDED,
+    DictionaryState,
+    Entry,
+    Operation,
+    extended_command,
+    swap_command,
+    write_command,
+)
+from libcpg.replication.errors import CommandFailed
+from libcpg.replication.managed_state import ManagedState
 from libcpg.replication.replica import Replica
 from libcpg.replication.status import State, Status
 from libcpg.replication.watch import AsyncWatch, Watch, close_watches
@@ -20,10 +33,14 @@ class DictionaryOptions(Daemon, total=False):
 
     create: bool
     failure_timeout: float
+    state_directory: str | os.PathLike[str] | None
 
 
 class ReplicatedDictionary(Replica[DictionaryState]):
-    """A linearizable map from text to bytes. Writes raise as ``Replica.submit`` does, and reads as ``Replica.read`` does."""
+    """A linearizable map from text to bytes. Writes raise as ``Replica.submit`` does, and reads as ``Replica.read`` does.
+
+    Revisions and ephemeral keys raise NotSupported while a replica still runs version 0.1.0.
+    """
 
     def __init__(
         self,
@@ -34,7 +51,7 @@ class ReplicatedDictionary(Replica[DictionaryState]):
         **options: Unpack[DictionaryOptions],
     ) -> None:
         """Takes the same arguments as ``Replica``, except for the state machine."""
-        state = DictionaryState()
+        state = ManagedState()
         super().__init__(group, state, replicas, on_change=partial(_changed, state, on_change), **options)
 
     def get(self, key: str, *, local: bool = False, timeout: float | None = TIMEOUT) -> bytes | None:
@@ -45,24 +62,44 @@ class ReplicatedDictionary(Replica[DictionaryState]):
         """Return a consistent copy of the items whose keys start with ``prefix``. This scans all keys."""
         return self.read(partial(_items, prefix), local=local, timeout=timeout)
 
-    def set(self, key: str, value: bytes, timeout: float | None = TIMEOUT) -> None:
-        """Set a key."""
-        self.submit(_set_command(key, value), timeout)
+    def entry(self, key: str, *, local: bool = False, timeout: float | None = TIMEOUT) -> Entry | None:
+        """Return a key's value with its revision, or None if it is absent."""
+        return self.read(lambda state: state.entry(key), local=local, timeout=timeout)
+
+    def set(self, key: str, value: bytes, timeout: float | None = TIMEOUT, *, ephemeral: bool = False) -> None:
+        """Set a key. An ``ephemeral`` one is deleted when this replica is gone, unless somebody has overwritten it."""
+        self._write(_set_command(key, value), timeout, ephemeral)
 
     def delete(self, key: str, timeout: float | None = TIMEOUT) -> bool:
         """Delete a key, and return whether it existed."""
         return self.submit(write_command(key, None), timeout) == SUCCEEDED
 
-    def compare_and_set(self, key: str, expected: bytes | None, value: bytes | None, timeout: float | None = TIMEOUT) -> bool:
+    def compare_and_set(
+        self, key: str, expected: bytes | None, value: bytes | None, timeout: float | None = TIMEOUT, *, ephemeral: bool = False
+    ) -> bool:
         """Set a key if it has the expected value, and return whether it had. None stands for an absent key in both values."""
-        return self.submit(swap_command(key, expected, value), timeout) == SUCCEEDED
+        return self._write(swap_command(key, expected, value), timeout, ephemeral)
+
+    def replace(
+        self, key: str, revision: int, value: bytes | None, timeout: float | None = TIMEOUT, *, ephemeral: bool = False
+    ) -> bool:
+        """Like ``compare_and_set``, but compare the key's revision, which is 0 if it is absent."""
+        return self._write(write_command(key, value), timeout, ephemeral, _checked(revision))
 
     def watch(self, prefix: str = "", *, local: bool = False, timeout: float | None = TIMEOUT) -> Watch:
         """Read the items whose keys start with ``prefix``, and follow their confirmed changes in order.
 
         If this replica catches up by snapshot, the changes that it missed are merged into one per key.
         """
-        return self.read(lambda state: Watch(state, prefix), local=local, timeout=timeout)
+        watch = self.read(lambda state: Watch(state, prefix), local=local, timeout=timeout)
+        watch._check_may_wait = self._check_may_wait
+        return watch
+
+    def _write(self, command: bytes, timeout: float | None, ephemeral: bool, revision: int | None = None) -> bool:
+        try:
+            return self.submit(_extended(self._replica, command, ephemeral, revision), timeout) == SUCCEEDED
+        except CommandFailed as error:
+            raise _refusal(error) from None
 
 
 class AsyncReplicatedDictionary(AsyncReplica[DictionaryState]):
@@ -77,7 +114,7 @@ class AsyncReplicatedDictionary(AsyncReplica[DictionaryState]):
         **options: Unpack[DictionaryOptions],
     ) -> None:
         """Takes the same arguments as ``ReplicatedDictionary``, but does not connect yet."""
-        state = DictionaryState()
+        state = ManagedState()
         super().__init__(group, state, replicas, on_change=partial(_changed, state, on_change), **options)
 
     async def get(self, key: str, *, local: bool = False, timeout: float | None = TIMEOUT) -> bytes | None:
@@ -88,23 +125,57 @@ class AsyncReplicatedDictionary(AsyncReplica[DictionaryState]):
         """``ReplicatedDictionary.items`` for asyncio."""
         return await self.read(partial(_items, prefix), local=local, timeout=timeout)
 
-    async def set(self, key: str, value: bytes, timeout: float | None = TIMEOUT) -> None:
+    async def entry(self, key: str, *, local: bool = False, timeout: float | None = TIMEOUT) -> Entry | None:
+        """``ReplicatedDictionary.entry`` for asyncio."""
+        return await self.read(lambda state: state.entry(key), local=local, timeout=timeout)
+
+    async def set(self, key: str, value: bytes, timeout: float | None = TIMEOUT, *, ephemeral: bool = False) -> None:
         """``ReplicatedDictionary.set`` for asyncio."""
-        await self.submit(_set_command(key, value), timeout)
+        await self._write(_set_command(key, value), timeout, ephemeral)
 
     async def delete(self, key: str, timeout: float | None = TIMEOUT) -> bool:
         """``ReplicatedDictionary.delete`` for asyncio."""
         return await self.submit(write_command(key, None), timeout) == SUCCEEDED
 
     async def compare_and_set(
-        self, key: str, expected: bytes | None, value: bytes | None, timeout: float | None = TIMEOUT
+        self, key: str, expected: bytes | None, value: bytes | None, timeout: float | None = TIMEOUT, *, ephemeral: bool = False
     ) -> bool:
         """``ReplicatedDictionary.compare_and_set`` for asyncio."""
-        return await self.submit(swap_command(key, expected, value), timeout) == SUCCEEDED
+        return await self._write(swap_command(key, expected, value), timeout, ephemeral)
+
+    async def replace(
+        self, key: str, revision: int, value: bytes | None, timeout: float | None = TIMEOUT, *, ephemeral: bool = False
+    ) -> bool:
+        """``ReplicatedDictionary.replace`` for asyncio."""
+        return await self._write(write_command(key, value), timeout, ephemeral, _checked(revision))
 
     async def watch(self, prefix: str = "", *, local: bool = False, timeout: float | None = TIMEOUT) -> AsyncWatch:
         """``ReplicatedDictionary.watch`` for asyncio."""
         return await self.read(lambda state: AsyncWatch(state, prefix), local=local, timeout=timeout)
+
+    async def _write(self, command: bytes, timeout: float | None, ephemeral: bool, revision: int | None = None) -> bool:
+        try:
+            return await self.submit(_extended(self, command, ephemeral, revision), timeout) == SUCCEEDED
+        except CommandFailed as error:
+            raise _refusal(error) from None
+
+
+def _extended(replica: AsyncReplica[DictionaryState], command: bytes, ephemeral: bool, revision: int | None) -> bytes:
+    if not ephemeral and revision is None:
+        return command
+    owner = replica._open_core()._owner if ephemeral else (0, 0)
+    return extended_command(Operation.WRITE, owner, revision is not None, revision or 0, command)
+
+
+def _checked(revision: int) -> int:
+    if not isinstance(revision, int) or not 0 <= revision < 1 << 64:
+        raise InvalidParameter(f"revision: expected that of an Entry, or 0, got {revision!r}")
+    return revision
+
+
+def _refusal(error: CommandFailed) -> Exception:
+    """A replica of version 0.1.0 fails to decode an extended command, and its result may arrive here with a snapshot."""
+    return NotSupported(NOT_UPGRADED) if NOT_UPGRADED in str(error) or "UnicodeDecodeError" in str(error) else error
 
 
 def _set_command(key: str, value: bytes) -> bytes:

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import json
 import struct
 from collections.abc import Callable
+from enum import IntEnum
 from typing import Final, NamedTuple
 
-from coroipc.errors import NameTooLong
+from coroipc.errors import NameTooLong, NotSupported
+from libcpg.replication.lock_table import LockTable, Owner
 from libcpg.replication.wire import NUMBER, pack_list, unpack_list
 
 KEY_LIMIT: Final = 4096
@@ -19,6 +22,32 @@ _COMMAND: Final = struct.Struct("<Hii")
 """Lengths of the key, the expected value and the new value, which follow."""
 _ABSENT: Final = -1
 _ANY: Final = -2
+_ESCAPE: Final = _COMMAND.pack(1, _ANY, _ABSENT) + b"\xff"
+"""Begins an extended command. Version 0.1.0 takes it for a key that is not UTF-8, and fails without changing anything."""
+_EXTENDED: Final = struct.Struct("<BIQQQ")
+"""Operation, an owner, a request number, and an epoch or revision. A lock's name or a plain command follows."""
+NOT_UPGRADED: Final = "locks, revisions and ephemeral keys need all replicas to have run this version at the same time"
+
+
+class Operation(IntEnum):
+    """The extended commands."""
+
+    UPGRADE = 0
+    WRITE = 1
+    """With an owner, the key becomes ephemeral. With the number 1, it must have the revision."""
+    ACQUIRE = 2
+    RELEASE = 3
+    EXPIRE = 4
+
+
+class Entry(NamedTuple):
+    """A key's value, and what is known about its last write."""
+
+    value: bytes
+    revision: int
+    """That of the Change that wrote it. Keys written before all replicas were upgraded share the revision of that moment."""
+    owner: int | None
+    """The node of an ephemeral key's replica; None for an ordinary key."""
 
 
 class Change(NamedTuple):
@@ -43,6 +72,20 @@ def swap_command(key: str, expected: bytes | None, value: bytes | None) -> bytes
     return _command(key, _length(expected), expected or b"", value)
 
 
+def extended_command(operation: Operation, owner: Owner, number: int, counter: int, rest: bytes) -> bytes:
+    return _ESCAPE + _EXTENDED.pack(operation, *owner, number, counter) + rest
+
+
+def encode_key(key: str) -> bytes:
+    """Raises TypeError, NameTooLong."""
+    if not isinstance(key, str):
+        raise TypeError(f"expected a key as str, got {type(key).__name__}")
+    name = key.encode()
+    if len(name) > KEY_LIMIT:
+        raise NameTooLong(f"a key of {len(name)} bytes, expected at most {KEY_LIMIT}")
+    return name
+
+
 def _length(value: bytes | None) -> int:
     if value is not None and not isinstance(value, bytes):
         raise TypeError(f"expected a value as bytes, got {type(value).__name__}")
@@ -50,11 +93,7 @@ def _length(value: bytes | None) -> int:
 
 
 def _command(key: str, expected_length: int, expected: bytes, value: bytes | None) -> bytes:
-    if not isinstance(key, str):
-        raise TypeError(f"expected a key as str, got {type(key).__name__}")
-    name = key.encode()
-    if len(name) > KEY_LIMIT:
-        raise NameTooLong(f"a key of {len(name)} bytes, expected at most {KEY_LIMIT}")
+    name = encode_key(key)
     return b"".join([_COMMAND.pack(len(name), expected_length, _length(value)), name, expected, value or b""])
 
 
@@ -65,13 +104,51 @@ class DictionaryState:
         self.data: dict[str, bytes] = {}
         self.revision = 0
         self.observers: tuple[Callable[[Change], object], ...] = ()
+        self.upgraded = False
+        """Whether the rest is in use. Until then, commands and snapshots are those of version 0.1.0."""
+        self.locks = LockTable()
+        self.ephemeral: dict[Owner, set[str]] = {}
+        self._owners: dict[str, Owner] = {}
+        self._revisions: dict[str, int] = {}
         self._size = 0
 
+    def entry(self, key: str) -> Entry | None:
+        """Raises NotSupported."""
+        if not self.upgraded:
+            raise NotSupported(NOT_UPGRADED)
+        owner = self._owners.get(key)
+        return Entry(self.data[key], self._revisions[key], owner and owner[0]) if key in self.data else None
+
     def apply(self, command: bytes) -> bytes:
+        if not command.startswith(_ESCAPE):
+            return self._write(command, None)
+        operation, node, incarnation, number, counter = _EXTENDED.unpack_from(command, len(_ESCAPE))
+        owner, rest = (node, incarnation), command[len(_ESCAPE) + _EXTENDED.size :]
+        if not self.upgraded and operation != Operation.UPGRADE:
+            raise NotSupported(NOT_UPGRADED)
+        match Operation(operation):
+            case Operation.UPGRADE if not self.upgraded:
+                self.upgraded, self._revisions = True, dict.fromkeys(self.data, self.revision)
+            case Operation.WRITE:
+                return self._write(rest, owner if node else None, counter if number else None)
+            case Operation.ACQUIRE:
+                return NUMBER.pack(self.locks.acquire(rest.decode(), owner, number, counter))
+            case Operation.RELEASE:
+                self.locks.release(owner, number)
+            case Operation.EXPIRE:
+                for each in list(self.locks.requests.get(owner, ())):
+                    self.locks.release(owner, each)
+                for key in sorted(self.ephemeral.get(owner, ())):
+                    self._write(write_command(key, None), None)
+        return b""
+
+    def _write(self, command: bytes, owner: Owner | None, revision: int | None = None) -> bytes:
         key_length, expected_length, value_length = _COMMAND.unpack_from(command)
         start = _COMMAND.size + key_length
         key = command[_COMMAND.size : start].decode()
         previous = self.data.get(key)
+        if revision is not None and revision != self._revisions.get(key, 0):
+            return b""
         if expected_length != _ANY:
             if previous != (None if expected_length == _ABSENT else command[start : start + expected_length]):
                 return b""
@@ -86,25 +163,57 @@ class DictionaryState:
             self.revision += 1
             if value is None:
                 del self.data[key]
+                self._revisions.pop(key, None)
             else:
                 self.data[key] = value
+                if self.upgraded:
+                    self._revisions[key] = self.revision
+            if owner or key in self._owners:
+                self._assign(key, None if value is None else owner)
             if self.observers:
                 self._notify(Change(key, value, previous, self.revision))
-        return b"" if expected_length == _ANY and previous is None else SUCCEEDED
+        return b"" if expected_length == _ANY and previous is None and revision is None else SUCCEEDED
+
+    def _assign(self, key: str, owner: Owner | None) -> None:
+        if former := self._owners.pop(key, None):
+            self.ephemeral[former].remove(key)
+            if not self.ephemeral[former]:
+                del self.ephemeral[former]
+        if owner:
+            self._owners[key] = owner
+            self.ephemeral.setdefault(owner, set()).add(key)
 
     def snapshot(self) -> bytes:
-        return pack_list([NUMBER.pack(self.revision), *map(str.encode, self.data), *self.data.values()])
+        """Once upgraded, the first item is longer, which makes version 0.1.0 stop instead of ignoring the rest."""
+        head = NUMBER.pack(self.revision)
+        if self.upgraded:
+            owners = [[place, *self._owners[key]] for place, key in enumerate(self.data) if key in self._owners]
+            head += struct.pack(f"<{len(self.data)}Q", *map(self._revisions.__getitem__, self.data))
+            head += json.dumps({"owners": owners, "locks": self.locks.as_json()}).encode()
+        return pack_list([head, *map(str.encode, self.data), *self.data.values()])
 
     def restore(self, snapshot: bytes) -> None:
         """Replace the data. Observers get the net change of each key, since the individual changes are gone."""
         items = unpack_list(snapshot)
         values = 1 + len(items) // 2
         before, self.data = self.data, dict(zip(map(bytes.decode, items[1:values]), items[values:], strict=True))
-        (self.revision,) = NUMBER.unpack(items[0])
+        (self.revision,) = NUMBER.unpack_from(items[0])
+        self._restore_extensions(items[0][NUMBER.size :])
         self._size = len(snapshot) - len(pack_list(items[:1]))
         for key in sorted(before.keys() | self.data.keys()) if self.observers else ():
             if before.get(key) != self.data.get(key):
                 self._notify(Change(key, self.data.get(key), before.get(key), self.revision))
+
+    def _restore_extensions(self, data: bytes) -> None:
+        self.upgraded, self.locks = bool(data), LockTable()
+        self.ephemeral, self._owners, self._revisions = {}, {}, {}
+        if data:
+            keys = list(self.data)
+            self._revisions = dict(zip(keys, struct.unpack_from(f"<{len(keys)}Q", data), strict=True))
+            rest = json.loads(data[NUMBER.size * len(keys) :])
+            self.locks = LockTable.from_json(rest["locks"])
+            for place, node, incarnation in rest["owners"]:
+                self._assign(keys[place], (node, incarnation))
 
     def _notify(self, change: Change) -> None:
         for observer in self.observers:

@@ -14,7 +14,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from libcpg.replication.wire import CREATE, FORCE, NUMBER, VOTER, Report
+from libcpg.replication.wire import CREATE, FORCE, NUMBER, RESTARTED, VOTER, Report
 
 Reports = Mapping[int, Report]
 """By node id."""
@@ -69,7 +69,7 @@ class Quorums:
         for node in ranking:
             if present[node].log_epoch and self.count_witnesses(present, present[node].history) >= self.witnesses:
                 return Nomination(node, creates=False)
-        all_new = len(present) == self.replicas and not any(report.log_epoch for report in present.values())
+        all_new = len(present) == self.replicas and not any(each.log_epoch or each.flags & RESTARTED for each in present.values())
         if any(report.flags & (FORCE | CREATE if all_new else FORCE) for report in present.values()):
             return Nomination(ranking[0], creates=True)
         return None
@@ -80,7 +80,7 @@ class Quorums:
 
     def count_witnesses(self, present: Reports, history: int) -> int:
         """Count the replicas that remember everything that they have acknowledged in this history."""
-        return sum(report.history == history for report in present.values())
+        return sum(report.history == history for report in present.values()) if history else 0
 
     def is_lost(self, present: Reports) -> bool:
         """Return whether no history could continue, even if all absent replicas came back intact."""

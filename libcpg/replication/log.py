@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 import struct
 from collections import deque
+from contextlib import suppress
 from itertools import islice
 from typing import Final, NamedTuple, Protocol
 from zlib import crc32
@@ -26,8 +27,8 @@ class StateMachine(Protocol):
         """Execute a confirmed command and return its result.
 
         Both effect and result must depend only on the state and the command: no clocks, random numbers, I/O or set order.
-        An exception becomes the submitter's CommandFailed and undoes nothing, so validate first. MemoryError and OSError are
-        not deterministic, and stop this replica.
+        An exception becomes the submitter's CommandFailed and undoes nothing, so validate first. MemoryError, RecursionError
+        and OSError need not occur on every replica: one that raised them stops if its results then differ from another's.
         """
 
     def snapshot(self) -> bytes:
@@ -55,6 +56,8 @@ class Log:
     def __init__(self, machine: StateMachine) -> None:
         self.base = self.commit = self.last = 0
         self.digest = 0
+        self.suspect: Exception | None = None
+        """An exception from ``apply`` that may have been this replica's alone."""
         self.sessions: dict[int, Session] = {}
         self._machine = machine
         self._applied: deque[bytes] = deque()
@@ -84,6 +87,11 @@ class Log:
                 entries.append(entry)
             start = max(start - len(part), 0)
         return entries
+
+    @property
+    def pending(self) -> list[bytes]:
+        """The entries after ``commit``."""
+        return list(self._pending)
 
     def discard_uncommitted(self) -> None:
         self._pending.clear()
@@ -132,6 +140,7 @@ class Log:
         self._pending.clear()
         self.applied_bytes = 0
         self.base = self.commit = self.last = index
+        self.suspect = None
         self._machine.restore(state)
 
     def _apply(self, command: bytes) -> bytes:
@@ -139,10 +148,13 @@ class Log:
             result = self._machine.apply(command)
             if not isinstance(result, bytes):
                 raise TypeError(f"apply() must return bytes, got {type(result).__name__}")
-        except (MemoryError, OSError):
-            raise
         except Exception as error:
+            if isinstance(error, (MemoryError, RecursionError, OSError)):
+                self.suspect = error
             # Stopping instead would let one bad command stop every replica, and with them the state.
             logger.debug("apply() raised an exception", exc_info=True)
-            return Failure(f"{type(error).__name__}: {error}".encode(errors="replace"))
+            text = type(error).__name__
+            with suppress(Exception):
+                text += f": {error}"
+            return Failure(text.encode(errors="replace"))
         return result

@@ -2,19 +2,30 @@
 
 from __future__ import annotations
 
+import math
 import struct
 from collections import deque
 from collections.abc import Callable, Collection
 from typing import Final
 from zlib import crc32
 
-from coroipc.errors import TryAgain
+from coroipc.errors import InvalidParameter, TryAgain
 from libcpg.messages import ConfigurationChange, Deliver
 from libcpg.replication.log import logger
-from libcpg.replication.wire import HEADER, MAGIC, Report
+from libcpg.replication.wire import EXTENDED, HEADER, MAGIC, Report
 
+REPLICA_LIMIT: Final = 32
 OUTBOX_LIMIT: Final = 16 << 20
 """Bytes waiting for the daemon. Further messages are dropped, and the protocol retransmits."""
+
+
+def check_settings(replicas: Collection[int], failure_timeout: float) -> None:
+    """Raise InvalidParameter unless these are valid."""
+    valid = isinstance(replicas, Collection) and all(isinstance(node, int) and 0 < node < 1 << 32 for node in replicas)
+    if not valid or not 0 < len(replicas) == len(set(replicas)) <= REPLICA_LIMIT:
+        raise InvalidParameter(f"replicas: expected 1 to {REPLICA_LIMIT} distinct node ids, such as [1, 2, 3], got {replicas!r}")
+    if not 0 < failure_timeout < math.inf:
+        raise InvalidParameter(f"failure_timeout: expected a positive number of seconds, got {failure_timeout!r}")
 
 
 class Peers:
@@ -26,10 +37,13 @@ class Peers:
         self._node, self._pid = address
         self._replicas = frozenset(replicas)
         self._checksum = crc32(struct.pack(f"<{len(self._replicas)}I", *sorted(self._replicas)))
-        self._failure_timeout = failure_timeout
+        self.failure_timeout = failure_timeout
+        self._changed_at = 0.0
         self._outbox_bytes = 0
         self._heard: dict[int, tuple[int, float]] = {}
         """The pid behind each report, and when it arrived."""
+        self._spoke: dict[int, float] = {}
+        """The same times, without excuses."""
         self._members: set[tuple[int, int]] = set()
         self._predecessors: set[tuple[int, int]] = set()
         self._warned: set[tuple[int, int]] = set()
@@ -39,7 +53,30 @@ class Peers:
         """Whether this process is in the group, and is the longest-standing member on its node."""
         return (self._node, self._pid) in self._members and not self._predecessors
 
-    def change_members(self, change: ConfigurationChange) -> None:
+    @property
+    def all_extended(self) -> bool:
+        """Whether all other replicas are present, and none is of version 0.1.0."""
+        return sum(bool(report.flags & EXTENDED) for report in self.reports.values()) == len(self._replicas) - 1
+
+    @property
+    def has_majority(self) -> bool:
+        """Whether a majority is in the group, even if it is silent."""
+        return len(self.reports) >= len(self._replicas) // 2
+
+    def majority_heard(self, now: float) -> float:
+        """Return since when a majority, this replica included, has been heard."""
+        times = sorted([now, *self._spoke.values()], reverse=True)
+        return times[len(self._replicas) // 2] if len(times) > len(self._replicas) // 2 else -math.inf
+
+    def is_gone(self, node: int, incarnation: int, now: float) -> bool:
+        """Return whether a replica has left the group, restarted or fallen silent. One that has just joined is not gone."""
+        if report := self.reports.get(node):
+            return report.incarnation != incarnation or now - self._heard[node][1] >= self.failure_timeout
+        present = node != self._node and any(member == node for member, _ in self._members)
+        return not present or now - self._changed_at >= self.failure_timeout
+
+    def change_members(self, change: ConfigurationChange, now: float) -> None:
+        self._changed_at = now
         members = {(member.nodeid, member.pid) for member in change.members}
         if not self._members:
             self._predecessors = {(node, pid) for node, pid in members if node == self._node and pid != self._pid}
@@ -55,7 +92,7 @@ class Peers:
     def excuse_silence(self, now: float) -> None:
         """Restart the failure timers, since nobody could send while the ring re-formed."""
         for node, (pid, heard) in self._heard.items():
-            self._heard[node] = pid, max(heard, now - self._failure_timeout / 2)
+            self._heard[node] = pid, max(heard, now - self.failure_timeout / 2)
 
     def disconnect(self) -> None:
         self._members = set()
@@ -64,7 +101,7 @@ class Peers:
         self.clear_outbox()
 
     def alive(self, now: float) -> dict[int, Report]:
-        return {node: self.reports[node] for node, (_, heard) in self._heard.items() if now - heard < self._failure_timeout}
+        return {node: self.reports[node] for node, (_, heard) in self._heard.items() if now - heard < self.failure_timeout}
 
     def receive(self, message: Deliver, now: float) -> tuple[int, Report] | None:
         """Record and return a message's kind and report. Return None for a message to ignore."""
@@ -78,7 +115,7 @@ class Peers:
             self.warn(message, f"its list of replicas differs from {sorted(self._replicas)}")
             return None
         report = self.reports[message.nodeid] = Report(*fields)
-        self._heard[message.nodeid] = message.pid, now
+        self._heard[message.nodeid], self._spoke[message.nodeid] = (message.pid, now), now
         return kind, report
 
     def warn(self, message: Deliver, reason: str) -> None:

@@ -13,22 +13,26 @@ from collections.abc import Callable, Collection
 from concurrent.futures import Future
 from contextlib import suppress
 from functools import partial
-from queue import SimpleQueue
-from typing import Generic, Self, TypeVar, Unpack
+from queue import Empty, SimpleQueue
+from typing import Final, Generic, Self, TypeVar, Unpack
 
 from coroipc.caller import CLOSE_TIMEOUT
-from coroipc.errors import BadOperation, CorosyncError, QueueFull
+from coroipc.errors import BadOperation, CorosyncError, InheritedConnection, QueueFull
 from coroipc.handshake import Daemon
 from libcpg.replication.async_replica import TIMEOUT, AsyncReplica, deadline_for
 from libcpg.replication.core import FAILURE_TIMEOUT
-from libcpg.replication.errors import NotApplied
-from libcpg.replication.log import StateMachine
-from libcpg.replication.status import Status
+from libcpg.replication.errors import NotApplied, OutcomeUnknown
+from libcpg.replication.log import StateMachine, logger
+from libcpg.replication.status import State, Status
 from libcpg.replication.submissions import QUEUED_COMMANDS_LIMIT, Outcome, check_command
 from libcpg.session import Group
 
 M = TypeVar("M", bound=StateMachine)
 R = TypeVar("R")
+_Posted = tuple[bytes, Callable[[Outcome], object], float]
+
+_REPORT_SECONDS: Final = 0.5
+"""By how much a call may outlast its timeout if the replica's thread is blocked."""
 
 # Unlike os.write, this keeps the interpreter lock, so a thread can finish a burst of submissions before the batch is formed.
 _write = ctypes.PyDLL(None)["write"]
@@ -38,7 +42,8 @@ _write.argtypes = [ctypes.c_int, ctypes.c_char_p, ctypes.c_size_t]
 class Replica(Generic[M]):
     """One replica of a state machine. Thread-safe; use it as a context manager.
 
-    The state machine and ``on_change`` run in the replica's own thread. They must not block, or wait for this replica.
+    The state machine and ``on_change`` run in the replica's own thread. They must not block. If they, or the query of a
+    read, try to wait for this replica, they get BadOperation.
     """
 
     def __init__(
@@ -50,6 +55,7 @@ class Replica(Generic[M]):
         create: bool = False,
         failure_timeout: float = FAILURE_TIMEOUT,
         on_change: Callable[[Status], object] | None = None,
+        state_directory: str | os.PathLike[str] | None = None,
         **daemon: Unpack[Daemon],
     ) -> None:
         """Join ``group`` without waiting for the other replicas. If the daemon restarts later, the replica reconnects.
@@ -57,17 +63,29 @@ class Replica(Generic[M]):
         ``replicas`` lists the node ids that run a replica, and must be the same on all of them. ``create`` permits starting from
         the machine's initial state if all replicas are present and none has state. ``failure_timeout`` is how many seconds a
         replica may be silent before the others stop relying on it. ``on_change`` receives each new Status.
+        In ``state_directory`` the replica records each epoch, and saves its state when it is closed.
 
-        Raises Exist (this node already runs a replica of the group), InvalidParameter, LibraryError, TimedOut, AccessDenied.
+        Raises Exist (this node already runs a replica of the group), InvalidParameter, LibraryError, TimedOut, AccessDenied,
+        and for the directory OSError and NotSupported.
         """
         self._replica = AsyncReplica(
-            group, machine, replicas, create=create, failure_timeout=failure_timeout, on_change=on_change, **daemon
+            group,
+            machine,
+            replicas,
+            create=create,
+            failure_timeout=failure_timeout,
+            on_change=on_change,
+            state_directory=state_directory,
+            **daemon,
         )
         self._machine = machine
         # Reentrant, so that callbacks and signal handlers can read.
         self._exclusive = self._replica._exclusive = threading.RLock()
-        self._inbox: deque[tuple[bytes, Callable[[Outcome], object], float]] = deque()
+        self._inbox: deque[_Posted] = deque()
         self._wake_due = self._ended = False
+        self._reader: int | None = None
+        """The thread whose query is running."""
+        self._close_error: BaseException | None = None
         self._pid = os.getpid()
         self._loop = asyncio.SelectorEventLoop()
         self._wake_reader, self._wake_writer = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)
@@ -87,7 +105,7 @@ class Replica(Generic[M]):
 
     @property
     def status(self) -> Status:
-        """The current Status."""
+        """The current Status. In a forked child it is CLOSED."""
         return self._replica.status
 
     def submit(self, command: bytes, timeout: float | None = TIMEOUT) -> bytes:
@@ -101,7 +119,7 @@ class Replica(Generic[M]):
 
     def submit_nowait(self, command: bytes, timeout: float | None = TIMEOUT) -> Future[bytes]:
         """Like ``submit``, but return a future, which cannot be cancelled. Commands are applied in submission order."""
-        future: Future[bytes] = Future()
+        future = _Result(self._check_may_wait)
         future.set_running_or_notify_cancel()
         self.submit_with_callback(command, partial(_finish, future), timeout)
         return future
@@ -117,11 +135,19 @@ class Replica(Generic[M]):
         The read is linearizable: it reflects every command confirmed anywhere before the call. A ``local`` read needs no majority
         and may be stale; it waits only until the replica first has state. Raises NotApplied (timeout), StateLost, BadHandle.
         """
+        deadline = deadline_for(timeout, time.monotonic())
         if not (local and self._replica._open_core().has_state):
             self.wait_ready(timeout)
-        with self._exclusive:
+        if not self._exclusive.acquire(timeout=_seconds_until(deadline) or -1):
+            raise NotApplied("the state machine, a callback or another query is blocking the replica")
+        outer = self._reader
+        try:
+            self._reader = threading.get_ident()
             self._replica._open_core()
             return query(self._machine)
+        finally:
+            self._reader = outer
+            self._exclusive.release()
 
     def wait_ready(self, timeout: float | None = TIMEOUT) -> None:
         """Wait until this replica is up to date and part of a majority. Raises NotApplied (timeout), StateLost, BadHandle."""
@@ -135,17 +161,26 @@ class Replica(Generic[M]):
         core = self._replica._open_core()
         with self._exclusive:
             core.force_recovery()
-        _write(self._wake_writer, b"x", 1)
+        self._wake()
 
     def close(self) -> None:
-        """Leave the group. Pending commands raise NotApplied or OutcomeUnknown. Idempotent, and safe in a signal handler."""
+        """Leave the group. Pending commands raise NotApplied or OutcomeUnknown. Idempotent, and safe in a signal handler.
+
+        With a ``state_directory``, it waits until the state is saved, and raises what prevented that, such as OSError.
+        """
         if os.getpid() != self._pid:
             return
         with suppress(RuntimeError):  # The loop is closed already.
             self._loop.call_soon_threadsafe(self._closing.cancel)
-        if threading.current_thread() is not self._thread:
-            # Bounded, because a signal handler may have interrupted a read whose lock the thread is waiting for.
-            self._thread.join(2 * CLOSE_TIMEOUT)
+        if threading.get_ident() in (self._thread.ident, self._reader):
+            return
+        # Bounded, because a signal handler may have interrupted a read whose lock the thread is waiting for.
+        self._thread.join(2 * CLOSE_TIMEOUT)
+        if self._replica._directory and self.status.state is State.CLOSED:
+            self._thread.join()
+        error, self._close_error = self._close_error, None
+        if error is not None:
+            raise error
 
     def __enter__(self) -> Self:
         return self
@@ -153,27 +188,45 @@ class Replica(Generic[M]):
     def __exit__(self, *unused: object) -> None:
         self.close()
 
+    def _check_may_wait(self) -> None:
+        if self._replica._is_inherited:
+            raise InheritedConnection(f"process {self._pid} runs this replica")
+        if threading.get_ident() in (self._thread.ident, self._reader) and not self._ended:
+            raise BadOperation("a callback or query cannot wait for its own replica; use submit_nowait or a local read")
+
     def _wait(self, command: bytes, timeout: float | None) -> bytes:
-        if threading.current_thread() is self._thread:
-            raise BadOperation("a callback cannot wait for its own replica; use submit_nowait or a local read")
+        self._check_may_wait()
         outcomes: SimpleQueue[Outcome] = SimpleQueue()
-        self._post(command, outcomes.put, timeout)
-        outcome = outcomes.get()
+        posted = self._post(command, outcomes.put, timeout)
+        try:
+            outcome = outcomes.get(timeout=_seconds_until(posted[2]))
+        except Empty:
+            reason = "the state machine, a callback or a query is blocking the replica"
+            try:
+                self._inbox.remove(posted)
+            except (ValueError, IndexError):  # The thread has taken it.
+                raise (OutcomeUnknown if command else NotApplied)(reason) from None
+            raise NotApplied(reason) from None
         if not isinstance(outcome, bytes):
             raise outcome
         return outcome
 
-    def _post(self, command: bytes, done: Callable[[Outcome], object], timeout: float | None) -> None:
+    def _post(self, command: bytes, done: Callable[[Outcome], object], timeout: float | None) -> _Posted:
         """Pass a command, or an empty one for a barrier, to the replica's thread."""
         self._replica._open_core()
         if len(self._inbox) >= QUEUED_COMMANDS_LIMIT:
             raise QueueFull(f"{len(self._inbox)} commands are waiting for the replica's thread")
-        self._inbox.append((command, done, deadline_for(timeout, time.monotonic())))
+        posted = command, done, deadline_for(timeout, time.monotonic())
+        self._inbox.append(posted)
+        self._wake()
+        if self._ended:
+            self._reject()
+        return posted
+
+    def _wake(self) -> None:
         if not self._wake_due:
             self._wake_due = True
             _write(self._wake_writer, b"x", 1)
-        if self._ended:
-            self._reject()
 
     def _drain(self) -> None:
         os.read(self._wake_reader, 4096)
@@ -181,17 +234,20 @@ class Replica(Generic[M]):
         core = self._replica._core
         assert core is not None
         for _ in range(len(self._inbox)):
-            command, done, deadline = self._inbox.popleft()
+            try:
+                command, done, deadline = self._inbox.popleft()
+            except IndexError:  # Its caller has withdrawn it.
+                break
             try:
                 core.submit(command, done, deadline) if command else core.barrier(done, deadline)
             except CorosyncError as error:
-                done(error)
+                _call(done, error)
         self._replica._turn()
 
     def _reject(self) -> None:
         with suppress(IndexError):
             while True:
-                self._inbox.popleft()[1](NotApplied("the replica was closed"))
+                _call(self._inbox.popleft()[1], NotApplied("the replica was closed"))
 
     def _run(self, connected: Future[None]) -> None:
         try:
@@ -200,15 +256,50 @@ class Replica(Generic[M]):
             self._loop.run_until_complete(asyncio.wait([self._closing]))
             self._loop.run_until_complete(self._replica.aclose())
         except BaseException as error:
-            if connected.done():
+            if not connected.done():
+                connected.set_exception(error)
+            elif self._closing.done():
+                self._close_error = error
+            else:
+                self._replica._failure = error
                 self._replica._stop(f"the replica stopped on {error!r}")
                 self._loop.run_until_complete(self._replica.aclose())
                 raise
-            connected.set_exception(error)
         finally:
             self._ended = True
             self._reject()
             self._loop.close()
+
+
+class _Result(Future[bytes]):
+    """A future that refuses to wait where that would be a deadlock."""
+
+    def __init__(self, check_may_wait: Callable[[], None]) -> None:
+        super().__init__()
+        self._check_may_wait = check_may_wait
+
+    def result(self, timeout: float | None = None) -> bytes:
+        if not self.done():
+            self._check_may_wait()
+        return super().result(timeout)
+
+    def exception(self, timeout: float | None = None) -> BaseException | None:
+        if not self.done():
+            self._check_may_wait()
+        return super().exception(timeout)
+
+
+def _seconds_until(deadline: float) -> float | None:
+    """How long a caller waits. The replica's thread normally reports a timeout first, and knows more about it."""
+    seconds = max(deadline - time.monotonic(), 0) + _REPORT_SECONDS
+    return seconds if seconds < threading.TIMEOUT_MAX else None
+
+
+def _call(done: Callable[[Outcome], object], outcome: Outcome) -> None:
+    try:
+        done(outcome)
+    except Exception:
+        logger.exception("a command's callback raised an exception")
 
 
 def _finish(future: Future[bytes], outcome: Outcome) -> None:

@@ -79,6 +79,12 @@ class Submissions:
         if submission.deadline < self.expiry:
             self.expiry = submission.deadline
 
+    def add_first(self, submission: Submission) -> None:
+        """Queue one of the library's own commands, which are few and must not wait behind a full queue."""
+        self._queue.appendleft(submission)
+        self._queued_bytes += len(submission.command)
+        self.expiry = min(self.expiry, submission.deadline)
+
     def start_batch(self, size_limit: int) -> bool:
         """Move queued commands into a new batch, and return whether there were any."""
         queue, size = self._queue, 0

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import suppress
@@ -10,7 +11,7 @@ from queue import Empty, SimpleQueue
 from typing import Final, Self
 
 from coroipc.caller import deadline_after, remaining
-from coroipc.errors import BadHandle, QueueFull
+from coroipc.errors import BadHandle, InheritedConnection, QueueFull
 from libcpg.replication.dictionary_state import Change, DictionaryState
 
 WATCH_LIMIT: Final = 64 << 20
@@ -28,6 +29,7 @@ class Subscription:
         self.initial = {key: value for key, value in state.data.items() if key.startswith(prefix)}
         self._prefix = prefix
         self._wake = wake
+        self._pid = os.getpid()
         self._changes: deque[Change] = deque()
         # One counter per side, so that neither needs a lock.
         self._written = self._read = 0
@@ -58,6 +60,8 @@ class Subscription:
         self.close()
 
     def _poll(self) -> Change | None:
+        if os.getpid() != self._pid:
+            raise InheritedConnection(f"process {self._pid} runs this watch")
         closed = self._closed  # Read first: a change may arrive just before the close.
         if self._changes:
             change = self._changes.popleft()
@@ -76,6 +80,7 @@ class Watch(Subscription):
     def __init__(self, state: DictionaryState, prefix: str) -> None:
         """Use ``ReplicatedDictionary.watch``."""
         self._signals: SimpleQueue[None] = SimpleQueue()  # Unlike an Event, it is safe in a signal handler.
+        self._check_may_wait: Callable[[], None] = lambda: None
         super().__init__(state, prefix, self._signal)
 
     def _signal(self) -> None:
@@ -86,6 +91,8 @@ class Watch(Subscription):
         """Return the next change, or None after ``timeout`` seconds. Raises QueueFull (overflow), BadHandle (closed)."""
         deadline = deadline_after(timeout)
         while (change := self._poll()) is None:
+            if timeout != 0:
+                self._check_may_wait()
             try:
                 self._signals.get(timeout=remaining(deadline))
             except Empty:

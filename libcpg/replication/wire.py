@@ -17,6 +17,10 @@ CREATE: Final = 2
 """Report flag: a new history may be created if all replicas are present and none has state."""
 FORCE: Final = 4
 """Report flag: a new history may be created from the newest state present."""
+EXTENDED: Final = 8
+"""Report flag: the sender has locks, revisions and ephemeral keys. Version 0.1.0 ignores this flag and the next."""
+RESTARTED: Final = 16
+"""Report flag: the sender's state directory shows that the service has run before, so this is not its first start."""
 
 HEADER: Final = struct.Struct("<4sIB7QIB")
 """MAGIC, checksum of the replica list, Kind, Report."""
@@ -56,7 +60,7 @@ class Report(NamedTuple):
     incarnation: int
     """Random id of this process. A restarted replica has a new one."""
     history: int
-    """Id of the history that it has followed without forgetting anything; 0 until it has recovered."""
+    """Id of the history that it has followed without forgetting anything; 0 until it has recovered, even with a stale state."""
     promised: int
     """It accepts nothing from epochs below this one."""
     leader: int

@@ -130,18 +130,21 @@ def test_misuse_gets_clear_errors(start):
 
 
 def test_replica_stops_when_its_state_may_be_damaged(lab, start, request):
+    class Interruption(BaseException):
+        pass
+
     class Failing(DictionaryState):
         def apply(self, command):
-            raise MemoryError
+            raise Interruption
 
     changes = []
     replica = start(1, Failing(), [1], kind=Replica, create=True, on_change=changes.append)
-    with pytest.raises(OutcomeUnknown, match="MemoryError"):
+    with pytest.raises(OutcomeUnknown, match="Interruption"):
         replica.submit(b"x", DEADLINE)
     with lab[1].connect(Cpg) as cpg:
         wait_until(lambda: not cpg.membership(request.node.name), "the replica to leave its group")
     assert changes[-1].state is State.CLOSED
-    with pytest.raises(BadHandle, match="MemoryError"):
+    with pytest.raises(BadHandle, match="Interruption"):
         replica.read(len, local=True)
 
 

@@ -10,7 +10,7 @@ from random import Random
 
 from coroipc.errors import TryAgain
 from libcpg import Address, ConfigurationChange, Deliver, TotemConfiguration
-from libcpg.replication import Core, State
+from libcpg.replication import Core, State, StateDirectory
 from libcpg.replication.dictionary_state import DictionaryState
 from libcpg.replication.transfer import Sizes
 
@@ -26,6 +26,8 @@ class Process:
         self.world, self.node, self.pid = world, node, next(world.pids)
         self.state = world.machine()
         options = {"failure_timeout": FAILURE_TIMEOUT, "random_bytes": world.random.randbytes, "sizes": world.sizes}
+        if world.directory:
+            options["storage"] = StateDirectory(world.directory, "group", node, world.nodes)
         self.core = world.core_class(self.state, (node, self.pid), world.nodes, create=create, **options)
         self.inbox = deque()
         self.connected = True
@@ -61,7 +63,8 @@ class Process:
 
 
 class World:
-    def __init__(self, replicas=3, seed=1, *, core_class=Core, machine=DictionaryState, sizes=TINY, create=True):
+    def __init__(self, replicas=3, seed=1, *, core_class=Core, machine=DictionaryState, sizes=TINY, create=True, directory=None):
+        self.directory = directory
         self.random = Random(seed)
         self.nodes = tuple(range(1, replicas + 1))
         self.core_class, self.machine, self.sizes = core_class, machine, sizes
@@ -109,6 +112,12 @@ class World:
     def kill(self, node):
         del self.processes[node]
         self._announce()
+
+    def stop(self, node):
+        """Close a replica cleanly."""
+        self[node].core.close()
+        self[node].core.save()
+        self.kill(node)
 
     def pause(self, node, seconds):
         self[node].paused_until = self.now + seconds

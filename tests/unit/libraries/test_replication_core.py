@@ -218,6 +218,37 @@ def test_exception_in_apply_fails_only_that_command():
     assert submit(world, 2, b"good") == b"1"
 
 
+class Unprintable(Exception):
+    def __str__(self):
+        raise ValueError
+
+
+def raising(error):
+    def apply(command):
+        raise error
+
+    return apply
+
+
+@pytest.mark.parametrize("error", [PermissionError("held"), MemoryError(), RecursionError(), Unprintable()], ids=repr)
+def test_any_exception_that_all_replicas_raise_fails_only_that_command(error):
+    world = formed()
+    for process in world.processes.values():
+        process.state.apply = raising(error)
+    assert type(error).__name__ in str(submit(world, 2, b"x"))
+    assert states(world) == [State.READY] * 3
+
+
+def test_replica_stops_if_it_alone_ran_out_of_memory():
+    world = formed()
+    world[3].state.apply = raising(MemoryError())
+    begin(world, 1, b"x")
+    with pytest.raises(MemoryError):
+        world.run(3)
+    world.kill(3)
+    assert submit(world, 2, b"y") == b"2"
+
+
 def test_failing_snapshot_is_logged_and_does_not_stop_the_leader(caplog):
     world = formed()
     world.run(6 * FAILURE_TIMEOUT)

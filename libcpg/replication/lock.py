@@ -1,0 +1,227 @@
+"""Locks with fencing tokens, on a replicated dictionary."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from queue import Empty, SimpleQueue
+from typing import Any
+
+from coroipc.caller import deadline_after, remaining
+from coroipc.errors import BadOperation, InvalidParameter
+from libcpg.replication.async_replica import TIMEOUT, AsyncReplica, deadline_for
+from libcpg.replication.dictionary import AsyncReplicatedDictionary, ReplicatedDictionary
+from libcpg.replication.dictionary_state import encode_key
+from libcpg.replication.errors import NotApplied
+from libcpg.replication.log import logger
+from libcpg.replication.managed_state import ManagedState, Request
+
+
+class _Lock:
+    """What both kinds of lock share."""
+
+    def __init__(self, replica: AsyncReplica[Any], name: str, grace: float | None, on_lost: Callable[[], object] | None) -> None:
+        encode_key(name)
+        if grace is not None and not grace >= replica._failure_timeout / 2:
+            raise InvalidParameter(f"grace: expected at least half the failure timeout, got {grace!r}")
+        self._replica, self._name, self._on_lost = replica, name, on_lost
+        self._grace = replica._failure_timeout if grace is None else grace
+        self._request: Request | None = None
+
+    @property
+    def token(self) -> int | None:
+        """The fencing token while the lock is held, else None."""
+        request = self._request
+        if request is None or request.ended or self._replica._is_inherited:
+            return None
+        # The replica may be about to extend the validity, and must not undo what the caller has seen.
+        request.overdue |= bool(request.token) and self._replica._loop.time() >= request.valid_until
+        return None if request.overdue else request.token or None
+
+    @property
+    def held(self) -> bool:
+        """Whether this process still holds the lock, as far as it can know. Once False, it stays so until the next acquire."""
+        return self.token is not None
+
+    def release(self) -> None:
+        """Give up the lock without waiting for a confirmation. It does nothing if the lock is not held."""
+        if self._request is not None and not self._replica._is_inherited:
+            self._request.ended = True
+            self._wake()
+
+    def _wake(self) -> None:
+        raise NotImplementedError
+
+    def _signal(self) -> None:
+        raise NotImplementedError
+
+    def _begin(self) -> Request:
+        self._replica._open_core()
+        if self._request is not None and not self._request.ended and (self.held or not self._request.token):
+            raise BadOperation(f"the lock {self._name!r} is held or awaited through this object; each user needs its own")
+        self.release()
+        self._replica._warn_without_directory()
+        state: ManagedState = self._replica._machine
+        self._request = state.request(self._name, self._grace, self._changed)
+        self._wake()
+        return self._request
+
+    def _changed(self, request: Request) -> None:
+        self._signal()
+        if request.lost:
+            logger.warning("lost the lock %r", self._name)
+            if self._on_lost is not None:
+                self._on_lost()
+
+    def _is_decided(self, request: Request, wait: bool) -> bool:
+        return request.ended or bool(request.token) or (request.queued and not wait)
+
+    def _outcome(self, request: Request, wait: bool) -> int | None:
+        if request.token:
+            return request.token
+        if request.error is not None:
+            raise request.error
+        if wait or not request.queued:
+            raise NotApplied(f"the lock {self._name!r} was not acquired ({self._replica.status.state.value})")
+        return None
+
+
+class Lock(_Lock):
+    """A lock that ends with its holder, and serves waiters in order. As a context manager, it yields the fencing token.
+
+    It is not a lease: a paused holder may act before it learns of the loss. Send the token with every request to the protected
+    resource, and have that reject lower tokens than it has seen. Tokens only increase, but **without a state_directory on every
+    replica they start again when the service loses its state**.
+    """
+
+    def __init__(
+        self,
+        dictionary: ReplicatedDictionary,
+        name: str,
+        *,
+        grace: float | None = None,
+        on_lost: Callable[[], object] | None = None,
+    ) -> None:
+        """Locks of the same name exclude each other, also within a process. Their names are separate from the keys.
+
+        The holder gives up after ``grace`` seconds without word from a majority; the default is the ``failure_timeout``.
+        ``on_lost`` runs in the replica's thread, and must not block. Raises InvalidParameter, NameTooLong.
+        """
+        super().__init__(dictionary._replica, name, grace, on_lost)
+        self._dictionary = dictionary
+        self._signals: SimpleQueue[None] = SimpleQueue()  # Unlike an Event, it is safe in a signal handler.
+
+    def acquire(self, timeout: float | None = None) -> int:
+        """Wait for the lock, and return its token. Raises NotApplied (timeout), NotSupported, StateLost, QueueFull, BadHandle."""
+        token = self._acquire(timeout, wait=True)
+        assert token is not None
+        return token
+
+    def try_acquire(self, timeout: float | None = TIMEOUT) -> int | None:
+        """Like ``acquire``, but return None if another holds or awaits the lock."""
+        return self._acquire(timeout, wait=False)
+
+    def wait_lost(self, timeout: float | None = None) -> bool:
+        """Wait until the lock is no longer held. Return False if it still is after ``timeout`` seconds."""
+        return self._wait(lambda: not self.held, timeout, poll=self._grace / 10)
+
+    def __enter__(self) -> int:
+        return self.acquire()
+
+    def __exit__(self, *unused: object) -> None:
+        self.release()
+
+    def _acquire(self, timeout: float | None, wait: bool) -> int | None:
+        self._dictionary._check_may_wait()
+        deadline_for(timeout, time.monotonic())
+        request, token = self._begin(), None
+        try:
+            self._wait(lambda: self._is_decided(request, wait), timeout, poll=1.0)
+            token = self._outcome(request, wait)
+        finally:
+            if token is None:
+                self.release()
+        return token
+
+    def _wait(self, condition: Callable[[], bool], timeout: float | None, poll: float) -> bool:
+        """It polls too, since the replica's thread may be stuck, and another waiter may take the signal."""
+        deadline = deadline_after(timeout)
+        while not condition():
+            self._dictionary._check_may_wait()
+            if (left := remaining(deadline)) == 0:
+                return False
+            with suppress(Empty):
+                self._signals.get(timeout=min(poll, 1.0, left or 1.0))
+        return True
+
+    def _wake(self) -> None:
+        self._dictionary._wake()
+        self._signal()
+
+    def _signal(self) -> None:
+        if self._signals.empty():
+            self._signals.put(None)
+
+
+class AsyncLock(_Lock):
+    """The asyncio variant of ``Lock``, for ``async with``. Cancelling a waiter removes it from the queue."""
+
+    def __init__(
+        self,
+        dictionary: AsyncReplicatedDictionary,
+        name: str,
+        *,
+        grace: float | None = None,
+        on_lost: Callable[[], object] | None = None,
+    ) -> None:
+        """Takes the same arguments as ``Lock``."""
+        super().__init__(dictionary, name, grace, on_lost)
+        self._event = asyncio.Event()
+
+    async def acquire(self, timeout: float | None = None) -> int:
+        """``Lock.acquire`` for asyncio."""
+        token = await self._acquire(timeout, wait=True)
+        assert token is not None
+        return token
+
+    async def try_acquire(self, timeout: float | None = TIMEOUT) -> int | None:
+        """``Lock.try_acquire`` for asyncio."""
+        return await self._acquire(timeout, wait=False)
+
+    async def wait_lost(self, timeout: float | None = None) -> bool:
+        """``Lock.wait_lost`` for asyncio."""
+        return await self._wait(lambda: not self.held, timeout)
+
+    async def __aenter__(self) -> int:
+        return await self.acquire()
+
+    async def __aexit__(self, *unused: object) -> None:
+        self.release()
+
+    async def _acquire(self, timeout: float | None, wait: bool) -> int | None:
+        deadline_for(timeout, time.monotonic())
+        request, token = self._begin(), None
+        try:
+            await self._wait(lambda: self._is_decided(request, wait), timeout)
+            token = self._outcome(request, wait)
+        finally:
+            if token is None:
+                self.release()
+        return token
+
+    async def _wait(self, condition: Callable[[], bool], timeout: float | None) -> bool:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(timeout):
+                while not condition():
+                    self._event.clear()
+                    await self._event.wait()
+        return condition()
+
+    def _wake(self) -> None:
+        self._replica._wake()
+        self._signal()
+
+    def _signal(self) -> None:
+        self._event.set()

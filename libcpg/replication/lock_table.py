@@ -1,0 +1,53 @@
+"""The replicated part of the locks: a queue per name, and the last fencing token."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+Owner = tuple[int, int]
+"""A replica's node id and incarnation."""
+
+TOKEN_BITS: Final = 40
+"""A token is at least its epoch shifted by this much, so tokens keep increasing when the state is lost and the epoch is not."""
+
+
+class LockTable:
+    """The first request in a queue holds the lock, or may claim it."""
+
+    def __init__(self) -> None:
+        self.token = 0
+        self.requests: dict[Owner, dict[int, str]] = {}
+        """Each owner's lock names by request number."""
+        self._queues: dict[str, dict[tuple[Owner, int], None]] = {}
+
+    def acquire(self, name: str, owner: Owner, number: int, epoch: int) -> int:
+        """Queue a request unless it is queued. Return a new token if it is first, else 0."""
+        self.requests.setdefault(owner, {})[number] = name
+        self._queues.setdefault(name, {})[owner, number] = None
+        if not self.is_first(name, owner, number):
+            return 0
+        self.token = max(self.token + 1, epoch << TOKEN_BITS)
+        return self.token
+
+    def release(self, owner: Owner, number: int) -> None:
+        if (name := self.requests.get(owner, {}).pop(number, None)) is None:
+            return
+        del self._queues[name][owner, number]
+        if not self._queues[name]:
+            del self._queues[name]
+        if not self.requests[owner]:
+            del self.requests[owner]
+
+    def is_first(self, name: str, owner: Owner, number: int) -> bool:
+        return next(iter(self._queues.get(name, ())), None) == (owner, number)
+
+    def as_json(self) -> list[Any]:
+        return [self.token, [[name, *owner, number] for name, queue in self._queues.items() for owner, number in queue]]
+
+    @classmethod
+    def from_json(cls, data: list[Any]) -> LockTable:
+        table = cls()
+        for name, node, incarnation, number in data[1]:
+            table.acquire(name, (node, incarnation), number, 0)
+        table.token = data[0]
+        return table

@@ -1,0 +1,156 @@
+"""Locks, state directories and the ways in which ordinary programs use a replica, on a real daemon."""
+
+import asyncio
+import subprocess
+import sys
+import threading
+
+import pytest
+import uvloop
+
+from corosynclab import DEADLINE, Lab
+from libcpg import BadOperation, TimedOut
+from libcpg.replication import AsyncLock, AsyncReplicatedDictionary, Entry, Lock, NotApplied, OutcomeUnknown, ReplicatedDictionary
+from libcpg.replication.dictionary_state import write_command
+
+FORKING = """import os, libcpg
+from libcpg.replication import Lock, ReplicatedDictionary
+data = ReplicatedDictionary("forking", [1], create=True)
+changes, lock = data.watch(timeout=None), Lock(data, "job", grace=600)
+lock.acquire()
+if os.fork() == 0:
+    try:
+        changes.next_change()
+    except libcpg.InheritedConnection:
+        print(data.status.is_leader, lock.held, flush=True)
+    os._exit(0)
+os.wait()
+print(data.status.is_leader, lock.held)
+"""
+AFTER_MAIN = """import sys, threading
+from libcpg.replication import ReplicatedDictionary
+data = ReplicatedDictionary("after main", [1], create=True)
+data.set("key", b"kept", None)
+def work():
+    threading.main_thread().join()
+    print("returned", flush=True)
+    sys.stdin.readline()
+    print(data.get("key", timeout=float(sys.argv[1])), flush=True)
+threading.Thread(target=work).start()
+"""
+
+
+@pytest.fixture(scope="module")
+def node():
+    with Lab(1) as lab:
+        lab.start()
+        yield lab[1]
+
+
+@pytest.fixture
+def data(node, request):
+    with node.connect(ReplicatedDictionary, request.node.name, [1], create=True) as data:
+        data.wait_ready(DEADLINE)
+        yield data
+
+
+def test_lock_excludes_and_warns_without_a_directory(data, caplog):
+    first, second = Lock(data, "job", grace=DEADLINE), Lock(data, "job", grace=DEADLINE)
+    with first as token:
+        assert "no state_directory" in caplog.records[0].message
+        assert (first.token, first.wait_lost(0), second.try_acquire(DEADLINE)) == (token, False, None)
+        with pytest.raises(NotApplied):
+            second.acquire(0.01)
+        with pytest.raises(BadOperation):
+            first.acquire()
+    assert (first.held, second.acquire(DEADLINE) > token, data.items(timeout=DEADLINE)) == (False, True, {})
+
+
+def test_holder_is_told_when_its_replica_closes(data):
+    lost = threading.Event()
+    lock = Lock(data, "job", on_lost=lost.set)
+    lock.acquire(DEADLINE)
+    data.close()
+    assert lost.wait(DEADLINE)
+    assert lock.wait_lost(0)
+
+
+def test_state_and_tokens_outlast_the_service(node, tmp_path):
+    with node.connect(ReplicatedDictionary, "a/b", [1], create=True, state_directory=tmp_path) as data:
+        assert data.replace("kept", 0, b"1", DEADLINE)
+        data.set("ephemeral", b"", DEADLINE, ephemeral=True)
+        assert data.entry("ephemeral", timeout=DEADLINE) == Entry(b"", 2, 1)
+        token = Lock(data, "job").acquire(DEADLINE)
+    with node.connect(ReplicatedDictionary, "a/b", [1], state_directory=tmp_path) as data:
+        assert Lock(data, "job").acquire(DEADLINE) > token
+        assert data.items(timeout=DEADLINE) == {"kept": b"1"}
+
+
+def test_close_reports_that_the_state_was_not_saved(node, tmp_path):
+    data = node.connect(ReplicatedDictionary, "unsaved", [1], create=True, state_directory=tmp_path)
+    data.wait_ready(DEADLINE)
+    (tmp_path / "unsaved.1.snapshot").mkdir()
+    with pytest.raises(IsADirectoryError):
+        data.close()
+
+
+@pytest.mark.parametrize("run", [asyncio.run, uvloop.run], ids=["asyncio", "uvloop"])
+def test_asyncio_lock_and_imminent_timeouts(node, request, run):
+    async def program():
+        errors = []
+        asyncio.get_running_loop().set_exception_handler(lambda _, context: errors.append(context))
+        async with AsyncReplicatedDictionary(request.node.name, [1], create=True, instance=node.instance) as data:
+            first, cancelled, last = (AsyncLock(data, "job", grace=DEADLINE) for _ in range(3))
+            async with first as token:
+                waiters = [asyncio.create_task(each.acquire(DEADLINE)) for each in (cancelled, last)]
+                await data.wait_ready(DEADLINE)
+                waiters[0].cancel()
+            assert await waiters[1] > token
+            for _ in range(20):
+                await asyncio.gather(data.set("key", b"", 0.0004), return_exceptions=True)
+        assert await last.wait_lost(DEADLINE)
+        return errors
+
+    assert run(program()) == []
+
+
+def test_query_that_waits_for_its_replica_gets_an_error(data):
+    changes = data.watch(timeout=DEADLINE)
+    for call in (
+        lambda: data.set("key", b"", None),
+        lambda: data.submit_nowait(write_command("key", b""), None).result(),
+        lambda: Lock(data, "job").acquire(),
+        lambda: list(changes),
+    ):
+        with pytest.raises(BadOperation):
+            data.read(lambda _, call=call: call(), timeout=DEADLINE)
+    assert data.read(lambda _: data.get("absent", local=True), timeout=DEADLINE) is None
+
+
+def test_timeouts_hold_while_the_replica_is_blocked(data):
+    entered, leave = threading.Event(), threading.Event()
+    data.read(lambda state: setattr(state, "observers", (lambda _: (entered.set(), leave.wait(DEADLINE)),)), timeout=DEADLINE)
+    blocking = data.submit_nowait(write_command("blocking", b""), None)
+    assert entered.wait(DEADLINE)
+    try:
+        for call in (lambda: data.set("late", b"", 0), lambda: data.get("key", local=True, timeout=0)):
+            with pytest.raises(TimedOut) as raised:
+                call()
+            assert not isinstance(raised.value, OutcomeUnknown)
+    finally:
+        leave.set()
+    blocking.result(DEADLINE)
+    assert data.items(timeout=DEADLINE) == {"blocking": b""}
+
+
+def test_forked_child_neither_leads_nor_holds_nor_waits(node):
+    assert node.run(sys.executable, "-c", FORKING).stdout == "False False\nTrue True\n"
+
+
+def test_replica_reconnects_after_the_main_thread_has_returned(node):
+    program = node.popen(sys.executable, "-c", AFTER_MAIN, DEADLINE, stderr=subprocess.DEVNULL)
+    assert program.stdout.readline() == "returned\n"
+    node.stop()
+    node.start()
+    print(file=program.stdin, flush=True)
+    assert program.stdout.readline() == "b'kept'\n"
