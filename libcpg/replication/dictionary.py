@@ -39,7 +39,7 @@ class DictionaryOptions(Daemon, total=False):
 class ReplicatedDictionary(Replica[DictionaryState]):
     """A linearizable map from text to bytes. Writes raise as ``Replica.submit`` does, and reads as ``Replica.read`` does.
 
-    Revisions and ephemeral keys raise NotSupported while a replica still runs version 0.1.0.
+    Revisions and ephemeral keys raise NotSupported while a replica still runs version 0.6 or older.
     """
 
     def __init__(
@@ -174,7 +174,7 @@ def _checked(revision: int) -> int:
 
 
 def _refusal(error: CommandFailed) -> Exception:
-    """A replica of version 0.1.0 fails to decode an extended command, and its result may arrive here with a snapshot."""
+    """A replica of version 0.6 fails to decode an extended command, and its result may arrive here with a snapshot."""
     return NotSupported(NOT_UPGRADED) if NOT_UPGRADED in str(error) or "UnicodeDecodeError" in str(error) else error
 
 

@@ -23,7 +23,7 @@ _COMMAND: Final = struct.Struct("<Hii")
 _ABSENT: Final = -1
 _ANY: Final = -2
 _ESCAPE: Final = _COMMAND.pack(1, _ANY, _ABSENT) + b"\xff"
-"""Begins an extended command. Version 0.1.0 takes it for a key that is not UTF-8, and fails without changing anything."""
+"""Begins an extended command. Versions up to 0.6 take it for a key that is not UTF-8, and fail without changing anything."""
 _EXTENDED: Final = struct.Struct("<BIQQQ")
 """Operation, an owner, a request number, and an epoch or revision. A lock's name or a plain command follows."""
 NOT_UPGRADED: Final = "locks, revisions and ephemeral keys need all replicas to have run this version at the same time"
@@ -105,7 +105,7 @@ class DictionaryState:
         self.revision = 0
         self.observers: tuple[Callable[[Change], object], ...] = ()
         self.upgraded = False
-        """Whether the rest is in use. Until then, commands and snapshots are those of version 0.1.0."""
+        """Whether the rest is in use. Until then, commands and snapshots are those of version 0.6."""
         self.locks = LockTable()
         self.ephemeral: dict[Owner, set[str]] = {}
         self._owners: dict[str, Owner] = {}
@@ -184,7 +184,7 @@ class DictionaryState:
             self.ephemeral.setdefault(owner, set()).add(key)
 
     def snapshot(self) -> bytes:
-        """Once upgraded, the first item is longer, which makes version 0.1.0 stop instead of ignoring the rest."""
+        """Once upgraded, the first item is longer, which makes version 0.6 stop instead of ignoring the rest."""
         head = NUMBER.pack(self.revision)
         if self.upgraded:
             owners = [[place, *self._owners[key]] for place, key in enumerate(self.data) if key in self._owners]

@@ -55,7 +55,7 @@ class Peers:
 
     @property
     def all_extended(self) -> bool:
-        """Whether all other replicas are present, and none is of version 0.1.0."""
+        """Whether all other replicas are present, and none lacks the extended commands."""
         return sum(bool(report.flags & EXTENDED) for report in self.reports.values()) == len(self._replicas) - 1
 
     @property

@@ -18,7 +18,7 @@ CREATE: Final = 2
 FORCE: Final = 4
 """Report flag: a new history may be created from the newest state present."""
 EXTENDED: Final = 8
-"""Report flag: the sender has locks, revisions and ephemeral keys. Version 0.1.0 ignores this flag and the next."""
+"""Report flag: the sender has locks, revisions and ephemeral keys. Versions up to 0.6 ignore this flag and the next."""
 RESTARTED: Final = 16
 """Report flag: the sender's state directory shows that the service has run before, so this is not its first start."""
 

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import re
 import subprocess
 import sys
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 
-from corosynclab import DEADLINE, Lab
+from corosynclab import DEADLINE, Lab, wait_until
 from corosynclab.pytest_plugin import MakeLab
 
 
@@ -65,3 +67,20 @@ def test_the_ticket_dispenser(local_cluster: MakeLab) -> None:
     second.terminate()
     second.wait()
     assert next_line(start(2)) == "ready {'bakery': 4}"
+
+
+@pytest.mark.extensive
+def test_the_singleton_job_fails_over(local_cluster: MakeLab, tmp_path: Path) -> None:
+    lab = local_cluster(3)
+    outputs = {node: tmp_path / f"output{node}" for node in (1, 2, 3)}
+    for node, output in outputs.items():
+        with output.open("w") as file:
+            lab[node].popen(sys.executable, "-m", "docs.tutorial.singleton", tmp_path, stdout=file, stderr=subprocess.DEVNULL)
+
+    def working() -> dict[int, int]:
+        last = {node: re.search(r"token (\d+)\n\Z", output.read_text()) for node, output in outputs.items()}
+        return {node: int(match[1]) for node, match in last.items() if match}
+
+    holder, token = wait_until(working, "the job to start").popitem()
+    lab[holder].kill()
+    wait_until(lambda: holder not in (now := working()) and any(each > token for each in now.values()), "the job to move")

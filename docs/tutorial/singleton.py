@@ -1,0 +1,16 @@
+"""A job that runs on one of three nodes, and moves when that node fails. The argument is the state directory."""
+
+import signal
+import sys
+
+from libcpg.replication import Lock, ReplicatedDictionary
+
+signal.signal(signal.SIGTERM, signal.default_int_handler)  # Leave the with block, which saves the state.
+with ReplicatedDictionary("singleton", replicas=[1, 2, 3], create=True, state_directory=sys.argv[1]) as jobs:
+    lock = Lock(jobs, "backup")
+    while True:
+        print("standing by", flush=True)
+        with lock as token:
+            while lock.held:
+                print("working with token", token, flush=True)
+                lock.wait_lost(timeout=1)
