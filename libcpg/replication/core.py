@@ -92,7 +92,7 @@ class Core:
         self._now = self._tick_at = -math.inf
         self._ballot_sent_at = self._batch_sent_at = -math.inf
         self._announced: Report | None = None
-        self._diverged = self._lingering = self._cannot_promise = False
+        self._lingering = self._cannot_promise = False
         self._storage = storage
         self._traits = wire.EXTENDED | (wire.RESTARTED if storage and storage.used else 0)
         if storage is not None:
@@ -179,6 +179,8 @@ class Core:
             self._tick_at = now + self._interval
             self._announced = None
             self._snapshots.expire(now)
+            if self._cannot_promise:
+                self._record(self._promised)
         present = self._peers.alive(now)
         if self._peers.joined:
             self._follow(present, now)
@@ -217,6 +219,9 @@ class Core:
 
     def _flush(self, send: Callable[[bytes], object]) -> None:
         """Send the outbox, and a report if anything has changed but the commit index, which the others work out themselves."""
+        if self._cannot_promise and self.status.state is not State.READY:
+            self._peers.clear_outbox()  # The others would otherwise wait for this replica to stand for election.
+            return
         self._peers.flush(send)
         before, report = self._announced, self._report()
         if not self.congested and (before is None or before[:6] != report[:6] or before.flags != report.flags):
@@ -304,16 +309,21 @@ class Core:
                 logger.warning("starting a new history from %s", "this replica's state" if self._log_epoch else "an empty state")
             self._enter_epoch(ballot.creates or self._history)
 
-    def _promise(self, ballot: Ballot) -> bool:
+    def _record(self, epoch: int) -> bool:
         try:
             if self._storage is not None:
-                self._storage.promise(ballot.epoch)
+                self._storage.promise(epoch)
         except OSError as error:
             if not self._cannot_promise:
                 logger.error("this replica cannot take part in elections: %s", error)
             self._cannot_promise = True
             return False
         self._cannot_promise = False
+        return True
+
+    def _promise(self, ballot: Ballot) -> bool:
+        if not self._record(ballot.epoch):
+            return False
         self._promised, self._leader = ballot.epoch, ballot.candidate
         self._ballot = ballot if ballot.candidate == self._incarnation else None
         self._flags &= ~wire.READY
@@ -431,19 +441,10 @@ class Core:
             confirmed = max([lengths[-majority] if len(lengths) >= majority else 0, *(report.commit for report in alike)])
             log.apply_up_to(min(confirmed, log.last))
             self._snapshots.trim_log()
-        self._compare([report.digest == log.digest for report in alike if report.commit == log.commit])
+        log.compare([report.digest for report in alike if report.commit == log.commit])
         session = log.sessions.get(self._node)
         if self._submissions.batch and session is not None and session[:2] == (self._incarnation, self._submissions.number):
             self._submissions.confirm_batch(session.results)
-
-    def _compare(self, agreements: list[bool]) -> None:
-        if any(agreements):
-            self._log.suspect = None
-        elif agreements and self._log.suspect is not None:
-            raise self._log.suspect
-        if not self._diverged and not all(agreements):
-            self._diverged = True
-            logger.error("replicas have computed different results from the same commands: apply() is not deterministic")
 
     def _queue(self, submission: Submission) -> Submission:
         if self.status.state is State.CLOSED:

@@ -56,7 +56,8 @@ class Log:
     def __init__(self, machine: StateMachine) -> None:
         self.base = self.commit = self.last = 0
         self.digest = 0
-        self.suspect: Exception | None = None
+        self._diverged = False
+        self._suspect: Exception | None = None
         """An exception from ``apply`` that may have been this replica's alone."""
         self.sessions: dict[int, Session] = {}
         self._machine = machine
@@ -109,6 +110,16 @@ class Log:
             self._applied.append(entry)
             self.applied_bytes += len(entry) + ENTRY_OVERHEAD
 
+    def compare(self, digests: list[int]) -> None:
+        """Check other replicas' digests at ``commit``. Raises an exception from ``apply`` that none of them has shared."""
+        if self.digest in digests:
+            self._suspect = None
+        elif digests and self._suspect is not None:
+            raise self._suspect
+        if not self._diverged and any(digest != self.digest for digest in digests):
+            self._diverged = True
+            logger.error("replicas have computed different results from the same commands: apply() is not deterministic")
+
     def trim(self, size_limit: int, up_to: int) -> None:
         """Drop the oldest applied entries until ``size_limit`` bytes remain, but none after index ``up_to``."""
         while self.applied_bytes > size_limit and self.base < up_to:
@@ -140,7 +151,7 @@ class Log:
         self._pending.clear()
         self.applied_bytes = 0
         self.base = self.commit = self.last = index
-        self.suspect = None
+        self._suspect = None
         self._machine.restore(state)
 
     def _apply(self, command: bytes) -> bytes:
@@ -150,7 +161,7 @@ class Log:
                 raise TypeError(f"apply() must return bytes, got {type(result).__name__}")
         except Exception as error:
             if isinstance(error, (MemoryError, RecursionError, OSError)):
-                self.suspect = error
+                self._suspect = error
             # Stopping instead would let one bad command stop every replica, and with them the state.
             logger.debug("apply() raised an exception", exc_info=True)
             text = type(error).__name__

@@ -19,7 +19,7 @@ from libcpg.replication.errors import StateLost
 from libcpg.replication.lock_table import Owner
 from libcpg.replication.log import logger
 from libcpg.replication.status import State
-from libcpg.replication.submissions import Outcome, Submission
+from libcpg.replication.submissions import Internal, Outcome
 from libcpg.replication.wire import NUMBER
 
 REQUEST_LIMIT: Final = 1024
@@ -59,15 +59,22 @@ class ManagedState(DictionaryState, Managed):
         status = core.status
         if not self.upgraded and status.state not in (State.LOST, State.CLOSED) and core._peers.all_extended:
             self._submit(core, Operation.UPGRADE, (0, 0), 0, now)
-        for request in list(self._wanted.values()):
-            self._follow(core, request, now)
-        if status.state is not State.READY or not self.upgraded:
-            return
-        for number in self.locks.requests.get(core._owner, ()):
+        if self.upgraded and not core._peers.requires_extended:
+            core._snapshots.release()  # An older replica could restore an earlier one, and would then skip the new commands.
+        core._peers.requires_extended = self.upgraded
+        # Releases go first, so that a new request does not queue behind its predecessor.
+        requests = list(self._wanted.values())
+        for request in requests:
+            if request.token or request.ended:
+                self._follow(core, request, now)
+        for number in self.locks.requests.get(core._owner, ()) if status.state is State.READY else ():
             if number not in self._wanted:
                 self._submit(core, Operation.RELEASE, core._owner, number, now)
+        for request in requests:
+            if not request.token and not request.ended:
+                self._follow(core, request, now)
         for owner in {*self.locks.requests, *self.ephemeral} if status.is_leader else ():
-            if owner != core._owner and core._peers.is_gone(*owner, now):
+            if owner != core._owner and core._peers.is_gone(*owner):
                 self._submit(core, Operation.EXPIRE, owner, 0, now)
 
     def _follow(self, core: Core, request: Request, now: float) -> None:
@@ -92,7 +99,7 @@ class ManagedState(DictionaryState, Managed):
     def _acquired(self, core: Core, request: Request, history: int, result: bytes) -> None:
         (token,) = NUMBER.unpack(result)
         now = core._now
-        if request.ended or history != core.status.history:  # The epoch in the command predates a forced recovery.
+        if request.ended or history != core._history:  # The epoch in the command predates a forced recovery.
             return
         valid_until = core._peers.majority_heard(now) + request.grace
         if not token:
@@ -127,7 +134,7 @@ class ManagedState(DictionaryState, Managed):
             self._in_flight.add(key)
             # The deadline keeps a former leader from expiring an owner long after it has come back.
             command = extended_command(operation, owner, number, core.status.epoch, name.encode())
-            core._submissions.add_first(Submission(command, done, now + core._peers.failure_timeout))
+            core._submissions.add_internal(Internal(command, done, now + core._peers.failure_timeout))
 
 
 def _notify(request: Request) -> None:

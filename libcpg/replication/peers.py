@@ -38,7 +38,10 @@ class Peers:
         self._replicas = frozenset(replicas)
         self._checksum = crc32(struct.pack(f"<{len(self._replicas)}I", *sorted(self._replicas)))
         self.failure_timeout = failure_timeout
+        self.requires_extended = False
+        """Whether to ignore older replicas that have state. One without it stops on the snapshot."""
         self._changed_at = 0.0
+        self._received_at = -math.inf
         self._outbox_bytes = 0
         self._heard: dict[int, tuple[int, float]] = {}
         """The pid behind each report, and when it arrived."""
@@ -68,12 +71,15 @@ class Peers:
         times = sorted([now, *self._spoke.values()], reverse=True)
         return times[len(self._replicas) // 2] if len(times) > len(self._replicas) // 2 else -math.inf
 
-    def is_gone(self, node: int, incarnation: int, now: float) -> bool:
-        """Return whether a replica has left the group, restarted or fallen silent. One that has just joined is not gone."""
+    def is_gone(self, node: int, incarnation: int) -> bool:
+        """Return whether a replica has left the group, restarted or fallen silent. One that has just joined is not gone.
+
+        Silence counts only while others are heard, since a stalled ring silences everybody.
+        """
         if report := self.reports.get(node):
-            return report.incarnation != incarnation or now - self._heard[node][1] >= self.failure_timeout
+            return report.incarnation != incarnation or self._received_at - self._heard[node][1] >= self.failure_timeout
         present = node != self._node and any(member == node for member, _ in self._members)
-        return not present or now - self._changed_at >= self.failure_timeout
+        return not present or self._received_at - self._changed_at >= self.failure_timeout
 
     def change_members(self, change: ConfigurationChange, now: float) -> None:
         self._changed_at = now
@@ -90,7 +96,8 @@ class Peers:
                 del self._heard[node], self.reports[node]
 
     def excuse_silence(self, now: float) -> None:
-        """Restart the failure timers, since nobody could send while the ring re-formed."""
+        """Restart the failure timers, since nobody could send while the ring stalled or re-formed."""
+        self._changed_at = max(self._changed_at, now - self.failure_timeout / 2)
         for node, (pid, heard) in self._heard.items():
             self._heard[node] = pid, max(heard, now - self.failure_timeout / 2)
 
@@ -114,7 +121,13 @@ class Peers:
         if checksum != self._checksum or message.nodeid not in self._replicas:
             self.warn(message, f"its list of replicas differs from {sorted(self._replicas)}")
             return None
-        report = self.reports[message.nodeid] = Report(*fields)
+        report = Report(*fields)
+        if self.requires_extended and report.log_epoch and not report.flags & EXTENDED:
+            self.warn(message, "it cannot apply locks or ephemeral keys, and must be upgraded")
+            return None
+        if now - self._received_at >= self.failure_timeout / 2:
+            self.excuse_silence(now)
+        self.reports[message.nodeid], self._received_at = report, now
         self._heard[message.nodeid], self._spoke[message.nodeid] = (message.pid, now), now
         return kind, report
 

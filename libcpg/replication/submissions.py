@@ -42,6 +42,12 @@ class Submission:
         self.done = None
 
 
+class Internal(Submission):
+    """One of the library's own commands, which are few and must not wait behind a full queue."""
+
+    __slots__ = ()
+
+
 def check_command(command: bytes) -> None:
     """Raise TypeError, InvalidParameter or TooBig unless this is a valid command."""
     if not isinstance(command, bytes):
@@ -79,9 +85,10 @@ class Submissions:
         if submission.deadline < self.expiry:
             self.expiry = submission.deadline
 
-    def add_first(self, submission: Submission) -> None:
-        """Queue one of the library's own commands, which are few and must not wait behind a full queue."""
-        self._queue.appendleft(submission)
+    def add_internal(self, submission: Internal) -> None:
+        """Queue it behind its own kind, but ahead of the application's commands."""
+        place = next((place for place, each in enumerate(self._queue) if not isinstance(each, Internal)), len(self._queue))
+        self._queue.insert(place, submission)
         self._queued_bytes += len(submission.command)
         self.expiry = min(self.expiry, submission.deadline)
 

@@ -1,9 +1,11 @@
 """Replicas in virtual time, over a process group that is deliberately worse than a real one.
 
-Messages are lost at the sender, and at single receivers around a partition. Each replica reads at its own pace.
+Messages are lost at the sender, and at single receivers around a partition. Each replica reads at its own pace, unless the
+latency is fixed: random delays can hide a livelock.
 """
 
 import heapq
+import math
 from collections import deque
 from itertools import count
 from random import Random
@@ -13,10 +15,13 @@ from libcpg import Address, ConfigurationChange, Deliver, TotemConfiguration
 from libcpg.replication import Core, State, StateDirectory
 from libcpg.replication.dictionary_state import DictionaryState
 from libcpg.replication.transfer import Sizes
+from tests.replication.previous import previous
 
 FAILURE_TIMEOUT = 0.6
 TINY = Sizes(batch=64, chunk=48, catch_up=192, window=144, log=400, log_during_transfer=4000)
 """So that a few keys already need truncation and a snapshot of many chunks."""
+RING_QUEUE = 1 << 20
+"""Bytes that one sender may have waiting for a ring of limited bandwidth."""
 
 
 class Process:
@@ -24,20 +29,29 @@ class Process:
 
     def __init__(self, world, node, create):
         self.world, self.node, self.pid = world, node, next(world.pids)
-        self.state = world.machine()
-        options = {"failure_timeout": FAILURE_TIMEOUT, "random_bytes": world.random.randbytes, "sizes": world.sizes}
-        if world.directory:
+        self.old = node in world.old
+        core_class, machine = previous() if self.old else (world.core_class, world.machine)
+        self.state = machine()
+        options = {"failure_timeout": world.failure_timeout, "random_bytes": world.random.randbytes, "sizes": world.sizes}
+        if world.directory and not self.old:
             options["storage"] = StateDirectory(world.directory, "group", node, world.nodes)
-        self.core = world.core_class(self.state, (node, self.pid), world.nodes, create=create, **options)
+        self.core = core_class(self.state, (node, self.pid), world.nodes, create=create, **options)
+        self.queued = 0
         self.inbox = deque()
         self.connected = True
         self.view = None
-        self.paused_until = self.congested_until = 0.0
+        self.paused_until = self.congested_until = self.disconnected_until = 0.0
         self._due = None
+
+    @property
+    def impaired_until(self):
+        return max(self.paused_until, self.congested_until, self.disconnected_until)
 
     def wake(self, delay=None):
         world = self.world
-        due = max(world.now + (world.random.expovariate(1 / world.latency) if delay is None else delay), self.paused_until)
+        if delay is None:
+            delay = 0.0 if world.fixed_latency else world.random.expovariate(1 / world.latency)
+        due = max(world.now + delay, self.paused_until)
         if self._due is None or due < self._due:
             self._due = due
             world.at(due, self._turn, due)
@@ -50,27 +64,50 @@ class Process:
         if world.now < self.paused_until:
             self.wake()
             return
-        for _ in range(min(len(self.inbox), world.random.choice((1, 4, 64)))):
+        for _ in range(min(len(self.inbox), 1 if world.fixed_latency else world.random.choice((1, 4, 64)))):
             self.core.handle(self.inbox.popleft(), world.now)
-        self.core.advance(world.now, self._send, linger=self.node % 2 == 0)
+        try:
+            self.core.advance(world.now, self._send, linger=self.node % 2 == 0)
+        except Exception as error:
+            world.on_failure(self, error)
+            return
         world.observe(self)
         self.wake(None if self.inbox else 0.02 if self.core.congested else max(self.core.deadline - world.now, 0.0))
 
     def _send(self, data):
-        if self.world.now < self.congested_until:
+        if self.world.now < self.congested_until or self.queued >= RING_QUEUE:
             raise TryAgain
         self.world.multicast(self, data)
 
 
 class World:
-    def __init__(self, replicas=3, seed=1, *, core_class=Core, machine=DictionaryState, sizes=TINY, create=True, directory=None):
-        self.directory = directory
+    def __init__(
+        self,
+        replicas=3,
+        seed=1,
+        *,
+        core_class=Core,
+        machine=DictionaryState,
+        sizes=TINY,
+        create=True,
+        directory=None,
+        failure_timeout=FAILURE_TIMEOUT,
+        old=(),
+    ):
+        self.directory, self.failure_timeout = directory, failure_timeout
+        self.old = set(old)
+        """The nodes that start the previous version."""
         self.random = Random(seed)
         self.nodes = tuple(range(1, replicas + 1))
         self.core_class, self.machine, self.sizes = core_class, machine, sizes
         self.now = 0.0
         self.latency = 0.002
+        self.fixed_latency = False
+        self.bandwidth = math.inf
+        """Bytes per second, shared by all senders."""
+        self.busy_until = 0.0
         self.loss = 0.0
+        self.on_multicast = lambda data: None
         self.blocked = lambda sender, receiver, data: False
         self.pids = count(100)
         self.processes = {}
@@ -116,11 +153,19 @@ class World:
     def stop(self, node):
         """Close a replica cleanly."""
         self[node].core.close()
-        self[node].core.save()
+        if not self[node].old:
+            self[node].core.save()
         self.kill(node)
 
     def pause(self, node, seconds):
         self[node].paused_until = self.now + seconds
+
+    def stall(self, seconds):
+        """Stop the whole ring, as a lost token does."""
+        self.busy_until = max(self.busy_until, self.now + seconds)
+
+    def on_failure(self, process, error):
+        raise error
 
     def disconnect(self, node, seconds):
         """Restart a node's daemon, but not its replica."""
@@ -129,6 +174,7 @@ class World:
         process.inbox.clear()
         process.core.disconnected()
         self._announce()
+        process.disconnected_until = self.now + seconds
         self.at(self.now + seconds, self._reconnect, process)
 
     def partition(self, *sides, detection=0.05):
@@ -139,6 +185,20 @@ class World:
     def multicast(self, sender, data):
         if self.loss and self.random.random() < self.loss:
             return
+        self.on_multicast(data)
+        if not self.fixed_latency and self.bandwidth == math.inf and self.busy_until < self.now:
+            self._deliver(sender, data)
+            return
+        self.busy_until = max(self.busy_until, self.now) + len(data) / self.bandwidth
+        sender.queued += len(data)
+        self.at(self.busy_until + self.latency * self.fixed_latency, self._dequeue, sender, data)
+
+    def _dequeue(self, sender, data):
+        sender.queued -= len(data)
+        if self.processes.get(sender.node) is sender and sender.connected:
+            self._deliver(sender, data)
+
+    def _deliver(self, sender, data):
         event = Deliver(b"group", sender.node, sender.pid, data)
         for node, receiver in self.processes.items():
             if receiver is not sender and receiver.connected and self._sides[node] == self._sides[sender.node]:

@@ -9,7 +9,7 @@ from libcpg.replication import Entry, State, StateLost, managed_state, wire
 from libcpg.replication.dictionary_state import SUCCEEDED, Operation, extended_command, write_command
 from libcpg.replication.managed_state import ManagedState
 from tests.replication.world import FAILURE_TIMEOUT, World
-from tests.unit.libraries.test_replication_core import states, submit
+from tests.unit.libraries.test_replication_core import begin, states, submit
 
 
 def formed(**options):
@@ -152,3 +152,52 @@ def test_requests_are_limited(monkeypatch):
     state.request("a", math.inf, print)
     with pytest.raises(QueueFull):
         state.request("b", math.inf, print)
+
+
+@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("ring_changes", [True, False])
+def test_stalled_ring_expires_nobody(seed, ring_changes):
+    """As when another host fails. The heartbeats are out of step, so one replica always seems to fall silent first."""
+    world = formed(seed=seed)
+    holders = [ask(world, node, str(node), grace=10 * FAILURE_TIMEOUT) for node in world.nodes]
+    world.run(world.random.random())
+    world.stall(3 * FAILURE_TIMEOUT)
+    if ring_changes:
+        world.partition(detection=2.9 * FAILURE_TIMEOUT)
+    world.run(6 * FAILURE_TIMEOUT)
+    assert not any(holder.ended for holder in holders)
+
+
+def test_requests_of_one_replica_keep_their_order():
+    world, granted = formed(), []
+    for _ in range(3):
+        world[2].state.request("lock", FAILURE_TIMEOUT, lambda request: request.token and granted.append(request))
+    world[2].wake()
+    for count in (1, 2, 3):
+        assert world.run(1, lambda count=count: len(granted) == count)
+        release(world, 2, granted[-1])
+    assert [request.number for request in granted] == [1, 2, 3]
+
+
+@pytest.mark.parametrize("same_turn", [True, False])
+def test_released_lock_is_free_for_the_next_request_of_that_replica(same_turn):
+    world = formed()
+    holder = ask(world, 2)
+    world.stall(0.1)
+    begin(world, 2, write_command("in flight", b""))
+    world.run(0.02)
+    release(world, 2, holder)
+    if not same_turn:
+        world.run(0.02)
+    assert not ask(world, 2).queued
+
+
+def test_command_from_before_a_forced_recovery_yields_no_token(tmp_path):
+    """Its token could repeat one from the lost part of the history. Here it is confirmed before its replica is ready again."""
+    world = formed(directory=tmp_path)
+    state, core = world[3].state, world[3].core
+    request = state.request("lock", math.inf, lambda _: None)
+    state.locks.acquire("lock", core._owner, request.number, core.status.epoch)
+    core._history += 1
+    state._acquired(core, request, core.status.history, wire.NUMBER.pack(state.locks.token))
+    assert not request.token

@@ -130,10 +130,26 @@ def test_replica_that_cannot_record_a_promise_makes_none(world, caplog):
     ledger = world.directory / "group.2.epoch"
     ledger.rename(ledger.with_suffix(".away"))
     world.kill(1)
-    assert states(world) == [State.RECOVERING] * 2
+    assert State.READY not in states(world)
     assert caplog.text.count("cannot take part in elections") == 1
     ledger.with_suffix(".away").rename(ledger)
     assert submit(world, 2, b"next") == b"2"
+
+
+@pytest.mark.parametrize("node", [1, 2, 3])
+def test_majority_elects_around_a_replica_that_cannot_record_a_promise(world, node):
+    restart(world, world.stop)
+    ledger = world.directory / f"group.{node}.epoch"
+    ledger.rename(ledger.with_suffix(".away"))
+    assert submit(world, node % 3 + 1, b"next") == b"2"
+    ledger.with_suffix(".away").rename(ledger)
+    assert states(world) == [State.READY] * 3
+
+
+def test_leader_that_cannot_record_a_promise_keeps_its_majority(world):
+    (world.directory / "group.1.epoch").unlink()
+    world.start(3)
+    assert states(world)[:2] == [State.READY] * 2
 
 
 def test_later_format_is_refused(world, monkeypatch):
