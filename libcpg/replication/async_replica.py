@@ -69,6 +69,8 @@ class AsyncReplica(Generic[M]):
     ) -> None:
         """Takes the same arguments as ``Replica``, but does not connect yet."""
         check_settings(replicas, failure_timeout)
+        if state_directory == "":
+            raise InvalidParameter("state_directory: expected a path or None, got an empty string")
         self._group = group_name(group)
         self._machine = machine
         self._make_core = partial(Core, machine, replicas=replicas, create=create, failure_timeout=failure_timeout)

@@ -492,6 +492,7 @@ class Core:
             return State.DISCONNECTED
         if len(present) < self._quorums.majority:
             return State.NO_MAJORITY
-        if nomination is not None:
+        promised = sum((each.promised, each.leader) == (self._promised, self._leader) for each in present.values())
+        if nomination is not None or (promised >= self._quorums.majority and self._find_leader(peers)):
             return State.RECOVERING
         return State.LOST if self._quorums.is_lost(present) else State.WAITING

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import threading
 import time
 from collections.abc import Callable
 from contextlib import suppress
@@ -29,6 +30,7 @@ class _Lock:
         self._replica, self._name, self._on_lost = replica, name, on_lost
         self._grace = replica._failure_timeout if grace is None else grace
         self._request: Request | None = None
+        self._beginning = threading.Lock()
 
     @property
     def token(self) -> int | None:
@@ -59,14 +61,20 @@ class _Lock:
 
     def _begin(self) -> Request:
         self._replica._open_core()
-        if self._request is not None and not self._request.ended and (self.held or not self._request.token):
-            raise BadOperation(f"the lock {self._name!r} is held or awaited through this object; each user needs its own")
-        self.release()
-        self._replica._warn_without_directory()
-        state: ManagedState = self._replica._machine
-        self._request = state.request(self._name, self._grace, self._changed)
+        in_use = BadOperation(f"the lock {self._name!r} is held or awaited through this object; each user needs its own")
+        if not self._beginning.acquire(blocking=False):
+            raise in_use
+        try:
+            if self._request is not None and not self._request.ended and (self.held or not self._request.token):
+                raise in_use
+            self.release()
+            self._replica._warn_without_directory()
+            state: ManagedState = self._replica._machine
+            request = self._request = state.request(self._name, self._grace, self._changed)
+        finally:
+            self._beginning.release()
         self._wake()
-        return self._request
+        return request
 
     def _changed(self, request: Request) -> None:
         self._signal()

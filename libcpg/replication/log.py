@@ -63,6 +63,8 @@ class Log:
         self._machine = machine
         self._applied: deque[bytes] = deque()
         self.applied_bytes = 0
+        self.volume = 0
+        """Bytes of all entries ever applied here."""
         self._pending: deque[bytes] = deque()
 
     def append(self, entry: bytes) -> None:
@@ -109,6 +111,7 @@ class Log:
             self.commit += 1
             self._applied.append(entry)
             self.applied_bytes += len(entry) + ENTRY_OVERHEAD
+            self.volume += len(entry)
 
     def compare(self, digests: list[int]) -> None:
         """Check other replicas' digests at ``commit``. Raises an exception from ``apply`` that none of them has shared."""

@@ -176,8 +176,8 @@ class Replica(Generic[M]):
             return
         # Bounded, because a signal handler may have interrupted a read whose lock the thread is waiting for.
         self._thread.join(2 * CLOSE_TIMEOUT)
-        if self._replica._directory and self.status.state is State.CLOSED:
-            self._thread.join()
+        while self._replica._directory and self.status.state is State.CLOSED and not self._ended:
+            time.sleep(0.01)  # Before Python 3.13, join() returns immediately once a signal has interrupted it.
         error, self._close_error = self._close_error, None
         if error is not None:
             raise error

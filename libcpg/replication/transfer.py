@@ -39,12 +39,12 @@ class SnapshotSource:
         self._sizes = sizes
         self._lifetime = _SNAPSHOT_LIFETIME * failure_timeout
         self._data = b""
-        self._identifier = self._index = 0
+        self._identifier = self._index = self._volume = 0
         self._expiry = self._failed_until = -math.inf
 
     def chunk(self, recipient: int, identifier: int, offset: int, now: float) -> tuple[bytes, memoryview] | None:
         """Return a CHUNK's body. If the requested snapshot is gone, that is the start of the current one."""
-        if not identifier and self._log.applied_bytes > max(self._sizes.log, len(self._data)):
+        if not identifier and self._log.volume - self._volume > len(self._data):
             self.release()  # For a new receiver, a new snapshot is shorter than the log since the old one.
         if not self._data and not self._take(now):
             return None
@@ -84,7 +84,7 @@ class SnapshotSource:
             logger.exception("cannot take a snapshot, so other replicas cannot recover")
             self._failed_until = now + self._lifetime
             return False
-        self._data, self._index = data, self._log.commit
+        self._data, self._index, self._volume = data, self._log.commit, self._log.volume
         self._identifier += 1
         return True
 

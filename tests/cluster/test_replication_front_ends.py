@@ -9,7 +9,7 @@ import pytest
 import uvloop
 
 from corosynclab import DEADLINE, Lab
-from libcpg import BadOperation, TimedOut
+from libcpg import BadOperation, InvalidParameter, TimedOut
 from libcpg.replication import AsyncLock, AsyncReplicatedDictionary, Entry, Lock, NotApplied, OutcomeUnknown, ReplicatedDictionary
 from libcpg.replication.dictionary_state import write_command
 
@@ -37,6 +37,23 @@ def work():
     sys.stdin.readline()
     print(data.get("key", timeout=float(sys.argv[1])), flush=True)
 threading.Thread(target=work).start()
+"""
+INTERRUPTED_CLOSE = """import pathlib, signal, sys, threading, time
+from libcpg.replication import Replica
+class Machine:
+    def snapshot(self):
+        time.sleep(0.1)
+        signal.pthread_kill(threading.main_thread().ident, signal.SIGUSR1)
+        time.sleep(0.1)
+        return b""
+signal.signal(signal.SIGUSR1, signal.default_int_handler)
+replica = Replica("interrupted", Machine(), [1], create=True, state_directory=sys.argv[1])
+replica.wait_ready(None)
+try:
+    replica.close()
+except KeyboardInterrupt:
+    replica.close()
+    print(pathlib.Path(sys.argv[1], "interrupted.1.snapshot").exists())
 """
 
 
@@ -154,3 +171,27 @@ def test_replica_reconnects_after_the_main_thread_has_returned(node):
     node.start()
     print(file=program.stdin, flush=True)
     assert program.stdout.readline() == "b'kept'\n"
+
+
+def test_threads_that_share_a_lock_object_cannot_both_request_it(data, monkeypatch):
+    lock, refusals = Lock(data, "job", grace=DEADLINE), []
+
+    def interrupt():
+        monkeypatch.undo()
+        other = threading.Thread(target=lambda: refusals.append(pytest.raises(BadOperation, lock.acquire, DEADLINE)))
+        other.start()
+        other.join()
+
+    monkeypatch.setattr(data._replica, "_warn_without_directory", interrupt)
+    assert lock.acquire(DEADLINE)
+    assert refusals
+
+
+def test_close_waits_for_the_snapshot_after_an_interrupted_close(node, tmp_path):
+    program = node.popen(sys.executable, "-c", INTERRUPTED_CLOSE, tmp_path, stdout=subprocess.PIPE)
+    assert program.communicate(timeout=DEADLINE)[0] == b"True\n"
+
+
+def test_empty_state_directory_is_refused(node):
+    with pytest.raises(InvalidParameter, match="state_directory"):
+        node.connect(ReplicatedDictionary, "empty", [1], state_directory="")

@@ -40,7 +40,7 @@ def test_versions_work_together_and_new_features_wait_for_the_last_replica(order
 def test_old_replica_stops_if_it_returns_after_the_upgrade(delay):
     world, stopped = World(3, machine=ManagedState, old=[3], sizes=Sizes()), []
     world.on_failure = lambda process, error: (stopped.append(process.node), world.kill(process.node))
-    assert world.run(5, world.ready)
+    submit(world, 1, write_command("larger than the log that follows", bytes(9999)))
     upgrade(world, 3)
     write(world, 1, "key", b"", ephemeral=True)
     world.run(delay)

@@ -169,3 +169,13 @@ def test_format_version_1_opens(tmp_path):
     world[1].core.force_recovery()
     assert states(world) == [State.READY]
     assert (data(world), world[1].core.status.epoch) == ([[b"kept"]], 2)
+
+
+@pytest.mark.parametrize("node", [1, 2])
+def test_forced_recovery_from_stale_snapshots_does_not_report_the_loss_again(world, node):
+    restart(world, world.stop)
+    assert states(world) == [State.READY] * 3
+    restart(world, world.kill)
+    assert states(world) == [State.LOST] * 3
+    world[node].core.force_recovery()
+    assert submit(world, node, b"next") == b"2"
