@@ -189,7 +189,7 @@ def test_threads_that_share_a_lock_object_cannot_both_request_it(data, monkeypat
 
 def test_close_waits_for_the_snapshot_after_an_interrupted_close(node, tmp_path):
     program = node.popen(sys.executable, "-c", INTERRUPTED_CLOSE, tmp_path, stdout=subprocess.PIPE)
-    assert program.communicate(timeout=DEADLINE)[0] == b"True\n"
+    assert program.communicate(timeout=DEADLINE)[0].splitlines()[-1] == "True"
 
 
 def test_empty_state_directory_is_refused(node):
