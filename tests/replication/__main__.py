@@ -6,8 +6,11 @@ import sys
 from collections import Counter
 
 from libcpg.replication import Core
+from tests.replication.budgets import Budgets
 from tests.replication.defects import DEFECTS
 from tests.replication.simulation import Simulation
+
+SCENARIOS = {"faults": Simulation, "budgets": Budgets}
 
 
 def main():
@@ -15,21 +18,25 @@ def main():
     parser.add_argument("--seeds", type=int, default=2000, help="how many (2000)")
     parser.add_argument("--first", type=int, default=1, help="the first seed (1)")
     parser.add_argument("--defect", choices=DEFECTS, help="run with a deliberate defect")
+    parser.add_argument("--only", choices=SCENARIOS, help="overlapping faults, or single ones under load (both)")
     options = parser.parse_args()
     logging.disable(logging.WARNING)
-    counts = Counter()
+    counts, worst = Counter(), Counter()
     for seed in range(options.first, options.first + options.seeds):
-        simulation = Simulation(seed, DEFECTS.get(options.defect, Core))
-        try:
-            problems = simulation.run()
-        except Exception as error:
-            if options.seeds == 1:
-                raise
-            problems = [repr(error)]
-        if problems:
-            print(f"seed {seed}: {problems[0]}", flush=True)
-        counts += simulation.counts + Counter(seeds=1, epochs=len(simulation.world.leaders), failed=bool(problems))
+        for name in [options.only] if options.only else SCENARIOS:
+            scenario = SCENARIOS[name](seed, DEFECTS.get(options.defect, Core))
+            try:
+                problems = scenario.run()
+            except Exception as error:
+                if options.seeds == 1:
+                    raise
+                problems = [repr(error)]
+            if problems:
+                print(f"seed {seed}, {name}: {problems[0]}", flush=True)
+            counts += scenario.counts + Counter(runs=1, epochs=len(scenario.world.leaders), failed=bool(problems))
+            worst |= Counter(scenario.worst)
     print(f"{counts['failed']} failed;", ", ".join(f"{name}: {number}" for name, number in sorted(counts.items())))
+    print("at most:", ", ".join(f"{name}: {figure:.3g}" for name, figure in sorted(worst.items())))
     return bool(counts["failed"])
 
 

@@ -13,9 +13,11 @@ from random import Random
 from tempfile import mkdtemp
 
 from corosynclab import Lab, wait_until
-from tests.replication.linearizability import Operation, violations
+from libcpg.replication import State
+from tests.replication.linearizability import Grant, Operation, token_violations, violations
 
 SETTINGS = {"totem": {"token": 1000, "token_coefficient": 0}, "system": {"sched_rr": "no"}}
+RESUME_SECONDS = 2.0
 
 
 class Chaos:
@@ -24,12 +26,20 @@ class Chaos:
         self.origin = time.monotonic()
         self.counts = Counter()
         self.clients = {}
+        self.era = 0
+        """Counts the power failures. They lose commands, so each era has its own keys."""
+        self.outages = []
+        """The start and end of each power failure."""
+        self.heals = []
+        """When the faults were undone, and when the next ones began."""
+        self.slowest = 0.0
         self.nodes = sorted(lab.nodes)
         for node in self.nodes:
             self.start_client(node, "create" if node == 1 else "join")
 
     def start_client(self, node, role="join"):
-        command = [sys.executable, "-Xfaulthandler", "-m", "tests.replication.client", len(self.nodes), self.origin, role]
+        command = [sys.executable, "-Xfaulthandler", "-m", "tests.replication.client", len(self.nodes), self.origin]
+        command += [self.era, self.folder / "state", role]
         with (self.folder / f"{node}.history").open("a") as history, (self.folder / f"{node}.log").open("a") as log:
             self.clients[node] = self.lab[node].popen(*command, stdout=history, stderr=log)
 
@@ -41,12 +51,34 @@ class Chaos:
         self.check_running(node)
         return f'{{"{word}": {self.clients[node].pid}}}' in (self.folder / f"{node}.history").read_text()
 
+    def lines(self, node):
+        return map(json.loads, (self.folder / f"{node}.history").read_text().split("\n")[:-1])
+
     def wait_all(self, word):
         for node in self.nodes:
             wait_until(lambda node=node: self.has_said(node, word), f"replica {node} to have {word}; see {self.folder}")
 
+    def wait_served(self):
+        """Wait until the ring is whole, and every replica has served a call that began after that."""
+        healed = time.monotonic()
+        for node in self.nodes:
+            self.lab[node].wait_members(set(self.nodes))
+        self.wait_all("recovered")
+        whole = time.monotonic()
+        for node in self.nodes:
+            wait_until(lambda node=node: self.has_served(node, whole), f"replica {node} to serve; see {self.folder}")
+        self.heals.append((healed, time.monotonic()))
+
+    def has_served(self, node, since):
+        with (self.folder / f"{node}.history").open("rb") as history:
+            history.seek(max(history.seek(0, 2) - 8192, 0))
+            lines = map(json.loads, history.read().split(b"\n")[1:-1])
+        self.check_running(node)
+        return any(line.get("began", 0) > since for line in lines)
+
     def run(self, seconds):
         self.wait_all("recovered")
+        self.full_restart()  # So that every replica has a snapshot with the ballast.
         faults = [self.partition, self.one_way, self.loss, self.restart, self.pause, self.kill_daemon, self.pause_daemon]
         end = time.monotonic() + seconds
         while time.monotonic() < end:
@@ -61,9 +93,10 @@ class Chaos:
                 time.sleep(self.random.uniform(0.1, 4))
             for fault in running:
                 next(fault, None)
-            for node in self.nodes:
-                self.check_running(node)
-            time.sleep(self.random.uniform(0, 4))
+            self.wait_served()
+            if self.random.random() < 0.25:
+                self.random.choice((self.full_restart, self.full_restart, self.power_failure))()
+            time.sleep(self.random.uniform(0, 2))
         self.wait_all("recovered")
         for client in self.clients.values():
             client.send_signal(signal.SIGUSR1)
@@ -71,6 +104,33 @@ class Chaos:
         for client in self.clients.values():
             client.send_signal(signal.SIGUSR2)
             assert client.wait(60) == 0
+
+    def full_restart(self):
+        self.counts["full_restart"] += 1
+        for node in self.random.sample(self.nodes, len(self.nodes)):
+            self.clients[node].terminate()
+            time.sleep(self.random.choice((0, 0.3)))
+        for client in self.clients.values():
+            assert client.wait(60) == 0, f"a replica was not closed cleanly; see {self.folder}"
+        self.start_all()
+        self.wait_served()
+
+    def power_failure(self):
+        self.counts["power_failure"] += 1
+        start, self.era = time.monotonic(), self.era + 1
+        for client in self.clients.values():
+            client.kill()
+            client.wait()
+        self.start_all()
+        first = self.clients[1]
+        wait_until(lambda: any(each.get("pid") == first.pid for each in self.lines(1)), "the state to be reported as lost")
+        first.send_signal(signal.SIGHUP)
+        self.wait_all("recovered")
+        self.outages.append((start, time.monotonic()))
+
+    def start_all(self):
+        for node in self.nodes:
+            self.start_client(node)
 
     def partition(self, node):
         self.lab.partition([], {node, *self.random.sample(self.nodes, self.random.randrange(len(self.nodes) // 2))})
@@ -115,24 +175,42 @@ class Chaos:
 
     def check(self):
         """Return what was wrong."""
-        calls, leaders, problems = {}, {}, []
+        calls, leaders, grants, problems = {}, {}, [], []
         for node in self.nodes:
-            for line in map(json.loads, (self.folder / f"{node}.history").read_text().splitlines()):
+            for line in self.lines(node):
                 if "call" in line:
                     calls.setdefault(line.pop("call"), {"end": math.inf}).update(line)
+                elif "token" in line:
+                    grants.append(Grant(**line))
                 elif line.get("state") == "LOST":
-                    problems.append(f"node {node} reported lost state")
+                    if not any(start < line["at"] < end for start, end in self.outages):
+                        problems.append(f"node {node} reported lost state")
                 elif "leads" in line and leaders.setdefault(line["leads"], line["pid"]) != line["pid"]:
                     problems.append(f"epoch {line['leads']} has two leaders")
-            problems += [line for line in (self.folder / f"{node}.log").read_text().splitlines() if " ERROR " in line]
-        self.counts["epochs"] = len(leaders)
+            log = (self.folder / f"{node}.log").read_text().splitlines()
+            problems += [line for line in log if " ERROR " in line and State.LOST.value not in line]
+        self.counts.update({"epochs": len(leaders), "locks granted": len(grants), "heals": len(self.heals)})
+        problems += token_violations(grants) + self.check_resumption()
         history = []
         for call in calls.values():
             outcome = call.pop("error", "confirmed" if call["end"] < math.inf else "interrupted")
             self.counts[outcome] += 1
+            call.pop("began", None)
             if outcome != "NotApplied":
                 history.append(Operation(**call))
         return problems + [f"key {key} is not linearizable" for key in violations(history)]
+
+    def check_resumption(self):
+        """After each heal, measure from the last ring, or the last start of a replica, until every replica has served a call."""
+        lines, problems = [list(self.lines(node)) for node in self.nodes], []
+        rings = [line["ring"] for each in lines for line in each if "ring" in line]
+        for healed, end in self.heals:
+            formed = max(healed, *(ring for ring in rings if ring < end))
+            served = [min((line["end"] for line in each if line.get("began", 0) > formed), default=math.inf) for each in lines]
+            self.slowest = max(self.slowest, seconds := max(served) - formed)
+            if seconds > RESUME_SECONDS:
+                problems.append(f"the service resumed {seconds:.1f} s after the ring of {formed - self.origin:.1f} s")
+        return problems
 
 
 def main():
@@ -150,6 +228,7 @@ def main():
         chaos.run(60 * options.minutes)
     problems = chaos.check()
     print(", ".join(f"{name}: {number}" for name, number in sorted(chaos.counts.items())))
+    print(f"every replica served again at most {chaos.slowest:.2f} s after the ring")
     if problems:
         sys.exit("\n".join([*problems, f"histories and logs are in {folder}"]))
     print("linearizable")

@@ -1,4 +1,4 @@
-"""Checks that a history of dictionary operations is linearizable.
+"""Checks that a history of dictionary operations is linearizable, and that fencing tokens increase.
 
 Linearizability is local (Herlihy and Wing, 1990), so each key is checked alone. The search is Wing and Gong's, with memoisation.
 """
@@ -81,3 +81,23 @@ def violations(history):
     for operation in history:
         by_key[operation.key].append(operation)
     return [key for key, operations in by_key.items() if not is_linearizable(operations)]
+
+
+class Grant(NamedTuple):
+    """One successful acquisition of a lock."""
+
+    token: int
+    start: float
+    end: float
+
+
+def token_violations(grants):
+    """Return the tokens that two holders share, or that are lower than one granted before they were requested."""
+    problems, previous, latest_start = [], None, -math.inf
+    for grant in sorted(grants):
+        if grant.token == previous:
+            problems.append(f"two holders share the token {grant.token}")
+        elif grant.end < latest_start:
+            problems.append(f"the token {grant.token} was followed by a lower one")
+        previous, latest_start = grant.token, max(latest_start, grant.start)
+    return problems

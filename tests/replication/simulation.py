@@ -1,34 +1,61 @@
-"""One seeded run: random dictionary operations under random faults, then a calm period in which everything must recover."""
+"""One seeded run: random dictionary operations and locks under random faults, then a calm in which everything must recover."""
 
 import math
 from collections import Counter
 from itertools import count
+from pathlib import Path
+from tempfile import TemporaryDirectory
 
-from libcpg.replication import Core, NotApplied, OutcomeUnknown
+from libcpg.replication import Core, NotApplied, OutcomeUnknown, State, StateLost
 from libcpg.replication.dictionary_state import SUCCEEDED, swap_command, write_command
-from tests.replication.linearizability import Operation, violations
+from tests.replication.linearizability import Operation, token_violations, violations
+from tests.replication.owners import Owners
 from tests.replication.world import FAILURE_TIMEOUT, World
 
 FAULTY_SECONDS = 6.0
 CALM_SECONDS = 20.0
-FAULTS = ("partition", "heal", "restart", "change sides", "pause", "disconnect", "congestion", "loss")
+RESUME_SECONDS = 2.0
+FAULTS = ("partition", "heal", "restart", "change sides", "pause", "disconnect", "congestion", "loss", "stall")
+FAULTS_WITH_DIRECTORIES = ("clean restart", "full restart", "power failure")
+MEMORY = "/dev/shm" if Path("/dev/shm").is_dir() else None
+"""Where fsync costs nothing."""
 
 
 class Simulation:
     def __init__(self, seed, core_class=Core):
-        self.world = world = World((3, 5, 3, 4, 3, 5, 2)[seed % 7], seed, core_class=core_class)
-        self.random = random = world.random
+        self.seed, self.core_class = seed, core_class
         self.history = []
         self.counts = Counter()
+        self.worst = {}
         self._open = {}
         self._numbers = count()
-        self._faults = [*random.sample(FAULTS, random.randint(2, len(FAULTS))), "partition", "heal"]
         self._calm = False
         self._minority = set()
-        world.latency = random.choice((0.001, 0.004, 0.015))
+        self._era = 0
+        """Counts the power failures. They may lose commands, so each era has its own keys."""
 
     def run(self):
         """Return what was wrong."""
+        with TemporaryDirectory(dir=MEMORY, prefix="replication-") as directory:
+            self._build(directory)
+            return self._run()
+
+    def _build(self, directory):
+        seed = self.seed
+        replicas = (3, 5, 3, 4, 3, 5, 2)[seed % 7]
+        old = range(1, replicas + 1) if seed % 5 == 0 else ()
+        directory = None if old or seed % 2 else directory
+        self.owners = owners = Owners(self.counts)
+        options = {"core_class": self.core_class, "machine": owners.machine, "directory": directory, "old": old}
+        self.world = owners.world = world = World(replicas, seed, **options)
+        self.random = random = world.random
+        self._faults = [*random.sample(FAULTS, random.randint(2, len(FAULTS))), "partition", "heal"]
+        self._faults += random.sample(FAULTS_WITH_DIRECTORIES, 2) if directory else ["restart"] * 2 if old else []
+        world.latency = random.choice((0.001, 0.004, 0.015))
+        world.fixed_latency = random.random() < 0.3
+        world.bandwidth = random.choice((math.inf, math.inf, 200e3))
+
+    def _run(self):
         world, random = self.world, self.random
         if not world.run(CALM_SECONDS, world.ready):
             return ["the group did not form"]
@@ -37,6 +64,8 @@ class Simulation:
         while world.now < end:
             world.run(random.expovariate(1 / 0.025))
             self._call(world[random.choice(world.nodes)])
+            self.owners.act(world[random.choice(world.nodes)])
+            self._force_if_lost()
             receivers = [each.node for each in world.processes.values() if self._is_receiving(each)]
             if receivers and random.random() < 0.15:
                 self.counts["faults during a transfer"] += 1
@@ -51,26 +80,42 @@ class Simulation:
                 self._inject(random.choice([random.choice(world.nodes), self._leader()]))
         problems = self._settle()
         self.history += self._open.values()
-        return [f"key {key} is not linearizable" for key in violations(self.history)] + world.violations + problems
+        problems = world.violations + token_violations(self.owners.grants) + problems
+        return [f"key {key} is not linearizable" for key in violations(self.history)] + problems
 
     def _settle(self):
         world = self.world
         world.loss = 0.0
         world.partition()
-        world.run(3 * FAILURE_TIMEOUT)
-        if not world.run(CALM_SECONDS, world.ready):
+        world.run(0.05)
+        world.run(max(world.busy_until - world.now, 0))
+        world.run(max(0, *(each.impaired_until - world.now for each in world.processes.values())))
+        healed = world.now
+        if not world.run(CALM_SECONDS, lambda: self._force_if_lost() or world.ready()):
             return [f"no recovery: {[world[node].core.status for node in world.nodes]}"]
+        self.worst["seconds to resume after overlapping faults"] = world.now - healed
+        if world.now - healed > RESUME_SECONDS:
+            return [f"the service resumed after {world.now - healed:.1f} s"]
         self._calm = True
-        keys = sorted({operation.key for operation in [*self.history, *self._open.values()]})
+        keys = sorted({each.key for each in [*self.history, *self._open.values()] if each.key.startswith(f"{self._era}/")})
         first_read = next(self._numbers)
         for number, key in enumerate(keys):
             self._call(world[world.nodes[number % len(world.nodes)]], "get", key)
         if not world.run(CALM_SECONDS, lambda: max(self._open, default=0) <= first_read):
             return ["reads were not answered"]
+        if problems := self.owners.settle(CALM_SECONDS):
+            return problems
         first = world[1].state
         if not world.run(CALM_SECONDS, lambda: all(each.state.data == first.data for each in world.processes.values())):
             return ["the replicas differ"]
         return []
+
+    def _force_if_lost(self):
+        """Act as the operator. Without a power failure, nothing may be lost."""
+        for process in self.world.processes.values():
+            if process.core.status.state is State.LOST and self._era:
+                process.core.force_recovery()
+                process.wake()
 
     def _leader(self):
         return max(
@@ -109,33 +154,50 @@ class Simulation:
                 world[node].congested_until = world.now + seconds
             case "loss":
                 world.loss = random.choice((0.02, 0.2))
+            case "stall":
+                world.stall(seconds)
+            case "clean restart" | "full restart":
+                if not self._restart(*(world.nodes if fault == "full restart" else [node]), clean=True):
+                    return
+            case "power failure":
+                self._era += 1
+                for each in random.sample(world.nodes, random.randint(len(world.nodes) // 2 + 1, len(world.nodes))):
+                    world.start(each, create=True)
         self.counts[fault] += 1
 
-    def _restart(self, node):
-        """Restart a replica, unless that would lose the state, which has its own tests."""
-        processes = self.world.processes.values()
-        if sum(each.node == node or not each.core.has_state for each in processes) > len(processes) // 2:
+    def _restart(self, *nodes, clean=False):
+        """Restart replicas, unless that would lose the state. An old one is usually upgraded."""
+        world = self.world
+        histories = [each.core._history for each in world.processes.values() if each.core.has_state]
+        kept = [each for each in world.processes.values() if each.core.has_state and (clean or each.node not in nodes)]
+        if len(set(histories)) > 1 or len(world.nodes) - len(kept) > len(world.nodes) // 2:
             return False
-        self.world.start(node)
+        for node in nodes if clean else ():
+            world.stop(node)
+        for node in nodes:
+            if node in world.old and self.random.random() < 0.8:
+                world.old.remove(node)
+                self.counts["upgraded replicas"] += 1
+            world.start(node, create=bool(world.directory))
         return True
 
     def _call(self, process, kind=None, key=None):
         world, random = self.world, self.random
         kind = kind or random.choice(("get", "get", "set", "set", "cas", "cas", "delete"))
-        key = key or f"k{int(world.now) + random.randrange(3)}"
-        number = next(self._numbers)
+        key = key or f"{self._era}/{int(world.now) + random.randrange(3)}"
+        number, era = next(self._numbers), self._era
         expected = process.state.data.get(key)
         value = str(number).encode() if kind in ("set", "cas") else None
         self._open[number] = Operation(kind, key, world.now, math.inf, value, expected)
 
         def done(outcome):
             operation = self._open.pop(number)
-            if isinstance(outcome, bytes):
+            if isinstance(outcome, bytes) and era == self._era:
                 result = {"get": process.state.data.get(key), "set": None}.get(kind, outcome == SUCCEEDED)
                 self.history.append(operation._replace(end=world.now, result=result))
-            elif isinstance(outcome, OutcomeUnknown):
+            elif isinstance(outcome, (bytes, OutcomeUnknown)):
                 self.history.append(operation)
-            elif not isinstance(outcome, NotApplied):
+            elif not isinstance(outcome, (NotApplied, StateLost) if self._era else NotApplied):
                 world.violations.append(repr(outcome))
             self.counts["confirmed" if isinstance(outcome, bytes) else type(outcome).__name__] += 1
 

@@ -6,8 +6,10 @@ from random import Random
 
 import pytest
 
+from tests.replication.budgets import Budgets
 from tests.replication.defects import DEFECTS
-from tests.replication.linearizability import Operation, is_linearizable, step
+from tests.replication.linearizability import Grant, Operation, is_linearizable, step, token_violations
+from tests.replication.previous import previous
 from tests.replication.simulation import Simulation
 
 SEEDS_OF_DEFECTS = {
@@ -19,7 +21,7 @@ SEEDS_OF_DEFECTS = {
     "ReadsAreLocal": 1,
     "LongestLogWins": 56,
 }
-"""Find new ones with `python -m tests.replication --defect NAME`."""
+"""Where each search starts. These only save time; `python -m tests.replication --defect NAME` finds current ones."""
 
 
 def put(start, end, value):
@@ -78,6 +80,12 @@ def test_checker_agrees_with_exhaustive_search():
     assert 50 < sum(verdicts) < 250
 
 
+def test_checker_rejects_shared_and_decreasing_tokens():
+    assert not token_violations([Grant(2, 0, 2), Grant(1, 1, 3), Grant(3, 4, 5)])
+    assert "share" in token_violations([Grant(1, 0, 2), Grant(1, 1, 3)])[0]
+    assert "lower" in token_violations([Grant(3, 0, 1), Grant(2, 0, 9), Grant(1, 2, 3)])[0]
+
+
 @pytest.mark.parametrize("seed", range(1, 15))
 def test_history_is_linearizable_and_the_group_recovers(seed):
     simulation = Simulation(seed)
@@ -87,4 +95,15 @@ def test_history_is_linearizable_and_the_group_recovers(seed):
 
 @pytest.mark.parametrize("defect", DEFECTS)
 def test_defect_makes_the_history_non_linearizable(defect):
-    assert "not linearizable" in Simulation(SEEDS_OF_DEFECTS[defect], DEFECTS[defect]).run()[0]
+    seeds = range(SEEDS_OF_DEFECTS[defect], SEEDS_OF_DEFECTS[defect] + 500)
+    assert any("not linearizable" in str(Simulation(seed, DEFECTS[defect]).run()) for seed in seeds)
+
+
+@pytest.mark.parametrize("seed", range(1, 7))
+def test_recovery_under_load_stays_within_its_budgets(seed):
+    assert Budgets(seed).run() == []
+
+
+@pytest.mark.parametrize("excess", ["epochs per fault", "bytes repeated"])
+def test_first_release_exceeds_the_budgets(excess):
+    assert any(excess in str(Budgets(seed, previous()[0]).run()) for seed in range(1, 100))
