@@ -176,9 +176,14 @@ def test_replica_reconnects_after_the_main_thread_has_returned(node):
 def test_threads_that_share_a_lock_object_cannot_both_request_it(data, monkeypatch):
     lock, refusals = Lock(data, "job", grace=DEADLINE), []
 
+    def intrude():
+        with pytest.raises(BadOperation) as refusal:
+            lock.acquire(DEADLINE)
+        refusals.append(refusal)
+
     def interrupt():
         monkeypatch.undo()
-        other = threading.Thread(target=lambda: refusals.append(pytest.raises(BadOperation, lock.acquire, DEADLINE)))
+        other = threading.Thread(target=intrude)
         other.start()
         other.join()
 

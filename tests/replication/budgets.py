@@ -17,6 +17,8 @@ LOAD = 0.3
 """The share of the bandwidth that the writers use."""
 WRITES_PER_SECOND = 15
 """Of all writers together."""
+LIVELOCK = 50
+"""Epochs after which a run gives up."""
 COPIES = 2.0
 """The budget for repeated bytes, in multiples of what the returning replicas lack."""
 
@@ -68,7 +70,7 @@ class Budgets:
         healed = world.now
         missing = KEYS * len(self._value) if fault == "restart" else self._appended - appended
         missing = len(nodes) * (missing + len(world.nodes) * len(self._value))  # Each change resends the batches in flight.
-        if not world.run(60, lambda: self._all_serve(healed)):
+        if not world.run(60, lambda: self._all_serve(healed) or self._epoch() > epoch + LIVELOCK):
             return [f"{fault}: a replica did not catch up"]
         transfer = self._repeated / world.bandwidth / (1 - LOAD)
         self.counts["recoveries under load"] += 1

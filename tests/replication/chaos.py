@@ -31,14 +31,16 @@ class Chaos:
         self.outages = []
         """The start and end of each power failure."""
         self.heals = []
-        """When the faults were undone, and when the next ones began."""
-        self.slowest = 0.0
+        """When the faults were undone, when all replicas served again, and which of them had restarted."""
+        self.restarted = set()
+        self.slowest = self.slowest_restart = 0.0
         self.nodes = sorted(lab.nodes)
         for node in self.nodes:
             self.start_client(node, "create" if node == 1 else "join")
 
     def start_client(self, node, role="join"):
         command = [sys.executable, "-Xfaulthandler", "-m", "tests.replication.client", len(self.nodes), self.origin]
+        self.restarted.add(node)
         command += [self.era, self.folder / "state", role]
         with (self.folder / f"{node}.history").open("a") as history, (self.folder / f"{node}.log").open("a") as log:
             self.clients[node] = self.lab[node].popen(*command, stdout=history, stderr=log)
@@ -67,7 +69,8 @@ class Chaos:
         whole = time.monotonic()
         for node in self.nodes:
             wait_until(lambda node=node: self.has_served(node, whole), f"replica {node} to serve; see {self.folder}")
-        self.heals.append((healed, time.monotonic()))
+        self.heals.append((healed, time.monotonic(), self.restarted))
+        self.restarted = set()
 
     def has_served(self, node, since):
         with (self.folder / f"{node}.history").open("rb") as history:
@@ -127,6 +130,7 @@ class Chaos:
         first.send_signal(signal.SIGHUP)
         self.wait_all("recovered")
         self.outages.append((start, time.monotonic()))
+        self.restarted = set()
 
     def start_all(self):
         for node in self.nodes:
@@ -201,13 +205,18 @@ class Chaos:
         return problems + [f"key {key} is not linearizable" for key in violations(history)]
 
     def check_resumption(self):
-        """After each heal, measure from the last ring, or the last start of a replica, until every replica has served a call."""
+        """After each heal, measure from the last ring, or the last start of a replica, until the replicas have served a call.
+
+        The limit applies to a majority, and to every replica that has kept running. A restarted one may first fetch the ballast.
+        """
         lines, problems = [list(self.lines(node)) for node in self.nodes], []
         rings = [line["ring"] for each in lines for line in each if "ring" in line]
-        for healed, end in self.heals:
+        for healed, end, restarted in self.heals:
             formed = max(healed, *(ring for ring in rings if ring < end))
             served = [min((line["end"] for line in each if line.get("began", 0) > formed), default=math.inf) for each in lines]
-            self.slowest = max(self.slowest, seconds := max(served) - formed)
+            running = [at for node, at in zip(self.nodes, served, strict=True) if node not in restarted]
+            seconds = max([sorted(served)[len(served) // 2], *running]) - formed
+            self.slowest, self.slowest_restart = max(self.slowest, seconds), max(self.slowest_restart, max(served) - formed)
             if seconds > RESUME_SECONDS:
                 problems.append(f"the service resumed {seconds:.1f} s after the ring of {formed - self.origin:.1f} s")
         return problems
@@ -228,7 +237,9 @@ def main():
         chaos.run(60 * options.minutes)
     problems = chaos.check()
     print(", ".join(f"{name}: {number}" for name, number in sorted(chaos.counts.items())))
-    print(f"every replica served again at most {chaos.slowest:.2f} s after the ring")
+    print(
+        f"the service resumed within {chaos.slowest:.2f} s of the ring, restarted replicas within {chaos.slowest_restart:.2f} s"
+    )
     if problems:
         sys.exit("\n".join([*problems, f"histories and logs are in {folder}"]))
     print("linearizable")

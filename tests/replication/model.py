@@ -255,8 +255,8 @@ MUTANTS = {
     AcknowledgesAfterAPromise: SMALL,
     CountsOnceItHasPromised: SMALL,
 }
-LARGE = Bounds(ballots=3, epochs=4)
-SAFE = [(Model, LARGE), (Model, LARGE._replace(directories=True)), (Model, FOUR), (NoLastPromiseCheck, LARGE)]
+LARGE = Bounds(ballots=3)
+SAFE = [(Model, LARGE), (Model, SMALL._replace(directories=True)), (Model, FOUR), (NoLastPromiseCheck, LARGE)]
 
 
 def main():

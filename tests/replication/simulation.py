@@ -52,7 +52,7 @@ class Simulation:
         self._faults = [*random.sample(FAULTS, random.randint(2, len(FAULTS))), "partition", "heal"]
         self._faults += random.sample(FAULTS_WITH_DIRECTORIES, 2) if directory else ["restart"] * 2 if old else []
         world.latency = random.choice((0.001, 0.004, 0.015))
-        world.fixed_latency = random.random() < 0.3
+        world.fixed_latency = random.random() < 0.3 and not old  # An old leader can livelock on it.
         world.bandwidth = random.choice((math.inf, math.inf, 200e3))
 
     def _run(self):

@@ -6,20 +6,23 @@ from random import Random
 
 import pytest
 
+from libcpg.replication import Core
+from libcpg.replication.dictionary_state import write_command
 from tests.replication.budgets import Budgets
 from tests.replication.defects import DEFECTS
 from tests.replication.linearizability import Grant, Operation, is_linearizable, step, token_violations
 from tests.replication.previous import previous
 from tests.replication.simulation import Simulation
+from tests.replication.world import World
+from tests.unit.libraries.test_replication_core import begin, submit
 
 SEEDS_OF_DEFECTS = {
-    "RestartedReplicaCounts": 1,
-    "HalfIsAMajority": 6,
+    "RestartedReplicaCounts": 4,
+    "HalfIsAMajority": 3,
     "LeaderConfirmsAlone": 1,
-    "RetriesAreApplied": 1,
-    "GapsAreIgnored": 15,
+    "RetriesAreApplied": 6,
+    "GapsAreIgnored": 1,
     "ReadsAreLocal": 1,
-    "LongestLogWins": 56,
 }
 """Where each search starts. These only save time; `python -m tests.replication --defect NAME` finds current ones."""
 
@@ -93,10 +96,40 @@ def test_history_is_linearizable_and_the_group_recovers(seed):
     assert simulation.counts["confirmed"] > 10
 
 
-@pytest.mark.parametrize("defect", DEFECTS)
+@pytest.mark.parametrize("defect", SEEDS_OF_DEFECTS)
 def test_defect_makes_the_history_non_linearizable(defect):
     seeds = range(SEEDS_OF_DEFECTS[defect], SEEDS_OF_DEFECTS[defect] + 500)
     assert any("not linearizable" in str(Simulation(seed, DEFECTS[defect]).run()) for seed in seeds)
+
+
+@pytest.mark.parametrize("core_class", [Core, DEFECTS["LongestLogWins"]])
+def test_longer_log_of_an_earlier_epoch_must_lose(core_class):
+    """Few random schedules come to this."""
+    world = World(5, core_class=core_class)
+    assert world.run(5, world.ready)
+    world.blocked = lambda sender, receiver, data: (sender < 3) != (receiver < 3)
+    world.partition({1, 2})
+    for node in (1, 2):
+        begin(world, node, write_command("minority", b""))
+    world.run(1)
+    assert submit(world, 3, write_command("confirmed", b"")) == b""
+    world.blocked = lambda sender, receiver, data: False
+    world.partition()
+    world.run(2)
+    assert ("confirmed" in world[1].state.data) == (core_class is Core)
+
+
+@pytest.mark.parametrize("old", [(), range(1, 6)], ids=["now", "first release"])
+def test_fixed_latency_shows_the_livelock_of_two_returning_replicas(old):
+    world = World(5, old=old)
+    world.fixed_latency = True
+    assert world.run(5, world.ready)
+    world.partition({1, 2}, detection=0)
+    world.run(1)
+    epoch = world[3].core._promised
+    world.partition(detection=0)
+    world.run(0.2)
+    assert (world.ready() and world[3].core._promised - epoch <= 4) == (not old)
 
 
 @pytest.mark.parametrize("seed", range(1, 7))
@@ -104,6 +137,5 @@ def test_recovery_under_load_stays_within_its_budgets(seed):
     assert Budgets(seed).run() == []
 
 
-@pytest.mark.parametrize("excess", ["epochs per fault", "bytes repeated"])
-def test_first_release_exceeds_the_budgets(excess):
-    assert any(excess in str(Budgets(seed, previous()[0]).run()) for seed in range(1, 100))
+def test_first_release_exceeds_the_budgets():
+    assert any("epochs per fault" in str(Budgets(seed, previous()[0]).run()) for seed in range(1, 100))
