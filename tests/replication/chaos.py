@@ -8,6 +8,7 @@ import signal
 import sys
 import time
 from collections import Counter
+from functools import partial
 from pathlib import Path
 from random import Random
 from tempfile import mkdtemp
@@ -31,7 +32,7 @@ class Chaos:
         self.outages = []
         """The start and end of each power failure."""
         self.heals = []
-        """When the faults were undone, when all replicas served again, and which of them had restarted."""
+        """When the faults were undone, when the ring was known to be whole, and which of them had restarted."""
         self.restarted = set()
         self.slowest = self.slowest_restart = 0.0
         self.nodes = sorted(lab.nodes)
@@ -53,8 +54,8 @@ class Chaos:
         self.check_running(node)
         return f'{{"{word}": {self.clients[node].pid}}}' in (self.folder / f"{node}.history").read_text()
 
-    def lines(self, node):
-        return map(json.loads, (self.folder / f"{node}.history").read_text().split("\n")[:-1])
+    def lines(self, node, word=""):
+        return [json.loads(line) for line in (self.folder / f"{node}.history").read_text().split("\n")[:-1] if word in line]
 
     def wait_all(self, word):
         for node in self.nodes:
@@ -66,10 +67,13 @@ class Chaos:
         for node in self.nodes:
             self.lab[node].wait_members(set(self.nodes))
         self.wait_all("recovered")
-        whole = time.monotonic()
-        for node in self.nodes:
-            wait_until(lambda node=node: self.has_served(node, whole), f"replica {node} to serve; see {self.folder}")
-        self.heals.append((healed, time.monotonic(), self.restarted))
+        since, ring = 0.0, time.monotonic()
+        while ring > since:  # A fault can still change the ring after it has been undone.
+            since = ring
+            for node in self.nodes:
+                wait_until(partial(self.has_served, node, since), f"replica {node} to serve; see {self.folder}")
+            ring = max(line["ring"] for node in self.nodes for line in self.lines(node, '"ring"'))
+        self.heals.append((healed, since, self.restarted))
         self.restarted = set()
 
     def has_served(self, node, since):
@@ -126,7 +130,9 @@ class Chaos:
             client.wait()
         self.start_all()
         first = self.clients[1]
-        wait_until(lambda: any(each.get("pid") == first.pid for each in self.lines(1)), "the state to be reported as lost")
+        wait_until(
+            lambda: any(each.get("pid") == first.pid for each in self.lines(1, "LOST")), "the state to be reported as lost"
+        )
         first.send_signal(signal.SIGHUP)
         self.wait_all("recovered")
         self.outages.append((start, time.monotonic()))
@@ -209,10 +215,10 @@ class Chaos:
 
         The limit applies to a majority, and to every replica that has kept running. A restarted one may first fetch the ballast.
         """
-        lines, problems = [list(self.lines(node)) for node in self.nodes], []
+        lines, problems = [self.lines(node) for node in self.nodes], []
         rings = [line["ring"] for each in lines for line in each if "ring" in line]
         for healed, end, restarted in self.heals:
-            formed = max(healed, *(ring for ring in rings if ring < end))
+            formed = max(healed, *(ring for ring in rings if ring <= end))
             served = [min((line["end"] for line in each if line.get("began", 0) > formed), default=math.inf) for each in lines]
             running = [at for node, at in zip(self.nodes, served, strict=True) if node not in restarted]
             seconds = max([sorted(served)[len(served) // 2], *running]) - formed
