@@ -113,6 +113,7 @@ soak: $(STAMP)  ## five encrypted nodes under load, packet loss and kills: MINUT
 	$(BIN)/python -m tests.chaos.soak --minutes $(or $(MINUTES),60) --seed $(or $(SEED),1) $(if $(BUILD),--build $(BUILD))
 
 replication: $(STAMP)  ## the replicated dictionary: 2,000 simulated seeds, then a mixed ring under faults: MINUTES=10; needs what interop needs
+	$(BIN)/python -m tests.replication.model
 	$(BIN)/python -m tests.replication --seeds 2000
 	$(BIN)/python -m tests.replication.chaos --minutes $(or $(MINUTES),10)
 

@@ -5,7 +5,9 @@ import sys
 
 from libcpg.replication import Lock, ReplicatedDictionary
 
-signal.signal(signal.SIGTERM, signal.default_int_handler)  # Leave the with block, which saves the state.
+for number in (signal.SIGINT, signal.SIGTERM):
+    signal.signal(number, lambda *_: sys.exit())  # Leave the with block, which saves the state.
+
 with ReplicatedDictionary("singleton", replicas=[1, 2, 3], create=True, state_directory=sys.argv[1]) as jobs:
     lock = Lock(jobs, "backup")
     while True:

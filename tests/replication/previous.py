@@ -1,12 +1,15 @@
-"""The protocol of the first release, read from the git history, for tests of rolling upgrades."""
+"""The protocol of the first release, for tests of rolling upgrades.
 
-import subprocess
+The archive is ``git archive c1725da:libcpg/replication`` of these modules, so that the tests need no git history.
+"""
+
 import sys
+import tarfile
 from functools import cache
 from pathlib import Path
 from types import ModuleType
 
-COMMIT = "c1725da"
+ARCHIVE = Path(__file__).parents[1] / "data/replication-0.1.0.tar.gz"
 MODULES = ("wire", "log", "election", "peers", "submissions", "transfer", "core", "dictionary_state")
 """In import order. The states and errors are today's, so that both versions report with the same classes."""
 
@@ -15,8 +18,9 @@ MODULES = ("wire", "log", "election", "peers", "submissions", "transfer", "core"
 def previous():
     """Return that version's ``Core`` and ``DictionaryState``."""
     for name in MODULES:
-        path = f"{COMMIT}:libcpg/replication/{name}.py"
-        source = subprocess.check_output(["git", "show", path], cwd=Path(__file__).parent, text=True)
+        path = f"{ARCHIVE}/{name}.py"
+        with tarfile.open(ARCHIVE) as archive:
+            source = archive.extractfile(f"{name}.py").read().decode()
         source = source.replace("from libcpg.replication import wire", "import previous_wire as wire")
         for other in MODULES:
             source = source.replace(f"from libcpg.replication.{other} ", f"from previous_{other} ")
