@@ -58,7 +58,7 @@ class ManagedState(DictionaryState, Managed):
     def manage(self, core: Core, now: float) -> None:
         status = core.status
         if not self.upgraded and status.state not in (State.LOST, State.CLOSED) and core._peers.all_extended:
-            self._submit(core, Operation.UPGRADE, (0, 0), 0, now)
+            self._submit(core, Operation.UPGRADE, (0, 0), 0, math.inf)  # It must stay ahead of the first writes.
         if self.upgraded and not core._peers.requires_extended:
             core._snapshots.release()  # An older replica could restore an earlier one, and would then skip the new commands.
         core._peers.requires_extended = self.upgraded

@@ -14,7 +14,7 @@ from tests.diagnosis.causes import NATURES, Cause, Mistake, Trace
 
 FOREVER: Final = 1e6
 SICK_EVERY: Final = 10
-"""Every so many seeds take one of the generator's scenarios with a repeatedly failing node."""
+"""One seed in this many takes one of the generator's scenarios with a repeatedly failing node."""
 REPEATS: Final = 3
 MOST_NODES: Final = 5
 """The cost of all views grows with the square of the size."""

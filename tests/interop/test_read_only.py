@@ -34,6 +34,15 @@ ENTRY = f"corosync-monitor:x:{GROUP}:\n"
 KEY = "s3cret" * 32
 DEADLINE = 30
 OVERFLOW = f"the limit is {READ_ONLY_OVERFLOW_LIMIT}"
+AS_MONITOR = f"""
+import os, pkgutil, sys, corosyncctl, corosyncd.config
+for package in (corosyncctl, corosyncd.config):
+    for module in pkgutil.walk_packages(package.__path__, package.__name__ + "."):
+        __import__(module.name)
+os.setgroups([{GROUP}]), os.setgid({MONITOR}), os.setuid({MONITOR})
+sys.exit(corosyncctl.__main__.main(sys.argv[1:]))
+"""
+"""Imports first, because other users may have no access to the checkout."""
 ENGINES = {spec.name: load_engine(spec.path).description for spec in UPSTREAM_ENGINES}
 
 REQUESTS = {
@@ -120,7 +129,7 @@ def command(node, program, *arguments):
 
 
 def ctl(node, *arguments):
-    return command(node, sys.executable, "-m", "corosyncctl", *arguments)
+    return node.run(sys.executable, "-c", AS_MONITOR, *arguments, check=False)
 
 
 @pytest.mark.parametrize("service", [name for name, description in ENGINES.items() if description.requests])
