@@ -35,14 +35,14 @@ KEY = "s3cret" * 32
 DEADLINE = 30
 OVERFLOW = f"the limit is {READ_ONLY_OVERFLOW_LIMIT}"
 AS_MONITOR = f"""
-import os, pkgutil, sys, corosyncctl, corosyncd.config
-for package in (corosyncctl, corosyncd.config):
-    for module in pkgutil.walk_packages(package.__path__, package.__name__ + "."):
-        __import__(module.name)
+import contextlib, cryptography, os, sys
+from corosyncctl.__main__ import main
+with open(os.devnull, "w") as nowhere, contextlib.redirect_stdout(nowhere):
+    main(sys.argv[1:])
 os.setgroups([{GROUP}]), os.setgid({MONITOR}), os.setuid({MONITOR})
-sys.exit(corosyncctl.__main__.main(sys.argv[1:]))
+sys.exit(main(sys.argv[1:]))
 """
-"""Imports first, because other users may have no access to the checkout."""
+"""A first run as root does the imports, because other users may have no access to the checkout."""
 ENGINES = {spec.name: load_engine(spec.path).description for spec in UPSTREAM_ENGINES}
 
 REQUESTS = {
@@ -129,7 +129,7 @@ def command(node, program, *arguments):
 
 
 def ctl(node, *arguments):
-    return node.run(sys.executable, "-c", AS_MONITOR, *arguments, check=False)
+    return node.run(sys.executable, "-P", "-c", AS_MONITOR, *arguments, check=False)
 
 
 @pytest.mark.parametrize("service", [name for name, description in ENGINES.items() if description.requests])
