@@ -54,7 +54,7 @@ def _explained(key: str) -> Iterator[None]:
         raise Failed(f"there is no key {key}; corosyncctl map list shows all") from None
     except AccessDenied:
         raise Failed(
-            f"{key} is read-only, or this user may not change it; the configuration file may have a setting for it"
+            f"{key} is read-only; this user may lack the right to change it, or the configuration file may have a setting for it"
         ) from None
 
 
