@@ -390,7 +390,7 @@ class Core:
             return
         leader, transfer = peers[node], self._transfer
         if transfer is not None:
-            self._extend(1, [])
+            self._extend(1, [])  # From the backlog.
         if transfer is not None and transfer.epoch == self._promised and transfer.complete:
             self._install(transfer, leader.history)
             transfer = None
@@ -404,7 +404,7 @@ class Core:
             shares_history = self.has_state and self._history == leader.history
             held = self._log.last if in_epoch else self._log.commit if shares_history else -1
             transfer.begin_epoch(self._promised, leader.last, held)
-            self._extend(1, [])
+            self._extend(1, [])  # From the backlog.
         if transfer.complete:
             self._install(transfer, leader.history)
             return

@@ -132,8 +132,8 @@ class ManagedState(DictionaryState, Managed):
 
         if key not in self._in_flight:
             self._in_flight.add(key)
-            # The deadline keeps a former leader from expiring an owner long after it has come back.
             command = extended_command(operation, owner, number, core.status.epoch, name.encode())
+            # The deadline keeps a former leader from expiring an owner long after it has come back.
             core._submissions.add_internal(Internal(command, done, now + core._peers.failure_timeout))
 
 

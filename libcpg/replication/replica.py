@@ -22,9 +22,9 @@ from coroipc.handshake import Daemon
 from libcpg.replication.async_replica import TIMEOUT, AsyncReplica, deadline_for
 from libcpg.replication.core import FAILURE_TIMEOUT
 from libcpg.replication.errors import NotApplied, OutcomeUnknown
-from libcpg.replication.log import StateMachine, logger
+from libcpg.replication.log import StateMachine
 from libcpg.replication.status import State, Status
-from libcpg.replication.submissions import QUEUED_COMMANDS_LIMIT, Outcome, check_command
+from libcpg.replication.submissions import QUEUED_COMMANDS_LIMIT, Outcome, call_back, check_command
 from libcpg.session import Group
 
 M = TypeVar("M", bound=StateMachine)
@@ -241,13 +241,13 @@ class Replica(Generic[M]):
             try:
                 core.submit(command, done, deadline) if command else core.barrier(done, deadline)
             except CorosyncError as error:
-                _call(done, error)
+                call_back(done, error)
         self._replica._turn()
 
     def _reject(self) -> None:
         with suppress(IndexError):
             while True:
-                _call(self._inbox.popleft()[1], NotApplied("the replica was closed"))
+                call_back(self._inbox.popleft()[1], NotApplied("the replica was closed"))
 
     def _run(self, connected: Future[None]) -> None:
         try:
@@ -293,13 +293,6 @@ def _seconds_until(deadline: float) -> float | None:
     """How long a caller waits. The replica's thread normally reports a timeout first, and knows more about it."""
     seconds = max(deadline - time.monotonic(), 0) + _REPORT_SECONDS
     return seconds if seconds < threading.TIMEOUT_MAX else None
-
-
-def _call(done: Callable[[Outcome], object], outcome: Outcome) -> None:
-    try:
-        done(outcome)
-    except Exception:
-        logger.exception("a command's callback raised an exception")
 
 
 def _finish(future: Future[bytes], outcome: Outcome) -> None:

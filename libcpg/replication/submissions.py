@@ -137,7 +137,12 @@ class Submissions:
         while self.finished:
             submission, outcome = self.finished.popleft()
             if submission.done is not None:
-                try:
-                    submission.done(outcome)
-                except Exception:
-                    logger.exception("a command's callback raised an exception")
+                call_back(submission.done, outcome)
+
+
+def call_back(done: Callable[[Outcome], object], outcome: Outcome) -> None:
+    """An application's callback must not stop the replica."""
+    try:
+        done(outcome)
+    except Exception:
+        logger.exception("a command's callback raised an exception")
