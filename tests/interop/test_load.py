@@ -161,18 +161,43 @@ def test_ten_thousand_connections_half_of_them_killed_leave_nothing_behind(node:
     assert {name: size for name, size in grown.items() if size > GROWTH_LIMIT} == {}
 
 
+def assert_no_space(node: Node) -> None:
+    refused = node.run("corosync-cmapctl", "-g", "totem.cluster_name", check=False)
+    assert (refused.returncode, "CS_ERR_NO_SPACE" in refused.stderr) == (1, True), refused.stderr
+    for _ in range(3):
+        output, _ = python(node, "nobody", "1").communicate()
+        assert output.splitlines()[-1].startswith("coroipc.errors.NoSpace")
+
+
 def test_a_program_for_which_there_is_no_shared_memory_is_told_so_and_nobody_else_suffers(node: Node) -> None:
     before = at_rest(node)
     with standing_by(node):
-        node.run("mount", "-t", "tmpfs", "-o", "size=300k", "tmpfs", "/dev/shm")
+        files = node.run("ls", "-A", "/dev/shm").stdout
+        used = int(node.run("df", "-k", "--output=used", "/dev/shm").stdout.split()[-1])
+        node.run("mount", "-o", f"remount,size={used + 300}k", "/dev/shm")
         try:
-            refused = node.run("corosync-cmapctl", "-g", "totem.cluster_name", check=False)
-            assert (refused.returncode, "CS_ERR_NO_SPACE" in refused.stderr) == (1, True), refused.stderr
-            for _ in range(3):
-                output, _ = python(node, "nobody", "1").communicate()
-                assert output.splitlines()[-1].startswith("coroipc.errors.NoSpace")
-            assert node.run("ls", "-A", "/dev/shm").stdout == ""
+            assert_no_space(node)
+            assert node.run("ls", "-A", "/dev/shm").stdout == files
         finally:
-            node.run("umount", "/dev/shm")
+            node.run("mount", "-o", f"remount,size={SHARED_MEMORY}", "/dev/shm")
         assert "lab" in node.run("corosync-cmapctl", "-g", "totem.cluster_name").stdout
     settled(node, before)
+
+
+def test_an_unconfined_daemon_follows_a_new_mount_on_dev_shm() -> None:
+    """Landlock binds a confined engine to the file system that was there when it started."""
+    with Lab(1, namespaces=True, system={"confinement": "no"}) as lab:
+        node = lab[1]
+        node.run("mount", "-t", "tmpfs", "tmpfs", "/dev/shm")
+        node.start()
+        node.wait_ready()
+        before = at_rest(node)
+        with standing_by(node):
+            node.run("mount", "-t", "tmpfs", "-o", "size=300k", "tmpfs", "/dev/shm")
+            try:
+                assert_no_space(node)
+                assert node.run("ls", "-A", "/dev/shm").stdout == ""
+            finally:
+                node.run("umount", "/dev/shm")
+            assert "lab" in node.run("corosync-cmapctl", "-g", "totem.cluster_name").stdout
+        settled(node, before)

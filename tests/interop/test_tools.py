@@ -247,7 +247,7 @@ def test_the_doctor_finds_the_same_on_either_daemon(pair: Pair) -> None:
 
     upstream, corosyncd = pair.both(findings)
     assert "configuration  , and in effect" in upstream
-    assert corosyncd == upstream
+    assert corosyncd == upstream.replace("this daemon has none", "in force: no_new_privs, landlock, capabilities and seccomp")
 
 
 def test_without_a_daemon_the_commands_of_both_projects_say_the_same() -> None:
