@@ -1,9 +1,11 @@
-"""Which other cluster software is installed on this host."""
+"""Finds and runs other software on this host."""
 
 from __future__ import annotations
 
 import os
 import shutil
+import subprocess
+from collections.abc import Sequence
 from typing import Final
 
 SYSTEM_DIRECTORIES: Final = ("/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin")
@@ -20,6 +22,14 @@ def relying_on_fencing() -> tuple[str, ...]:
 def needing_corosync_conf() -> tuple[str, ...]:
     """The installed software that reads corosync.conf, and cannot use YAML."""
     return _installed(_COROSYNC_CONF)
+
+
+def output_of(command: Sequence[str], seconds: float = 5.0, *, check: bool = True) -> str | None:
+    """Return a command's output; None if it is not installed, times out or, with ``check``, fails."""
+    try:
+        return subprocess.run(command, capture_output=True, timeout=seconds, check=check).stdout.decode(errors="replace")
+    except (OSError, subprocess.SubprocessError):
+        return None
 
 
 def _installed(names_by_command: dict[str, str]) -> tuple[str, ...]:

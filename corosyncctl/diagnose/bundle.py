@@ -5,7 +5,6 @@ from __future__ import annotations
 import io
 import json
 import os
-import subprocess
 import tarfile
 import time
 import zlib
@@ -17,6 +16,7 @@ from typing import IO, Final
 from coroipc.errors import CorosyncError
 from corosyncctl.change.edits import REDACTED, redacted, secrets_in
 from corosyncctl.change.files import read_text
+from corosyncctl.cluster.programs import output_of
 from corosyncctl.cluster.snapshot import ANSWER_SECONDS, Snapshot, time_limit
 from corosyncctl.diagnose import doctor, facts
 from corosyncctl.diagnose.events import Event, events_in, parse, report_skipped
@@ -37,6 +37,7 @@ KEPT_BYTES: Final = 128 << 20
 """The reader's limit for a node's events. Earlier releases wrote a whole log; 16 MiB of that fit."""
 _MAP: Final = ("config.", "logging.", "nodelist.", "quorum.", "resources.", "runtime.", "system.", "totem.", "uidgid.")
 """The daemon's keys. Those of applications are left out, since they may hold anything."""
+_COMMAND_SECONDS: Final = 10.0
 _COMMANDS: Final = {
     "journal.txt": ("journalctl", "--unit=corosync", "--output=short-iso-precise", "--lines=5000", "--no-pager"),
     "interfaces.txt": ("ip", "-statistics", "address"),
@@ -86,10 +87,8 @@ def collect(config: str) -> dict[str, str]:
         log.seek(max(0, os.fstat(log.fileno()).st_size - LOG_BYTES))
         files["corosync.log"] = log.read(LOG_BYTES).decode(errors="replace")
     for name, command in _COMMANDS.items():
-        with suppress(OSError, subprocess.TimeoutExpired):
-            files[name] = (
-                subprocess.run(command, capture_output=True, timeout=10, check=False).stdout[-LOG_BYTES:].decode(errors="replace")
-            )
+        if (output := output_of(command, _COMMAND_SECONDS, check=False)) is not None:
+            files[name] = output[-LOG_BYTES:]
     secrets = str(found.running.get("totem.key", "")).split()
     for path in filter(None, source.choose(config)):
         with suppress(OSError, Failed):
@@ -104,9 +103,7 @@ def collect(config: str) -> dict[str, str]:
 def _exported(events: list[Event]) -> str:
     """Return the newest events that fit into LOG_BYTES. Routine ones give way first."""
     lines, room = {}, LOG_BYTES
-    for place in sorted(range(len(events)), key=lambda place: (bool(events[place].name), events[place].is_notable(), place))[
-        ::-1
-    ]:
+    for _, _, place in sorted(((bool(each.name), each.is_notable(), place) for place, each in enumerate(events)), reverse=True):
         line = f"{events[place].as_json()}\n"
         if (room := room - len(line)) < 0:
             break

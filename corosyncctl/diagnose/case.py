@@ -33,7 +33,7 @@ def why(case: Case, node: int) -> Explanation:
     if missing is None and case.snapshot is not None:
         return _once_quarantined(case, past)
     if past.back is not None and node in case.absent:  # That was an earlier absence.
-        past = Explanation(node, Cause.UNKNOWN, Confidence.UNKNOWN)
+        past = Explanation(node)
     found = _process(case, node) or _ended(case, node, past)
     if found is None and missing:
         rules = (_cut_off, _settings, _key, _node_list, _pair, _links_up, _running, _outdated, _silent)
@@ -45,8 +45,8 @@ def signs_of_life(case: Case, node: Node) -> bool:
     """Whether a missing node's daemon is running, as far as direct evidence shows."""
     if (daemon := case.daemon(node.id)) is not Daemon.UNKNOWN:
         return daemon is not Daemon.STOPPED
-    heard = any(each == node.id for each, _ in case.heard)
-    return node.reachable or heard or bool(_warnings(case, node, "crypto_mismatch", "node_not_responding", *_LIST_SIGNS))
+    warnings = _warnings(case, node, "crypto_mismatch", "node_not_responding", *_LIST_SIGNS)
+    return node.reachable or node.id in dict(case.heard) or bool(warnings)
 
 
 def _warnings(case: Case, node: Node, *names: str) -> Evidence:
@@ -79,17 +79,12 @@ def _process(case: Case, node: int) -> Explanation | None:
     alive = case.process if node == case.here else None
     waiting = bool(events) and events[-1].name == "start_waiting"
     detail = str(events[-1].fields.get("reason", "a name or an address")) if waiting else ""
-    if daemon is Daemon.HUNG and not (events and events[-1].boot):  # Corosync is also silent while a ring fails to form.
-        return Explanation(node, Cause.HUNG, Confidence.LIKELY, case.now)
-    if daemon is Daemon.HUNG:
-        cause = Cause.HUNG
-    elif daemon is not Daemon.RUNNING and waiting and (case.within(events[-1:], REPEATED) if alive is None else alive):
-        cause = Cause.WAITING
-    elif alive:
-        return Explanation(node, Cause.REFUSING, Confidence.LIKELY, case.now)
-    else:
-        return None
-    return Explanation(node, cause, Confidence.CERTAIN, case.now, detail=detail, evidence=tuple((node, e) for e in events[-1:]))
+    certain = Explanation(node, Cause.HUNG, Confidence.CERTAIN, case.now, detail=detail).citing(*((node, e) for e in events[-1:]))
+    if daemon is Daemon.HUNG:  # Corosync, which logs no boot id, is also silent while a ring fails to form.
+        return certain if events and events[-1].boot else Explanation(node, Cause.HUNG, Confidence.LIKELY, case.now)
+    if daemon is not Daemon.RUNNING and waiting and (case.within(events[-1:], REPEATED) if alive is None else alive):
+        return replace(certain, cause=Cause.WAITING)
+    return Explanation(node, Cause.REFUSING, Confidence.LIKELY, case.now) if alive else None
 
 
 def _ended(case: Case, node: int, past: Explanation) -> Explanation | None:
@@ -204,7 +199,7 @@ def _links_up(case: Case, node: Node, past: Explanation) -> Explanation | None:
     if node.reachable:  # A link stays up for a moment after its node has gone.
         just_left = past.at is not None and abs(case.now - past.at).total_seconds() < case.snapshot.token_timeout_seconds
         return past if just_left else _found(node, Cause.NOT_JOINING, False)
-    if any(each == node.id for each, _ in case.heard):
+    if node.id in dict(case.heard):
         return _found(node, Cause.FIREWALL, False, detail="its packets arrive here, but ours do not arrive there")
     return None
 
@@ -231,7 +226,7 @@ def _outdated(case: Case, node: Node, past: Explanation) -> Explanation | None:
 def _silent(case: Case, node: Node, past: Explanation) -> Explanation | None:
     """Nothing comes from the daemon, and no exit is recorded."""
     if past.cause in (Cause.KEY, Cause.NODE_LIST):  # That is over, or it would still be logged.
-        past = Explanation(node.id, Cause.UNKNOWN, Confidence.UNKNOWN)
+        past = Explanation(node.id)
     if past.cause is Cause.ENDED:  # Inferred from the lack of a token timeout, which a second fault can hide.
         past = replace(past, cause=Cause.SILENCE)
     if past.cause in (Cause.SILENCE, Cause.UNKNOWN) and case.network.answers(*node.links):
@@ -278,11 +273,7 @@ def _with_last_error(found: Explanation, events: Sequence[Event]) -> Explanation
     if last.name == "daemon_exiting" and last.fields["status"] and found.cause is not Cause.KILLED:
         lines.append(last)
         found = replace(found, cause=Cause.START_FAILED, at=found.at or last.time, detail=str(last.fields["status"]))
-    return _citing(found, tuple((found.node, each) for each in lines))
-
-
-def _citing(found: Explanation, more: Evidence) -> Explanation:
-    return replace(found, evidence=tuple(sorted({*found.evidence, *more}, key=lambda line: line[1].time)))
+    return found.citing(*((found.node, each) for each in lines))
 
 
 def _once_quarantined(case: Case, found: Explanation) -> Explanation:
@@ -294,11 +285,9 @@ def _once_quarantined(case: Case, found: Explanation) -> Explanation:
     began = next((each for each in reversed(history) if each.kind == "quarantined"), None)
     if began is None or any(each.kind == "readmitted" and began.time < each.time < found.at for each in history):
         return found
-    found = _citing(found, tuple((case.here, each) for each in history[history.index(began) :]))
-    peer = began.fields.get("peer")
-    return _blame_quarantine(
-        case, found, began.fields["node"], str(began.fields.get("cause")), peer if isinstance(peer, int) else 0
-    )
+    found = found.citing(*((case.here, each) for each in history[history.index(began) :]))
+    peer = peer if isinstance(peer := began.fields.get("peer"), int) else 0
+    return _blame_quarantine(case, found, began.fields["node"], str(began.fields.get("cause")), peer)
 
 
 def quarantine_history(events: Sequence[Event], node: int) -> list[Event]:

@@ -73,8 +73,8 @@ class Explanation:
     """Why a node left the others."""
 
     node: int
-    cause: Cause
-    confidence: Confidence
+    cause: Cause = Cause.UNKNOWN
+    confidence: Confidence = Confidence.UNKNOWN
     at: datetime | None = None
     """When the ring without it was formed."""
     since: datetime | None = None
@@ -87,6 +87,10 @@ class Explanation:
     """What the record says of it: a reason, how long."""
     evidence: Evidence = ()
     """The lines that it rests on, by node, in the order of time."""
+
+    def citing(self, *more: tuple[int, Event]) -> Explanation:
+        """Return the explanation with more evidence."""
+        return replace(self, evidence=tuple(sorted({*self.evidence, *more}, key=lambda line: line[1].time)))
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,6 +110,9 @@ MARGIN: Final = timedelta(seconds=1)
 ROUNDS: Final = 3
 """So many times the length of the separation may pass until nodes know which pair does not reach each other."""
 FATAL_RECOVERIES: Final = ("reboot", "shutdown", "watchdog", "quit")
+_LIFECYCLE: Final = ("start", "stop", "killed")
+_WITNESSED: Final = {"kill_requested": Cause.KILLED, "node_shut_down": Cause.STOPPED, "peer_exited": Cause.DAEMON_FAILED}
+"""In order of precedence: the port is also closed after a kill or a shutdown."""
 
 
 def why_left(records: Records, here: int, node: int) -> Explanation:
@@ -120,11 +127,13 @@ def departure(records: Records, here: int, node: int) -> Explanation:
     """As ``why_left``, for records that are already aligned."""
     witnesses = [here, *records] if node != here else [other for other in records if other != here]
     separation = next(filter(None, (_separation(records, witness, node) for witness in witnesses)), None)
-    found = _by_key(records, separation, node) or (_of(records, separation, node) if separation else _alone(records, node))
-    if separation is not None:
-        ring = (separation.witness, separation.ring)
-        evidence = sorted({*found.evidence, ring}, key=lambda line: line[1].time)
-        found = replace(found, at=separation.ring.time, back=_back(records, separation, node), evidence=tuple(evidence))
+    if separation is None:
+        found = _by_key(records, datetime.min.replace(tzinfo=UTC), node) or _alone(records, node)
+    else:
+        later = (each for each in records[separation.witness] if each.time > separation.ring.time)
+        back = next((each.time for each in later if node in members_changed(each)[0]), None)
+        found = (None if back else _by_key(records, separation.since, node)) or _of(records, separation, node)
+        found = replace(found, at=separation.ring.time, back=back).citing((separation.witness, separation.ring))
     if found.confidence is Confidence.CERTAIN and (len(records) == 1 or (found.cause is Cause.NETWORK and _lacking(records))):
         found = replace(found, confidence=Confidence.LIKELY)
     return found
@@ -145,24 +154,15 @@ def _of(records: Records, separation: _Separation, node: int) -> Explanation:
     return found or _by_witnesses(records, separation, node)
 
 
-def _back(records: Records, separation: _Separation, node: int) -> datetime | None:
-    """When the witness had the node in its ring again."""
-    later = (each for each in records[separation.witness] if each.time > separation.ring.time)
-    return next((each.time for each in later if node in members_changed(each)[0]), None)
-
-
-def _by_key(records: Records, separation: _Separation | None, node: int) -> Explanation | None:
+def _by_key(records: Records, since: datetime, node: int) -> Explanation | None:
     """The node is away, and the others cannot read what it sends, or it cannot read what they send."""
-    if separation is not None and _back(records, separation, node):
-        return None
-    since = separation.since if separation else datetime.min.replace(tzinfo=UTC)
     lines: dict[bool, tuple[int, Event]] = {}
     """The latest of the node itself (True), and of others."""
     for other, events in records.items():
-        standing = _unreadable(events)
-        if other == node and not _members(events) <= {node}:
+        members, unreadable = _final_state(events)
+        if other == node and not members <= {node}:
             continue  # It reads others, so the odd one is whom it cannot read.
-        for whom, each in standing.items():
+        for whom, each in unreadable.items():
             if each.time >= since and node in (other, whom):
                 lines[other == node] = (other, each)
     if not lines:
@@ -170,26 +170,17 @@ def _by_key(records: Records, separation: _Separation | None, node: int) -> Expl
     return _explained(node, Cause.KEY, Confidence.CERTAIN if len(lines) == 2 else Confidence.LIKELY, lines.values())
 
 
-def _unreadable(events: list[Event]) -> dict[int, Event]:
-    """Whose packets the witness cannot read at the end of its record, with the line that says so."""
-    found: dict[int, Event] = {}
-    for each in events:
-        if each.kind in ("start", "stop", "killed"):
-            found = {}
-        elif each.name == "crypto_mismatch":
-            found[each.fields["node"]] = each
-        for member in members_changed(each)[0]:
-            found.pop(member, None)
-    return found
-
-
-def _members(events: list[Event]) -> set[int]:
-    """The last ring of a record."""
+def _final_state(events: list[Event]) -> tuple[set[int], dict[int, Event]]:
+    """Return the last membership of a record, and the warning for each node whose packets still cannot be decrypted."""
     members: set[int] = set()
+    unreadable: dict[int, Event] = {}
     for each in events:
         joined, left = members_changed(each)
         members = set() if each.kind == "start" else members - left | joined
-    return members
+        unreadable = {node: line for node, line in unreadable.items() if node not in joined and each.kind not in _LIFECYCLE}
+        if each.name == "crypto_mismatch":
+            unreadable[each.fields["node"]] = each
+    return members, unreadable
 
 
 def aligned(records: Records, here: int) -> dict[int, list[Event]]:
@@ -242,28 +233,23 @@ def _silences(events: list[Event], ring: Event) -> Iterator[datetime]:
             yield each.time
 
 
-def _pause(each: Event) -> tuple[datetime, float, bool] | None:
-    """When a pause began, its seconds, and whether it was longer than the token timeout; None for another event."""
-    if each.name != "process_paused":
-        return None
-    pause_ms = each.fields["pause_ms"]
-    return each.time - timedelta(milliseconds=pause_ms), pause_ms / 1000, 0 < each.fields["token_ms"] < pause_ms
-
-
 def _pause_of_witness(records: Records, separation: _Separation, node: int) -> Explanation | None:
     """The witness itself did not run, so it was the one that left."""
     witness, ring = separation.witness, separation.ring
     for each in records[witness]:
-        pause = _pause(each)
         if (
-            pause
-            and pause[2]
-            and each.time <= ring.time
+            each.name == "process_paused"
+            and 0 < each.fields["token_ms"] < each.fields["pause_ms"]
+            and each.time <= ring.time < each.time + 10 * MARGIN
             and (each.time + MARGIN >= separation.since or separation.since == ring.time)  # It cannot tell what it slept through.
-            and each.time + 10 * MARGIN > ring.time
         ):
-            return _explained(node, Cause.NOT_SCHEDULED, Confidence.CERTAIN, [(witness, each)], (witness,), f"{pause[1]:.1f} s")
+            return _paused(node, witness, each)
     return None
+
+
+def _paused(node: int, culprit: int, pause: Event) -> Explanation:
+    detail = f"{pause.fields['pause_ms'] / 1000:.1f} s"
+    return _explained(node, Cause.NOT_SCHEDULED, Confidence.CERTAIN, [(culprit, pause)], (culprit,), detail)
 
 
 def _by_pair(records: Records, separation: _Separation, node: int) -> Explanation | None:
@@ -283,7 +269,7 @@ def _by_pair(records: Records, separation: _Separation, node: int) -> Explanatio
 
 def _ran(events: Iterable[Event], since: datetime, until: datetime) -> bool:
     """Whether a node's record shows that it ran all the time."""
-    return not any(each.kind in ("start", "stop", "pause", "killed") and since <= each.time <= until for each in events)
+    return not any(each.kind in (*_LIFECYCLE, "pause") and since <= each.time <= until for each in events)
 
 
 def _by_own_record(events: list[Event], separation: _Separation, node: int, first: int) -> Explanation | None:
@@ -296,13 +282,14 @@ def _by_own_record(events: list[Event], separation: _Separation, node: int, firs
             culprits = (each.fields["by"],) if each.fields["by"] else ()
             return _explained(node, Cause.KILLED, Confidence.CERTAIN, line, culprits, each.fields["reason"])
         if each.name in ("daemon_exiting", "shutdown_signal") or _is_about(each, "node_shut_down", node):
-            return _explained(node, *_stopped(each), line, (), each.detail)
+            failed = each.name == "daemon_exiting" and each.fields["status"]
+            return _explained(node, Cause.DAEMON_FAILED if failed else Cause.STOPPED, Confidence.CERTAIN, line, (), each.detail)
         if _resets_host(each):
             return _explained(node, Cause.HOST_FAILED, Confidence.CERTAIN, line, (), each.text)
-        if pause := _pause(each):
-            if pause[0] <= separation.since + MARGIN and each.time >= separation.ring.time - MARGIN:
-                return _explained(node, Cause.NOT_SCHEDULED, Confidence.CERTAIN, line, (node,), f"{pause[1]:.1f} s")
-            continue
+        if each.name == "process_paused":
+            began = each.time - timedelta(milliseconds=each.fields["pause_ms"])
+            if began <= separation.since + MARGIN and each.time >= separation.ring.time - MARGIN:
+                return _paused(node, node, each)
         if each.kind == "start":
             before = events[place - 1].boot if place else ""
             cause = Cause.HOST_FAILED if before != each.boot else Cause.DAEMON_FAILED
@@ -324,34 +311,17 @@ def _resets_host(each: Event) -> bool:
     return each.name == "watchdog_keepalive_skipped"
 
 
-def _stopped(each: Event) -> tuple[Cause, Confidence]:
-    failed = each.name == "daemon_exiting" and each.fields["status"]
-    return (Cause.DAEMON_FAILED if failed else Cause.STOPPED), Confidence.CERTAIN
-
-
 def _by_witnesses(records: Records, separation: _Separation, node: int) -> Explanation:
     """Without the node's own record: what the others say of it."""
-    found: dict[Cause, Explanation] = {}
-    for other, events in records.items():
-        for each in events:
-            if not separation.since - MARGIN <= each.time <= separation.ring.time + MARGIN:
-                continue
-            line = [(other, each)]
-            if _is_about(each, "kill_requested", node):
-                found[Cause.KILLED] = _explained(
-                    node, Cause.KILLED, Confidence.LIKELY, line, (each.fields["by"],), each.fields["reason"]
-                )
-            elif _is_about(each, "node_shut_down", node):
-                found[Cause.STOPPED] = _explained(node, Cause.STOPPED, Confidence.LIKELY, line)
-            elif _is_about(each, "peer_exited", node):
-                found[Cause.DAEMON_FAILED] = _explained(node, Cause.DAEMON_FAILED, Confidence.LIKELY, line)
-    for cause in (Cause.KILLED, Cause.STOPPED, Cause.DAEMON_FAILED):  # The port is closed after the other two as well.
-        if cause in found:
-            return found[cause]
-    if separation.announced:
-        return _explained(node, Cause.STOPPED, Confidence.LIKELY, [])
-    cause = Cause.SILENCE if separation.since < separation.ring.time else Cause.ENDED
-    return _explained(node, cause, Confidence.LIKELY, [])
+    begun, over = separation.since - MARGIN, separation.ring.time + MARGIN
+    during = [(other, each) for other, events in records.items() for each in events if begun <= each.time <= over]
+    for name, cause in _WITNESSED.items():
+        for other, each in reversed(during):
+            if _is_about(each, name, node):
+                killer = ((each.fields["by"],), each.fields["reason"]) if cause is Cause.KILLED else ((), "")
+                return _explained(node, cause, Confidence.LIKELY, [(other, each)], *killer)
+    unannounced = Cause.SILENCE if separation.since < separation.ring.time else Cause.ENDED
+    return Explanation(node, Cause.STOPPED if separation.announced else unannounced, Confidence.LIKELY)
 
 
 def _alone(records: Records, node: int) -> Explanation:
@@ -376,7 +346,7 @@ def _alone(records: Records, node: int) -> Explanation:
         elif each.name == "local_node_list_differs":
             absence = (place, set())
     if absence is None:
-        return _unknown(node)
+        return Explanation(node)
     place, lost = absence
     event = events[place]
     if event.name == "local_node_list_differs":
@@ -386,7 +356,7 @@ def _alone(records: Records, node: int) -> Explanation:
         found = _pause_of_witness({node: events}, separation, node)
         return found or _explained(node, Cause.NETWORK, Confidence.LIKELY, [(node, event)])
     alive = events[place - 1].time
-    found = _by_own_record(events, _Separation(node, event, alive, announced=False), node, place) or _unknown(node)
+    found = _by_own_record(events, _Separation(node, event, alive, announced=False), node, place) or Explanation(node)
     return replace(found, since=alive) if event.kind == "start" and found.evidence == ((node, event),) else found
 
 
@@ -399,10 +369,6 @@ def why_down(events: list[Event], node: int, boot: str, now: datetime) -> Explan
     return Explanation(node, cause, Confidence.CERTAIN, now, since=last.time, evidence=((node, last),))
 
 
-def _unknown(node: int) -> Explanation:
-    return Explanation(node, Cause.UNKNOWN, Confidence.UNKNOWN)
-
-
 def _explained(
     node: int,
     cause: Cause,
@@ -411,5 +377,5 @@ def _explained(
     culprits: tuple[int, ...] = (),
     detail: str = "",
 ) -> Explanation:
-    at = max((each.time for _, each in evidence), default=None)
+    at = max(each.time for _, each in evidence)
     return Explanation(node, cause, confidence, at, culprits=culprits, detail=detail, evidence=tuple(evidence))

@@ -13,7 +13,7 @@ from corosyncctl.diagnose import faults, local, ring
 from corosyncctl.diagnose.case import why
 from corosyncctl.diagnose.causes import Cause, Explanation
 from corosyncctl.diagnose.findings import Finding
-from corosyncctl.diagnose.observations import Case, Vantage
+from corosyncctl.diagnose.observations import Case, Links, Vantage
 from corosyncctl.diagnose.wording import findings_of
 from corosyncctl.tool import listed
 
@@ -74,7 +74,7 @@ def _with_consequence(case: Case, finding: Finding, absences: Sequence[Explanati
     )
 
 
-def _unexplained(seen: Vantage, found: Sequence[Finding], reported: Sequence[Finding]) -> faults.Links:
+def _unexplained(seen: Vantage, found: Sequence[Finding], reported: Sequence[Finding]) -> Links:
     """The links to members that have no root cause, and that another node has not ``reported`` under the same rule."""
     covered = set()
     for each in [*(each for each in found if each.id in _ROOT_CAUSES), *reported]:

@@ -106,22 +106,20 @@ def _concerns(case: Case, finding: Finding, node: int) -> bool:
 
 def gather(options: argparse.Namespace) -> Case:
     """The nodes, from the daemon or else from its file, and all records that there are. Raises Failed."""
-    need_daemon = options.what in ("quorum", "links")
-    if bundle := getattr(options, "report", None):
+    if options.report:
         from corosyncctl.diagnose.bundle import read_bundle
 
-        case = read_bundle(bundle)
-        if need_daemon and case.snapshot is None:
-            raise Failed(f"no daemon was responding when {bundle} was written")
-    else:
-        if options.ssh:
-            from corosyncctl.diagnose.remote import everywhere  # Loads what changes clusters.
+        case = read_bundle(options.report)
+    elif options.ssh:
+        from corosyncctl.diagnose.remote import everywhere  # Slow to load.
 
-            case = everywhere(options.config)
-        else:
-            case = observe.thoroughly(options.config)
-        if need_daemon and case.snapshot is None:
-            observe.fail_without_daemon(case)
+        case = everywhere(options.config)
+    else:
+        case = observe.thoroughly(options.config)
+    if options.what in ("quorum", "links") and case.snapshot is None:
+        if options.report:
+            raise Failed(f"no daemon was responding when {options.report} was written")
+        observe.fail_without_daemon(case)
     for word in options.record:
         name, _, file = word.partition("=")
         if not file:
@@ -179,10 +177,10 @@ def links_down(case: Case) -> Iterator[str]:
     """A sentence for each direction of a link between members that is down."""
     yield from (each.summary for each in down_by_record(case))
     for seen in case.vantages.values():
-        times = {(each.fields["node"], each.fields["link"]): each.time for each in seen.run if each.name == "link_down"}
+        outages = seen.outages()
         for node, link in seen.links:
             if node.member and not link.connected:
-                begun = f" since {moment(times[key])}" if (key := (node.id, link.number)) in times else ""
+                begun = f" since {moment(outage.time)}" if (outage := outages.get((node.id, link.number))) else ""
                 yield f"{seen.name} has been unable to reach {node.name} on link {link.number}{begun}."
 
 

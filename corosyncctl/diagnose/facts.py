@@ -7,9 +7,7 @@ from __future__ import annotations
 
 import ctypes
 import os
-import shutil
 import socket
-import subprocess
 import time
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
@@ -22,7 +20,7 @@ from corosyncctl.cluster.snapshot import Snapshot
 from corosyncctl.diagnose import restart_policy
 from corosyncctl.diagnose.diagnosis import diagnose
 from corosyncctl.diagnose.findings import Finding
-from corosyncctl.diagnose.network import PINGS_AT_ONCE, ping_all
+from corosyncctl.diagnose.network import ping_all
 from corosyncctl.diagnose.observations import Case, Network, Peer
 from corosyncctl.diagnose.observe import thoroughly
 from corosyncctl.tool import printable
@@ -34,7 +32,6 @@ from corosyncd.log.settings import from_keys
 from corosyncd.totem.config import derive
 from libcmap import Cmap, Map, Plain
 
-COMMAND_SECONDS: Final = 5.0
 _COUNTERS: Final = ("stats.srp.", "stats.totem.", "stats.schedmiss.")
 _TIME_ERROR: Final = 5
 """What adjtimex(2) returns where nothing keeps the clock right."""
@@ -109,16 +106,15 @@ def gather(path: str = "", case: Case | None = None) -> Facts:
     """
     case = case or thoroughly(path)
     snapshot = case.snapshot
-    running, statistics = (_map(Map.ICMAP, ""), _map(Map.STATS, *_COUNTERS)) if snapshot else ({}, {})
-    loaded = load(path, hint=str(snapshot.node) if snapshot else "")  # A running daemon knows which node it is.
-    known = _from_file(loaded, case) if not loaded.errors else _from_daemon(case, running, readable=case.here in case.files)
+    known = _from_maps() if snapshot else {}
+    running = known.get("running", {})
+    loaded = case.loaded or load(path)
+    known |= _without_file(case, running) if loaded.errors else _from_file(loaded, case)
     for name in ("token", "consensus"):
         if isinstance(value := running.get(f"runtime.config.totem.{name}"), int):
             known[name] = value / 1000
     return Facts(
         snapshot=snapshot,
-        running=running,
-        statistics=statistics,
         file=source.choose(path)[0],
         written={name: value.python() for name, value in loaded.keys},
         warnings=tuple(str(each) for each in loaded.warnings if each.key != "totem.crypto_cipher"),
@@ -128,7 +124,6 @@ def gather(path: str = "", case: Case | None = None) -> Facts:
         restart=restart_policy.find(),
         relying_on_fencing=programs.relying_on_fencing(),
         needing_corosync_conf=programs.needing_corosync_conf(),
-        confinement=_confinement() if snapshot else (),
         now=time.time(),
         findings=tuple(diagnose(case).findings),
         network=case.network,
@@ -155,9 +150,9 @@ def _from_file(loaded: Outcome, case: Case) -> dict[str, Any]:
     }
 
 
-def _from_daemon(case: Case, running: Mapping[str, Plain], *, readable: bool) -> dict[str, Any]:
+def _without_file(case: Case, running: Mapping[str, Plain]) -> dict[str, Any]:
     return {
-        "unknown": "the configuration has errors" if readable else "this user may not inspect the daemon's files",
+        "unknown": "the configuration has errors" if case.here in case.files else "this user may not inspect the daemon's files",
         "transport": str(running.get("totem.transport", "knet")),
         "node_count": len(case.names),
         "peers": case.network.peers or (),
@@ -165,14 +160,13 @@ def _from_daemon(case: Case, running: Mapping[str, Plain], *, readable: bool) ->
     }
 
 
-def _map(which: Map, *prefixes: str) -> dict[str, Plain]:
-    with Cmap(which) as cmap:
-        return {key: value.value for prefix in prefixes for key, value in cmap.items(prefix)}
-
-
-def _confinement() -> tuple[Confinement, ...]:
-    with Cmap(Map.STATS) as statistics:
-        return tuple(confinement(statistics))
+def _from_maps() -> dict[str, Any]:
+    with Cmap() as cmap, Cmap(Map.STATS) as statistics:
+        return {
+            "running": {key: value.value for key, value in cmap.items()},
+            "statistics": {key: value.value for prefix in _COUNTERS for key, value in statistics.items(prefix)},
+            "confinement": tuple(confinement(statistics)),
+        }
 
 
 def _free(folder: str) -> int | None:
@@ -208,7 +202,7 @@ def ping(loaded: Outcome) -> tuple[Peer, ...] | None:
         return None
     mtu = 0 if loaded.settings["knet"] is not None else loaded.settings["totem"].get("netmtu") or 1500
     others = [(printable(node.name) or f"node {node.node_id}", node) for node in loaded.nodes if node != loaded.local]
-    return ping_all([(name, address, mtu) for name, node in others for address in node.links.values()], PINGS_AT_ONCE)
+    return ping_all([(name, address, mtu) for name, node in others for address in node.links.values()])
 
 
 def _interfaces(loaded: Outcome) -> Iterator[str]:
@@ -242,7 +236,7 @@ def read_bond(name: str, description: str) -> Bond:
 
 def closed_zone(interfaces: Iterable[str], port: int) -> str:
     """The first of their zones of firewalld that lets neither clusters nor the ring's port through; "" where there is none."""
-    if shutil.which("firewall-cmd") is None or _firewalld("--state") is None:
+    if _firewalld("--state") is None:
         return ""
     for interface in interfaces:
         zone = _firewalld(f"--get-zone-of-interface={interface}") or _firewalld("--get-default-zone") or "public"
@@ -255,8 +249,5 @@ def closed_zone(interfaces: Iterable[str], port: int) -> str:
 
 def _firewalld(*words: str) -> str | None:
     """What the command prints; None where it says no."""
-    try:
-        done = subprocess.run(["firewall-cmd", *words], capture_output=True, text=True, timeout=COMMAND_SECONDS, check=False)
-    except subprocess.TimeoutExpired:
-        return None
-    return done.stdout.strip() if done.returncode == 0 else None
+    output = programs.output_of(["firewall-cmd", *words])
+    return output and output.strip()

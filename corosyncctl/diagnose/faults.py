@@ -6,13 +6,13 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from datetime import timedelta
 from itertools import pairwise
-from typing import Any, Final
+from typing import Final
 
 from corosyncctl.cluster.snapshot import Link, Node
 from corosyncctl.diagnose.causes import members_changed
 from corosyncctl.diagnose.events import Event
 from corosyncctl.diagnose.findings import Finding, Severity
-from corosyncctl.diagnose.observations import Case, Vantage, since_start
+from corosyncctl.diagnose.observations import Case, Links, Vantage, since_start
 from corosyncctl.tool import listed
 
 FLAPS: Final = 2
@@ -32,17 +32,12 @@ _DOWN: Final = {
     "pings": ("link-blocked", "down, although the address answers ping", _PORT),
     "silent": ("link-down", "down", "Check the cables, switch ports and firewalls of that network."),
 }
-Links = Sequence[tuple[Node, Link]]
 
 
 def _describe(links: Links) -> str:
     """``Link 0 to node2 and node3``."""
     numbers = sorted({link.number for _, link in links})
     return f"{'Links' if len(numbers) > 1 else 'Link'} {listed(map(str, numbers))} to {listed(node.name for node, _ in links)}"
-
-
-def _keys(links: Links) -> tuple[tuple[int, int], ...]:
-    return tuple((node.id, link.number) for node, link in links)
 
 
 def duplicates(seen: Vantage) -> Iterator[Finding]:
@@ -53,17 +48,15 @@ def duplicates(seen: Vantage) -> Iterator[Finding]:
             address = links[0][1].address
             summary = f"Duplicate IP address: {address} of {node.name} is claimed by several cards ({listed(claimed[address])})."
             step = f"Unless all belong to {node.name}, another host uses its address or is a clone of it: disconnect that host."
-            more: dict[str, Any] = {"nodes": (node.id,), "links": _keys(links)}
-            if node.id != seen.view.node:
-                others = ("another host has the address", f"{node.name} has several cards on this segment")
-                more |= {"candidates": others, "command": f"ssh {node.name} ip link"}
-            yield seen.finding("duplicate-address", Severity.FAIL, summary, step, **more)
+            found = seen.finding("duplicate-address", Severity.FAIL, summary, step, nodes=(node.id,), links=links)
+            causes = ("another host has the address", f"{node.name} has several cards on this segment")
+            yield found if node.id == seen.view.node else found.uncertain(f"ssh {node.name} ip link", *causes)
 
 
 def down(seen: Vantage, links: Links, inner: Sequence[Finding]) -> Iterator[Finding]:
     """Links are down, grouped by what is known about the reason. Packet loss takes a link down for moments."""
     losing = {end for each in inner if each.id == "packet-loss" for node, _ in each.links for end in (node, each.observer)}
-    last = {(each.fields["node"], each.fields["link"]): each for each in seen.run if each.name == "link_down"}
+    last = seen.outages()
     groups: dict[str, list[tuple[Node, Link]]] = defaultdict(list)
     for node, link in links:
         went_down = last.get((node.id, link.number))
@@ -74,8 +67,8 @@ def down(seen: Vantage, links: Links, inner: Sequence[Finding]) -> Iterator[Find
         summary = f"{_describe(group)} {'are' if len({link.number for _, link in group}) > 1 else 'is'} {state}."
         if symptom == "silent" and len(group) > 1 and len(group) == sum(link.number == group[0][1].number for _, link in links):
             step = f"Check the cable, switch port and firewall of {seen.name} itself first, then the switch."
-        evidence = [last[key] for key in _keys(group) if key in last]
-        yield seen.finding(name, Severity.WARN, summary, step, evidence, links=_keys(group))
+        evidence = [last[key] for node, link in group if (key := (node.id, link.number)) in last]
+        yield seen.finding(name, Severity.WARN, summary, step, evidence, links=group)
 
 
 def down_by_record(case: Case) -> Iterator[Finding]:
@@ -122,39 +115,34 @@ def narrow(seen: Vantage, links: Links, inner: Sequence[Finding]) -> Iterator[Fi
             f"{_describe(low)}: the path MTU is below the interface's {mtus[link.number]} bytes. "
             f"knet has lowered its payload to {link.mtu} bytes."
         )
-        yield seen.finding("path-mtu", severity, summary, _MTU_STEP, seen.last("link_mtu_low"), links=_keys(low))
-    if holes := [
-        each for each in links if each not in low and (peer := seen.network.peer(each[1])) and peer.long_passes is False
-    ]:
+        yield seen.finding("path-mtu", severity, summary, _MTU_STEP, seen.last("link_mtu_low"), links=low)
+    narrow_paths = {peer.address for peer in seen.network.peers or () if peer.long_passes is False}
+    if holes := [each for each in links if each not in low and each[1].address in narrow_paths]:
         summary = f"{_describe(holes)}: small pings are answered, but those of the interface's MTU are lost (MTU black hole)."
-        yield seen.finding("path-mtu", severity, summary, _MTU_STEP, links=_keys(holes))
+        yield seen.finding("path-mtu", severity, summary, _MTU_STEP, links=holes)
 
 
 def lossy(seen: Vantage, links: Links, inner: Sequence[Finding]) -> Iterator[Finding]:
     """The log shows packet loss, or links that flap while their node stays a member."""
     crashing = {node for each in inner if each.id == "crash-loop" for node in each.nodes}
-    open_links = {key for key in _keys(links) if key[0] not in crashing}
+    open_links = {(node.id, link.number) for node, link in links if node.id not in crashing}
     peers = [node for node in seen.view.nodes if node.links and all((node.id, each.number) in open_links for each in node.links)]
-    signs = {node.name: found for node in peers if (found := _signs_of_loss(seen, node.id))}
+    signs = {node.name: own for node in peers if (own := _signs_of_loss(seen, node.id))}
     if not signs:
         return
-    events = sorted((each for found in signs.values() for each in found), key=lambda each: each.time)
-    keys = tuple({(node.id, link.number): None for node, link in links if _concerns(signs.get(node.name, []), link)})
+    events = sorted((each for own in signs.values() for each in own), key=lambda each: each.time)
+    links = [(node, link) for node, link in links if _concerns(signs.get(node.name, []), link)]
     where = f"on the way to {listed(signs)}, last logged at {events[-1].time:%H:%M:%S}."
     shrunk = [each for each in seen.last("link_mtu_low") if each.time >= events[0].time - _MTU_AFTERMATH]
     if shrunk or any(each.fields.get("mtu_suspected") for each in events):
+        up = [(node, link) for node, link in links if link.connected]  # It does not explain a link that is down.
         summary = f"Large packets were lost (path MTU) {where}"
-        up = _keys([(node, link) for node, link in links if link.connected])  # It does not explain a link that is down.
-        yield seen.finding(
-            "path-mtu", Severity.WARN, summary, _MTU_STEP, events + shrunk, links=tuple(key for key in keys if key in up)
-        )
+        yield seen.finding("path-mtu", Severity.WARN, summary, _MTU_STEP, events + shrunk, links=up)
         return
-    what, doubt = "Packet loss", dict[str, Any]()
-    if all(each.name == "link_down" for each in events):
-        what = "Flapping links"
-        doubt = {"candidates": _FLAPPING, "command": f"corosyncctl explain {next(iter(signs))} --ssh"}
+    what, causes = ("Flapping links", _FLAPPING) if all(each.name == "link_down" for each in events) else ("Packet loss", ())
     step = "Check both ends for errors and drops (ip -s link), and their load. To test the path MTU: corosyncctl doctor"
-    yield seen.finding("packet-loss", Severity.WARN, f"{what} {where}", step, events, links=keys, **doubt)
+    found = seen.finding("packet-loss", Severity.WARN, f"{what} {where}", step, events, links=links)
+    yield found.uncertain(f"corosyncctl explain {next(iter(signs))} --ssh", *causes)
 
 
 def _concerns(signs: Sequence[Event], link: Link) -> bool:

@@ -75,6 +75,10 @@ class Finding(NamedTuple):
         """The candidates and their command as sentences; empty if the finding is certain."""
         return f"Possible causes: {'; '.join(self.candidates)}. To tell them apart: {self.command}" if self.candidates else ""
 
+    def uncertain(self, command: str, *candidates: str) -> Finding:
+        """Return the finding with the causes that remain possible, if any, and the command that separates them."""
+        return self._replace(candidates=candidates, command=command) if candidates else self
+
     def lines(self) -> list[str]:
         """Return the short form for a terminal."""
         details = filter(None, (self.doubt, *f"Next: {self.next_step}".split("\n")))

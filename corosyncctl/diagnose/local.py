@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import Final
 
 from corosyncctl.diagnose.findings import Finding, Severity
 from corosyncctl.diagnose.observations import RECENT, Case, Vantage
@@ -54,17 +54,16 @@ def interfaces(seen: Vantage) -> Iterator[Finding]:
         links = [(node, link) for node, link in seen.links if link.number == own.link]
         if own.carrier or any(link.connected for _, link in links):
             continue
-        where: dict[str, Any] = {"nodes": (seen.view.node,), "links": tuple((node.id, own.link) for node, _ in links)}
         if own.name:
-            summary = f"{seen.name} has no carrier on {own.name}, its interface for link {own.link}."
+            name, summary = "no-carrier", f"has no carrier on {own.name}, its interface for link {own.link}."
             step = f"Check the cable of {own.name} on {seen.name}, and the switch port or host at its other end."
-            yield seen.finding("no-carrier", Severity.FAIL, summary, step, **where)
         else:
-            summary = f"{seen.name} does not have its address {own.address} for link {own.link} on any interface that is up."
+            name = "address-missing"
+            summary = f"does not have its address {own.address} for link {own.link} on any interface that is up."
             step = (
                 f"On {seen.name}, bring the interface up and restore the address (has DHCP changed it?). Check with: ip address"
             )
-            yield seen.finding("address-missing", Severity.FAIL, summary, step, **where)
+        yield seen.finding(name, Severity.FAIL, f"{seen.name} {summary}", step, nodes=(seen.view.node,), links=links)
 
 
 def names(seen: Vantage) -> Iterator[Finding]:
@@ -80,8 +79,7 @@ def names(seen: Vantage) -> Iterator[Finding]:
     if links:
         summary = f"{seen.name} cannot resolve {listed(link.address for _, link in links)}."
         step = f"On {seen.name}, repair DNS or add the names to /etc/hosts. The daemon retries by itself."
-        keys = tuple((node.id, link.number) for node, link in links)
-        yield seen.finding("name-unresolved", Severity.FAIL, summary, step, waits, nodes=(seen.view.node,), links=keys)
+        yield seen.finding("name-unresolved", Severity.FAIL, summary, step, waits, nodes=(seen.view.node,), links=links)
 
 
 def files(case: Case) -> Iterator[Finding]:

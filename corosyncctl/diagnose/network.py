@@ -10,7 +10,6 @@ import select
 import shutil
 import socket
 import struct
-import subprocess
 import time
 from collections import defaultdict
 from collections.abc import Sequence
@@ -18,7 +17,8 @@ from concurrent.futures import ThreadPoolExecutor
 from ipaddress import ip_address
 from typing import Final
 
-from corosyncctl.cluster.snapshot import Snapshot, listen
+from corosyncctl.cluster.programs import output_of
+from corosyncctl.cluster.snapshot import Snapshot
 from corosyncctl.diagnose.observations import Network, Peer
 from corosyncd.config.resolver import is_numeric, lookup
 
@@ -36,13 +36,6 @@ _ARP: Final = struct.Struct("!HHBBH6s4s6s4s")
 _ETHERNET: Final = 1
 
 
-def examine(snapshot: Snapshot) -> tuple[Snapshot, set[tuple[int, int]], Network]:
-    """Return the results of ``listen`` and of ``survey``, which run side by side for a few seconds."""
-    with ThreadPoolExecutor(1) as pool:
-        network = pool.submit(survey, snapshot)
-        return *listen(snapshot), network.result()
-
-
 def survey(snapshot: Snapshot) -> Network:
     """Probe every address of the cluster. Loopback addresses are skipped, since they always answer."""
     usable = [each for each in snapshot.interfaces if each.carrier and each.name != "lo"]
@@ -50,7 +43,7 @@ def survey(snapshot: Snapshot) -> Network:
     links = [(node, link) for node in snapshot.nodes for link in node.links if link.number in cards]
     targets = [(node.name, link.address, mtus[link.number]) for node, link in links if node.id != snapshot.node]
     with ThreadPoolExecutor(1 + len(cards)) as pool:
-        pinged = pool.submit(ping_all, targets, PINGS_AT_ONCE, snapshot.ip_version)
+        pinged = pool.submit(ping_all, targets, snapshot.ip_version)
         own = {link.address for node, link in links if node.id == snapshot.node}
         asked = [
             pool.submit(duplicates, card, [link.address for _, link in links if link.number == number], own, snapshot.ip_version)
@@ -68,9 +61,7 @@ def _numeric(address: str, ip_version: str) -> str:
     return str(ip_address(address)) if is_numeric(address) else lookup(address, ip_version) or ""
 
 
-def ping_all(
-    targets: Sequence[tuple[str, str, int]], at_once: int = PINGS_AT_ONCE, ip_version: str = "ipv6-4"
-) -> tuple[Peer, ...] | None:
+def ping_all(targets: Sequence[tuple[str, str, int]], ip_version: str = "ipv6-4") -> tuple[Peer, ...] | None:
     """Ping each (name, address, MTU) with small packets and, unless the MTU is 0, with full-sized ones. None without ping."""
     program = shutil.which("ping")
     if program is None:
@@ -81,7 +72,7 @@ def ping_all(
         options = ("-M", "do", "-s", str(mtu - HEADERS[6 if ":" in numeric else 4])) if mtu else ()
         return _round_trip(program, numeric, options) if numeric else None
 
-    with ThreadPoolExecutor(at_once) as pool:
+    with ThreadPoolExecutor(PINGS_AT_ONCE) as pool:
         small = [pool.submit(ping, address, 0) for _, address, _ in targets]
         large = [pool.submit(ping, address, mtu) if mtu else None for _, address, mtu in targets]
     return tuple(
@@ -91,13 +82,9 @@ def ping_all(
 
 
 def _round_trip(program: str, address: str, options: Sequence[str]) -> float | None:
-    """The shortest round trip in seconds; None without a reply."""
+    """Return the shortest round trip in seconds; None without a reply."""
     command = [program, "-n", "-q", "-c", str(PINGS), "-i", "0.2", "-W", "1", *options, "--", address]
-    try:
-        output = subprocess.run(command, capture_output=True, text=True, timeout=PING_SECONDS, check=False).stdout
-    except subprocess.TimeoutExpired:
-        return None
-    match = re.search(r"= ([\d.]+)/", output)
+    match = re.search(r"= ([\d.]+)/", output_of(command, PING_SECONDS, check=False) or "")
     return float(match[1]) / 1000 if match else None
 
 

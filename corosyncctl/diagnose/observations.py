@@ -9,13 +9,16 @@ from enum import Enum
 from functools import cached_property
 from itertools import takewhile
 from pathlib import Path
-from typing import Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from corosyncctl.cluster.snapshot import Link, Node, Snapshot
-from corosyncctl.diagnose.causes import Evidence, Records, aligned
+from corosyncctl.diagnose.causes import Records, aligned
 from corosyncctl.diagnose.events import Event
 from corosyncctl.diagnose.findings import Finding, Severity
 from corosyncctl.tool import Failed
+
+if TYPE_CHECKING:
+    from corosyncd.config.problems import Outcome
 
 BOOT_ID: Final = Path("/proc/sys/kernel/random/boot_id")
 """proc(5): changes with every boot."""
@@ -23,6 +26,7 @@ RECENT: Final = timedelta(minutes=10)
 """How long recurring trouble is reported after it last occurred."""
 REPEATED: Final = timedelta(seconds=150)
 """A warning is repeated every minute while it holds, so an older one no longer does."""
+Links = Sequence[tuple[Node, Link]]
 
 
 class Daemon(Enum):
@@ -54,14 +58,9 @@ class Network(NamedTuple):
     duplicates: Mapping[str, tuple[str, ...]] | None = None
     """The MAC addresses of each IP address that several hosts claim."""
 
-    def peer(self, link: Link) -> Peer | None:
-        """Return the replies from the far end of a link; None if it was not pinged."""
-        return next((each for each in self.peers or () if each.address == link.address), None)
-
-    def answers(self, *links: Link) -> bool | None:
-        """Whether any of these addresses replies to ping; None if none was pinged."""
-        pinged = [peer for link in links if (peer := self.peer(link))]
-        return any(peer.round_trip is not None for peer in pinged) if pinged else None
+    def answers(self, *links: Link) -> bool:
+        """Return whether the far end of any of these links has replied to ping."""
+        return any(peer.address == link.address and peer.round_trip is not None for link in links for peer in self.peers or ())
 
 
 class Files(NamedTuple):
@@ -107,6 +106,8 @@ class Case:
     """If no daemon answers here: whether one holds the pid file's lock."""
     probed: bool = True
     """Whether the network was probed for signs of life."""
+    loaded: Outcome | None = None
+    """The local configuration, if it was compared with the running daemon."""
 
     def node(self, name: str) -> int:
         """Return the node with this name or id. Raises Failed."""
@@ -196,13 +197,25 @@ class Vantage(NamedTuple):
         """Return the latest recent event with one of these names, if there is one."""
         return [each for each in self.lately if each.name in names][-1:]
 
+    def outages(self) -> dict[tuple[int, int], Event]:
+        """Return the latest ``link_down`` event of each link, by peer and link number."""
+        return {(each.fields["node"], each.fields["link"]): each for each in self.run if each.name == "link_down"}
+
     def finding(
-        self, name: str, severity: Severity, summary: str, step: str, events: Sequence[Event] = (), **more: Any
+        self,
+        name: str,
+        severity: Severity,
+        summary: str,
+        step: str,
+        events: Sequence[Event] = (),
+        nodes: tuple[int, ...] = (),
+        links: Links = (),
     ) -> Finding:
         """Return a finding that this node sees."""
-        evidence: Evidence = tuple((self.view.node, each) for each in events[-3:])
+        evidence = tuple((self.view.node, each) for each in events[-3:])
         summary = summary if self.local or summary.startswith(f"{self.name} ") else f"On {self.name}: {summary}"
-        return Finding(name, severity, summary, step, evidence=evidence, observer=self.view.node, **more)
+        keys = tuple((node.id, link.number) for node, link in links)
+        return Finding(name, severity, summary, step, nodes, keys, evidence, observer=self.view.node)
 
 
 def since_start(events: Sequence[Event]) -> Sequence[Event]:

@@ -13,7 +13,7 @@ from typing import Final, NoReturn
 from coroipc.errors import LibraryError, TimedOut
 from corosyncctl.cluster.flight_record import DEFAULT_FOLDER, state_directory
 from corosyncctl.cluster.node_list import setting
-from corosyncctl.cluster.snapshot import NOT_RESPONDED, Hung, Snapshot, take_probed
+from corosyncctl.cluster.snapshot import NOT_RESPONDED, Hung, Snapshot, listen, take_probed
 from corosyncctl.diagnose.diagnosis import diagnose
 from corosyncctl.diagnose.events import Event, events_in, recent, recorded, supersedes
 from corosyncctl.diagnose.observations import Case
@@ -57,15 +57,21 @@ def thoroughly(config: str = "") -> Case:
     else:  # A flight record would date from when corosyncd ran here.
         with Cmap() as cmap:
             events = _log(partial(setting, cmap))
-    files = files_of(load(config, hint=str(case.here)), snapshot)
-    return replace(case, records={case.here: events} if events else {}, files={case.here: files} if files else {})
+    loaded = load(config, hint=str(case.here))  # A running daemon knows which node it is.
+    files = files_of(loaded, snapshot)
+    return replace(case, records={case.here: events} if events else {}, files={case.here: files} if files else {}, loaded=loaded)
 
 
 def _probed(case: Case, snapshot: Snapshot) -> Case:
-    from corosyncctl.diagnose.network import examine
+    """Watch the links and probe the network, in parallel, since each takes a few seconds."""
+    from concurrent.futures import ThreadPoolExecutor
 
-    snapshot, heard, network = examine(snapshot)
-    return replace(case, snapshot=snapshot, heard=heard, network=network, probed=True)
+    from corosyncctl.diagnose.network import survey
+
+    with ThreadPoolExecutor(1) as pool:
+        network = pool.submit(survey, snapshot)
+        later, heard = listen(snapshot)
+    return replace(case, snapshot=later, heard=heard, network=network.result(), probed=True)
 
 
 def _log(value_of: Callable[[str], object]) -> list[Event]:

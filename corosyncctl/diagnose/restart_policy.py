@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import re
-import subprocess
 from pathlib import Path
 from typing import Final, NamedTuple
+
+from corosyncctl.cluster.programs import output_of
 
 UNIT: Final = "corosync.service"
 UNIT_DIRECTORIES: Final = tuple(f"{prefix}/systemd/system" for prefix in ("etc", "run", "usr/local/lib", "usr/lib", "lib"))
@@ -13,7 +14,6 @@ UNIT_DIRECTORIES: Final = tuple(f"{prefix}/systemd/system" for prefix in ("etc",
 _OPENRC_FILES: Final = ("etc/conf.d/corosync", "etc/init.d/corosync")
 _DISABLED: Final = {"Restart": "no", "RestartForceExitStatus": ""}
 """The settings that can restart a service, with their defaults."""
-_SYSTEMCTL_SECONDS: Final = 5.0
 
 
 class RestartPolicy(NamedTuple):
@@ -39,11 +39,7 @@ def find(root: Path = Path("/")) -> RestartPolicy | None:
 def _ask_systemd() -> dict[str, str]:
     """The unit's properties; empty if systemd is not running."""
     properties = ",".join([*_DISABLED, "LoadState", "NeedDaemonReload", "FragmentPath", "DropInPaths"])
-    command = ["systemctl", "show", f"--property={properties}", UNIT]
-    try:
-        output = subprocess.run(command, capture_output=True, text=True, timeout=_SYSTEMCTL_SECONDS, check=True).stdout
-    except (OSError, subprocess.SubprocessError):
-        return {}
+    output = output_of(["systemctl", "show", f"--property={properties}", UNIT]) or ""
     return {name: value for name, _, value in (line.partition("=") for line in output.splitlines())}
 
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from itertools import combinations
-from typing import Any, Final
+from typing import Final
 
-from corosyncctl.cluster.snapshot import VOTING, Snapshot
+from corosyncctl.cluster.snapshot import VOTING
 from corosyncctl.cluster.verdict import verdict, way_back
 from corosyncctl.diagnose.case import EXITS, quarantine_history, signs_of_life
 from corosyncctl.diagnose.causes import Explanation, members_changed
@@ -57,23 +57,21 @@ def flapping(seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]:
         if nodes and len(events) >= REPEATS and not explained and not known.issuperset(nodes):
             who = f"{listed(map(seen.view.name, nodes))} {'have together' if len(nodes) > 1 else 'has'}"
             summary = f"{who} dropped out {len(events)} times since {moment(events[0].time)}."
-            doubt: dict[str, Any] = {"candidates": ("a daemon crashes", "the network between the nodes fails", "a host pauses")}
-            doubt |= {"command": f"corosyncctl explain {seen.view.name(nodes[0])} --ssh", "nodes": nodes}
-            yield seen.finding("node-flapping", Severity.WARN, summary, "Check the logs and the network there.", events, **doubt)
+            causes = ("a daemon crashes", "the network between the nodes fails", "a host pauses")
+            found = seen.finding("node-flapping", Severity.WARN, summary, "Check the logs and the network there.", events, nodes)
+            yield found.uncertain(f"corosyncctl explain {seen.view.name(nodes[0])} --ssh", *causes)
 
 
 def stall(seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]:
     """The ring does not deliver messages."""
     if seen.view.stalled:
         evidence = seen.last("frames_missing", "ring_stalled", "ring_not_delivering", "sync_overdue", "token_lost")
-        finding = seen.finding(
-            "ring-stalled", Severity.FAIL, "The ring is stalled: a test message was not delivered in time.", "", evidence
-        )
-        if any(each.id in ("path-mtu", "packet-loss", "duplicate-address") for each in inner):
-            yield finding._replace(next_step="Fix the fault above.")
-        else:
-            causes = ("a member is hung or has just failed", "large packets are lost (MTU)", "packet loss is heavy")
-            yield finding._replace(next_step="Act if it persists.", candidates=causes, command="corosyncctl explain --ssh")
+        summary = "The ring is stalled: a test message was not delivered in time."
+        step, causes = "Fix the fault above.", list[str]()
+        if not any(each.id in ("path-mtu", "packet-loss", "duplicate-address") for each in inner):
+            step = "Act if it persists."
+            causes = ["a member is hung or has just failed", "large packets are lost (MTU)", "packet loss is heavy"]
+        yield seen.finding("ring-stalled", Severity.FAIL, summary, step, evidence).uncertain("corosyncctl explain --ssh", *causes)
 
 
 def unstable(seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]:
@@ -88,26 +86,21 @@ def unstable(seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]:
     explained = any(each.links or each.id == "node-flapping" for each in inner)
     if len(rings) >= REPEATS and not explained and not any(node.reachable for node in seen.view.missing):
         summary = f"The ring has re-formed {len(rings)} times since {moment(rings[0].time)}, although no node came or went."
-        doubt: dict[str, Any] = {"candidates": ("packet loss", "a member pauses", "a second host has a node's address")}
-        doubt["command"] = "corosyncctl doctor, on each node"
-        yield seen.finding("ring-unstable", Severity.WARN, summary, "Check the members' logs.", rings, **doubt)
+        causes = ("packet loss", "a member pauses", "a second host has a node's address")
+        found = seen.finding("ring-unstable", Severity.WARN, summary, "Check the members' logs.", rings)
+        yield found.uncertain("corosyncctl doctor, on each node", *causes)
 
 
 def disagreements(case: Case, inner: Sequence[Finding]) -> Iterator[Finding]:
     """Nodes differ in their files, or in what they run with."""
-    values: dict[int, dict[str, object]] = defaultdict(dict)
-    for node, files in case.files.items():
-        if files.settings is not None:
-            values[node] = {**files.settings, "the key file": files.key_digest}
-    tables = [values]
-    tables.append({node: {"the token timeout in force": seen.view.token_timeout_seconds} for node, seen in case.vantages.items()})
-    versions = [
-        node for node in (case.snapshot.nodes if case.snapshot else ()) if node.member and node.config_version is not None
+    members = [node for node in (case.snapshot.nodes if case.snapshot else ()) if node.member]
+    tables: list[Mapping[int, Mapping[str, object]]] = [
+        {node: {**own.settings, "the key file": own.key_digest} for node, own in case.files.items() if own.settings is not None},
+        {node: {"the token timeout in force": seen.view.token_timeout_seconds} for node, seen in case.vantages.items()},
+        {node.id: {"the config_version in force": node.config_version} for node in members if node.config_version is not None},
     ]
-    tables.append({node.id: {"the config_version in force": node.config_version} for node in versions})
-    members = case.snapshot.nodes if case.snapshot else ()
-    listed_here = [node for node in members if node.member and node.votes is not None and node.name != f"node {node.id}"]
-    odd = {node.id: ["its votes"] for node in listed_here if node.votes != node.configured_votes and node.id != case.here}
+    listed_here = [node for node in members if node.id != case.here and node.name != f"node {node.id}"]
+    odd = {node.id: ["its votes"] for node in listed_here if node.votes not in (None, node.configured_votes)}
     for table in tables:
         odd = _deviations(table, odd) | odd
     known = {node for each in inner if IDS[each.id] in ("configuration", "encryption") for node in each.nodes}
@@ -133,8 +126,8 @@ def device(seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]:
     for state, (because, step, candidates) in _DEVICE.items():
         if names := listed(node.name for node in seen.view.nodes if node.device == state):
             summary = f"The quorum device is not voting on {names}: {because}."
-            doubt: dict[str, Any] = {"candidates": candidates, "command": "corosync-qdevice-tool -sv" * bool(candidates)}
-            yield seen.finding("device-not-voting", Severity.WARN, summary, step.format(names), **doubt)
+            found = seen.finding("device-not-voting", Severity.WARN, summary, step.format(names))
+            yield found.uncertain("corosync-qdevice-tool -sv", *candidates)
 
 
 def expected_votes(seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]:
@@ -150,13 +143,10 @@ def expected_votes(seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]
         yield seen.finding("expected-votes-high", Severity.WARN, summary, step)
 
 
-def _members(view: Snapshot) -> frozenset[int]:
-    return frozenset(node.id for node in view.nodes if node.member)
-
-
 def split_brain(case: Case) -> Iterator[Finding]:
     """Two partitions without a common member both have quorum."""
-    quorate = dict.fromkeys(_members(seen.view) for seen in case.vantages.values() if seen.view.quorate and seen.view.votes)
+    views = (seen.view for seen in case.vantages.values() if seen.view.quorate and seen.view.votes)
+    quorate = dict.fromkeys(frozenset(node.id for node in view.nodes if node.member) for view in views)
     for one, other in combinations(quorate, 2):
         if not one & other:
             sides = " and in ".join(f"[{listed(map(case.name, sorted(side)))}]" for side in (one, other))
@@ -180,9 +170,9 @@ def second_quorum(case: Case, seen: Vantage, absent: Collection[Explanation]) ->
     if sum(node.configured_votes for node in unseen) >= needed:
         names = listed(node.name for node in unseen)
         summary = f"Split brain is possible: if {names} still runs, it may have quorum too."
-        doubt: dict[str, Any] = {"candidates": (f"{names} is down or has been fenced", "both sides have quorum")}
-        doubt["command"] = f"corosyncctl status, on {names}" if case.asked else "corosyncctl status --ssh"
-        yield seen.finding("split-brain-possible", Severity.WARN, summary, f"Make sure that {names} is fenced.", **doubt)
+        command = f"corosyncctl status, on {names}" if case.asked else "corosyncctl status --ssh"
+        found = seen.finding("split-brain-possible", Severity.WARN, summary, f"Make sure that {names} is fenced.")
+        yield found.uncertain(command, f"{names} is down or has been fenced", "both sides have quorum")
 
 
 def no_quorum(case: Case, seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]:

@@ -60,14 +60,12 @@ class Rule(NamedTuple):
     source: str
 
 
+_NO_DAEMON: Final = Result(Severity.SKIP, "no daemon is responding")
+
+
 def _links(facts: Facts) -> list[tuple[Node, Link]]:
     snapshot = facts.snapshot
     return [(node, link) for node in snapshot.nodes if node.id != snapshot.node for link in node.links] if snapshot else []
-
-
-def _blind(facts: Facts) -> Result | None:
-    """Neither the daemon nor the file has told the settings."""
-    return Result(Severity.SKIP, facts.unknown) if facts.unknown and facts.snapshot is None else None
 
 
 def cluster(facts: Facts) -> Result:
@@ -81,14 +79,12 @@ def cluster(facts: Facts) -> Result:
     if cause and (snapshot is None or snapshot.problems()):
         text = "; ".join(snapshot.problems()) if snapshot else "no daemon is responding on this host"
         return Result(min(cause.severity, Severity.FAIL), text, f"See the check {IDS[cause.id]}.")
-    return Result(Severity.PASS, verdict(snapshot)) if snapshot else Result(Severity.SKIP, "no daemon is responding")
+    return Result(Severity.PASS, verdict(snapshot)) if snapshot else _NO_DAEMON
 
 
 def quarantine(facts: Facts) -> Result:
     """A node that repeatedly disrupts the ring is kept out until it has proved healthy, which leaves the cluster a node short."""
-    if facts.snapshot is None:
-        return Result(Severity.SKIP, "no daemon is responding")
-    return Result(Severity.PASS, "no node is quarantined or unstable")
+    return Result(Severity.PASS, "no node is quarantined or unstable") if facts.snapshot else _NO_DAEMON
 
 
 def configuration(facts: Facts) -> Result:
@@ -149,8 +145,8 @@ def timeouts(facts: Facts) -> Result:
     Until then no message is delivered. Both grow with the number of nodes. Where Proxmox's HA services are active, a watchdog
     resets every host that is without quorum for 60 s: the whole cluster, if it is still waiting for one lost host.
     """
-    if blind := _blind(facts):
-        return blind
+    if facts.unknown and facts.snapshot is None:
+        return Result(Severity.SKIP, facts.unknown)
     seconds = facts.token + facts.consensus
     text = f"a failed host stalls the cluster for {seconds:.1f} s"
     tuned = "totem.token_coefficient" in facts.written
@@ -169,8 +165,8 @@ def token(facts: Facts) -> Result:
 
     Then the others go on without it, although nothing has failed. Corosync raised its default from 1 s to 3 s for that reason.
     """
-    if blind := _blind(facts):
-        return blind
+    if facts.unknown and facts.snapshot is None:
+        return Result(Severity.SKIP, facts.unknown)
     text = f"the token timeout is {facts.token * 1000:.0f} ms"
     if facts.token >= SHORT_TOKEN:
         return Result(Severity.PASS, text)
@@ -182,8 +178,8 @@ def consensus(facts: Facts) -> Result:
 
     With a shorter consensus timeout, memberships change more often than the nodes do.
     """
-    if blind := _blind(facts):
-        return blind
+    if facts.unknown and facts.snapshot is None:
+        return Result(Severity.SKIP, facts.unknown)
     text = f"the consensus timeout is {facts.consensus / facts.token:.1f} times the token timeout"
     if facts.node_count < SMALL_CLUSTER or facts.consensus >= CONSENSUS_FACTOR * facts.token - 0.001:
         return Result(Severity.PASS, text)
@@ -224,14 +220,13 @@ def path_mtu(facts: Facts) -> Result:
 
     With udpu and udp, frames are as long as totem.netmtu. knet adapts to the path, but the ring stalls until it has.
     """
-    if facts.unknown and facts.transport != "knet":
-        return Result(Severity.SKIP, facts.unknown)
     if facts.transport == "knet":
         return _knet_mtu(facts)
+    if facts.unknown:
+        return Result(Severity.SKIP, facts.unknown)
     if not facts.peers:
         return _without_peers(facts)
-    blocked = [peer.name for peer in facts.peers if peer.long_passes is False]
-    if blocked:
+    if blocked := [peer.name for peer in facts.peers if peer.long_passes is False]:
         advice = "Correct the MTU of the interfaces and switches along the path, or lower totem.netmtu on every node."
         return Result(Severity.FAIL, f"datagrams of totem.netmtu bytes cannot reach {', '.join(blocked)}", advice)
     if untested := [peer.name for peer in facts.peers if not peer.long_passes]:
@@ -241,13 +236,11 @@ def path_mtu(facts: Facts) -> Result:
 
 def _knet_mtu(facts: Facts) -> Result:
     if facts.snapshot is None:
-        return Result(Severity.SKIP, "no daemon is responding")
+        return _NO_DAEMON
     if facts.snapshot.stalled:
         return Result(Severity.SKIP, "the ring is stalled, so knet's last measurement may be outdated")
     links = _links(facts)
-    if unmeasured := [
-        node.name for node, link in links if not link.connected or (link.mtu or UNDISCOVERED_MTU + 1) <= UNDISCOVERED_MTU
-    ]:
+    if unmeasured := [node.name for node, link in links if not link.connected or 0 < (link.mtu or 0) <= UNDISCOVERED_MTU]:
         return Result(Severity.SKIP, f"not measured on every link to {listed(unmeasured)}")
     smallest = min((link.mtu for _, link in links if link.mtu), default=0)
     return Result(Severity.PASS, f"knet sends up to {smallest} bytes of payload per packet" if smallest else "no path is narrow")
@@ -297,7 +290,7 @@ def firewall(facts: Facts) -> Result:
         advice = f"firewall-cmd --permanent --zone={zone} --add-service=high-availability && firewall-cmd --reload"
         return Result(Severity.WARN, f"firewalld's zone {zone} blocks cluster traffic", advice)
     if facts.snapshot is None:
-        return Result(Severity.SKIP, "no daemon is responding")
+        return _NO_DAEMON
     if untested := [node.name for node, link in _links(facts) if not link.connected]:
         return Result(Severity.SKIP, f"cannot tell while links to {listed(untested)} are down")
     return Result(Severity.PASS, "every link carries traffic in both directions")
@@ -357,7 +350,7 @@ def pauses(facts: Facts) -> Result:
             if facts.now - at / 1000 <= PAUSES_SECONDS and isinstance(delay, (int, float)):
                 delays.append(delay / 1000)
     if facts.snapshot is None:
-        return Result(Severity.SKIP, "no daemon is responding")
+        return _NO_DAEMON
     if not delays:
         return Result(Severity.PASS, "none in the last 24 h")
     text = f"the daemon was not scheduled {counted(len(delays), 'time')} in 24 h, for {max(delays):.1f} s at most"
@@ -392,7 +385,7 @@ def encryption(facts: Facts) -> Result:
 def confinement(facts: Facts) -> Result:
     """A client that exploits an engine gains only what that process has kept. A node works without confinement."""
     if facts.snapshot is None:
-        return Result(Severity.SKIP, "no daemon is responding")
+        return _NO_DAEMON
     active = dict.fromkeys(name for each in facts.confinement for name in each.active)
     missing = {name: reason for each in facts.confinement for name, reason in each.missing.items()}
     if not active and not missing:

@@ -172,17 +172,9 @@ def _finding(case: Case, group: Sequence[Explanation]) -> Finding:
         step = ""  # It has been restarted.
     elif candidates == _RESTARTED:
         step = f"If the daemon is still down, {step[0].lower()}{step[1:]}"
-    return Finding(
-        words.id,
-        severity,
-        summary,
-        step,
-        nodes,
-        evidence=tuple(dict.fromkeys(line for each in group for line in each.evidence)),
-        candidates=tuple(filter(None, candidates.split("; "))),
-        command=_command(case, found) if candidates else "",
-        observer=case.here,
-    )
+    evidence = tuple(dict.fromkeys(line for each in group for line in each.evidence))
+    finding = Finding(words.id, severity, summary, step, nodes, evidence=evidence, observer=case.here)
+    return finding.uncertain(_command(case, found), *filter(None, candidates.split("; ")))
 
 
 def _severity(case: Case, found: Explanation) -> Severity:
@@ -214,10 +206,10 @@ def _candidates(case: Case, found: Explanation, *, absent: bool) -> str:
 
 def _command(case: Case, found: Explanation) -> str:
     name = case.name(found.node)
-    if not case.asked and found.node != case.here:
-        return "corosyncctl explain --ssh"
     if found.node == case.here:
         return "journalctl -u corosync"
+    if not case.asked:
+        return "corosyncctl explain --ssh"
     if found.cause is Cause.FIREWALL:
         return f"nft list ruleset, here and on {name}"
     return f"uptime and journalctl -u corosync, on {name}" if found.cause in EXITS else f"corosyncctl doctor, on {name}"

@@ -11,7 +11,7 @@ import pytest
 from corosyncctl.__main__ import main
 from corosyncctl.cluster.confinement import Confinement
 from corosyncctl.cluster.snapshot import Link, Node, Snapshot, Votes
-from corosyncctl.diagnose import doctor, facts
+from corosyncctl.diagnose import doctor, facts, network
 from corosyncctl.diagnose.diagnosis import diagnose
 from corosyncctl.diagnose.facts import Bond, Facts, Peer, closed_zone, read_bond
 from corosyncctl.diagnose.files import files_of
@@ -222,7 +222,7 @@ def test_ping_gives_the_shortest_round_trip_and_whether_long_datagrams_pass(
     program.write_text(f'#!/bin/sh\ncase "$*" in *do*.2|*.3) exit 1 ;; *) echo "{summary}" ;; esac\n')
     program.chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
-    monkeypatch.setattr(facts, "PINGS_AT_ONCE", 1)
+    monkeypatch.setattr(network, "PINGS_AT_ONCE", 1)
     nodes = [RingNode(number - 1, number, f"node{number}", {0: f"192.0.2.{number}"}) for number in (1, 2, 3, 4)]
     loaded = Outcome(local=nodes[0], nodes=nodes, settings={"knet": None, "totem": {}})
     assert facts.ping(loaded) == (
