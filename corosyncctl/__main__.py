@@ -14,7 +14,8 @@ from importlib import import_module
 from typing import Final
 
 from coroipc.errors import AccessDenied, CorosyncError, LibraryError, SecurityError, TryAgain
-from corosyncctl.tool import FAILURE, UNREACHABLE, Failed, command_line, printable_lines
+from corosyncctl.startup import command_line
+from corosyncctl.tool import FAILURE, UNREACHABLE, Failed, printable_lines
 from corosyncd import VERSION
 from corosyncd.extras import needs
 

@@ -21,8 +21,9 @@ from corosyncctl.commands import new_cluster
 from corosyncctl.commands.device import add_algorithm_argument
 from corosyncctl.commands.dry_run import KEY
 from corosyncctl.commands.new_cluster import NewNode
+from corosyncctl.compat.conventions import LARGEST_U32
 from corosyncctl.device.clients import Clients
-from corosyncctl.tool import LARGEST_U32, Failed, counted, listed, printable
+from corosyncctl.tool import Failed, counted, listed, printable
 from corosyncd.config import source
 from corosyncd.config.addresses import interface_addresses
 from corosyncd.config.load import USERS_DIRECTORY

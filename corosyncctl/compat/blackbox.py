@@ -15,7 +15,7 @@ from operator import attrgetter
 
 from coroipc.errors import CorosyncError
 from corosyncctl.cluster.flight_record import FILES, read_entry, state_directory
-from corosyncctl.tool import error_name, run
+from corosyncctl.compat.conventions import error_name, run
 from libcmap import Cmap
 
 NOT_INSTALLED = 127

@@ -11,7 +11,8 @@ from typing import Final
 
 from coroipc.errors import CorosyncError
 from corosyncctl.cluster.node_list import LINKS, configured_nodes, setting
-from corosyncctl.tool import LARGEST_U32, Failed, error_name, error_number, failure, parse_options, patiently, run, whole_number
+from corosyncctl.compat.conventions import LARGEST_U32, error_name, error_number, failure, parse_options, run, whole_number
+from corosyncctl.tool import Failed, patiently
 from libcfg import Cfg, NodeStatus, ShutdownFlag
 from libcmap import Cmap
 

@@ -12,7 +12,8 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from coroipc.errors import CorosyncError, Status
-from corosyncctl.tool import FAILURE, Failed, error_name, escaped, failure, parse_options, patiently, run
+from corosyncctl.compat.conventions import error_name, failure, parse_options, run
+from corosyncctl.tool import FAILURE, Failed, escaped, patiently
 from libcmap import Cmap, Map, Plain, Track, Value, ValueType
 
 USAGE: Final = """

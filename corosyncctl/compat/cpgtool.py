@@ -11,7 +11,8 @@ from collections.abc import Sequence
 from typing import Final
 
 from coroipc.errors import CorosyncError
-from corosyncctl.tool import error_number, escaped, failure, parse_options, run
+from corosyncctl.compat.conventions import error_number, failure, parse_options, run
+from corosyncctl.tool import escaped
 from libcfg import Cfg
 from libcpg import Cpg
 

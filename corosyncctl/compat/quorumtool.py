@@ -15,7 +15,8 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from coroipc.errors import CorosyncError, Status
 from corosyncctl.cluster.node_list import node_names, setting
-from corosyncctl.tool import LARGEST_INT, LARGEST_U32, Failed, error_name, failure, parse_options, run, whole_number
+from corosyncctl.compat.conventions import LARGEST_INT, LARGEST_U32, error_name, failure, parse_options, run, whole_number
+from corosyncctl.tool import Failed
 from corosyncd import UPSTREAM_RELEASE
 from libcmap import Cmap
 from libquorum import Provider, Quorum, QuorumNotification, Track

@@ -10,7 +10,8 @@ import pytest
 from coroipc.errors import Status, TryAgain
 from corosyncctl.compat import cfgtool, cmapctl, cpgtool, quorumtool
 from corosyncctl.compat.cmapctl import parse_value
-from corosyncctl.tool import LARGEST_U32, Failed, error_name, escaped, whole_number
+from corosyncctl.compat.conventions import LARGEST_U32, error_name, whole_number
+from corosyncctl.tool import Failed, escaped
 
 SLOW = {"asyncio", "concurrent.futures", "email", "logging", "rich", "ssl", "subprocess", "yaml"}
 """Modules that take longer to load than a command may take."""
