@@ -1,51 +1,20 @@
-"""``corosyncctl``: looks at and operates a cluster, on corosyncd's daemon and on Corosync's.
-
-A command's module is loaded only when it is asked for. Its function ``add_COMMAND(parser)`` declares the arguments and sets
-``run``, which takes the parsed options and returns the exit status.
-"""
+"""``corosyncctl``: inspects and operates a cluster that runs corosyncd or Corosync."""
 
 from __future__ import annotations
 
-import argparse
 import os
 import sys
 import time
-from importlib import import_module
 from typing import Final
 
 from coroipc.errors import AccessDenied, CorosyncError, LibraryError, SecurityError, TryAgain
+from corosyncctl.commands.arguments import COMMANDS, common_options, parser
 from corosyncctl.startup import command_line
 from corosyncctl.tool import FAILURE, UNREACHABLE, Failed, printable_lines
-from corosyncd import VERSION
 from corosyncd.extras import needs
 
-COMMANDS: Final = {
-    "status": ("commands.status", "show nodes, links and quorum (the default command)"),
-    "quorum": ("commands.quorum", "show votes, predict the effect of losing nodes, or set expected votes"),
-    "quarantine": ("commands.quarantine", "list quarantined and unstable nodes, or release one"),
-    "groups": ("commands.groups", "list process groups and their members"),
-    "map": ("commands.map", "list, get, set, delete or watch configuration map keys and statistics"),
-    "events": ("diagnose.events", "show this node's history: membership, quorum, links, pauses, reloads"),
-    "explain": ("diagnose.explain", "explain why a node left, why quorum was lost, or which links are down"),
-    "doctor": ("diagnose.doctor", "check the settings, network and host for problems"),
-    "report": ("commands.report", "write a support bundle: state, history, logs and configuration, without keys"),
-    "metrics": ("commands.serve", "print Prometheus metrics"),
-    "serve": ("commands.serve", "serve Prometheus metrics and a live status page over HTTP"),
-    "setup": ("commands.nodes", "create an encrypted cluster on installed hosts, over ssh, and start it"),
-    "node": ("commands.nodes", "add or remove a node, over ssh"),
-    "link": ("commands.links", "add or remove a link, over ssh"),
-    "device": ("commands.device", "add or remove a quorum device, over ssh"),
-    "reload": ("commands.administration", "reload the configuration on every node"),
-    "leave": ("commands.administration", "stop this node's daemon, unless the other nodes would lose quorum"),
-    "expel": ("commands.administration", "kill the daemon on another node"),
-    "reopen-logs": ("commands.administration", "reopen this node's log files after rotation"),
-    "config": ("commands.config", "create, check, show, convert, compare or distribute configuration files"),
-    "key": ("commands.key", "generate or rotate the cluster's encryption key"),
-    "install": ("commands.install", "install the service unit, commands and man pages on this host"),
-    "wait": ("commands.administration", "wait until the cluster is quorate or the given nodes are members"),
-    "agent": ("change.agent", "carry out this host's part of another node's command; not for direct use"),
-}
-"""Every command: its module, which has a function ``add_COMMAND``, and its help."""
+__all__ = ["COMMANDS", "main", "parser"]
+
 PATIENCE: Final = 10.0
 """Seconds for which a command is repeated that the daemon cannot answer yet."""
 RETRY_SECONDS: Final = 0.2
@@ -80,27 +49,6 @@ def main(arguments: list[str] | None = None) -> int:
         except OSError as error:  # A file that was named, or that this user may not write.
             print(f"corosyncctl: {error.filename or 'the system'}: {error.strerror}", file=sys.stderr)
             return FAILURE
-
-
-def common_options() -> argparse.ArgumentParser:
-    """Options that may stand anywhere."""
-    options = argparse.ArgumentParser(add_help=False, allow_abbrev=False)
-    options.add_argument("--instance", metavar="NAME", help="daemon instance to connect to (default: COROSYNC_INSTANCE)")
-    options.add_argument("--version", action="version", version=f"corosyncctl {VERSION}")
-    return options
-
-
-def parser(chosen: str | None) -> argparse.ArgumentParser:
-    """The command line; only the ``chosen`` command (None: every one) has its arguments, and has its module loaded."""
-    top = argparse.ArgumentParser(
-        prog="corosyncctl", description="Inspect and operate a Corosync cluster.", parents=[common_options()]
-    )
-    commands = top.add_subparsers(metavar="COMMAND", required=True)
-    for name, (module, text) in COMMANDS.items():
-        command = commands.add_parser(name, help=text, description=f"{text[0].upper()}{text[1:]}.")
-        if chosen in (name, None):
-            getattr(import_module(f"corosyncctl.{module}"), f"add_{name.replace('-', '_')}")(command)
-    return top
 
 
 def explain(error: CorosyncError) -> str:

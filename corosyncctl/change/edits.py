@@ -9,9 +9,9 @@ from functools import lru_cache
 from pathlib import Path
 from typing import Final
 
+from corosyncctl.change.conversion import convert
 from corosyncctl.change.editor import Editor, editor
-from corosyncctl.commands.convert import convert
-from corosyncctl.commands.new_cluster import LINK_TIMERS
+from corosyncctl.cluster.timers import LINK_TIMERS
 from corosyncctl.tool import Failed
 from corosyncd.config import conf_file, source, yaml_file
 from corosyncd.config.differences import comparable

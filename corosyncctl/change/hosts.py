@@ -9,10 +9,10 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from corosyncctl.change.agent import PROTOCOL, Json
 from corosyncctl.change.editor import Editor, editor
 from corosyncctl.change.edits import NODES, addresses_of, name_of
 from corosyncctl.change.lock import ClusterLock
+from corosyncctl.change.protocol import PROTOCOL, Json
 from corosyncctl.cluster.snapshot import Snapshot
 from corosyncctl.ssh import Host as Host
 from corosyncctl.ssh import Reply, Ssh

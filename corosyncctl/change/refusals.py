@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from ipaddress import ip_address
 
-from corosyncctl.change.agent import PROXMOX_FILE, Json
 from corosyncctl.change.hosts import Host, State
+from corosyncctl.change.protocol import PROXMOX_FILE, Json
 from corosyncctl.cluster.snapshot import Snapshot
 from corosyncctl.tool import Failed
 

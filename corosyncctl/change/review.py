@@ -8,9 +8,9 @@ from collections.abc import Collection, Iterable, Mapping
 from typing import Final
 
 from corosyncctl import terminal
-from corosyncctl.change.agent import Json
 from corosyncctl.change.edits import redacted, settings_of, shared_settings
 from corosyncctl.change.hosts import Host, State
+from corosyncctl.change.protocol import Json
 from corosyncctl.tool import listed, printable
 from corosyncd.config.load import USERS_DIRECTORY
 

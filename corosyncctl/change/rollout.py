@@ -16,10 +16,10 @@ from typing import Final
 
 from corosyncctl import terminal
 from corosyncctl.change import quorum_guard, review
-from corosyncctl.change.agent import Json
 from corosyncctl.change.editor import Editor, editor
 from corosyncctl.change.edits import TOTEM, settings_of, shared_settings, version_of
 from corosyncctl.change.hosts import Agents, Host, State, known_hosts
+from corosyncctl.change.protocol import Json
 from corosyncctl.change.quorum_guard import Participant, Plan, keys_of
 from corosyncctl.change.refusals import refuse_bystanders, refuse_loopback, refuse_proxmox
 from corosyncctl.change.uploads import uploads

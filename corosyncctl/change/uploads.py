@@ -7,9 +7,9 @@ import hashlib
 import os
 from collections.abc import Mapping
 
-from corosyncctl.change.agent import Json
 from corosyncctl.change.edits import redacted
 from corosyncctl.change.hosts import State
+from corosyncctl.change.protocol import Json
 from corosyncd.config.load import USERS_DIRECTORY
 
 

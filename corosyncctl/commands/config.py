@@ -95,27 +95,9 @@ def _show(options: argparse.Namespace) -> int:
 
 
 def _convert(options: argparse.Namespace) -> int:
-    from corosyncctl.commands.convert import convert
+    from corosyncctl.commands.convert import write_converted
 
-    converted = convert(options.file)
-    if converted.errors:
-        _print_problems(converted.errors, to=sys.stderr)
-        return BAD
-    if options.output is None:
-        sys.stdout.write(converted.text)
-    else:
-        try:
-            with open(options.output, "w" if options.force else "x", errors="surrogateescape") as file:
-                file.write(converted.text)
-        except FileExistsError:
-            print(f"{options.output} exists; add --force to overwrite it", file=sys.stderr)
-            return BAD
-        except OSError as error:
-            print(f"{options.output} cannot be written: {error.strerror}", file=sys.stderr)
-            return BAD
-    for note in converted.notes:
-        print(note, file=sys.stderr)
-    return 0
+    return write_converted(options)
 
 
 def _sync(options: argparse.Namespace) -> int:

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Final
 
 from coroipc.server.local_group import MONITOR_GROUP, LocalGroup
+from corosyncctl.commands.arguments import parser
 from corosyncctl.tool import Failed
 
 MARK: Final = "Installed by corosyncctl."
@@ -168,8 +169,6 @@ def items(root: Path, *, openrc: bool) -> Iterator[Item]:
 
 def _documentation(root: Path) -> Iterator[Item]:
     import shtab
-
-    from corosyncctl.__main__ import parser
 
     whole = parser(None)
     shells = {"bash": "usr/share/bash-completion/completions/corosyncctl", "zsh": "usr/share/zsh/vendor-completions/_corosyncctl"}

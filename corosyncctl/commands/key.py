@@ -12,10 +12,10 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from coroipc.errors import NotExist
-from corosyncctl.cluster.new_key import KEY_BYTES, write_key
+from corosyncctl.change.new_key import KEY_BYTES, write_key
 from corosyncctl.cluster.node_list import configured_nodes
+from corosyncctl.cluster.reload_preview import KEY, PREDICT_SECONDS, predict
 from corosyncctl.cluster.snapshot import ANSWER_SECONDS, time_limit
-from corosyncctl.commands.dry_run import KEY, PREDICT_SECONDS, predict
 from corosyncctl.ssh import Host
 from corosyncctl.tool import Failed, printable
 from corosyncd.config.load import load

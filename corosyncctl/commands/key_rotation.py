@@ -16,9 +16,9 @@ from typing import Final, NoReturn
 
 from coroipc.errors import CorosyncError, TryAgain
 from corosyncctl.change.hosts import Host
+from corosyncctl.change.key_files import KeyFiles, Unfinished, checksum
 from corosyncctl.change.rollout import Rollout
 from corosyncctl.cluster.encryption import fingerprint_in_force, fingerprint_of
-from corosyncctl.cluster.key_files import KeyFiles, Unfinished, checksum
 from corosyncctl.cluster.reload import reload_cluster, table
 from corosyncctl.cluster.snapshot import ANSWER_SECONDS, time_limit
 from corosyncctl.tool import Failed, printable

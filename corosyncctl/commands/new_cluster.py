@@ -11,8 +11,10 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from corosyncctl.change.new_key import write_key
 from corosyncctl.cluster import programs
-from corosyncctl.cluster.new_key import write_key
+from corosyncctl.cluster.timers import FAILURE_TIMERS as FAILURE_TIMERS
+from corosyncctl.cluster.timers import LINK_TIMERS as LINK_TIMERS
 from corosyncctl.tool import listed
 from corosyncd.config import conf_file, source, yaml_file
 from corosyncd.config.problems import Problems
@@ -21,13 +23,6 @@ from corosyncd.config.typos import address_fault
 from corosyncd.knet.key import KEY_FILE
 
 DEFAULT_NAME: Final = "cluster"
-FAILURE_TIMERS: Final = {"token": 1800, "token_coefficient": 0, "token_retransmits_before_loss_const": 10}
-"""A lost host costs the token timeout plus the consensus timeout, which is 1.2 times as long: 4 s with any number of nodes.
-
-More retransmits shorten the token hold, by which an idle ring's timers may start before an outage does.
-"""
-LINK_TIMERS: Final = {"knet_ping_interval": 200, "knet_ping_timeout": 900, "knet_pong_count": 1}
-"""With these, Corosync uses a link again 0.4 s after an outage at the latest. By default it takes 1.8 s."""
 _HEADER: Final = (
     "# The same file on every node. Written by 'corosyncctl config new'; check changes with 'corosyncctl config check'.\n"
 )

@@ -13,13 +13,13 @@ from corosyncctl.change.command import conclude, rolling_out
 from corosyncctl.change.editor import Editor, editor
 from corosyncctl.change.edits import NODES, QUORUM, TOTEM, addresses_of, copy_for, name_of, settings_of, shared_settings
 from corosyncctl.change.hosts import Host, State, known_hosts
+from corosyncctl.change.new_key import KEY_BYTES
 from corosyncctl.change.options import add_common_arguments
 from corosyncctl.change.quorum_guard import TWO_NODE, LosesQuorum
 from corosyncctl.change.rollout import Rollout
-from corosyncctl.cluster.new_key import KEY_BYTES
+from corosyncctl.cluster.reload_preview import KEY
 from corosyncctl.commands import new_cluster
 from corosyncctl.commands.device import add_algorithm_argument
-from corosyncctl.commands.dry_run import KEY
 from corosyncctl.commands.new_cluster import NewNode
 from corosyncctl.compat.conventions import LARGEST_U32
 from corosyncctl.device.clients import Clients

@@ -20,9 +20,9 @@ from rich.text import Text
 
 from corosyncctl.change.edits import shared_settings
 from corosyncctl.change.hosts import Host, State
+from corosyncctl.cluster.reload_preview import KEY
 from corosyncctl.cluster.snapshot import SCHEMA, Link, Snapshot
 from corosyncctl.cluster.verdict import verdict
-from corosyncctl.commands.dry_run import KEY
 from corosyncctl.diagnose import findings
 from corosyncctl.diagnose.diagnosis import diagnose
 from corosyncctl.diagnose.findings import Finding, Severity

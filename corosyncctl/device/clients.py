@@ -10,10 +10,10 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping
 from typing import Final
 
-from corosyncctl.change.agent import Json
 from corosyncctl.change.editor import Editor, editor
 from corosyncctl.change.edits import DEVICE, NET, NODES, TOTEM
 from corosyncctl.change.hosts import Host, State
+from corosyncctl.change.protocol import Json
 from corosyncctl.change.quorum_guard import keys_of
 from corosyncctl.change.rollout import Rollout
 from corosyncctl.device import settings

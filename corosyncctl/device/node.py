@@ -16,8 +16,9 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
+from corosyncctl.change.protocol import Json
 from corosyncctl.device import services
 from corosyncctl.tool import Failed
 
@@ -30,7 +31,6 @@ CERTIFICATE: Final = "Cluster Cert"
 """The nicknames that the distribution's tools use."""
 CONNECT_SECONDS: Final = 5.0
 PROGRAM_SECONDS: Final = 50.0
-Json = dict[str, Any]
 
 
 def pem_body(text: str) -> str:

@@ -7,8 +7,8 @@ import re
 from collections.abc import Iterable
 from typing import Final
 
+from corosyncctl.cluster.reload_preview import KEY, Change, predict
 from corosyncctl.cluster.snapshot import Snapshot
-from corosyncctl.commands.dry_run import KEY, Change, predict
 from corosyncctl.diagnose.observations import Files
 from corosyncctl.tool import printable
 from corosyncd.config.problems import Outcome

@@ -11,7 +11,7 @@ from typing import Final
 
 from corosyncctl.change.edits import shared_settings
 from corosyncctl.change.hosts import Agents, Host, State
-from corosyncctl.commands.dry_run import KEY
+from corosyncctl.cluster.reload_preview import KEY
 from corosyncctl.diagnose.events import Event, events_in, parse, report_skipped, supersedes
 from corosyncctl.diagnose.files import daemon_errors
 from corosyncctl.diagnose.observations import Case, Daemon, Files

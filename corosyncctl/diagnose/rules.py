@@ -10,8 +10,8 @@ from typing import Final, NamedTuple
 
 from corosyncctl.cluster.quarantine import UNSTABLE_FAULTS
 from corosyncctl.cluster.snapshot import Link, Node
+from corosyncctl.cluster.timers import FAILURE_TIMERS
 from corosyncctl.cluster.verdict import verdict
-from corosyncctl.commands.new_cluster import FAILURE_TIMERS
 from corosyncctl.diagnose.facts import Facts
 from corosyncctl.diagnose.faults import UNDISCOVERED_MTU
 from corosyncctl.diagnose.findings import IDS, Severity

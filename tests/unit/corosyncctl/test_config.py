@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
+from corosyncctl.change.conversion import convert
 from corosyncctl.commands.config import add_config
-from corosyncctl.commands.convert import convert
 from corosyncd.config import source
 from tests.support.config_files import errors, load_text, warnings
 

@@ -5,9 +5,10 @@ import os
 import pytest
 
 from corosyncctl.__main__ import main
-from corosyncctl.change import agent, hosts
+from corosyncctl.change import hosts
 from corosyncctl.change.rollout import Rollout
 from corosyncctl.cluster import programs
+from corosyncctl.commands import agent
 from corosyncd.config import source
 
 NODES = ["n1=192.0.2.1", "n2=192.0.2.2"]

@@ -7,12 +7,13 @@ import pytest
 
 from coroipc.errors import LibraryError, NotExist
 from corosyncctl.__main__ import main
-from corosyncctl.change import agent, hosts, lock, service
+from corosyncctl.change import hosts, lock, service
 from corosyncctl.change.editor import editor
 from corosyncctl.change.edits import NODES, addresses_of
 from corosyncctl.change.quorum_guard import keys_of
 from corosyncctl.cluster.prediction import weights
 from corosyncctl.cluster.snapshot import Link, Node, Snapshot, Votes
+from corosyncctl.commands import agent
 from corosyncctl.commands.new_cluster import NewNode, configuration
 from corosyncctl.ssh import Reply
 from corosyncctl.tool import Failed

@@ -17,7 +17,7 @@ import tempfile
 from collections.abc import Callable
 from contextlib import nullcontext, suppress
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 from coroipc.errors import LibraryError, TimedOut
 from corosyncctl.change import service
@@ -25,12 +25,13 @@ from corosyncctl.change.editor import editor
 from corosyncctl.change.edits import TOTEM, settings_of
 from corosyncctl.change.files import digest, read_text, replace_file
 from corosyncctl.change.lock import fenced, lock_folder
+from corosyncctl.change.protocol import PROTOCOL, PROXMOX_FILE, Json
 from corosyncctl.cluster import programs
 from corosyncctl.cluster.in_force import quorum_contradiction
 from corosyncctl.cluster.prediction import voting_values
 from corosyncctl.cluster.reload import reload_cluster
+from corosyncctl.cluster.reload_preview import PREDICT_SECONDS, predict
 from corosyncctl.cluster.snapshot import ANSWER_SECONDS, Hung, Snapshot, take, take_probed, time_limit
-from corosyncctl.commands.dry_run import PREDICT_SECONDS, predict
 from corosyncctl.device import node as device
 from corosyncctl.tool import Failed, patiently
 from corosyncd.config import source
@@ -39,14 +40,11 @@ from corosyncd.config.load import USERS_DIRECTORY, load
 from corosyncd.knet.key import KEY_FILE
 from libcmap import Cmap, ValueType
 
-PROTOCOL: Final = 1
 LARGEST_REQUEST: Final = 64 << 20
 """Bytes; two configurations of the largest size fit, with every character escaped."""
 BOOT_ID: Final = Path("/proc/sys/kernel/random/boot_id")
-PROXMOX_FILE: Final = "/etc/pve/corosync.conf"
 READ_ONLY: Final = frozenset(("inspect", "check", "key", "report", "device-inspect", "device-export"))
 """The operations that need no lock."""
-Json = dict[str, Any]
 
 
 def add_agent(parser: argparse.ArgumentParser) -> None:

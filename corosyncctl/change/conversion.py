@@ -1,0 +1,124 @@
+"""A configuration file in the other format, with a sentence for everything that cannot be carried over."""
+
+from __future__ import annotations
+
+import tempfile
+from dataclasses import replace
+from pathlib import Path
+from typing import NamedTuple
+
+from corosyncd.config import conf_file, knet, rules, schema, source, yaml_file
+from corosyncd.config.differences import comparable, differences
+from corosyncd.config.document import read_document
+from corosyncd.config.kinds import Kind, translated
+from corosyncd.config.load import load
+from corosyncd.config.nodelist import nodes_on_link_0
+from corosyncd.config.problems import Place, Problem, Problems
+from corosyncd.config.reader import quoted
+from corosyncd.config.tree import Mapping, Node, Scalar, Sequence
+
+
+class Converted(NamedTuple):
+    """``text`` is empty where the file has errors."""
+
+    text: str
+    errors: list[Problem]
+    notes: list[str]
+    """What is lost, or said in other words, for people."""
+
+
+def convert(path: str, *, on_this_host: bool = True) -> Converted:
+    """A corosync.conf as YAML, or YAML as a corosync.conf. ``on_this_host`` also checks the result's addresses and key file."""
+    problems = Problems()
+    tree = source.read(path, problems)
+    if problems.errors:
+        return Converted("", problems.finished()[0], [])
+    notes = Problems()
+    from_conf = path in problems.corosync_confs
+    document = read_document(tree, problems)
+    tree = _converted(tree, "", notes)
+    if from_conf:
+        if knet.used(document) and not knet.ENCRYPTION_KEYS & document.values.keys():
+            tree = _unencrypted(tree)
+            message = "the ring is not encrypted, which YAML must state explicitly: added 'none'"
+            notes.warning(tree.place, "totem.crypto_cipher", message)
+        text = yaml_file.write(tree, schema.LISTS)
+    else:
+        text = conf_file.write(tree, notes)
+    if _has_comments(path):
+        notes.warning(Place(path), "", "comments are not carried over")
+    # What the new file says is compared with the old one, so that no loss goes unsaid.
+    name = "corosync.yaml" if from_conf else "corosync.conf"
+    again = Problems()
+    parse = yaml_file.parse if from_conf else conf_file.parse
+    if not from_conf:
+        again.corosync_confs.add(name)
+    second = read_document(parse(name, text.encode("utf-8", "surrogateescape"), again), again)
+    lost = [row.key for row in differences(comparable(document), comparable(second))]
+    said = {problem.key for problem in notes.warnings}
+    lines = [str(problem) for problem in notes.finished()[1]]
+    lines += [f"{path}: {key}: this cannot be expressed in {name}" for key in lost if key not in said]
+    # YAML is checked more strictly than corosync.conf, in which whatever Corosync accepts is only a warning.
+    rules.check(second, nodes_on_link_0(second))
+    refusals = again.finished()[0] or (_refused_on_this_host(path, name, text) if from_conf and on_this_host else [])
+    lines += [f"the daemon would not start with the result: {problem}" for problem in refusals]
+    return Converted(text, [], lines)
+
+
+def _refused_on_this_host(path: str, name: str, text: str) -> list[Problem]:
+    """The errors that only the result has; the file may be meant for another host."""
+    with tempfile.TemporaryDirectory() as folder:
+        Path(folder, name).write_bytes(text.encode(errors="surrogateescape"))
+        errors = load(f"{folder}/{name}").errors
+    known = {problem.key for problem in load(path).errors} if errors else set()
+    return [replace(problem, file=name) for problem in errors if problem.key not in known]
+
+
+def _converted(section: Mapping, path: str, notes: Problems) -> Mapping:
+    """The section without what has no effect, true and false of YAML as the words that they stand for."""
+    kinds = schema.SECTIONS[path].kinds() if path in schema.SECTIONS else {}
+
+    def converted(node: Node, name: str, kind: Kind | None) -> Node | None:
+        if isinstance(node, Mapping):
+            return _converted(node, name, notes)
+        if isinstance(node, Sequence):
+            items = [converted(item, name, kind) for item in node.items]
+            return Sequence([item for item in items if item is not None], node.place)
+        if kind is not None and not kind.upstream_checks and not _fits(kind, node):
+            notes.warning(node.place, name, f"{quoted(node.text)} has no effect and is omitted")
+            return None
+        return replace(node, text=translated(node, kind.booleans if kind else None), plain=False)
+
+    entries = []
+    for key, node in section.entries:
+        new = converted(node, f"{path}.{key.text}" if path else key.text, kinds.get(key.text))
+        if new is not None:
+            entries.append((key, new))
+    return Mapping(entries, section.place)
+
+
+def _fits(kind: Kind, scalar: Scalar) -> bool:
+    try:
+        kind.parse(scalar)
+    except ValueError:
+        return False
+    return True
+
+
+def _unencrypted(tree: Mapping) -> Mapping:
+    """The file with ``crypto_cipher: none`` at the end of its totem section."""
+    none = (Scalar("crypto_cipher", tree.place), Scalar("none", tree.place))
+    entries: list[tuple[Scalar, Node]] = []
+    for key, node in tree.entries:
+        if key.text == "totem":
+            last = node.items[-1] if isinstance(node, Sequence) else node
+            assert isinstance(last, Mapping)
+            new = Mapping([*last.entries, none], last.place)
+            node = Sequence([*node.items[:-1], new], node.place) if isinstance(node, Sequence) else new
+        entries.append((key, node))
+    return Mapping(entries, tree.place)
+
+
+def _has_comments(path: str) -> bool:
+    with open(path, "rb") as file:
+        return any(line.lstrip().startswith(b"#") for line in file.read(source.MAXIMUM_FILE_SIZE).splitlines())
