@@ -14,6 +14,10 @@ from sphinx.pycode import ModuleAnalyzer
 from sphinx.util.docutils import SphinxDirective
 
 from corosyncctl import json_outputs
+from corosyncctl.json_outputs import cluster, configuration, diagnosis
+
+_MODULES: Final = (cluster, configuration, diagnosis)
+"""Base classes first."""
 
 _SCALARS: Final = {bool: "boolean", int: "integer", float: "number", str: "string", NoneType: "null"}
 
@@ -36,15 +40,15 @@ def _describe(kind: Any, used: list[Any]) -> str:
 
 def _meanings() -> dict[str, dict[str, str]]:
     """The docstring of each field of each class, including inherited ones: a TypedDict does not know its bases."""
-    analyzer = ModuleAnalyzer.for_module(json_outputs.__name__)
-    own = analyzer.find_attr_docs()
     found: dict[str, dict[str, str]] = {}
-    for node in ast.parse(analyzer.code).body:
-        if isinstance(node, ast.ClassDef):
-            fields = {name: text for base in node.bases for name, text in found.get(ast.unparse(base), {}).items()}
-            found[node.name] = fields | {
-                name: " ".join(lines).strip() for (kind, name), lines in own.items() if kind == node.name
-            }
+    for module in _MODULES:
+        analyzer = ModuleAnalyzer.for_module(module.__name__)
+        docs = analyzer.find_attr_docs()
+        for node in ast.parse(analyzer.code).body:
+            if isinstance(node, ast.ClassDef):
+                inherited = {name: text for base in node.bases for name, text in found.get(ast.unparse(base), {}).items()}
+                own = {name: " ".join(lines).strip() for (kind, name), lines in docs.items() if kind == node.name}
+                found[node.name] = inherited | own
     return found
 
 
@@ -64,7 +68,8 @@ class JsonOutputs(SphinxDirective):
     """A table of the commands, and a section for each object."""
 
     def run(self) -> list[nodes.Node]:
-        self.env.note_dependency(json_outputs.__file__)
+        for module in (json_outputs, *_MODULES):
+            self.env.note_dependency(str(module.__file__))
         return self.parse_text_to_nodes("\n".join(_markdown()), allow_section_headings=True)
 
 

@@ -1,0 +1,211 @@
+"""The state of the cluster: nodes, votes, groups and the map."""
+
+from __future__ import annotations
+
+from typing import Literal, TypedDict
+
+Scalar = int | float | str
+
+
+class Versioned(TypedDict):
+    """The field that every top-level object has."""
+
+    schema: int
+    """The version of this format: 1."""
+
+
+class Link(TypedDict):
+    """One link to a node."""
+
+    number: int
+    """The link number."""
+    address: str
+    """That node's address on the link, as configured."""
+    connected: bool
+    """Whether the link is up. Without knet, whether the node is a member."""
+    latency_seconds: float | None
+    """knet's average; null while the link is down, and without knet."""
+    mtu: int | None
+    """Bytes of payload in a packet, as knet has discovered it."""
+    down_count: int | None
+    """How often knet has found the link down, including once at the start."""
+    packets_received: int | None
+    """Given only while the link is down. If it rises, the link has failed in one direction."""
+
+
+class Quarantine(TypedDict):
+    """The record of a node that has disrupted the ring. Times are in seconds."""
+
+    state: Literal["held", "watched"]
+    """Kept out of the ring, or admitted after a recent fault."""
+    cause: str
+    """The latest [fault](../internals/quarantine.md#faults), such as `departed`."""
+    peer: int
+    """The node that it cannot reach; otherwise 0."""
+    faults: int
+    """The number of recent faults."""
+    hold: int
+    """How long it must pass the health check."""
+    healthy: int
+    """How long it has passed."""
+    left: int
+    """The time until readmission if it keeps passing, or until the next trial."""
+    passing: bool
+    """Whether it passes the health check now."""
+
+
+class Node(TypedDict):
+    """A configured node or a member."""
+
+    id: int
+    """The node id."""
+    name: str
+    """Its name, or else its first address."""
+    member: bool
+    """Whether it is in this node's ring."""
+    votes: int | None
+    """Its votes; null if votequorum is not in use or has never seen the node."""
+    links: list[Link]
+    """The links to it."""
+    configured_votes: int
+    """Its `quorum_votes` in the nodelist."""
+    config_version: int | None
+    """As of its last membership; null if it has not been a member."""
+    quarantine: Quarantine | None
+    """Null without a recent fault."""
+    device: Literal["voting", "not voting", "not registered"] | None
+    """The state of the quorum device on a member; null without a device."""
+
+
+class Votes(TypedDict):
+    """votequorum's count."""
+
+    total: int
+    """The votes in this partition."""
+    needed: int
+    """The votes needed for quorum."""
+    expected: int
+    """The expected votes."""
+    device: str | None
+    """The name of the registered quorum device."""
+    device_votes: int
+    """What the device adds to `total` now."""
+    features: list[str]
+    """The options in force that change the count, such as `two_node`."""
+
+
+class Ring(TypedDict):
+    """A ring id."""
+
+    representative: int
+    """The lowest node id among the members."""
+    sequence: int
+    """The ring sequence number."""
+
+
+class Interface(TypedDict):
+    """The local interface for one link."""
+
+    link: int
+    """The link number."""
+    address: str
+    """This node's address on the link."""
+    name: str
+    """Empty if no interface that is up has the address."""
+    carrier: bool
+    """Whether the interface has a carrier."""
+    mtu: int
+    """The interface's MTU; 0 without an interface."""
+
+
+class Snapshot(Versioned):
+    """The cluster as one node sees it."""
+
+    cluster: str
+    """The cluster name."""
+    node: int
+    """The id of the node that was asked."""
+    quorate: bool
+    """Whether its partition has quorum."""
+    ring: Ring
+    """The current ring."""
+    votes: Votes | None
+    """Null if votequorum is not in use."""
+    nodes: list[Node]
+    """All configured nodes and members, by id."""
+    token_timeout_seconds: float
+    """The token timeout in force."""
+    frames_sent: int | None
+    """Frames that this node has multicast since it started."""
+    frames_resent: int | None
+    """Frames that it has retransmitted."""
+    disabled_engines: list[str]
+    """Engines that were disabled after repeated failures."""
+    stalled: bool | None
+    """Whether a test message was not delivered in time; null if none was sent."""
+    cpg_refused: bool
+    """Whether cpg refused the connection for that message."""
+    fixed_mtu: bool
+    """Whether `totem.knet_mtu` replaces path MTU discovery."""
+    corosyncd: bool
+    """False if the daemon is Corosync."""
+    interfaces: list[Interface]
+    """The local interfaces, except loopback."""
+    device_host: str | None
+    """The server of the quorum device; null without a device."""
+    problems: list[str]
+    """Symptoms, as phrases. Findings have the causes."""
+
+
+class QuarantinedNode(Quarantine):
+    """A node and its record."""
+
+    id: int
+    """The node id."""
+    name: str
+    """Its name."""
+
+
+class Quarantines(Versioned):
+    """The quarantine records of the local daemon."""
+
+    nodes: list[QuarantinedNode]
+    """The nodes that are held or have had a recent fault."""
+
+
+class GroupMember(TypedDict):
+    """A process in a group."""
+
+    node: str
+    """The name of its node."""
+    pid: int
+    """Its process id on that node."""
+    program: str | None
+    """Its process name; null on other nodes."""
+
+
+class Group(TypedDict):
+    """A process group."""
+
+    name: str
+    """Its name, with unprintable bytes escaped."""
+    members: list[GroupMember]
+    """Its members on all nodes."""
+
+
+class Groups(Versioned):
+    """The process groups."""
+
+    groups: list[Group]
+    """By name."""
+
+
+class KeyChange(TypedDict):
+    """One change of the map."""
+
+    event: Literal["add", "modify", "delete"]
+    """What happened to the key."""
+    key: str
+    """The key."""
+    value: Scalar | None
+    """The new value, or the old one of a deleted key."""

@@ -1,0 +1,226 @@
+"""Findings, and the outputs that contain them."""
+
+from __future__ import annotations
+
+from typing import Literal, NotRequired, TypedDict
+
+from corosyncctl.json_outputs.cluster import Snapshot, Versioned
+
+
+class LinkId(TypedDict):
+    """A link from the observer to a peer."""
+
+    node: int
+    """The peer's id."""
+    link: int
+    """The link number."""
+
+
+class Evidence(TypedDict):
+    """A log message that supports a finding."""
+
+    node: int
+    """The id of the node that logged it."""
+    time: str
+    """In ISO 8601 format."""
+    text: str
+    """The message."""
+
+
+class Finding(TypedDict):
+    """One thing that is wrong."""
+
+    id: str
+    """One of the ids in [Findings](findings.md)."""
+    severity: Literal["warn", "fail", "critical"]
+    """How bad it is."""
+    summary: str
+    """A sentence for people."""
+    next_step: str
+    """What to do about it."""
+    observer: int
+    """The id of the node that sees it."""
+    nodes: list[int]
+    """The ids of the nodes concerned."""
+    links: list[LinkId]
+    """The links concerned."""
+    evidence: list[Evidence]
+    """The log messages that it rests on."""
+    certain: bool
+    """Whether the cause is directly observed."""
+    candidates: list[str]
+    """The possible causes; empty if it is certain."""
+    command: str
+    """The command that tells the candidates apart."""
+
+
+class Fault(TypedDict):
+    """A finding that is not about a missing node, in an older and shorter form."""
+
+    node: int
+    """The id of the node that sees it."""
+    kind: str
+    """Its class, such as `link down` or `path MTU`."""
+    cause: str
+    """The finding's summary."""
+    next_step: str
+    """What to do about it."""
+    links: list[LinkId]
+    """The links concerned."""
+
+
+class Diagnosed(Versioned):
+    """The findings of a command."""
+
+    diagnosis: list[Finding]
+    """The findings, innermost first."""
+
+
+class View(TypedDict):
+    """One node's own account, fetched over ssh."""
+
+    id: int
+    """The node id."""
+    name: str
+    """Its name."""
+    version: str | None
+    """Its software version; null if it was not reached."""
+    daemon: str | None
+    """The state of its daemon, such as `stopped` or `hung`; null if it was not reached."""
+    snapshot: Snapshot | None
+    """Null unless its daemon responded."""
+    configuration: str
+    """How its files compare with the other nodes': `same`, `differs`, `invalid` and so on."""
+    problems: list[str]
+    """Its symptoms, as phrases."""
+
+
+class StatusWithoutDaemon(Diagnosed):
+    """The status if the local daemon does not respond."""
+
+    faults: list[Fault]
+    """Some of the findings, in an older form."""
+    views: NotRequired[list[View]]
+    """With `--ssh`: every node's own account."""
+    error: NotRequired[str]
+    """Without `--ssh`: why there is no snapshot."""
+
+
+class Status(Snapshot, Diagnosed):
+    """The status. With `--watch` there is one line for each change."""
+
+    faults: list[Fault]
+    """Some of the findings, in an older form."""
+    views: NotRequired[list[View]]
+    """With `--ssh`: every node's own account."""
+
+
+class Check(TypedDict):
+    """The result of one check."""
+
+    rule: str
+    """The name of the check."""
+    severity: Literal["skip", "pass", "warn", "fail"]
+    """`skip` if it could not be checked."""
+    result: Literal["unknown", "pass", "warn", "fail"]
+    """The severity as it is displayed."""
+    measured: str
+    """What was found."""
+    limit: str
+    """What the check demands."""
+    next_step: str
+    """What to do about a warning or failure."""
+    suggestion: str
+    """An optional improvement."""
+    source: str
+    """Where the limit comes from."""
+
+
+class Doctor(Diagnosed):
+    """The checks of this node."""
+
+    findings: list[Check]
+    """Every check, including those that pass."""
+
+
+class Event(TypedDict):
+    """One log message. It also has the [fields of its event](../howto/monitoring.md#filtering-the-json-log)."""
+
+    time: str
+    """In ISO 8601 format."""
+    kind: str
+    """The class under which it is listed, such as `ring` or `link down`, or else its subsystem."""
+    ring: str | None
+    """The ring id, for a new membership."""
+    text: str
+    """The message."""
+    subsystem: str
+    """The logging subsystem."""
+    level: str
+    """The log level; `unknown` if the log omits it."""
+    boot: str
+    """The host's boot id; empty if the log omits it."""
+    event: str | None
+    """The event name; null for an unrecognised message."""
+    host: NotRequired[str]
+    """Given if events of several hosts are listed."""
+
+
+class Explanation(TypedDict):
+    """Why a node is missing, or why it last left."""
+
+    node: int
+    """The node id."""
+    name: str
+    """Its name."""
+    cause: str
+    """Such as `stopped`, `daemon failed`, `network` or `unknown`."""
+    confidence: Literal["certain", "likely", "unknown"]
+    """How far the cause can be relied on."""
+    left: str | None
+    """When it left, in ISO 8601 format."""
+    back: str | None
+    """When it rejoined; null if it has not."""
+    culprits: list[int]
+    """The ids of the nodes at fault, where the cause names any."""
+    detail: str
+    """A particular of the cause, such as an exit status."""
+    evidence: list[Event]
+    """The messages that it rests on. Their `node` is the one that logged them, unless the event has a field of that name."""
+
+
+class Explain(Diagnosed):
+    """The answer to a question about a node, quorum or the links."""
+
+    quorate: bool | None
+    """Whether this partition has quorum; null if the daemon does not respond."""
+    records: list[int]
+    """The ids of the nodes whose logs were read."""
+    links_down: list[str]
+    """A sentence for each direction of a link between members that is down."""
+    explanations: list[Explanation]
+    """One for each node concerned."""
+    faults: list[Fault]
+    """Some of the findings, in an older form."""
+
+
+class Prediction(TypedDict):
+    """The votes without some members."""
+
+    without: list[str]
+    """The names of those members; empty for the present state."""
+    votes: int
+    """The remaining votes."""
+    needed: int
+    """The votes needed for quorum."""
+    quorate: bool
+    """Whether the rest has quorum."""
+    survives_next_loss: bool
+    """Whether it would keep quorum after losing any one more member."""
+
+
+class Quorum(Diagnosed):
+    """The votes now, and with `--without` also the prediction."""
+
+    cases: list[Prediction]
+    """The present state first."""
