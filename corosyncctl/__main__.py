@@ -15,7 +15,7 @@ from corosyncd.extras import needs
 
 __all__ = ["COMMANDS", "main", "parser"]
 
-PATIENCE: Final = 10.0
+BUSY_SECONDS: Final = 10.0
 """Seconds for which a command is repeated that the daemon cannot answer yet."""
 RETRY_SECONDS: Final = 0.2
 
@@ -29,7 +29,7 @@ def main(arguments: list[str] | None = None) -> int:
         words.insert(0, "status")
     with needs("ctl"):
         options = parser(words[0]).parse_args(words)
-    deadline = time.monotonic() + PATIENCE
+    deadline = time.monotonic() + BUSY_SECONDS
     while True:
         try:
             with needs("ctl"):

@@ -66,7 +66,7 @@ _NO_SUDO: Final = re.compile(
 )
 
 
-class Host(NamedTuple):
+class TargetHost(NamedTuple):
     """A node. ssh reaches it by its name or, failing that, by its address."""
 
     name: str
@@ -188,16 +188,16 @@ class Ssh:
 
     def __init__(self) -> None:
         """No host is contacted yet."""
-        self._destinations: dict[Host, tuple[str, ...]] = {}
-        self._without_sudo: dict[Host, str] = {}
+        self._destinations: dict[TargetHost, tuple[str, ...]] = {}
+        self._without_sudo: dict[TargetHost, str] = {}
 
     def run(
         self,
-        commands: Mapping[Host, Sequence[str]],
-        stdin: bytes | Mapping[Host, bytes] = b"",
+        commands: Mapping[TargetHost, Sequence[str]],
+        stdin: bytes | Mapping[TargetHost, bytes] = b"",
         timeout: float | None = None,
-        done: Callable[[Host, Reply], None] | None = None,
-    ) -> dict[Host, Reply]:
+        done: Callable[[TargetHost, Reply], None] | None = None,
+    ) -> dict[TargetHost, Reply]:
         """Run the commands, and call ``done`` as each finishes.
 
         A command is killed after ``timeout`` seconds (default: TIMEOUT_SECONDS), or when an exception interrupts the caller. Its
@@ -206,7 +206,9 @@ class Ssh:
         attempts = self._all(_Call(timeout or TIMEOUT_SECONDS, b""), commands, stdin, done)
         return {host: attempt.reply for host, attempt in attempts.items()}
 
-    def open(self, commands: Mapping[Host, Sequence[str]], ready: bytes, timeout: float) -> dict[Host, Session | Reply]:
+    def open(
+        self, commands: Mapping[TargetHost, Sequence[str]], ready: bytes, timeout: float
+    ) -> dict[TargetHost, Session | Reply]:
         """Start commands that keep running. Return the session of each that has printed ``ready``, or else its reply.
 
         New hosts get a trial login first, so that no session has to wait for a host that is down.
@@ -220,10 +222,10 @@ class Ssh:
     def _all(
         self,
         call: _Call,
-        commands: Mapping[Host, Sequence[str]],
-        stdin: bytes | Mapping[Host, bytes],
-        done: Callable[[Host, Reply], None] | None,
-    ) -> dict[Host, _Attempt]:
+        commands: Mapping[TargetHost, Sequence[str]],
+        stdin: bytes | Mapping[TargetHost, bytes],
+        done: Callable[[TargetHost, Reply], None] | None,
+    ) -> dict[TargetHost, _Attempt]:
         soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
         if soft < (wanted := len(commands) * _DESCRIPTORS):
             resource.setrlimit(resource.RLIMIT_NOFILE, (min(wanted, hard), hard))
@@ -241,7 +243,7 @@ class Ssh:
                 call.cancel()
                 raise
 
-    def _privileged(self, call: _Call, host: Host, words: Sequence[str], request: bytes) -> _Attempt:
+    def _privileged(self, call: _Call, host: TargetHost, words: Sequence[str], request: bytes) -> _Attempt:
         """Use sudo for a login other than root. If it refuses, the login's own rights may be enough."""
         if host.local:
             return _attempt(call, (), words, request, sudo=False)
@@ -256,7 +258,7 @@ class Ssh:
         advice = f"log in as root, or give the login passwordless sudo (NOPASSWD in sudoers): {self._without_sudo[host]}"
         return attempt._replace(reply=attempt.reply._replace(error=f"{attempt.reply.error}; {advice}"))
 
-    def _logged_in(self, call: _Call, host: Host, words: Sequence[str], request: bytes) -> _Attempt:
+    def _logged_in(self, call: _Call, host: TargetHost, words: Sequence[str], request: bytes) -> _Attempt:
         """Try each destination until a login succeeds. If none does, return the most telling failure."""
         failures = []
         for destination in [self._destinations[host]] if host in self._destinations else _destinations(host):
@@ -271,7 +273,7 @@ class Ssh:
         return min(failures, key=lambda each: (bool(_UNRESOLVED.search(each.diagnostics)), each.reply.unreachable))
 
 
-def _destinations(host: Host) -> Iterator[tuple[str, ...]]:
+def _destinations(host: TargetHost) -> Iterator[tuple[str, ...]]:
     yield "--", host.name
     if host.address and host.address != host.name:
         yield "--", host.address

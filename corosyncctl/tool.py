@@ -24,7 +24,7 @@ class Failed(Exception):
         self.status = status
 
 
-def patiently(ask: Callable[[], T], attempts: int) -> T:
+def retry_while_busy(ask: Callable[[], T], attempts: int) -> T:
     """Ask up to so many times, a second apart, while the daemon cannot answer yet. Raises what the last attempt raises."""
     for _ in range(attempts - 1):
         try:

@@ -14,14 +14,14 @@ from corosyncctl.change.edits import NODES, addresses_of, name_of
 from corosyncctl.change.lock import ClusterLock
 from corosyncctl.change.protocol import PROTOCOL, Json
 from corosyncctl.cluster.snapshot import Snapshot
-from corosyncctl.ssh import Host as Host
 from corosyncctl.ssh import Reply, Ssh
+from corosyncctl.ssh import TargetHost as TargetHost
 from corosyncctl.tool import Failed, printable
 
 SECONDS: Final = {"reload": 240.0, "start": 120.0, "retire": 200.0, "report": 120.0, "device-stop": 120.0}
 """Time limits of the operations that wait for a daemon or an init system."""
 DEFAULT_SECONDS: Final = 60.0
-THIS_HOST: Final = Host("this host", local=True)
+THIS_HOST: Final = TargetHost("this host", local=True)
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,7 +65,7 @@ class State:
             return editor(path, text)
         raise Failed(f"{self.default_file} does not exist; 'corosyncctl setup' creates a cluster")
 
-    def hosts(self) -> list[Host]:
+    def hosts(self) -> list[TargetHost]:
         """Return the nodes of the file, taking this state for the local one. Raises Failed."""
         found = []
         for node in self.file().sections(NODES):
@@ -74,18 +74,18 @@ class State:
                     f"{name_of(node)} has no nodeid in {self.file().name}; add the one that corosyncctl status --json shows"
                 )
             address = next(iter(addresses_of(node).values()), "")
-            found.append(Host(name_of(node), int(node["nodeid"]), address, int(node["nodeid"]) == self.node))
+            found.append(TargetHost(name_of(node), int(node["nodeid"]), address, int(node["nodeid"]) == self.node))
         return found
 
 
-def known_hosts(state: State) -> list[Host]:
+def known_hosts(state: State) -> list[TargetHost]:
     """Return the nodes of a host's file, and those that only its daemon still lists."""
     hosts = []
     with suppress(Failed):  # It has no usable file.
         hosts = state.hosts()
     ids = {host.id for host in hosts}
     running = (node for node in (state.snapshot.nodes if state.snapshot else ()) if node.id not in ids)
-    return hosts + [Host(node.name, node.id, node.links[0].address if node.links else "") for node in running]
+    return hosts + [TargetHost(node.name, node.id, node.links[0].address if node.links else "") for node in running]
 
 
 class Agents:
@@ -98,12 +98,12 @@ class Agents:
         self.lock = ClusterLock(self.ssh, config)
 
     def ask(
-        self, operation: str, requests: Mapping[Host, Json], done: Callable[[Host, Json], None] | None = None
-    ) -> dict[Host, Json]:
+        self, operation: str, requests: Mapping[TargetHost, Json], done: Callable[[TargetHost, Json], None] | None = None
+    ) -> dict[TargetHost, Json]:
         """Run an operation on these hosts in parallel. The reply of one that failed has ``failure`` and ``unreachable``."""
-        replies: dict[Host, Json] = {}
+        replies: dict[TargetHost, Json] = {}
 
-        def finished(host: Host, reply: Reply) -> None:
+        def finished(host: TargetHost, reply: Reply) -> None:
             replies[host] = _parse(reply)
             if done:
                 done(host, replies[host])
@@ -117,7 +117,7 @@ class Agents:
         self.ssh.run(commands, inputs, SECONDS.get(operation, DEFAULT_SECONDS), finished)
         return {host: replies[host] for host in requests}
 
-    def states(self, hosts: Iterable[Host], **request: Any) -> dict[Host, State | str]:
+    def states(self, hosts: Iterable[TargetHost], **request: Any) -> dict[TargetHost, State | str]:
         """Return each host's state, or why it is not known."""
         replies = self.ask("inspect", dict.fromkeys(hosts, request))
         return {host: reply.get("failure") or State.from_json(reply) for host, reply in replies.items()}

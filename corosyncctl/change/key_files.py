@@ -12,7 +12,7 @@ from collections.abc import Callable, Collection
 from shlex import quote
 from typing import Final, NamedTuple
 
-from corosyncctl.ssh import Host, Ssh
+from corosyncctl.ssh import Ssh, TargetHost
 from corosyncctl.tool import Failed, printable
 
 _PREAMBLE: Final = 'set -e; digest() { sha256sum < "$1" | cut -c1-64; }'
@@ -37,7 +37,7 @@ def checksum(key: bytes) -> str:
 class KeyFiles:
     """The key file at one path on every host. Each method acts on all hosts in parallel, and raises Unfinished."""
 
-    def __init__(self, ssh: Ssh, hosts: list[Host], path: str, verify_lock: Callable[[], None]) -> None:
+    def __init__(self, ssh: Ssh, hosts: list[TargetHost], path: str, verify_lock: Callable[[], None]) -> None:
         """No host is contacted yet. ``verify_lock`` raises Failed once the cluster lock is lost."""
         self.hosts = hosts
         self._ssh = ssh
@@ -45,7 +45,7 @@ class KeyFiles:
         self._key, self._new, self._old = (quote(path + suffix) for suffix in ("", ".new", ".old"))
         self._directory = quote(os.path.dirname(path) or ".")
 
-    def survey(self) -> dict[Host, Checksums]:
+    def survey(self) -> dict[TargetHost, Checksums]:
         """Return each host's checksums."""
         key, old = self._key, self._old
         outputs = self._run(f"sha256sum < {key}; if test -e {old}; then sha256sum < {old}; else sha256sum < {key}; fi")
@@ -83,7 +83,7 @@ class KeyFiles:
     def _verify(self, key: bytes) -> str:
         return f'test "$(digest {self._new})" = {checksum(key)} || {{ echo the staged key is not the one sent >&2; exit 1; }}'
 
-    def _run(self, script: str, stdin: bytes = b"", *, needs_lock: bool = True) -> dict[Host, str]:
+    def _run(self, script: str, stdin: bytes = b"", *, needs_lock: bool = True) -> dict[TargetHost, str]:
         try:
             if needs_lock:
                 self._verify_lock()

@@ -20,7 +20,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
-from corosyncctl.ssh import Host, Reply, Session, Ssh
+from corosyncctl.ssh import Reply, Session, Ssh, TargetHost
 from corosyncctl.tool import Failed, listed, printable
 from corosyncd.config import source
 
@@ -63,13 +63,13 @@ class ClusterLock:
         self._ssh = ssh
         self._folder = lock_folder(config)
         self._token = secrets.token_hex(16)
-        self._sessions: dict[Host, Session] = {}
-        self._heard: dict[Host, float] = {}
-        self._lost: set[Host] = set()
+        self._sessions: dict[TargetHost, Session] = {}
+        self._heard: dict[TargetHost, float] = {}
+        self._lost: set[TargetHost] = set()
         self._mutex = threading.Lock()
         self._released = threading.Event()
 
-    def acquire(self, hosts: Collection[Host]) -> dict[Host, Reply]:
+    def acquire(self, hosts: Collection[TargetHost]) -> dict[TargetHost, Reply]:
         """Lock the hosts, and return the replies of those that failed. Raises Failed if another command holds any.
 
         All are tried at once. If one is taken, they are locked one by one in the order of their names, which one contender wins.
@@ -85,7 +85,7 @@ class ClusterLock:
                     raise Failed(f"{failed[host].error.partition('; log in as root')[0]}; wait until it has finished")
         return failed
 
-    def _try(self, hosts: Collection[Host], wait: int) -> dict[Host, Reply]:
+    def _try(self, hosts: Collection[TargetHost], wait: int) -> dict[TargetHost, Reply]:
         command = printable(shlex.join(["corosyncctl", *sys.argv[1:]]))[:200]
         user = os.environ.get("SUDO_USER") or os.environ.get("LOGNAME") or f"user {os.getuid()}"
         holder = f"{user} on {socket.gethostname()} (pid {os.getpid()}, since {time.strftime('%H:%M:%S %Z')}): {command}"
@@ -125,7 +125,7 @@ class ClusterLock:
             if self._lost:
                 raise Failed(f"the cluster lock was lost on {listed(host.name for host in sorted(self._lost))}")
 
-    def proof(self, host: Host) -> dict[str, str] | None:
+    def proof(self, host: TargetHost) -> dict[str, str] | None:
         """Return the arguments of ``fenced`` for a host, or None if it is not locked."""
         locked = any(host.name == each.name for each in self._sessions)
         return {"folder": self._folder, "token": self._token} if locked else None

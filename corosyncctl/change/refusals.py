@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from ipaddress import ip_address
 
-from corosyncctl.change.hosts import Host, State
+from corosyncctl.change.hosts import State, TargetHost
 from corosyncctl.change.protocol import PROXMOX_FILE, Json
 from corosyncctl.cluster.snapshot import Snapshot
 from corosyncctl.tool import Failed
@@ -20,7 +20,7 @@ def refuse_proxmox(state: State, name: str) -> None:
         )
 
 
-def refuse_loopback(replies: Mapping[Host, Json]) -> None:
+def refuse_loopback(replies: Mapping[TargetHost, Json]) -> None:
     """Loopback addresses work only if all nodes have them and share one network stack."""
     one_host = len({reply.get("network") for reply in replies.values()}) == 1
     for host, reply in replies.items():
@@ -34,10 +34,10 @@ def refuse_loopback(replies: Mapping[Host, Json]) -> None:
 
 
 def refuse_bystanders(
-    views: Mapping[Host, Snapshot],
-    replies: Mapping[Host, Json],
+    views: Mapping[TargetHost, Snapshot],
+    replies: Mapping[TargetHost, Json],
     assumed_down: Collection[str],
-    leaver: Host | None,
+    leaver: TargetHost | None,
     leaver_failure: str,
 ) -> None:
     """Every member takes part in a reload, and must keep a link to every other."""

@@ -9,7 +9,7 @@ from typing import Final
 
 from corosyncctl import terminal
 from corosyncctl.change.edits import redacted, settings_of, shared_settings
-from corosyncctl.change.hosts import Host, State
+from corosyncctl.change.hosts import State, TargetHost
 from corosyncctl.change.protocol import Json
 from corosyncctl.tool import listed, printable
 from corosyncd.config.load import USERS_DIRECTORY
@@ -17,7 +17,7 @@ from corosyncd.config.load import USERS_DIRECTORY
 _COMMENT: Final = re.compile(r"(?:^|[ \t])#[# \t]*(\S[^\r\n]*?)[ \t\r]*$", re.MULTILINE)
 
 
-def show_diffs(states: Mapping[Host, State], files: Mapping[Host, Mapping[str, str]]) -> None:
+def show_diffs(states: Mapping[TargetHost, State], files: Mapping[TargetHost, Mapping[str, str]]) -> None:
     """Print each distinct diff once, with the hosts that get it."""
     diffs: dict[tuple[str, tuple[str, ...]], tuple[list[str], list[str]]] = {}
     for host, planned in files.items():
@@ -37,7 +37,7 @@ def show_diffs(states: Mapping[Host, State], files: Mapping[Host, Mapping[str, s
             screen.print(terminal.text(line.expandtabs(4), {"+": "green", "-": "red"}.get(line[0], "dim")), soft_wrap=True)
 
 
-def show_effects(users: Mapping[Host, Collection[str]], replies: Mapping[Host, Json]) -> None:
+def show_effects(users: Mapping[TargetHost, Collection[str]], replies: Mapping[TargetHost, Json]) -> None:
     """Print the new files in uidgid.d, and the consequences and warnings in the replies to ``check``."""
     for host, names in users.items():
         print(printable(f"{USERS_DIRECTORY} on {host.name} gets {listed(names, len(names))}"))
@@ -52,7 +52,7 @@ def show_effects(users: Mapping[Host, Collection[str]], replies: Mapping[Host, J
     print(flush=True)
 
 
-def _show_grouped(prefix: str, lines: Mapping[Host, Iterable[str]]) -> None:
+def _show_grouped(prefix: str, lines: Mapping[TargetHost, Iterable[str]]) -> None:
     """Print each distinct line once, with its hosts unless it comes from all."""
     hosts: dict[str, list[str]] = {}
     for host, each in lines.items():
@@ -74,8 +74,8 @@ def _content(files: Mapping[str, str]) -> set[tuple[str, str]]:
 
 
 def discarded(
-    states: Mapping[Host, State], files: Mapping[Host, Mapping[str, str]], hosts: Collection[Host], version: int
-) -> dict[Host, list[str]]:
+    states: Mapping[TargetHost, State], files: Mapping[TargetHost, Mapping[str, str]], hosts: Collection[TargetHost], version: int
+) -> dict[TargetHost, list[str]]:
     """Return what these hosts would lose that is their own, as opposed to what was edited out of this node's file.
 
     Content is common if this node had it, in force or in its previous file, or if all other nodes have it or had it. So are

@@ -18,7 +18,7 @@ from corosyncctl import terminal
 from corosyncctl.change import quorum_guard, review
 from corosyncctl.change.editor import Editor, editor
 from corosyncctl.change.edits import TOTEM, settings_of, shared_settings, version_of
-from corosyncctl.change.hosts import Agents, Host, State, known_hosts
+from corosyncctl.change.hosts import Agents, State, TargetHost, known_hosts
 from corosyncctl.change.protocol import Json
 from corosyncctl.change.quorum_guard import Participant, Plan, keys_of
 from corosyncctl.change.refusals import refuse_bystanders, refuse_loopback, refuse_proxmox
@@ -46,29 +46,29 @@ class Rollout:
         """Whether it may be turned on."""
         self._assumed_down: list[str] = getattr(options, "assume_down", [])
         self._skipped: list[str] = [*getattr(options, "skip", []), *self._assumed_down]
-        self.states: dict[Host, State] = {}
-        self.files: dict[Host, dict[str, str]] = {}
+        self.states: dict[TargetHost, State] = {}
+        self.files: dict[TargetHost, dict[str, str]] = {}
         """What each host is to have, by path."""
-        self.keys: dict[Host, bytes] = {}
+        self.keys: dict[TargetHost, bytes] = {}
         """For the hosts that need the key."""
-        self.users: dict[Host, dict[str, str]] = {}
+        self.users: dict[TargetHost, dict[str, str]] = {}
         """Files to put into uidgid.d, by name."""
-        self.superseded: dict[Host, list[str]] = {}
+        self.superseded: dict[TargetHost, list[str]] = {}
         """Files that are renamed when the host gets its configuration in the other format."""
-        self.joiners: set[Host] = set()
+        self.joiners: set[TargetHost] = set()
         """Stopped hosts without a file of this cluster. They get theirs last, so that they cannot vote too early."""
-        self.leaver: Host | None = None
+        self.leaver: TargetHost | None = None
         """The node that is being removed."""
         self.leaver_failure = ""
         """Why it cannot be stopped, if that is so."""
         self.begun = False
         self._may_skip = hasattr(options, "skip")
-        self._edited: set[Host] = set()
+        self._edited: set[TargetHost] = set()
         self._validated = False
         self._stand_alone = False
         self._backup = True
 
-    def begin(self, *, joiner: Host | None = None, leaver: str = "", check_names: bool = True) -> list[Host]:
+    def begin(self, *, joiner: TargetHost | None = None, leaver: str = "", check_names: bool = True) -> list[TargetHost]:
         """Lock and inspect this node's cluster. Return the nodes that stay in it and are not skipped, this node first.
 
         A ``joiner``, and the ``leaver`` with this name or id, are locked as well, but are not returned.
@@ -104,7 +104,7 @@ class Rollout:
                 others = listed(host.name for host in self.local.hosts())
                 raise Failed(f"cannot skip {name}: expected another node, such as {others}; omit a node that is already removed")
 
-    def lock(self, hosts: Collection[Host], *, skippable: Collection[Host] = ()) -> None:
+    def lock(self, hosts: Collection[TargetHost], *, skippable: Collection[TargetHost] = ()) -> None:
         """Take the cluster lock on these hosts, and on the leaver if it is reachable. A dry run takes none."""
         if self.leaver and self.leaver.name in self._skipped:
             self.leaver_failure = "it is skipped"
@@ -124,12 +124,14 @@ class Rollout:
         """This node's state, as inspected under the lock."""
         return next(state for host, state in self.states.items() if host.local)
 
-    def step(self, title: str, operation: str, requests: Mapping[Host, Json], result: Callable[[Json], str]) -> dict[Host, Json]:
+    def step(
+        self, title: str, operation: str, requests: Mapping[TargetHost, Json], result: Callable[[Json], str]
+    ) -> dict[TargetHost, Json]:
         """Run an operation and print a line per node. It fails if any reply has a ``failure`` or ``errors``."""
         self.agents.lock.verify()
         with terminal.progress(title, (host.name for host in requests)) as finished:
 
-            def done(host: Host, reply: Json) -> None:
+            def done(host: TargetHost, reply: Json) -> None:
                 problem = _problem(operation, reply)
                 finished(host.name, problem or result(reply), not problem)
 
@@ -139,7 +141,7 @@ class Rollout:
             raise Failed(f"the step '{title}' failed on {listed(failed)}{_skip_hint(down) if self._may_skip else ''}")
         return replies
 
-    def inspect(self, hosts: Iterable[Host], **request: object) -> None:
+    def inspect(self, hosts: Iterable[TargetHost], **request: object) -> None:
         """Read the state of hosts that must take part."""
         replies = self.step(
             "inspect",
@@ -159,14 +161,14 @@ class Rollout:
         names = [*self._skipped, *([self.leaver.name] if self.leaver and self.leaver_failure else [])]
         return [name for name in dict.fromkeys(names) if name not in self._assumed_down]
 
-    def plan_again(self, hosts: Iterable[Host]) -> None:
+    def plan_again(self, hosts: Iterable[TargetHost]) -> None:
         """Begin a further change under the same lock. Each FILE.bak keeps what the file was before the command."""
         self.files, self.keys, self.users, self.superseded, self.joiners = {}, {}, {}, {}, set()
         self._assumed_down = [name for name in self._assumed_down if not (self.leaver and self.leaver.name == name)]
         self.leaver, self._backup = None, False
         self.inspect(hosts)
 
-    def _inspect_leaver(self, leaver: Host) -> None:
+    def _inspect_leaver(self, leaver: TargetHost) -> None:
         state = self.agents.states([leaver], compare=False)[leaver]
         if isinstance(state, str):
             self.leaver_failure = state
@@ -176,18 +178,18 @@ class Rollout:
         if state.node not in (None, leaver.id) or len(cluster) > 1:
             raise Failed(f"the host that ssh reaches as {leaver.name} is another node, or belongs to another cluster")
 
-    def recall_leaver(self, leaver: Host) -> None:
+    def recall_leaver(self, leaver: TargetHost) -> None:
         """Find out whether a node that an earlier run has removed was also stopped."""
         state = "it is skipped" if leaver.name in self._skipped else self.agents.states([leaver], compare=False)[leaver]
         self.leaver = leaver
         self.leaver_failure = state if isinstance(state, str) else "" if state.daemon == "stopped" else "it is running"
 
     @property
-    def views(self) -> dict[Host, Snapshot]:
+    def views(self) -> dict[TargetHost, Snapshot]:
         """The snapshots of the running nodes."""
         return {host: state.snapshot for host, state in self.states.items() if state.snapshot}
 
-    def edit(self, hosts: Iterable[Host], change: Callable[[Editor], None]) -> None:
+    def edit(self, hosts: Iterable[TargetHost], change: Callable[[Editor], None]) -> None:
         """Edit each host's own files, and verify that they then agree."""
         for host in hosts:
             if not self.states[host].files:
@@ -223,7 +225,7 @@ class Rollout:
                 file.put(TOTEM, "config_version", str(version))
                 files[path] = file.text
 
-    def _each_file(self) -> Iterator[tuple[Host, str, bool]]:
+    def _each_file(self) -> Iterator[tuple[TargetHost, str, bool]]:
         for host, files in self.files.items():
             yield from ((host, path, text != self.states[host].files.get(path)) for path, text in files.items())
 
@@ -283,7 +285,7 @@ class Rollout:
             self._write(self.joiners)
         self._validated = False
 
-    def _retire(self, leaver: Host) -> None:
+    def _retire(self, leaver: TargetHost) -> None:
         def obstacle(state: State) -> str:
             node = state.snapshot and state.snapshot.find(str(leaver.id))
             return f"{leaver.name} is still a member" if node and node.member else ""
@@ -301,9 +303,9 @@ class Rollout:
             raise
         self.wait("leave", self.views, f"continues without {leaver.name}", obstacle)
 
-    def _write(self, hosts: Iterable[Host]) -> None:
+    def _write(self, hosts: Iterable[TargetHost]) -> None:
         """Install what has changed. The lowest node id goes first: there, a command of a version without the lock fails."""
-        requests: dict[Host, Json] = {}
+        requests: dict[TargetHost, Json] = {}
         for host in sorted(hosts):
             if files := uploads(self.states[host], self.files[host], self.keys.get(host), self.users.get(host, {})):
                 requests[host] = {"files": files, "superseded": self.superseded.get(host, []), "backup": self._backup}
@@ -324,13 +326,13 @@ class Rollout:
             "verify", views, "in force", lambda state: state.pending and f"not in force: {listed(state.pending)}", compare=True
         )
 
-    def start(self, hosts: Iterable[Host]) -> None:
+    def start(self, hosts: Iterable[TargetHost]) -> None:
         """Start and enable the daemons."""
         self.begun = True
         self.step("start", "start", {host: {} for host in hosts}, lambda reply: str(reply["how"]))
 
     def wait(
-        self, title: str, hosts: Iterable[Host], result: str, obstacle: Callable[[State], object], *, compare: bool = False
+        self, title: str, hosts: Iterable[TargetHost], result: str, obstacle: Callable[[State], object], *, compare: bool = False
     ) -> None:
         """Poll each host until ``obstacle`` returns nothing for it."""
         waiting = list(hosts)
@@ -355,7 +357,7 @@ class Rollout:
                     raise Failed(f"the step '{title}' did not finish within {SETTLE_SECONDS:g} s; see corosyncctl explain --ssh")
                 time.sleep(POLL_SECONDS if waiting else 0)
 
-    def wait_connected(self, hosts: Collection[Host]) -> None:
+    def wait_connected(self, hosts: Collection[TargetHost]) -> None:
         """Wait until these hosts are members of one ring, with all links between them up."""
         ids = {host.id for host in hosts}
 
@@ -370,7 +372,7 @@ class Rollout:
 
         self.wait("connect", hosts, "a member, with all links up", obstacle)
 
-    def fetch_key(self, host: Host) -> bytes:
+    def fetch_key(self, host: TargetHost) -> bytes:
         """Return a host's key file."""
         reply = self.agents.ask("key", {host: {"key_file": self.states[host].key_file}})[host]
         if "failure" in reply:
@@ -383,7 +385,7 @@ def _problem(operation: str, reply: Json) -> str:
     return str(reply.get("failure") or "; ".join(problems[:3]))
 
 
-def _skip_hint(hosts: Iterable[Host]) -> str:
+def _skip_hint(hosts: Iterable[TargetHost]) -> str:
     flags = " ".join(f"--skip {host.name}" for host in hosts)
     return flags and f"; to leave out what is down, add {flags}"
 

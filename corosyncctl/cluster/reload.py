@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 
 from coroipc.errors import InvalidParameter, TryAgain
 from corosyncctl.cluster.snapshot import time_limit
-from corosyncctl.tool import patiently, printable
+from corosyncctl.tool import printable, retry_while_busy
 from corosyncd.icmap.runtime_keys import RELOAD_ERROR, RELOAD_REPORTS, RELOAD_SUMMARY
 from libcfg import Cfg
 from libcmap import Cmap, Plain
@@ -45,7 +45,7 @@ def reload_cluster() -> list[Result]:
     with time_limit(RELOAD_SECONDS + RESULT_SECONDS), Cfg() as cfg, Cmap() as cmap:
         own = cfg.local_nodeid()
         try:
-            patiently(cfg.reload_configuration, ATTEMPTS)
+            retry_while_busy(cfg.reload_configuration, ATTEMPTS)
             status = "applied"
         except InvalidParameter:
             status = "refused"

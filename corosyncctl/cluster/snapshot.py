@@ -33,7 +33,7 @@ NOT_RESPONDED: Final = "the daemon has not responded"
 VOTING: Final = "voting"
 
 
-class Link(NamedTuple):
+class ObservedLink(NamedTuple):
     """One link to a node, with the node's own address on it."""
 
     number: int
@@ -48,14 +48,14 @@ class Link(NamedTuple):
     """Read only while the link is down: if it still rises, the link has failed in one direction."""
 
 
-class Node(NamedTuple):
+class ObservedNode(NamedTuple):
     """A configured node or a member. ``votes`` is None where votequorum is not the provider or does not know the node."""
 
     id: int
     name: str
     member: bool
     votes: int | None
-    links: tuple[Link, ...]
+    links: tuple[ObservedLink, ...]
     configured_votes: int = 1
     config_version: int | None = None
     """As of its last membership."""
@@ -72,6 +72,9 @@ class Node(NamedTuple):
     def reachable(self) -> bool:
         """Whether its daemon answers on some link, which it may do without being a member."""
         return any(link.connected for link in self.links)
+
+
+Link, Node = ObservedLink, ObservedNode  # The names in earlier releases.
 
 
 class Votes(NamedTuple):
@@ -100,7 +103,7 @@ class Snapshot(NamedTuple):
     sequence: int
     """... and a sequence number."""
     votes: Votes | None
-    nodes: tuple[Node, ...]
+    nodes: tuple[ObservedNode, ...]
     token_timeout_seconds: float
     frames_sent: int | None
     frames_resent: int | None
@@ -121,12 +124,12 @@ class Snapshot(NamedTuple):
     """The server of the configured quorum device; empty if it has none, and None without a device."""
 
     @property
-    def missing(self) -> list[Node]:
+    def missing(self) -> list[ObservedNode]:
         """The configured nodes that are not members."""
         return [node for node in self.nodes if not node.member]
 
     @property
-    def quarantined(self) -> list[Node]:
+    def quarantined(self) -> list[ObservedNode]:
         """The nodes that are kept out of the ring, which may include this one."""
         return [node for node in self.nodes if node.held]
 
@@ -153,11 +156,11 @@ class Snapshot(NamedTuple):
         ]
         return found + [f"engine {name} is disabled after repeated failures" for name in self.disabled_engines]
 
-    def find(self, name: str) -> Node | None:
+    def find(self, name: str) -> ObservedNode | None:
         """The node with this name or id."""
         return next((node for node in self.nodes if name in (node.name, str(node.id))), None)
 
-    def named(self, names: Iterable[str]) -> list[Node]:
+    def named(self, names: Iterable[str]) -> list[ObservedNode]:
         """The nodes with these names or ids. Raises Failed for one that there is not."""
         found = []
         for name in names:
@@ -167,7 +170,7 @@ class Snapshot(NamedTuple):
             found.append(node)
         return found
 
-    def members_named(self, names: Iterable[str]) -> list[Node]:
+    def members_named(self, names: Iterable[str]) -> list[ObservedNode]:
         """The members with these names or ids. Raises Failed for one that is none."""
         found = self.named(names)
         for node in found:
@@ -213,7 +216,9 @@ class Snapshot(NamedTuple):
 
         def node(fields: Mapping[str, Any]) -> Any:
             entry = known(Quarantine, fields["quarantine"]) if fields.get("quarantine") else None
-            return known(Node, fields, links=tuple(known(Link, link) for link in fields["links"]), quarantine=entry)
+            return known(
+                ObservedNode, fields, links=tuple(known(ObservedLink, link) for link in fields["links"]), quarantine=entry
+            )
 
         nodes = map(node, data["nodes"])
         votes = data["votes"] and known(Votes, data["votes"], features=tuple(data["votes"]["features"]))
@@ -362,7 +367,7 @@ class Reader:
         except CorosyncError:
             return None  # It was never a member.
 
-    def _node(self, node: ConfiguredNode, member: bool, device: bool) -> Node:
+    def _node(self, node: ConfiguredNode, member: bool, device: bool) -> ObservedNode:
         name = printable(node.name or node.addresses.get(0, "")) or f"node {node.id}"
         addresses = node.addresses or self._multicast_addresses(node.id)
         links = tuple(self._link(node.id, link, printable(address), member) for link, address in addresses.items())
@@ -370,7 +375,7 @@ class Reader:
         info = self._info(node.id) if member or version is not None else None
         entry = read_quarantine(self.statistics, node.id) if self._quarantines else None
         state = _device(info, device) if info and member else None
-        return Node(node.id, name, member, info.votes if info else None, links, node.votes, version, entry, state)
+        return ObservedNode(node.id, name, member, info.votes if info else None, links, node.votes, version, entry, state)
 
     def _multicast_addresses(self, node: int) -> dict[int, str]:
         """A ring over multicast needs no nodelist."""
@@ -379,20 +384,24 @@ class Reader:
         except CorosyncError:
             return {}
 
-    def _link(self, node: int, link: int, address: str, member: bool) -> Link:
+    def _link(self, node: int, link: int, address: str, member: bool) -> ObservedLink:
         self._progress()
         if node == self._local or not self._knet:
-            return Link(link, address, member)
+            return ObservedLink(link, address, member)
 
         def counter(name: str) -> int | None:
             return number(self.statistics, f"stats.knet.node{node}.link{link}.{name}")
 
         if not member and not counter("rx_total_packets"):  # One request instead of three, for each node that is switched off.
-            return Link(link, address, False, packets_received=0)
+            return ObservedLink(link, address, False, packets_received=0)
         if not counter("connected"):
-            return Link(link, address, False, down_count=counter("down_count"), packets_received=counter("rx_total_packets"))
+            return ObservedLink(
+                link, address, False, down_count=counter("down_count"), packets_received=counter("rx_total_packets")
+            )
         microseconds = counter("latency_ave")
-        return Link(link, address, True, microseconds / 1e6 if microseconds else None, counter("mtu"), counter("down_count"))
+        return ObservedLink(
+            link, address, True, microseconds / 1e6 if microseconds else None, counter("mtu"), counter("down_count")
+        )
 
 
 def number(cmap: Cmap, key: str) -> int | None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from corosyncctl.cluster.snapshot import VOTING, Node, Snapshot, Votes
+from corosyncctl.cluster.snapshot import VOTING, ObservedNode, Snapshot, Votes
 from corosyncctl.tool import counted, listed
 
 WARNING: Final = 1
@@ -24,7 +24,7 @@ def verdict(snapshot: Snapshot) -> str:
     return f"quorate: {numbers}" if snapshot.quorate else f"NO QUORUM: {numbers}"
 
 
-def way_back(snapshot: Snapshot, running: Sequence[Node] | None = ()) -> str:
+def quorum_advice(snapshot: Snapshot, running: Sequence[ObservedNode] | None = ()) -> str:
     """Which voters would restore quorum, and what to do if they never return.
 
     ``running`` are missing nodes that still answer, besides those whose links are up; None if that was not checked.
@@ -33,23 +33,23 @@ def way_back(snapshot: Snapshot, running: Sequence[Node] | None = ()) -> str:
     absent, votes = snapshot.missing, snapshot.votes
     if votes is None or not absent:
         return "Quorum returns when the quorum device or more nodes vote."
-    ways = _ways(snapshot, votes)
+    voters = _missing_voters(snapshot, votes)
     if alive := [node.name for node in absent if node.reachable or node in (running or ())]:
-        return f"{ways} {listed(alive)} still {'answers' if len(alive) == 1 else 'answer'}: {_DO_NOT}"
+        return f"{voters} {listed(alive)} still {'answers' if len(alive) == 1 else 'answer'}: {_DO_NOT}"
     if held := [node.name for node in snapshot.quarantined]:
         return (
-            f"{ways} {listed(held)} {'is' if len(held) == 1 else 'are'} quarantined, so missing nodes may be running: {_DO_NOT}"
+            f"{voters} {listed(held)} {'is' if len(held) == 1 else 'are'} quarantined, so missing nodes may be running: {_DO_NOT}"
         )
     if running is None:
-        return f"{ways} To check whether the missing nodes are still running: corosyncctl explain quorum"
+        return f"{voters} To check whether the missing nodes are still running: corosyncctl explain quorum"
     either = "it is" if len(absent) == 1 else "they are"
     return (
-        f"{ways} Only if you have confirmed that {either} powered off (risk of split brain):\n"
+        f"{voters} Only if you have confirmed that {either} powered off (risk of split brain):\n"
         f"  corosyncctl quorum expect {sum(node.votes or 0 for node in snapshot.nodes if node.member) + votes.device_votes or 1}"
     )
 
 
-def _ways(snapshot: Snapshot, votes: Votes) -> str:
+def _missing_voters(snapshot: Snapshot, votes: Votes) -> str:
     absent, lacking = snapshot.missing, votes.needed - votes.total
     if lacking <= 0:
         return f"After a start, all nodes must first be seen together (wait_for_all): start {listed(n.name for n in absent)}."
@@ -59,11 +59,11 @@ def _ways(snapshot: Snapshot, votes: Votes) -> str:
     if sum(weights) < lacking:
         return "The missing nodes alone have too few votes to restore quorum."
     if 0 < len(sufficient) <= 3:
-        ways = " or with ".join(sufficient)
+        voters = " or with ".join(sufficient)
     elif sum(weights) == lacking and all(weights):
-        ways = listed(node.name for node in absent)
+        voters = listed(node.name for node in absent)
     elif len(set(weights)) == 1:
-        ways = f"any {counted(-(-lacking // weights[0]), 'more node')}"
+        voters = f"any {counted(-(-lacking // weights[0]), 'more node')}"
     else:
-        ways = counted(lacking, "more vote")
-    return f"Quorum returns with {ways}{device}."
+        voters = counted(lacking, "more vote")
+    return f"Quorum returns with {voters}{device}."

@@ -33,7 +33,7 @@ from corosyncctl.cluster.reload import reload_cluster
 from corosyncctl.cluster.reload_preview import PREDICT_SECONDS, predict
 from corosyncctl.cluster.snapshot import ANSWER_SECONDS, Hung, Snapshot, take, take_probed, time_limit
 from corosyncctl.device import node as device
-from corosyncctl.tool import Failed, patiently
+from corosyncctl.tool import Failed, retry_while_busy
 from corosyncd.config import source
 from corosyncd.config.addresses import is_elsewhere
 from corosyncd.config.load import USERS_DIRECTORY, load
@@ -66,7 +66,7 @@ def agent(options: argparse.Namespace) -> int:
     lock = request.get("lock") or {"folder": lock_folder(options.config)}
     with nullcontext() if options.operation in READ_ONLY else fenced(**lock):
         # The retries are here because the caller's would find standard input consumed.
-        reply = patiently(lambda: _OPERATIONS[options.operation](options.config, request), 10)
+        reply = retry_while_busy(lambda: _OPERATIONS[options.operation](options.config, request), 10)
     print(json.dumps(reply))
     return 0
 

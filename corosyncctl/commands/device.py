@@ -10,7 +10,7 @@ from contextlib import suppress
 from corosyncctl.change.command import conclude, rolling_out
 from corosyncctl.change.editor import editor
 from corosyncctl.change.edits import DEVICE, NET, NODES, QUORUM, TOTEM, addresses_of, is_on, name_of
-from corosyncctl.change.hosts import Host
+from corosyncctl.change.hosts import TargetHost
 from corosyncctl.change.options import add_common_arguments
 from corosyncctl.change.quorum_guard import LosesQuorum
 from corosyncctl.change.rollout import Rollout
@@ -43,15 +43,15 @@ def add_algorithm_argument(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--algorithm", choices=settings.ALGORITHMS, help=text)
 
 
-def _parse_host(text: str) -> Host:
+def _parse_host(text: str) -> TargetHost:
     name, _, address = text.partition("=")
     if not re.fullmatch(r"[\w:][\w.:%-]*(=[\w:][\w.:%-]*)?", text, re.ASCII):
         raise argparse.ArgumentTypeError(f"expected HOST or HOST=ADDRESS, got {text!r}; set an ssh user in ~/.ssh/config")
-    return Host(name, address=address or name)
+    return TargetHost(name, address=address or name)
 
 
 def _add(options: argparse.Namespace) -> int:
-    host: Host = options.host
+    host: TargetHost = options.host
     with rolling_out(options) as rollout:
         hosts = rollout.begin()
         _refuse_unsuitable(rollout, host)
@@ -87,7 +87,7 @@ def _add(options: argparse.Namespace) -> int:
     return conclude(options, f"The quorum device on {host.name} {state}, with the algorithm {algorithm} and TLS.")
 
 
-def _refuse_unsuitable(rollout: Rollout, host: Host) -> None:
+def _refuse_unsuitable(rollout: Rollout, host: TargetHost) -> None:
     file = rollout.local.file()
     nodes = file.sections(NODES)
     if file.get(QUORUM, "provider") != "corosync_votequorum" or len(nodes) < 2:
@@ -109,7 +109,7 @@ def _refuse_unsuitable(rollout: Rollout, host: Host) -> None:
         )
 
 
-def _refuse_namesake(rollout: Rollout, nodes: Clients, server: ServerState, host: Host) -> None:
+def _refuse_namesake(rollout: Rollout, nodes: Clients, server: ServerState, host: TargetHost) -> None:
     """qnetd tells clusters apart by name only, and would take two with one name for partitions of the same."""
     absent = {each.id for each in rollout.local.hosts()} - {each.id for each in nodes.reports}
     ours = {each.id for each, report in nodes.reports.items() if report["running"]}
@@ -160,7 +160,7 @@ def _remove(options: argparse.Namespace) -> int:
     return conclude(options, "The quorum device was removed. Its server was left as it is.")
 
 
-def _has_had_device(rollout: Rollout, hosts: Collection[Host]) -> bool:
+def _has_had_device(rollout: Rollout, hosts: Collection[TargetHost]) -> bool:
     """An interrupted run may have left it only in the previous files."""
     for state in (rollout.states[host] for host in hosts):
         for path, text in (*state.files.items(), *state.previous_files.items()):

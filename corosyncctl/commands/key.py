@@ -16,7 +16,7 @@ from corosyncctl.change.new_key import KEY_BYTES, write_key
 from corosyncctl.cluster.node_list import configured_nodes
 from corosyncctl.cluster.reload_preview import KEY, PREDICT_SECONDS, predict
 from corosyncctl.cluster.snapshot import ANSWER_SECONDS, time_limit
-from corosyncctl.ssh import Host
+from corosyncctl.ssh import TargetHost
 from corosyncctl.tool import Failed, printable
 from corosyncd.config.load import load
 from corosyncd.config.problems import Outcome
@@ -78,12 +78,12 @@ def _rotate(options: argparse.Namespace) -> int:
     return 0
 
 
-def _hosts() -> list[Host]:
+def _hosts() -> list[TargetHost]:
     with time_limit(ANSWER_SECONDS), Cmap() as cmap, Cfg() as cfg:
         own, nodes = cfg.local_nodeid(), configured_nodes(cmap)
     addresses = [next(iter(node.addresses.values()), "") for node in nodes]
     return [
-        Host(node.name or address or f"node {node.id}", node.id, address, node.id == own)
+        TargetHost(node.name or address or f"node {node.id}", node.id, address, node.id == own)
         for node, address in zip(nodes, addresses, strict=True)
     ]
 

@@ -15,7 +15,7 @@ from dataclasses import replace
 from typing import Final, NoReturn
 
 from coroipc.errors import CorosyncError, TryAgain
-from corosyncctl.change.hosts import Host
+from corosyncctl.change.hosts import TargetHost
 from corosyncctl.change.key_files import KeyFiles, Unfinished, checksum
 from corosyncctl.change.rollout import Rollout
 from corosyncctl.cluster.encryption import fingerprint_in_force, fingerprint_of
@@ -32,7 +32,7 @@ _INTERRUPTS: Final = (signal.SIGINT, signal.SIGTERM)
 _RERUN: Final = "Run 'corosyncctl key rotate --ssh' again before you restart any node."
 
 
-def rotate(rollout: Rollout, hosts: list[Host], path: str, loaded: Outcome, key: bytes) -> None:
+def rotate(rollout: Rollout, hosts: list[TargetHost], path: str, loaded: Outcome, key: bytes) -> None:
     """Install ``key`` at ``path`` on the locked hosts and bring it into force. ``loaded`` is the local file. Raises Failed."""
     files = KeyFiles(rollout.agents.ssh, hosts, path, rollout.agents.lock.verify)
     for number in (signal.SIGHUP, signal.SIGPIPE):
@@ -59,7 +59,7 @@ def rotate(rollout: Rollout, hosts: list[Host], path: str, loaded: Outcome, key:
             _say(f"{line}; remove {path}.old there")
 
 
-def _reload_others(rollout: Rollout, hosts: list[Host]) -> None:
+def _reload_others(rollout: Rollout, hosts: list[TargetHost]) -> None:
     """Reload every other partition once: with the old key it could not rejoin."""
     rings = {host: tuple(node.id for node in view.nodes if node.member) for host, view in rollout.views.items() if host in hosts}
     replies = rollout.agents.ask("reload", {host: {} for host in {ring: host for host, ring in rings.items()}.values()})
@@ -71,7 +71,7 @@ def _reload_others(rollout: Rollout, hosts: list[Host]) -> None:
             _say(f"{host.name} is not a member. It has the new key file; if its daemon is running, reload it there.")
 
 
-def _check_reload(rollout: Rollout, hosts: list[Host]) -> Collection[int]:
+def _check_reload(rollout: Rollout, hosts: list[TargetHost]) -> Collection[int]:
     """Refuse if a reload, which applies each member's pending edits, would endanger quorum. Return the members.
 
     A node without a usable corosyncctl is taken to have this node's file.

@@ -12,7 +12,7 @@ from corosyncctl.change import edits
 from corosyncctl.change.command import conclude, rolling_out
 from corosyncctl.change.editor import Editor, editor
 from corosyncctl.change.edits import NODES, QUORUM, TOTEM, addresses_of, copy_for, name_of, settings_of, shared_settings
-from corosyncctl.change.hosts import Host, State, known_hosts
+from corosyncctl.change.hosts import State, TargetHost, known_hosts
 from corosyncctl.change.new_key import KEY_BYTES
 from corosyncctl.change.options import add_common_arguments
 from corosyncctl.change.quorum_guard import TWO_NODE, LosesQuorum
@@ -69,7 +69,9 @@ def _setup(options: argparse.Namespace) -> int:
         if fault := new_cluster.fault_of(nodes, options.name):
             raise Failed(fault)
         own = set(interface_addresses())
-        hosts = [Host(node.name, number, node.addresses[0], node.addresses[0] in own) for number, node in enumerate(nodes, 1)]
+        hosts = [
+            TargetHost(node.name, number, node.addresses[0], node.addresses[0] in own) for number, node in enumerate(nodes, 1)
+        ]
         rollout.lock(hosts)
         rollout.inspect(hosts, key_file=KEY_FILE)
         file = editor(source.DEFAULT_FILES[0], new_cluster.configuration(nodes, options.name))
@@ -97,7 +99,7 @@ def _has_settings(state: State, path: str, text: str) -> bool:
     return bool(state.files) and all(shared_settings(*file) == shared_settings(path, text) for file in state.files.items())
 
 
-def _provide(rollout: Rollout, host: Host, path: str, text: str, options: argparse.Namespace) -> None:
+def _provide(rollout: Rollout, host: TargetHost, path: str, text: str, options: argparse.Namespace) -> None:
     """Plan the configuration of a joining host. One that it has already is kept if it is the same cluster's."""
     state = rollout.states[host]
     if _has_settings(state, path, text):
@@ -124,13 +126,13 @@ def _needing_corosync_conf(rollout: Rollout) -> list[str]:
     return [name for state in rollout.states.values() for name in state.needing_corosync_conf]
 
 
-def _mention_format(rollout: Rollout, hosts: Iterable[Host]) -> None:
+def _mention_format(rollout: Rollout, hosts: Iterable[TargetHost]) -> None:
     if tools := _needing_corosync_conf(rollout):
         paths = [path for host in hosts for path in rollout.files[host]]
         print(printable(new_cluster.format_notice(tools, is_corosync_conf=all(map(source.is_corosync_conf, paths)))))
 
 
-def _provide_key(rollout: Rollout, hosts: Iterable[Host], key: bytes, force: bool) -> None:
+def _provide_key(rollout: Rollout, hosts: Iterable[TargetHost], key: bytes, force: bool) -> None:
     for host in hosts:
         state = rollout.states[host]
         if state.key_digest != hashlib.sha256(key).hexdigest():
@@ -146,7 +148,7 @@ def _add(options: argparse.Namespace) -> int:
     with rolling_out(options) as rollout:
         if fault := new_cluster.fault_of([new], new_cluster.DEFAULT_NAME):
             raise Failed(fault)
-        hosts = rollout.begin(joiner=Host(new.name, 0, new.addresses[0]))
+        hosts = rollout.begin(joiner=TargetHost(new.name, 0, new.addresses[0]))
         local = rollout.local
         joiner, addresses = _identify(rollout, local, new, options.id)
         if joiner.id == local.node:
@@ -190,7 +192,7 @@ def _add(options: argparse.Namespace) -> int:
     return conclude(options, f"{new.name} is {'a member' if running else 'configured'}, with node id {joiner.id}.")
 
 
-def _require_one_ring(rollout: Rollout, joiner: Host) -> None:
+def _require_one_ring(rollout: Rollout, joiner: TargetHost) -> None:
     """A node that reaches both sides of a partition could join either, and its start would disturb both."""
     views = {host: view for host, view in rollout.views.items() if host.id != joiner.id}
     for host, view in views.items():
@@ -199,7 +201,7 @@ def _require_one_ring(rollout: Rollout, joiner: Host) -> None:
             raise Failed(f"{host.name} and {apart[0]} are running but are not in one ring; restore the connection first")
 
 
-def _enter(file: Editor, joiner: Host, addresses: dict[int, str], two_node: bool) -> None:
+def _enter(file: Editor, joiner: TargetHost, addresses: dict[int, str], two_node: bool) -> None:
     edits.add_node(file, joiner.name, joiner.id, addresses, two_node=two_node)
     nodes = file.sections(NODES)
     if len(nodes) == 2 and any(name_of(node) == joiner.name and node.get("quorum_votes") == "0" for node in nodes):
@@ -228,12 +230,12 @@ def _would_cost_lone_node_quorum(rollout: Rollout) -> bool:
     return False
 
 
-def _has_joined(local: State, joiner: Host) -> bool:
+def _has_joined(local: State, joiner: TargetHost) -> bool:
     node = local.snapshot and local.snapshot.find(str(joiner.id))
     return bool(node and node.member) and any((host.name, host.id) == (joiner.name, joiner.id) for host in local.hosts())
 
 
-def _provide_users(rollout: Rollout, joiner: Host) -> None:
+def _provide_users(rollout: Rollout, joiner: TargetHost) -> None:
     """Plan the copy of uidgid.d. Files that only the joiner has stay."""
     present = rollout.states[joiner].users
     users = {name: text for name, text in rollout.local.users.items() if present.get(name) != text}
@@ -243,7 +245,7 @@ def _provide_users(rollout: Rollout, joiner: Host) -> None:
         rollout.users[joiner] = users
 
 
-def _identify(rollout: Rollout, local: State, new: NewNode, wanted_id: int | None) -> tuple[Host, dict[int, str]]:
+def _identify(rollout: Rollout, local: State, new: NewNode, wanted_id: int | None) -> tuple[TargetHost, dict[int, str]]:
     """The new node's id and addresses. An interrupted run may have put it into some of the files."""
     links = list(addresses_of(local.file().sections(NODES)[0]))
     if len(new.addresses) != len(links):
@@ -257,7 +259,7 @@ def _identify(rollout: Rollout, local: State, new: NewNode, wanted_id: int | Non
         raise Failed(f"{new.name} is already configured with a different id or address; remove it first")
     if not 0 < node_id <= LARGEST_U32 or ids.get(node_id, new.name) != new.name:
         raise Failed(f"the node id {node_id} is in use or out of range; choose another with --id")
-    return Host(new.name, node_id, new.addresses[0]), addresses
+    return TargetHost(new.name, node_id, new.addresses[0]), addresses
 
 
 def _remove(options: argparse.Namespace) -> int:
@@ -288,7 +290,7 @@ def _remove(options: argparse.Namespace) -> int:
     return conclude(options, f"{leaver.name} was removed. It still has the cluster's key; see corosyncctl key rotate.")
 
 
-def _find(name: str, states: Iterable[State]) -> Host | None:
+def _find(name: str, states: Iterable[State]) -> TargetHost | None:
     return next((host for state in states for host in known_hosts(state) if name in (host.name, str(host.id))), None)
 
 

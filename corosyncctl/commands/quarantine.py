@@ -10,7 +10,7 @@ from typing import Final
 
 from coroipc.errors import TryAgain
 from corosyncctl.cluster.quarantine import read
-from corosyncctl.cluster.snapshot import ANSWER_SECONDS, SCHEMA, Node, Snapshot, take, time_limit
+from corosyncctl.cluster.snapshot import ANSWER_SECONDS, SCHEMA, ObservedNode, Snapshot, take, time_limit
 from corosyncctl.cluster.verdict import WARNING
 from corosyncctl.diagnose.observe import of_snapshot
 from corosyncctl.diagnose.ring import quarantines
@@ -70,7 +70,7 @@ def _release(options: argparse.Namespace) -> int:
     return 0
 
 
-def _wait_released(statistics: Cmap, node: Node) -> None:
+def _wait_released(statistics: Cmap, node: ObservedNode) -> None:
     deadline = time.monotonic() + RELEASE_SECONDS
     while True:
         with suppress(TryAgain):  # The node is joining. Repeating the command would report that it is not quarantined.

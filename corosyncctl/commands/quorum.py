@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from coroipc.errors import InvalidParameter
 from corosyncctl.cluster.prediction import Partition, keys_from, voting_values
-from corosyncctl.cluster.snapshot import ANSWER_SECONDS, Node, Snapshot, take, time_limit
+from corosyncctl.cluster.snapshot import ANSWER_SECONDS, ObservedNode, Snapshot, take, time_limit
 from corosyncctl.commands.status import show_findings
 from corosyncctl.diagnose import observe
 from corosyncctl.diagnose.diagnosis import diagnose
@@ -86,7 +86,7 @@ def partition_of(snapshot: Snapshot) -> Partition:
         return Partition.of(snapshot, keys_from(voting_values(cmap)))
 
 
-def count(partition: Partition, without: list[Node], *, cleanly: bool = False) -> dict[str, Any]:
+def count(partition: Partition, without: list[ObservedNode], *, cleanly: bool = False) -> dict[str, Any]:
     """The votes without some members, and whether they are enough."""
     lost = {node.id: node.name for node in without if node.member}
     left = partition.without(lost, cleanly=cleanly)

@@ -14,9 +14,9 @@ from corosyncctl.cluster.probe import STALL_SECONDS
 from corosyncctl.cluster.snapshot import ANSWER_SECONDS, Hung, time_limit
 from corosyncctl.diagnose.diagnosis import diagnose
 from corosyncctl.monitor.overview import case_of
-from corosyncctl.monitor.readings import Connection, compare_files
+from corosyncctl.monitor.readings import DaemonMonitor, compare_files
 from corosyncctl.monitor.sampler import Sampler
-from corosyncctl.tool import Failed, patiently
+from corosyncctl.tool import Failed, retry_while_busy
 from corosyncd.extras import needs
 
 DEFAULT_ADDRESS: Final = "127.0.0.1:9665"
@@ -38,10 +38,10 @@ def _metrics(options: argparse.Namespace) -> int:
     with (
         suppress(CorosyncError, Hung),
         time_limit(ANSWER_SECONDS) as extend,
-        closing(patiently(lambda: Connection(extend), 3)) as connection,
+        closing(retry_while_busy(lambda: DaemonMonitor(extend), 3)) as connection,
     ):
         connection.probe(start=True, timeout=STALL_SECONDS)
-        reading, folder = patiently(connection.read, 3), connection.state_directory
+        reading, folder = retry_while_busy(connection.read, 3), connection.state_directory
     with suppress(CorosyncError, Hung), time_limit(ANSWER_SECONDS):
         files = compare_files(options.config, reading.snapshot)[0] if reading else None
     found = diagnose(case_of(reading, folder, files)).findings if reading else []

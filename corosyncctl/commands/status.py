@@ -8,7 +8,7 @@ import sys
 from collections.abc import Sequence
 from typing import Final
 
-from corosyncctl.cluster.snapshot import SCHEMA, VOTING, Link, Node, Snapshot
+from corosyncctl.cluster.snapshot import SCHEMA, VOTING, ObservedLink, ObservedNode, Snapshot
 from corosyncctl.cluster.verdict import verdict
 from corosyncctl.diagnose import findings, observe
 from corosyncctl.diagnose.diagnosis import diagnose
@@ -84,7 +84,7 @@ def show(snapshot: Snapshot) -> None:
         print(f"\nRetransmits: {snapshot.frames_resent:,} of {snapshot.frames_sent:,}.")
 
 
-def _link(snapshot: Snapshot, node: Node, link: Link) -> str:
+def _link(snapshot: Snapshot, node: ObservedNode, link: ObservedLink) -> str:
     if node.id != snapshot.node:
         return f"{link.address}  {'up' if link.connected else 'down'}"
     faulty = next((each for each in snapshot.interfaces if each.link == link.number and not each.carrier), None)

@@ -7,7 +7,7 @@ from contextlib import suppress
 
 from corosyncctl.change.command import conclude, rolling_out
 from corosyncctl.change.edits import copy_for, settings_of, version_of
-from corosyncctl.change.hosts import Host, State
+from corosyncctl.change.hosts import State, TargetHost
 from corosyncctl.change.rollout import Rollout
 from corosyncctl.tool import Failed, listed
 from corosyncd.config import source
@@ -48,7 +48,7 @@ def sync(options: argparse.Namespace) -> int:
     return conclude(options, f"{names} have the same configuration." if hosts[1:] else f"{names} has the configuration.")
 
 
-def _files(host: Host, state: State, path: str, text: str) -> dict[str, str]:
+def _files(host: TargetHost, state: State, path: str, text: str) -> dict[str, str]:
     """A file in the other format is converted, unless it is equivalent already: it would lose its comments."""
     if host.local:
         return dict(state.files)
@@ -65,7 +65,7 @@ def _content(files: dict[str, str]) -> list[dict[str, str]]:
     return [settings_of(*file) | {"totem.config_version": ""} for file in files.items()]
 
 
-def _versions(rollout: Rollout) -> dict[Host, int]:
+def _versions(rollout: Rollout) -> dict[TargetHost, int]:
     """The higher of each host's config_version in its file and in force."""
     found = {}
     for host, state in rollout.states.items():

@@ -19,9 +19,9 @@ from rich.table import Table
 from rich.text import Text
 
 from corosyncctl.change.edits import shared_settings
-from corosyncctl.change.hosts import Host, State
+from corosyncctl.change.hosts import State, TargetHost
 from corosyncctl.cluster.reload_preview import KEY
-from corosyncctl.cluster.snapshot import SCHEMA, Link, Snapshot
+from corosyncctl.cluster.snapshot import SCHEMA, ObservedLink, Snapshot
 from corosyncctl.cluster.verdict import verdict
 from corosyncctl.diagnose import findings
 from corosyncctl.diagnose.diagnosis import diagnose
@@ -40,12 +40,12 @@ READING_AGE: Final = 2.0
 
 
 class Screen(NamedTuple):
-    """One state of a view. In a pipe, ``--watch`` prints it again only when ``essence`` changes."""
+    """One state of a view. In a pipe, ``--watch`` prints it again only when ``signature`` changes."""
 
     content: RenderableType
     data: dict[str, Any]
     status: int
-    essence: object
+    signature: object
 
 
 def show(options: argparse.Namespace) -> int:
@@ -83,14 +83,14 @@ def _watch(look: Callable[[], Screen], seconds: float, as_json: bool) -> int:
             screen = screen._replace(content=Group(text(time.strftime("%Y-%m-%d %H:%M:%S"), "dim"), screen.content, text("")))
             if live:
                 live.update(screen.content, refresh=True)
-            elif screen.essence != shown:
+            elif screen.signature != shown:
                 _print(screen, as_json)
-            shown = screen.essence
+            shown = screen.signature
             time.sleep(seconds)
     return 0
 
 
-def _link(link: Link | None) -> Text:
+def _link(link: ObservedLink | None) -> Text:
     if link is None:
         return text("-")
     latency = f"{link.latency_seconds * 1000:6.2f} ms" if link.latency_seconds else ""
@@ -114,7 +114,7 @@ def _lines(found: list[Finding]) -> list[Text]:
     return [text(line, "yellow" if each.severity is Severity.WARN else "red") for each in found for line in ("", *each.lines())]
 
 
-def _essence(found: list[Finding]) -> list[str]:
+def _signature(found: list[Finding]) -> list[str]:
     return [re.sub(r"\bin \d+ s\b|\d\d:\d\d:\d\d", "", each.summary + each.next_step) for each in found]  # Time is no change.
 
 
@@ -123,12 +123,12 @@ def _local(sampler: Sampler) -> Screen:
     if reading is None:
         error, found = sampler.error or "the daemon does not respond", overview.outage(sampler)
         data = {"schema": SCHEMA, "error": error} | findings.as_json(found)
-        return Screen(Group(text(error, "red"), *_lines(found)), data, UNREACHABLE, (error, _essence(found)))
+        return Screen(Group(text(error, "red"), *_lines(found)), data, UNREACHABLE, (error, _signature(found)))
     view, found = reading.snapshot, overview.findings(sampler, reading)
     members = f"{len(view.nodes) - len(view.missing)} of {len(view.nodes)} nodes"
     head = f"{view.cluster} · {members} · {verdict(view)} · {overview.margin(view)}"
     content = Group(text(head, "bold" if view.quorate else "bold red"), text(""), _links([view]), *_lines(found))
-    return Screen(content, view.as_json() | findings.as_json(found), 0, (head, view.sequence, view.problems(), _essence(found)))
+    return Screen(content, view.as_json() | findings.as_json(found), 0, (head, view.sequence, view.problems(), _signature(found)))
 
 
 def _cluster(config: str) -> Screen:
@@ -151,7 +151,7 @@ def _cluster(config: str) -> Screen:
     status = UNREACHABLE if own is None else max(findings.exit_status(found), any(row["problems"] for row in rows))
     data = (own.as_json() if own else {"schema": SCHEMA}) | {"views": rows} | findings.as_json(found)
     return Screen(
-        content, data, int(status), ([(row["problems"], row["configuration"], row["version"]) for row in rows], _essence(found))
+        content, data, int(status), ([(row["problems"], row["configuration"], row["version"]) for row in rows], _signature(found))
     )
 
 
@@ -167,7 +167,7 @@ def _ring_cells(state: State | str, split: bool) -> list[Text]:
     ]
 
 
-def _row(host: Host, state: State | str, known: dict[Host, State]) -> dict[str, Any]:
+def _row(host: TargetHost, state: State | str, known: dict[TargetHost, State]) -> dict[str, Any]:
     row: dict[str, Any] = {"name": host.name, "id": host.id, "version": None, "daemon": None, "snapshot": None}
     if isinstance(state, str):
         return row | {"configuration": "unknown", "problems": [state]}
@@ -184,7 +184,7 @@ def _row(host: Host, state: State | str, known: dict[Host, State]) -> dict[str, 
     }
 
 
-def _disagreements(state: State, known: dict[Host, State]) -> dict[str, str]:
+def _disagreements(state: State, known: dict[TargetHost, State]) -> dict[str, str]:
     """How a node deviates from most nodes, or from its own files: a word for the table, and a sentence."""
 
     def settings(each: State) -> tuple[tuple[str, str], ...]:

@@ -12,7 +12,7 @@ from typing import Final
 from coroipc.errors import CorosyncError
 from corosyncctl.cluster.node_list import LINKS, configured_nodes, setting
 from corosyncctl.compat.conventions import LARGEST_U32, error_name, error_number, failure, parse_options, run, whole_number
-from corosyncctl.tool import Failed, patiently
+from corosyncctl.tool import Failed, retry_while_busy
 from libcfg import Cfg, NodeStatus, ShutdownFlag
 from libcmap import Cmap
 
@@ -195,7 +195,7 @@ def _shut_down(*, force: bool) -> None:
         print("Shutting down corosync", flush=True)
         flag = ShutdownFlag.REGARDLESS if force else ShutdownFlag.REQUEST
         try:
-            patiently(lambda: cfg.try_shutdown(flag), SHUTDOWN_ATTEMPTS)
+            retry_while_busy(lambda: cfg.try_shutdown(flag), SHUTDOWN_ATTEMPTS)
         except CorosyncError as error:
             raise Failed(f"Could not shutdown (error = {error_number(error)})", 0) from None
 

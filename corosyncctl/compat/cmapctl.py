@@ -13,7 +13,7 @@ from typing import Final
 
 from coroipc.errors import CorosyncError, Status
 from corosyncctl.compat.conventions import error_name, failure, parse_options, run
-from corosyncctl.tool import FAILURE, Failed, escaped, patiently
+from corosyncctl.tool import FAILURE, Failed, escaped, retry_while_busy
 from libcmap import Cmap, Map, Plain, Track, Value, ValueType
 
 USAGE: Final = """
@@ -106,7 +106,7 @@ class MapTool:
             except Failed as error:
                 print(error, file=sys.stderr)
 
-    def carry_out(self, path: str) -> None:
+    def apply_file(self, path: str) -> None:
         """Carry out the lines of a file; one that cannot be opened is printed and is no failure (upstream's habit)."""
         try:
             with open(path, encoding="utf-8", errors="surrogateescape") as file:
@@ -161,7 +161,7 @@ class MapTool:
                 yield entry.key, entry.kind
 
     def _value(self, key: str) -> Value:
-        return patiently(lambda: self._cmap.get_typed(key), ATTEMPTS)
+        return retry_while_busy(lambda: self._cmap.get_typed(key), ATTEMPTS)
 
     def _print(self, key: str, value: Value) -> None:
         name = TYPE_NAMES[ValueType(value.kind)]
@@ -236,7 +236,7 @@ def _run(arguments: Sequence[str]) -> int:
     if not keys and action not in ("", "-p", "-C"):
         raise Failed("Expected key after options")
     with failure("Failed to initialize the cmap API. Error"):
-        connection = patiently(lambda: Cmap(chosen), ATTEMPTS)
+        connection = retry_while_busy(lambda: Cmap(chosen), ATTEMPTS)
     with connection as cmap:
         tool = MapTool(cmap, binary=binary, quiet=quiet)
         match action:
@@ -255,7 +255,7 @@ def _run(arguments: Sequence[str]) -> int:
                 for prefix in keys:
                     tool.delete_prefix(prefix)
             case "-p":
-                tool.carry_out(argument)
+                tool.apply_file(argument)
             case "-t" | "-T":
                 tool.watch(keys, prefix=action == "-T")
             case "-C":

@@ -12,7 +12,7 @@ from typing import Final
 
 from corosyncctl.change.editor import Editor, editor
 from corosyncctl.change.edits import DEVICE, NET, NODES, TOTEM
-from corosyncctl.change.hosts import Host, State
+from corosyncctl.change.hosts import State, TargetHost
 from corosyncctl.change.protocol import Json
 from corosyncctl.change.quorum_guard import keys_of
 from corosyncctl.change.rollout import Rollout
@@ -31,7 +31,7 @@ class Clients:
         self.address = address
         self.port = port
         self.cluster = rollout.local.file().get(TOTEM, "cluster_name") or ""
-        self.reports: dict[Host, Json] = {}
+        self.reports: dict[TargetHost, Json] = {}
         """The replies to ``device-inspect``."""
         self._rollout = rollout
 
@@ -42,7 +42,7 @@ class Clients:
         address = file.get(NET, "host")
         return cls(rollout, address, settings.port_of(file)) if address and file.get(DEVICE, "model") == "net" else None
 
-    def inspect(self, hosts: Iterable[Host]) -> None:
+    def inspect(self, hosts: Iterable[TargetHost]) -> None:
         """Verify that these hosts have the packages."""
         requests = {host: {"host": self.address, "port": self.port} for host in hosts}
         self.reports |= self._rollout.step(
@@ -60,7 +60,7 @@ class Clients:
                 "its name; run corosyncctl config sync, and restart the nodes one at a time"
             )
 
-    def require_port(self, hosts: Iterable[Host], *, listening: bool = True) -> None:
+    def require_port(self, hosts: Iterable[TargetHost], *, listening: bool = True) -> None:
         """Verify that these inspected hosts reach the server's port. Unless it is ``listening``, a refusal is good enough."""
         for host in hosts:
             report = self.reports[host]
@@ -70,10 +70,10 @@ class Clients:
                     "check the address, the firewalls, and that corosync-qnetd is running"
                 )
 
-    def _reach_server(self, hosts: Iterable[Host]) -> bool:
+    def _reach_server(self, hosts: Iterable[TargetHost]) -> bool:
         return not any(self.reports[host]["unreachable_because"] for host in hosts)
 
-    def holders(self, authority: str | None = None) -> list[Host]:
+    def holders(self, authority: str | None = None) -> list[TargetHost]:
         """Return the hosts with a valid certificate for the cluster; with ``authority``, only from that one."""
         certified = {host: each for host, each in self.reports.items() if each["subject"] and each["subject"] == self.cluster}
         return [host for host, each in certified.items() if authority in (None, each["authority"])]
@@ -92,7 +92,7 @@ class Clients:
                 return True
         return False
 
-    def certify(self, hosts: Collection[Host], authority: str, server: Server | None = None) -> None:
+    def certify(self, hosts: Collection[TargetHost], authority: str, server: Server | None = None) -> None:
         """Give these hosts the cluster's certificate. If none has one from this ``authority``, the ``server`` issues it."""
         holders = self.holders(authority)
         if not (lacking := [host for host in hosts if host not in holders]):
@@ -107,10 +107,10 @@ class Clients:
             credentials = self._ask("accept", first, {"certificate": server.sign(request["request"])}, "has the certificate")
         self._rollout.step("certify", "device-import", dict.fromkeys(lacking, credentials), lambda _: "has the certificate")
 
-    def _ask(self, operation: str, host: Host, request: Json, result: str) -> Json:
+    def _ask(self, operation: str, host: TargetHost, request: Json, result: str) -> Json:
         return self._rollout.step("certify", f"device-{operation}", {host: request}, lambda _: result)[host]
 
-    def start(self, hosts: Collection[Host], outdated: Collection[str] = ()) -> None:
+    def start(self, hosts: Collection[TargetHost], outdated: Collection[str] = ()) -> None:
         """Enable corosync-qdevice, start it where the daemon runs, and wait for its vote there.
 
         ``outdated`` names nodes that may be connected to the server with another nodelist.
@@ -130,14 +130,14 @@ class Clients:
         silent = "the quorum device does not vote; see journalctl -u corosync-qdevice there"
         rollout.wait("vote", quorate, "has the quorum device's vote", lambda state: "" if _has_vote(state) else silent)
 
-    def admit(self, hosts: Collection[Host], joiner: Host) -> None:
+    def admit(self, hosts: Collection[TargetHost], joiner: TargetHost) -> None:
         """Verify, before anything changes, that a new node can use the device."""
         self.require_name()
         self.inspect([*hosts, joiner])
         if self._reach_server(hosts):
             self.require_port([joiner])
 
-    def follow(self, hosts: Collection[Host], algorithm: str | None) -> None:
+    def follow(self, hosts: Collection[TargetHost], algorithm: str | None) -> None:
         """Adapt the device to a nodelist that has just changed: equip a new node, and change the algorithm if it is safe."""
         rollout = self._rollout
         count = len(_file(next(iter(rollout.files.values()), rollout.local.files)).sections(NODES))
@@ -160,7 +160,7 @@ class Clients:
         if count == 1 and current == "ffsplit":
             print("The only node now needs the quorum device's vote, until another node is added.")
 
-    def _retune(self, hosts: Collection[Host], algorithm: str) -> str:
+    def _retune(self, hosts: Collection[TargetHost], algorithm: str) -> str:
         """Change the algorithm, or return why that is not safe now."""
         rollout = self._rollout
         rollout.edit(hosts, lambda file: settings.retune(file, algorithm))
@@ -180,7 +180,7 @@ class Clients:
         return ""
 
 
-def stop(rollout: Rollout, hosts: Collection[Host], *, forget: bool = False) -> None:
+def stop(rollout: Rollout, hosts: Collection[TargetHost], *, forget: bool = False) -> None:
     """Stop and disable corosync-qdevice, and wait until its vote is gone. ``forget`` also deletes the certificate."""
     rollout.begun = True
     result = "corosync-qdevice" + ", and deleted its certificate" * forget

@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 
 from corosyncctl.device import services
 from corosyncctl.device.node import AUTHORITY, pem_body
-from corosyncctl.ssh import Host, Ssh
+from corosyncctl.ssh import Ssh, TargetHost
 from corosyncctl.tool import Failed
 
 SERVICE: Final = "corosync-qnetd"
@@ -66,7 +66,7 @@ class ServerState(NamedTuple):
 class Server:
     """The server of one cluster. Each method raises Failed."""
 
-    def __init__(self, ssh: Ssh, host: Host, cluster: str) -> None:
+    def __init__(self, ssh: Ssh, host: TargetHost, cluster: str) -> None:
         """The host is not contacted yet."""
         self.host = host
         self._ssh = ssh

@@ -9,7 +9,7 @@ from datetime import timedelta
 from typing import Final
 
 from corosyncctl.cluster.quarantine import reason
-from corosyncctl.cluster.snapshot import Node
+from corosyncctl.cluster.snapshot import ObservedNode
 from corosyncctl.diagnose import local
 from corosyncctl.diagnose.causes import MARGIN, Cause, Confidence, Evidence, Explanation, departure, members_changed, why_down
 from corosyncctl.diagnose.events import Event
@@ -41,7 +41,7 @@ def why(case: Case, node: int) -> Explanation:
     return replace(found, at=found.at or past.at, back=None) if found else past
 
 
-def signs_of_life(case: Case, node: Node) -> bool:
+def signs_of_life(case: Case, node: ObservedNode) -> bool:
     """Whether a missing node's daemon is running, as far as direct evidence shows."""
     if (daemon := case.daemon(node.id)) is not Daemon.UNKNOWN:
         return daemon is not Daemon.STOPPED
@@ -49,7 +49,7 @@ def signs_of_life(case: Case, node: Node) -> bool:
     return node.reachable or node.id in dict(case.heard) or bool(warnings)
 
 
-def _warnings(case: Case, node: Node, *names: str) -> Evidence:
+def _warnings(case: Case, node: ObservedNode, *names: str) -> Evidence:
     """The latest warning of each of these kinds that this node and the missing one each still repeat about the other."""
     found: list[tuple[int, Event]] = []
     for witness, other in ((case.here, node.id), (node.id, case.here)):
@@ -65,7 +65,9 @@ def _warnings(case: Case, node: Node, *names: str) -> Evidence:
     return tuple(found)
 
 
-def _found(node: Node, cause: Cause, certain: object, culprit: int = 0, detail: str = "", evidence: Evidence = ()) -> Explanation:
+def _found(
+    node: ObservedNode, cause: Cause, certain: object, culprit: int = 0, detail: str = "", evidence: Evidence = ()
+) -> Explanation:
     confidence = Confidence.CERTAIN if certain else Confidence.LIKELY
     return Explanation(node.id, cause, confidence, culprits=(culprit,) * bool(culprit), detail=detail, evidence=evidence)
 
@@ -104,7 +106,7 @@ def _ended(case: Case, node: int, past: Explanation) -> Explanation | None:
     return replace(ended, cause=Cause.ENDED) if ended.cause is Cause.UNKNOWN else ended
 
 
-def _cut_off(case: Case, node: Node, past: Explanation) -> Explanation | None:
+def _cut_off(case: Case, node: ObservedNode, past: Explanation) -> Explanation | None:
     """One end has no working interface or address for any link to the other, or lacks names and so stays out of the ring."""
     exited = past.cause in EXITS and past.cause is not Cause.ENDED and node.id not in case.views
     for end, other in ((case.here, node.id), (node.id, case.here)):
@@ -117,7 +119,7 @@ def _cut_off(case: Case, node: Node, past: Explanation) -> Explanation | None:
     return None
 
 
-def _differences(case: Case, node: Node, *words: str) -> list[str]:
+def _differences(case: Case, node: ObservedNode, *words: str) -> list[str]:
     """The settings with one of these words in their key in which a running node's file differs from this node's."""
     ours, theirs = (case.files.get(each, Files()) for each in (case.here, node.id))
     if ours.settings is None or theirs.settings is None or node.id not in case.views:
@@ -127,7 +129,7 @@ def _differences(case: Case, node: Node, *words: str) -> list[str]:
     return [key for key in keys if any(word in key and word not in edited for word in words)]
 
 
-def _odd_one(case: Case, node: Node) -> int:
+def _odd_one(case: Case, node: ObservedNode) -> int:
     """Of this node and a missing one, the one that is alone; if both may be, the one that has restarted since they last met."""
     alone = {end: len(seen.view.nodes) - len(seen.view.missing) == 1 for end, seen in case.vantages.items()}
     if not alone[case.here] or not alone.get(node.id, True):
@@ -137,7 +139,7 @@ def _odd_one(case: Case, node: Node) -> int:
     return node.id if met else case.here
 
 
-def _key(case: Case, node: Node, _past: Explanation) -> Explanation | None:
+def _key(case: Case, node: ObservedNode, _past: Explanation) -> Explanation | None:
     """One end cannot read the other's packets, or their key files differ."""
     evidence = _warnings(case, node, "crypto_mismatch")
     ends = [case.files.get(each, Files()) for each in (case.here, node.id)]
@@ -150,7 +152,7 @@ def _key(case: Case, node: Node, _past: Explanation) -> Explanation | None:
     return _found(node, Cause.KEY, evidence or in_force, _odd_one(case, node), evidence=evidence)
 
 
-def _node_list(case: Case, node: Node, _past: Explanation) -> Explanation | None:
+def _node_list(case: Case, node: ObservedNode, _past: Explanation) -> Explanation | None:
     """The node runs with other nodes or addresses."""
     lists = [
         {(each.id, link.number, link.address) for each in seen.view.nodes for link in each.links}
@@ -165,14 +167,14 @@ def _node_list(case: Case, node: Node, _past: Explanation) -> Explanation | None
     return _found(node, Cause.NODE_LIST, differs or odd, odd or _odd_one(case, node), evidence=evidence)
 
 
-def _settings(case: Case, node: Node, _past: Explanation) -> Explanation | None:
+def _settings(case: Case, node: ObservedNode, _past: Explanation) -> Explanation | None:
     """The node uses another port, transport or address family."""
     multicast = (case.files.get(case.here, Files()).settings or {}).get("totem.transport") == "udp"
     keys = _differences(case, node, "mcastport", "transport", "ip_version", *("mcastaddr", "cluster_name") * multicast)
     return _found(node, Cause.SETTINGS, True, _odd_one(case, node), listed(keys)) if keys and not node.reachable else None
 
 
-def _pair(case: Case, node: Node, past: Explanation) -> Explanation | None:
+def _pair(case: Case, node: ObservedNode, past: Explanation) -> Explanation | None:
     """The node reaches some members but not another, by its own links or by what a third node has recorded."""
     assert case.snapshot is not None
     # Heavy loss takes all links down in turn, so any one pair may look broken for a moment.
@@ -193,7 +195,7 @@ def _pair(case: Case, node: Node, past: Explanation) -> Explanation | None:
     return None
 
 
-def _links_up(case: Case, node: Node, past: Explanation) -> Explanation | None:
+def _links_up(case: Case, node: ObservedNode, past: Explanation) -> Explanation | None:
     """The node answers on a link, or its packets arrive."""
     assert case.snapshot is not None
     if node.reachable:  # A link stays up for a moment after its node has gone.
@@ -204,7 +206,7 @@ def _links_up(case: Case, node: Node, past: Explanation) -> Explanation | None:
     return None
 
 
-def _running(case: Case, node: Node, past: Explanation) -> Explanation | None:
+def _running(case: Case, node: ObservedNode, past: Explanation) -> Explanation | None:
     """The daemon there was asked and is running, so the fault lies between the nodes."""
     if node.id not in case.views:
         return None
@@ -213,7 +215,7 @@ def _running(case: Case, node: Node, past: Explanation) -> Explanation | None:
     return _found(node, Cause.NETWORK, True, _odd_one(case, node), evidence=() if past.cause in EXITS else past.evidence)
 
 
-def _outdated(case: Case, node: Node, past: Explanation) -> Explanation | None:
+def _outdated(case: Case, node: ObservedNode, past: Explanation) -> Explanation | None:
     """The node announced an older config_version, and left right after joining."""
     assert case.snapshot is not None
     newest = max((each.config_version or 0 for each in case.snapshot.nodes if each.member), default=0)
@@ -223,7 +225,7 @@ def _outdated(case: Case, node: Node, past: Explanation) -> Explanation | None:
     return replace(past, cause=Cause.CONFIG_VERSION) if joins and past.at - joins[-1] < BRIEF else None
 
 
-def _silent(case: Case, node: Node, past: Explanation) -> Explanation | None:
+def _silent(case: Case, node: ObservedNode, past: Explanation) -> Explanation | None:
     """Nothing comes from the daemon, and no exit is recorded."""
     if past.cause in (Cause.KEY, Cause.NODE_LIST):  # That is over, or it would still be logged.
         past = Explanation(node.id)

@@ -8,7 +8,7 @@ from datetime import timedelta
 from itertools import pairwise
 from typing import Final
 
-from corosyncctl.cluster.snapshot import Link, Node
+from corosyncctl.cluster.snapshot import ObservedLink, ObservedNode
 from corosyncctl.diagnose.causes import members_changed
 from corosyncctl.diagnose.events import Event
 from corosyncctl.diagnose.findings import Finding, Severity
@@ -57,7 +57,7 @@ def down(seen: Vantage, links: Links, inner: Sequence[Finding]) -> Iterator[Find
     """Links are down, grouped by what is known about the reason. Packet loss takes a link down for moments."""
     losing = {end for each in inner if each.id == "packet-loss" for node, _ in each.links for end in (node, each.observer)}
     last = seen.outages()
-    groups: dict[str, list[tuple[Node, Link]]] = defaultdict(list)
+    groups: dict[str, list[tuple[ObservedNode, ObservedLink]]] = defaultdict(list)
     for node, link in links:
         went_down = last.get((node.id, link.number))
         if not link.connected and not (_is_fresh(seen, went_down) and losing & {node.id, seen.view.node}):
@@ -93,7 +93,7 @@ def _is_fresh(seen: Vantage, went_down: Event | None) -> bool:
     return went_down is not None and abs(seen.now - went_down.time).total_seconds() < 2 * seen.view.token_timeout_seconds
 
 
-def _symptom(seen: Vantage, node: Node, link: Link, went_down: Event | None) -> str:
+def _symptom(seen: Vantage, node: ObservedNode, link: ObservedLink, went_down: Event | None) -> str:
     if _is_fresh(seen, went_down):
         return "silent"  # It may only be flapping, so no firewall is blamed yet.
     if went_down and "port is closed" in went_down.text and node.reachable:
@@ -145,7 +145,7 @@ def lossy(seen: Vantage, links: Links, inner: Sequence[Finding]) -> Iterator[Fin
     yield found.uncertain(f"corosyncctl explain {next(iter(signs))} --ssh", *causes)
 
 
-def _concerns(signs: Sequence[Event], link: Link) -> bool:
+def _concerns(signs: Sequence[Event], link: ObservedLink) -> bool:
     return any(each.fields.get("link", link.number) == link.number for each in signs)
 
 

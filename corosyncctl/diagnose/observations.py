@@ -11,7 +11,7 @@ from itertools import takewhile
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from corosyncctl.cluster.snapshot import Link, Node, Snapshot
+from corosyncctl.cluster.snapshot import ObservedLink, ObservedNode, Snapshot
 from corosyncctl.diagnose.causes import Records, aligned
 from corosyncctl.diagnose.events import Event
 from corosyncctl.diagnose.findings import Finding, Severity
@@ -26,7 +26,7 @@ RECENT: Final = timedelta(minutes=10)
 """How long recurring trouble is reported after it last occurred."""
 REPEATED: Final = timedelta(seconds=150)
 """A warning is repeated every minute while it holds, so an older one no longer does."""
-Links = Sequence[tuple[Node, Link]]
+Links = Sequence[tuple[ObservedNode, ObservedLink]]
 
 
 class Daemon(Enum):
@@ -58,7 +58,7 @@ class Network(NamedTuple):
     duplicates: Mapping[str, tuple[str, ...]] | None = None
     """The MAC addresses of each IP address that several hosts claim."""
 
-    def answers(self, *links: Link) -> bool:
+    def answers(self, *links: ObservedLink) -> bool:
         """Return whether the far end of any of these links has replied to ping."""
         return any(peer.address == link.address and peer.round_trip is not None for link in links for peer in self.peers or ())
 
@@ -189,7 +189,7 @@ class Vantage(NamedTuple):
         return self.view.name(self.view.node)
 
     @property
-    def links(self) -> list[tuple[Node, Link]]:
+    def links(self) -> list[tuple[ObservedNode, ObservedLink]]:
         """Its links to all other nodes."""
         return [(node, link) for node in self.view.nodes if node.id != self.view.node for link in node.links]
 

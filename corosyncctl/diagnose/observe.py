@@ -77,13 +77,13 @@ def _probed(case: Case, snapshot: Snapshot) -> Case:
 def _log(value_of: Callable[[str], object]) -> list[Event]:
     """Read the log file that these settings name, or else the journal or syslog, which know nothing of instances."""
     from corosyncctl.logs.hosts import fetch
-    from corosyncctl.ssh import Host, Ssh
+    from corosyncctl.ssh import Ssh, TargetHost
 
     usable = value_of("logging.to_logfile") == "yes" and value_of("logging.timestamp") != "off"
     file = str(value_of("logging.logfile") or "") if usable else ""
     if not file and os.environ.get("COROSYNC_INSTANCE"):
         return []
-    (log,) = fetch(Ssh(), [Host("this host", local=True)], file).values()
+    (log,) = fetch(Ssh(), [TargetHost("this host", local=True)], file).values()
     return [] if isinstance(log, str) else events_in([log])
 
 

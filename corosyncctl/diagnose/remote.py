@@ -10,7 +10,7 @@ from dataclasses import replace
 from typing import Final
 
 from corosyncctl.change.edits import shared_settings
-from corosyncctl.change.hosts import Agents, Host, State
+from corosyncctl.change.hosts import Agents, State, TargetHost
 from corosyncctl.cluster.reload_preview import KEY
 from corosyncctl.diagnose.events import Event, events_in, parse, report_skipped, supersedes
 from corosyncctl.diagnose.files import daemon_errors
@@ -34,9 +34,9 @@ def everywhere(config: str) -> Case:
     return replace(case, asked=True, records=case.records | records_of(case))
 
 
-def other_hosts(case: Case) -> list[Host]:
+def other_hosts(case: Case) -> list[TargetHost]:
     """Return all nodes but this one."""
-    return [Host(name, node, case.addresses.get(node, "")) for node, name in case.names.items() if node != case.here]
+    return [TargetHost(name, node, case.addresses.get(node, "")) for node, name in case.names.items() if node != case.here]
 
 
 def records_of(case: Case) -> dict[int, list[Event]]:
@@ -61,18 +61,18 @@ def records_of(case: Case) -> dict[int, list[Event]]:
     return found
 
 
-def survey(config: str, *, probe: bool = False) -> dict[Host, State | str]:
+def survey(config: str, *, probe: bool = False) -> dict[TargetHost, State | str]:
     """Return the state of every node, or why it is not known. Raises Failed."""
     agents = Agents(config)
     local = agents.local_state()
     if local.snapshot is None:
         return agents.states(local.hosts(), probe=probe)
     nodes = local.snapshot.nodes
-    hosts = [Host(node.name, node.id, node.links[0].address if node.links else "", node.id == local.node) for node in nodes]
+    hosts = [TargetHost(node.name, node.id, node.links[0].address if node.links else "", node.id == local.node) for node in nodes]
     return agents.states(hosts, probe=probe)
 
 
-def with_states(case: Case, states: Mapping[Host, State | str]) -> Case:
+def with_states(case: Case, states: Mapping[TargetHost, State | str]) -> Case:
     """Add the agents' replies. One that comes from another node than was asked for is ignored."""
     known = {host.id: state for host, state in states.items() if not isinstance(state, str) and state.node in (host.id, None)}
     others = {node: state for node, state in known.items() if node != case.here}

@@ -8,7 +8,7 @@ from itertools import combinations
 from typing import Final
 
 from corosyncctl.cluster.snapshot import VOTING
-from corosyncctl.cluster.verdict import verdict, way_back
+from corosyncctl.cluster.verdict import quorum_advice, verdict
 from corosyncctl.diagnose.case import EXITS, quarantine_history, signs_of_life
 from corosyncctl.diagnose.causes import Explanation, members_changed
 from corosyncctl.diagnose.events import Event
@@ -186,5 +186,5 @@ def no_quorum(case: Case, seen: Vantage, inner: Sequence[Finding]) -> Iterator[F
         step = "Repair this node's network first. The others may have quorum: do not lower the expected votes."
     else:
         running = [node for node in view.missing if signs_of_life(case, node) or case.network.answers(*node.links)]
-        step = way_back(view, running if running or case.probed else None)
+        step = quorum_advice(view, running if running or case.probed else None)
     yield seen.finding("no-quorum", Severity.CRITICAL, f"{view.cluster or 'The cluster'} has {verdict(view)}.{since}", step)

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from typing import Final, NamedTuple
 
 from corosyncctl.cluster.quarantine import UNSTABLE_FAULTS
-from corosyncctl.cluster.snapshot import Link, Node
+from corosyncctl.cluster.snapshot import ObservedLink, ObservedNode
 from corosyncctl.cluster.timers import FAILURE_TIMERS
 from corosyncctl.cluster.verdict import verdict
 from corosyncctl.diagnose.facts import Facts
@@ -63,7 +63,7 @@ class Rule(NamedTuple):
 _NO_DAEMON: Final = Result(Severity.SKIP, "no daemon is responding")
 
 
-def _links(facts: Facts) -> list[tuple[Node, Link]]:
+def _links(facts: Facts) -> list[tuple[ObservedNode, ObservedLink]]:
     snapshot = facts.snapshot
     return [(node, link) for node in snapshot.nodes if node.id != snapshot.node for link in node.links] if snapshot else []
 
@@ -300,7 +300,7 @@ def memory(facts: Facts) -> Result:
     """Programs talk to the daemon through /dev/shm, with about 3 MB for a connection. Where it is full, they cannot connect."""
     text = f"{facts.shared_memory >> 20} MiB of /dev/shm are free"
     advice = "Free some space, or enlarge it: mount -o remount,size=512M /dev/shm"
-    return _room(facts.shared_memory, LITTLE_MEMORY, TOO_LITTLE_MEMORY, text, advice)
+    return _free_space(facts.shared_memory, LITTLE_MEMORY, TOO_LITTLE_MEMORY, text, advice)
 
 
 def disk(facts: Facts) -> Result:
@@ -311,15 +311,15 @@ def disk(facts: Facts) -> Result:
     if facts.log_disk and facts.log_disk[0] < min(LITTLE_DISK, LITTLE_DISK if facts.disk is None else facts.disk):
         free, folder = facts.log_disk
         text = f"{free >> 20} MiB are free for the log in {printable(folder)}"
-        return _room(free, LITTLE_DISK, TOO_LITTLE_DISK, text, "Free some space on that disk: log messages are being lost.")
+        return _free_space(free, LITTLE_DISK, TOO_LITTLE_DISK, text, "Free some space on that disk: log messages are being lost.")
     if facts.disk is None:
         return Result(Severity.SKIP, "the state directory is not known, or does not exist")
     text = f"{facts.disk >> 20} MiB are free for the daemon's state"
     advice = "Free some space on the disk of system.state_dir (/var/lib/corosync by default)."
-    return _room(facts.disk, LITTLE_DISK, TOO_LITTLE_DISK, text, advice)
+    return _free_space(facts.disk, LITTLE_DISK, TOO_LITTLE_DISK, text, advice)
 
 
-def _room(free: int, little: int, too_little: int, text: str, advice: str) -> Result:
+def _free_space(free: int, little: int, too_little: int, text: str, advice: str) -> Result:
     if free >= little:
         return Result(Severity.PASS, text)
     return Result(Severity.FAIL if free < too_little else Severity.WARN, text, advice)

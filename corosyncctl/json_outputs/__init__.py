@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from corosyncctl.json_outputs.cluster import Groups, KeyChange, Quarantines, Scalar
+from corosyncctl.json_outputs.cluster import Groups, MapChange, Quarantines, Scalar
 from corosyncctl.json_outputs.configuration import ConfigCheck, ConfigDiff, ConfigShow, DryRun, Reload
 from corosyncctl.json_outputs.diagnosis import Doctor, Event, Explain, Quorum, Status, StatusWithoutDaemon
 
@@ -18,7 +18,7 @@ OUTPUTS: Final[dict[str, object]] = {
     "groups": Groups,
     "map list": dict[str, Scalar],
     "map get": Scalar,
-    "map watch": KeyChange,
+    "map watch": MapChange,
     "reload": Reload,
     "reload --dry-run": DryRun,
     "config check": ConfigCheck,

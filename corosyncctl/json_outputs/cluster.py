@@ -14,7 +14,7 @@ class Versioned(TypedDict):
     """The version of this format: 1."""
 
 
-class Link(TypedDict):
+class LinkEntry(TypedDict):
     """One link to a node."""
 
     number: int
@@ -54,7 +54,7 @@ class Quarantine(TypedDict):
     """Whether it passes the health check now."""
 
 
-class Node(TypedDict):
+class NodeEntry(TypedDict):
     """A configured node or a member."""
 
     id: int
@@ -65,7 +65,7 @@ class Node(TypedDict):
     """Whether it is in this node's ring."""
     votes: int | None
     """Its votes; null if votequorum is not in use or has never seen the node."""
-    links: list[Link]
+    links: list[LinkEntry]
     """The links to it."""
     configured_votes: int
     """Its `quorum_votes` in the nodelist."""
@@ -131,7 +131,7 @@ class Snapshot(Versioned):
     """The current ring."""
     votes: Votes | None
     """Null if votequorum is not in use."""
-    nodes: list[Node]
+    nodes: list[NodeEntry]
     """All configured nodes and members, by id."""
     token_timeout_seconds: float
     """The token timeout in force."""
@@ -200,7 +200,7 @@ class Groups(Versioned):
     """By name."""
 
 
-class KeyChange(TypedDict):
+class MapChange(TypedDict):
     """One change of the map."""
 
     event: Literal["add", "modify", "delete"]

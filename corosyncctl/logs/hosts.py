@@ -7,7 +7,7 @@ from datetime import datetime
 from typing import Final
 
 from corosyncctl.logs.reader import Log, Reader
-from corosyncctl.ssh import Host, Reply, Ssh
+from corosyncctl.ssh import Reply, Ssh, TargetHost
 
 FETCHED_LINES: Final = 10_000
 SEARCHED_BYTES: Final = 64 << 20
@@ -56,7 +56,7 @@ printf '%s %s\n%s\n' "$(uname -n)" "$(date +%z)" "$log"
 """
 
 
-def fetch(ssh: Ssh, hosts: Iterable[Host], file: str | None = None) -> dict[Host, Log | str]:
+def fetch(ssh: Ssh, hosts: Iterable[TargetHost], file: str | None = None) -> dict[TargetHost, Log | str]:
     """Return each host's log, or why there is none. Retransmit lists and debug messages are left out.
 
     It is the first of these that has lines: the log file with its last rotated file, the journal, and syslog.

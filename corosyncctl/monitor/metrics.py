@@ -9,7 +9,7 @@ from typing import Final
 from prometheus_client import CollectorRegistry, generate_latest
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 
-from corosyncctl.cluster.snapshot import Node
+from corosyncctl.cluster.snapshot import ObservedNode
 from corosyncctl.diagnose.findings import Finding, exit_status
 from corosyncctl.diagnose.observations import Files
 from corosyncctl.monitor.readings import Reading
@@ -136,7 +136,7 @@ def _values(reading: Reading, files: Files | None, stalls: int | None) -> Iterat
         yield "engine_disabled", engine in snapshot.disabled_engines, (engine,)
 
 
-def _quarantine(node: Node) -> Iterator[Value]:
+def _quarantine(node: ObservedNode) -> Iterator[Value]:
     entry, labels = node.quarantine, (node.name, str(node.id))
     yield "node_quarantined", node.held, labels
     yield "node_recent_faults", entry.faults if entry else 0, labels

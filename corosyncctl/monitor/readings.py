@@ -45,7 +45,7 @@ class Reading(NamedTuple):
     reload_refused: bool
 
 
-class Connection:
+class DaemonMonitor:
     """Everything that is kept open to one daemon. All methods raise CorosyncError, and block while the daemon hangs."""
 
     def __init__(self, progress: Callable[[], object] = lambda: None) -> None:

@@ -18,7 +18,7 @@ from corosyncctl.cluster.snapshot import heard_between
 from corosyncctl.diagnose.causes import members_changed
 from corosyncctl.diagnose.events import recent
 from corosyncctl.diagnose.observations import Files
-from corosyncctl.monitor.readings import Connection, Reading, compare_files
+from corosyncctl.monitor.readings import DaemonMonitor, Reading, compare_files
 from corosyncctl.tool import printable
 
 BACKGROUND_SECONDS: Final = 5.0
@@ -107,7 +107,7 @@ class Sampler:
         while True:
             self._asked_at = self._asked_at or time.monotonic()
             try:
-                with closing(Connection(self._progress)) as connection:
+                with closing(DaemonMonitor(self._progress)) as connection:
                     self._follow(connection)
             except TryAgain:
                 pass  # It is starting or synchronising, and counts as hung if that lasts.
@@ -122,7 +122,7 @@ class Sampler:
                     self._updated.notify_all()
             time.sleep(_RECONNECT_SECONDS)
 
-    def _follow(self, connection: Connection) -> None:
+    def _follow(self, connection: DaemonMonitor) -> None:
         self.state_directory = connection.state_directory
         if self.last is None and self.state_directory:
             self._recall()

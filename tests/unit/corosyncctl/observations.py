@@ -2,7 +2,7 @@
 
 from datetime import datetime, timedelta
 
-from corosyncctl.cluster.snapshot import Link, Node, Snapshot, Votes
+from corosyncctl.cluster.snapshot import ObservedLink, ObservedNode, Snapshot, Votes
 from corosyncctl.diagnose.diagnosis import diagnose
 from corosyncctl.diagnose.events import event
 from corosyncctl.diagnose.observations import Case, Network, Peer
@@ -37,10 +37,10 @@ def view(count=3, members=(1, 2, 3), up=None, mtu=1397, weights=(), node=1, link
     up = members if up is None else up
 
     def links_of(id):
-        return tuple(Link(link, f"10.{link}.0.{id}", id in up, mtu=mtu) for link in range(links))
+        return tuple(ObservedLink(link, f"10.{link}.0.{id}", id in up, mtu=mtu) for link in range(links))
 
     nodes = tuple(
-        Node(id, f"n{id}", id in members, votes[id] if id in members else None, links_of(id), votes[id]) for id in votes
+        ObservedNode(id, f"n{id}", id in members, votes[id] if id in members else None, links_of(id), votes[id]) for id in votes
     )
     total, expected = sum(votes[id] for id in members), sum(votes.values())
     counted = Votes(total, expected // 2 + 1, expected, None, 0, ())

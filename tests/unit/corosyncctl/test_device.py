@@ -8,7 +8,7 @@ from corosyncctl.change.editor import editor
 from corosyncctl.change.quorum_guard import keys_of
 from corosyncctl.device import settings
 from corosyncctl.device.server import Server, ServerState
-from corosyncctl.ssh import Host, Reply
+from corosyncctl.ssh import Reply, TargetHost
 from corosyncctl.tool import Failed
 from tests.unit.corosyncctl.test_edits import FILES, layouts
 from tests.unit.corosyncctl.test_rollout import PATH, Cluster
@@ -303,4 +303,4 @@ def test_a_server_that_does_not_verify_clients_is_refused(tls):
             return dict.fromkeys(commands, Reply(f"QNetd address:\t\t\t*:5403\nTLS:\t\t\t\t{tls}\n", ""))
 
     with pytest.raises(Failed, match="does not use TLS with client certificates"):
-        Server(Ssh(), Host("q"), "test").inspect()
+        Server(Ssh(), TargetHost("q"), "test").inspect()

@@ -11,7 +11,7 @@ import pytest
 from corosyncctl.__main__ import main
 from corosyncctl.cluster.interfaces import Interface, inspect
 from corosyncctl.cluster.quarantine import Quarantine
-from corosyncctl.cluster.snapshot import Hung, Link, Snapshot, Votes
+from corosyncctl.cluster.snapshot import Hung, ObservedLink, Snapshot, Votes
 from corosyncctl.commands import quorum, serve
 from corosyncctl.diagnose import doctor, observe
 from corosyncctl.diagnose.causes import Cause
@@ -61,7 +61,8 @@ HELD = Quarantine("held", "departed")
 PAIR = Votes(1, 1, 2, None, 0, ("two_node", "wait_for_all"))
 HALF, OTHER_HALF = (view(2, (node,), node=node, votes=PAIR, quorate=True) for node in (1, 2))
 SECOND_LINK_DOWN = tuple(
-    changed(view(links=2), id, links=(Link(0, f"10.0.0.{id}", True), Link(1, f"10.1.0.{id}", False))) for id in (1, 3)
+    changed(view(links=2), id, links=(ObservedLink(0, f"10.0.0.{id}", True), ObservedLink(1, f"10.1.0.{id}", False)))
+    for id in (1, 3)
 )
 
 
@@ -170,7 +171,7 @@ INCIDENTS = {
     "peer crashed": (case(TWO, *CRASH, network=pings(3)), "daemon-crashed"),
     "host off": (case(TWO, *SILENCE, network=pings(silent=[3])), "node-silent"),
     "host off, and a one-way link": (
-        case(changed(TWO, 2, links=(Link(0, "a", True), Link(1, "b", False))), *SILENCE, heard={(2, 1)}),
+        case(changed(TWO, 2, links=(ObservedLink(0, "a", True), ObservedLink(1, "b", False))), *SILENCE, heard={(2, 1)}),
         "link-blocked node-silent",
     ),
     "upstream killed": (case(TWO, network=pings(3)), "node-unresponsive"),
@@ -348,7 +349,7 @@ def test_an_earlier_absence_does_not_date_the_present_one():
 
 def test_metrics_keep_their_findings_if_comparing_the_files_takes_too_long(monkeypatch, capsys):
     connection = Mock(state_directory="", read=lambda: Reading(0, TWO, {}, {}, {}, False))
-    monkeypatch.setattr(serve, "Connection", lambda _progress: connection)
+    monkeypatch.setattr(serve, "DaemonMonitor", lambda _progress: connection)
     monkeypatch.setattr(serve, "compare_files", Mock(side_effect=Hung("slow")))
     assert main(["metrics"]) == 0
     assert re.search(r"^corosync_health\S* 1", capsys.readouterr().out, re.MULTILINE)

@@ -10,7 +10,7 @@ import pytest
 
 from corosyncctl.__main__ import main
 from corosyncctl.cluster.confinement import Confinement
-from corosyncctl.cluster.snapshot import Link, Node, Snapshot, Votes
+from corosyncctl.cluster.snapshot import ObservedLink, ObservedNode, Snapshot, Votes
 from corosyncctl.diagnose import doctor, facts, network
 from corosyncctl.diagnose.diagnosis import diagnose
 from corosyncctl.diagnose.facts import Bond, Facts, Peer, closed_zone, read_bond
@@ -23,10 +23,12 @@ from tests.unit.corosyncctl.observations import case
 
 DAY = 86400.0
 NOW = 1_000_000_000.0
-NODES = tuple(Node(number, f"node{number}", True, 1, (Link(0, f"192.0.2.{number}", True),)) for number in (1, 2, 3))
+NODES = tuple(
+    ObservedNode(number, f"node{number}", True, 1, (ObservedLink(0, f"192.0.2.{number}", True),)) for number in (1, 2, 3)
+)
 SNAPSHOT = Snapshot("example", 1, True, 1, 4, Votes(3, 2, 3, None, 0, ()), NODES, 3.65, 100_000, 12)
 ALONE = SNAPSHOT._replace(quorate=False, votes=Votes(1, 2, 3, None, 0, ()), nodes=(NODES[0], NODES[1]._replace(member=False)))
-LINK_DOWN = SNAPSHOT._replace(nodes=(*NODES[:2], NODES[2]._replace(links=(Link(0, "192.0.2.3", False),))))
+LINK_DOWN = SNAPSHOT._replace(nodes=(*NODES[:2], NODES[2]._replace(links=(ObservedLink(0, "192.0.2.3", False),))))
 SOUND = Facts(
     snapshot=SNAPSHOT,
     running={"totem.token": 3000, "runtime.config.totem.token": 3650},

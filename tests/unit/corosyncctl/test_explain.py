@@ -7,7 +7,7 @@ from string import Formatter
 
 import pytest
 
-from corosyncctl.cluster.snapshot import Link, Node, Snapshot
+from corosyncctl.cluster.snapshot import ObservedLink, ObservedNode, Snapshot
 from corosyncctl.diagnose.case import why
 from corosyncctl.diagnose.causes import Cause, Confidence, Explanation, why_down, why_left
 from corosyncctl.diagnose.events import Event, event, parse
@@ -105,7 +105,7 @@ UNREADABLE = "packets from node {} (10.0.0.1) cannot be read: it has another key
 
 
 def snapshot(*members: int) -> Snapshot:
-    nodes = tuple(Node(node, name, node in members, 1, ()) for node, name in NAMES.items())
+    nodes = tuple(ObservedNode(node, name, node in members, 1, ()) for node, name in NAMES.items())
     return Snapshot("test", 2, True, 1, 9, None, nodes, 1.0, None, None)
 
 
@@ -141,7 +141,10 @@ def test_a_node_whose_daemon_does_not_run_looks_at_its_own_record() -> None:
 def test_a_node_whose_packets_name_another_id_has_another_node_list() -> None:
     text = "packets from 10.0.0.3 name node 4, which the node list does not have at that address: compare the node lists"
     records = {1: [line(0, START), line(1, "A new membership (1.9) was formed. Members joined: 1 2"), line(5, text)]}
-    nodes = tuple(Node(node, name, node != 3, 1, (Link(0, f"10.0.0.{node}", connected=False),)) for node, name in NAMES.items())
+    nodes = tuple(
+        ObservedNode(node, name, node != 3, 1, (ObservedLink(0, f"10.0.0.{node}", connected=False),))
+        for node, name in NAMES.items()
+    )
     case = Case(1, NAMES, Snapshot("test", 1, True, 1, 9, None, nodes, 1.0, None, None), records, now=NOW)
     assert why(case, 3).cause is Cause.NODE_LIST
     assert why(case, 2).cause is Cause.UNKNOWN
@@ -172,7 +175,9 @@ def test_a_node_that_crashed_and_runs_again_is_the_one_that_left_last() -> None:
     ],
 )
 def test_links_between_members_that_are_down(texts: list[str], expected: list[str]) -> None:
-    nodes = tuple(Node(node, name, True, 1, (Link(0, f"10.0.0.{node}", connected=True),)) for node, name in NAMES.items())
+    nodes = tuple(
+        ObservedNode(node, name, True, 1, (ObservedLink(0, f"10.0.0.{node}", connected=True),)) for node, name in NAMES.items()
+    )
     snapshot = Snapshot("test", 1, True, 1, 9, None, nodes, 1.0, None, None)
     records = {2: [line(place, text, "KNET") for place, text in enumerate(texts)]}
     case = Case(1, NAMES, snapshot, records)

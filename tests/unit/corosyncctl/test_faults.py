@@ -6,7 +6,7 @@ import tarfile
 import pytest
 
 from corosyncctl.__main__ import main
-from corosyncctl.cluster.verdict import way_back
+from corosyncctl.cluster.verdict import quorum_advice
 from corosyncctl.diagnose.case import why
 from corosyncctl.diagnose.causes import Cause
 from corosyncctl.diagnose.events import parse
@@ -62,9 +62,9 @@ def test_a_firewall_is_blamed_only_for_a_link_that_stays_down(age, kind):
     ],
 )
 def test_the_way_back_to_quorum(snapshot, text):
-    assert text in way_back(snapshot)
-    assert ("quorum expect" in way_back(snapshot)) == ("answers" not in text)
-    assert "quorum expect" not in way_back(snapshot, None) + way_back(snapshot, snapshot.missing[:1])
+    assert text in quorum_advice(snapshot)
+    assert ("quorum expect" in quorum_advice(snapshot)) == ("answers" not in text)
+    assert "quorum expect" not in quorum_advice(snapshot, None) + quorum_advice(snapshot, snapshot.missing[:1])
 
 
 def test_loss_that_ends_in_a_lower_mtu_is_an_mtu_fault():

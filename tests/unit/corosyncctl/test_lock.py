@@ -12,18 +12,18 @@ import pytest
 
 from corosyncctl.change import lock
 from corosyncctl.change.lock import LOCK_FILE, STEP_FILE, ClusterLock, fenced
-from corosyncctl.ssh import Host, Ssh
+from corosyncctl.ssh import Ssh, TargetHost
 from corosyncctl.tool import Failed
 from corosynclab import wait_until
 
-A, B, C = (Host(name) for name in "abc")
+A, B, C = (TargetHost(name) for name in "abc")
 HOLDER = """import sys
 from corosyncctl.change import lock
-from corosyncctl.ssh import Host, Ssh
+from corosyncctl.ssh import Ssh, TargetHost
 lock.LEASE_SECONDS, lock.HEARTBEAT_SECONDS = int(sys.argv[1]), 0.1
 held = lock.ClusterLock(Ssh(), "etc/corosync.conf")
-held.acquire([Host("a")])
-held._sessions[Host("a")].send(b"\\n")  # The first heartbeat may take twice as long.
+held.acquire([TargetHost("a")])
+held._sessions[TargetHost("a")].send(b"\\n")  # The first heartbeat may take twice as long.
 print("held", flush=True)
 sys.stdin.read()
 """

@@ -24,7 +24,7 @@ def test_status_fails_if_cpg_refuses_the_probe(monkeypatch, error, status):
 
 @pytest.mark.parametrize(("error", "refused"), [(LibraryError, True), (TryAgain, False)])
 def test_the_monitor_notices_refusals_although_its_own_connection_lives(monkeypatch, error, refused):
-    connection = readings.Connection.__new__(readings.Connection)
+    connection = readings.DaemonMonitor.__new__(readings.DaemonMonitor)
     connection._probe, connection._stalled = Mock(waiting=lambda _timeout: 0.0), None
     monkeypatch.setattr(readings, "Cpg", Mock(side_effect=[error("connect"), Mock()]))
     assert (connection.probe(start=True), connection.refused) == (False, refused)

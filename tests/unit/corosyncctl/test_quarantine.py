@@ -10,7 +10,7 @@ from coroipc.errors import NotExist, TryAgain
 from corosyncctl.__main__ import main
 from corosyncctl.cluster.quarantine import Quarantine, read
 from corosyncctl.cluster.snapshot import Snapshot
-from corosyncctl.cluster.verdict import way_back
+from corosyncctl.cluster.verdict import quorum_advice
 from corosyncctl.commands import quarantine as command
 from corosyncctl.commands import views
 from corosyncctl.diagnose import observe
@@ -135,7 +135,7 @@ def test_the_quarantined_node_does_not_blame_its_network(ctl):
 
 def test_watch_prints_a_change_of_health_but_not_the_countdown():
     first, later, failing = (
-        views._local(sampler(having(entry))).essence for entry in (HELD, HELD._replace(left=9), HELD._replace(passing=False))
+        views._local(sampler(having(entry))).signature for entry in (HELD, HELD._replace(left=9), HELD._replace(passing=False))
     )
     assert first == later != failing
 
@@ -160,8 +160,8 @@ def test_explain_recalls_a_quarantine_during_the_last_absence(ctl, age, blamed):
 
 @pytest.mark.parametrize("node", [1, 3])
 def test_lowering_the_expected_votes_is_not_offered(node):
-    assert "quorum expect" in way_back(having(None, members=(1,), up=(1,)))
-    assert "do not lower" in way_back(having(HELD, node, members=(1,), up=(1,)))
+    assert "quorum expect" in quorum_advice(having(None, members=(1,), up=(1,)))
+    assert "do not lower" in quorum_advice(having(HELD, node, members=(1,), up=(1,)))
 
 
 @pytest.mark.parametrize(("faults", "code"), [(1, 0), (2, 1)])

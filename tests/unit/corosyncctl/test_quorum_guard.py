@@ -10,7 +10,7 @@ import pytest
 from corosyncctl.change.quorum_guard import Participant, Plan, check
 from corosyncctl.change.split_brain import Electorate, find_split
 from corosyncctl.cluster.prediction import Partition, weights
-from corosyncctl.cluster.snapshot import Node, Snapshot, Votes, _votes
+from corosyncctl.cluster.snapshot import ObservedNode, Snapshot, Votes, _votes
 from corosyncctl.tool import Failed
 from corosyncd.engines.votequorum import wire
 from corosyncd.engines.votequorum.configuration import StaticKeys, read
@@ -38,7 +38,7 @@ def keys(count, votes=None, **options):
 
 def view_of(cluster, node=1):
     votes = cluster.vote_count(node).votes
-    nodes = tuple(Node(id, f"n{id}", id in votes.members, each.votes, ()) for id, each in sorted(votes.nodes.items()))
+    nodes = tuple(ObservedNode(id, f"n{id}", id in votes.members, each.votes, ()) for id, each in sorted(votes.nodes.items()))
     return Snapshot("test", node, votes.quorate, 1, 4, _votes(cluster.info(node)), nodes, 1, 0, 0)
 
 
@@ -124,7 +124,7 @@ def judge(old, new, *, down=(), skipped=(), leaver=None, **plan):
     expected = max(settings.expected_votes, sum(listed.values()) + settings.device_votes)
     needed = 1 if settings.rules.two_node else expected // 2 + 1
     votes = Votes(total, needed, expected, "Qdevice" if settings.device_votes else None, settings.device_votes, tuple(features))
-    nodes = tuple(Node(node, f"n{node}", node in members, listed[node], ()) for node in listed)
+    nodes = tuple(ObservedNode(node, f"n{node}", node in members, listed[node], ()) for node in listed)
     participants = [
         Participant(node, Snapshot("test", node, total >= needed, 1, 4, votes, nodes, 1, 0, 0), old, old, new)
         if node in members

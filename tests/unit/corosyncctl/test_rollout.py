@@ -12,7 +12,7 @@ from corosyncctl.change.editor import editor
 from corosyncctl.change.edits import NODES, addresses_of
 from corosyncctl.change.quorum_guard import keys_of
 from corosyncctl.cluster.prediction import weights
-from corosyncctl.cluster.snapshot import Link, Node, Snapshot, Votes
+from corosyncctl.cluster.snapshot import ObservedLink, ObservedNode, Snapshot, Votes
 from corosyncctl.commands import agent
 from corosyncctl.commands.new_cluster import NewNode, configuration
 from corosyncctl.ssh import Reply
@@ -63,8 +63,8 @@ class Cluster:
     def view(self, node, voting):
         votes, two_node = weights(voting), "quorum.two_node" in voting or ("stand-alone", node) in self.calls
         ring = self.cut_off if node in self.cut_off else self.members - self.cut_off
-        links = {id: tuple(Link(link, "", link in self.links_up and id in ring) for link in (0, 1)) for id in votes}
-        nodes = tuple(Node(id, f"n{id}", id in ring, 1, links[id], 1, 7) for id in votes)
+        links = {id: tuple(ObservedLink(link, "", link in self.links_up and id in ring) for link in (0, 1)) for id in votes}
+        nodes = tuple(ObservedNode(id, f"n{id}", id in ring, 1, links[id], 1, 7) for id in votes)
         expected = max(sum(votes.values()), len(ring))
         count = Votes(len(ring), 1 if two_node else expected // 2 + 1, expected, None, 0, ("two_node",) * two_node)
         return Snapshot("test", node, count.total >= count.needed, 1, 4, count, nodes, 1, 0, 0)

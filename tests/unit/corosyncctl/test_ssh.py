@@ -7,9 +7,9 @@ import sys
 import pytest
 
 from corosyncctl import ssh
-from corosyncctl.ssh import Host, Reply, Ssh
+from corosyncctl.ssh import Reply, Ssh, TargetHost
 
-HOST = Host("-V", 1, "192.0.2.1")
+HOST = TargetHost("-V", 1, "192.0.2.1")
 
 
 @pytest.fixture
@@ -97,7 +97,7 @@ def test_ssh_exiting_before_it_reads_the_request_does_not_raise_sigpipe(install)
     install("ssh", 'echo "Connection reset by peer" >&2; exit 255')
     program = (
         "import signal; from corosyncctl.ssh import *; signal.signal(signal.SIGPIPE, signal.SIG_DFL);"
-        "print(Ssh().run({Host('a'): ['cat']}, bytes(1 << 20)))"
+        "print(Ssh().run({TargetHost('a'): ['cat']}, bytes(1 << 20)))"
     )
     assert "reset by peer" in subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True).stdout
 
