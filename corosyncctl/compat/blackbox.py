@@ -1,4 +1,4 @@
-"""``corosync-blackbox``: prints the flight record of this node's daemon, corosyncd's or Corosync's.
+"""``corosync-blackbox``: prints the local flight record of corosyncd or Corosync.
 
 Source: corosync-blackbox(8), docs/protocol/tools.md §8.
 """
@@ -20,11 +20,11 @@ from libcmap import Cmap
 
 NOT_INSTALLED = 127
 KEYS = ("runtime.blackbox.dump_state", "runtime.blackbox.dump_flight_data")
-"""Corosync writes its record when their values change."""
+"""Changing these keys makes Corosync write its flight record."""
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """Print the record; the status is that of qb-blackbox where Corosync's own record is to be printed."""
+    """Print the flight record. For Corosync's own record, the exit status is that of qb-blackbox."""
     return run(_run, arguments)
 
 
@@ -38,11 +38,11 @@ def _run(arguments: Sequence[str]) -> int:
             for key in KEYS:
                 cmap.set(key, str(int(time.time())))
     except CorosyncError as error:
-        for _ in KEYS:  # Upstream's script asks for each by itself.
+        for _ in KEYS:  # Upstream's script connects once per key, so it prints the error twice.
             print(f"Failed to initialize the cmap API. Error {error_name(error)}", file=sys.stderr)
     files = glob(os.path.join(folder, FILES))
     if not files:
-        import shutil  # Takes long to load, and only Corosync's record needs it.
+        import shutil  # Slow to import, and needed only for Corosync's record.
 
         program = shutil.which("qb-blackbox")
         if program is None:

@@ -48,7 +48,7 @@ SHUTDOWN_ATTEMPTS: Final = 30
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """Run the command; 0, 1 for an error, or the daemon's error number where a reload or a reopening fails."""
+    """Run the command. Return 0, 1 on error, or the daemon's error number if a reload or a log reopen fails."""
     return run(_run, arguments)
 
 
@@ -67,7 +67,7 @@ def _run(arguments: Sequence[str]) -> int:
         elif option == "--force":
             force = True
         elif option not in ("-i", "-h", "-r"):
-            action = option  # The last one counts.
+            action = option  # The last action wins.
     match action:
         case "-s" | "-n":
             _show(by_node=action == "-n", brief=brief)
@@ -87,7 +87,7 @@ def _run(arguments: Sequence[str]) -> int:
 
 
 def connect(shown: Callable[[CorosyncError], object] = error_number) -> Cfg:
-    """A connection to the cfg service. Raises Failed, with the error as it is ``shown``."""
+    """Connect to the cfg service. Raises Failed, with the error formatted by ``shown``."""
     with failure("Could not initialize corosync configuration API error", shown):
         return Cfg()
 
@@ -125,7 +125,7 @@ def _show_nodes(cfg: Cfg, nodes: list[int], kinds: list[str], arrow: str) -> Non
             continue
         words = [f"nodeid: {node} reachable", *(["remote"] if status.remote else []), *(["external"] if status.external else [])]
         versions = (status.onwire_minimum, status.onwire_maximum, status.onwire_version)
-        # Only daemons with libknet 1.26 or newer know them, and only their tools print them.
+        # The on-wire versions are reported only with libknet 1.26 or later, and older tools do not print them.
         print(" ".join(words) + ("   onwire (min/max/cur): {}, {}, {}".format(*versions) if any(versions) else ""))
         for number, link in enumerate(status.links):
             if link.enabled:
@@ -143,7 +143,7 @@ def _show_links(cfg: Cfg, nodes: list[int], local: int, kinds: list[str], *, bri
         except CorosyncError as error:
             print(f"Could not get the node status for nodeid {node}, the error is: {error_number(error)}", file=sys.stderr)
             statuses.append(NodeStatus())
-    # A node has one link to itself, whatever the cluster has: the last other node says which links there are.
+    # The local node always reports a single link to itself, so take the set of links from the last remote node.
     others = [status for node, status in zip(nodes, statuses, strict=True) if node != local]
     for number, link in enumerate((others or statuses)[-1].links):
         if not link.enabled:
@@ -190,7 +190,7 @@ def _addresses(node_id: int) -> None:
 
 
 def _shut_down(*, force: bool) -> None:
-    """The status is 0 even where the daemon does not stop: upstream's habit."""
+    """Request a shutdown. As with upstream, the exit status is 0 even if the request fails."""
     with connect() as cfg:
         print("Shutting down corosync", flush=True)
         flag = ShutdownFlag.REGARDLESS if force else ShutdownFlag.REQUEST

@@ -35,7 +35,7 @@ usage:  corosync-cmapctl [-b] [-DdghsqTCt] [-p filename] [-m map] [params...]
     -q                      print values without their keys
 """
 ATTEMPTS: Final = 11
-"""How often a request is made that the daemon cannot answer yet, a second apart."""
+"""The number of attempts, a second apart, while the daemon replies with TRY_AGAIN."""
 TYPES: Final = {
     "i8": ValueType.INT8,
     "u8": ValueType.UINT8,
@@ -57,49 +57,49 @@ CHANGES: Final = {Track.ADD: "create", Track.DELETE: "delete", Track.MODIFY: "mo
 
 
 class MapTool:
-    """One run of the command on one connection."""
+    """The actions of ``corosync-cmapctl``, on one connection."""
 
     def __init__(self, cmap: Cmap, *, binary: bool, quiet: bool) -> None:
-        """``binary``: show binary values, too. ``quiet``: show values only."""
+        """Set the output options: ``binary`` also prints binary values, and ``quiet`` omits the keys."""
         self._cmap = cmap
         self._binary = binary
         self._quiet = quiet
 
     def show(self, prefix: str) -> bool:
-        """Print the keys that start with ``prefix``; false where there is none."""
+        """Print the keys that start with ``prefix``. Return whether there were any."""
         found = False
         for key, kind in self._keys(prefix):
             found = True
             try:
-                # A binary value that is not shown is not asked for either.
+                # Do not fetch a binary value that will not be printed.
                 self._print(key, self._value(key) if kind != ValueType.BINARY or self._binary else Value(kind, b""))
             except CorosyncError as error:
                 print(f"Can't get value of {key}. Error {error_name(error)}", file=sys.stderr)
         return found
 
     def get(self, keys: Sequence[str]) -> None:
-        """Print these keys, up to the first that fails."""
+        """Print these keys, stopping at the first error."""
         for key in keys:
             with failure(f"Can't get key {key}. Error"):
                 value = self._value(key)
             self._print(key, value)
 
     def set(self, key: str, type_name: str, text: str) -> None:
-        """Set a key to what ``text`` says, or to the content of the file of that name for the type bin."""
+        """Set a key to the value in ``text``. For the type bin, ``text`` names a file with the value."""
         value = parse_value(type_name, text)
-        if value == b"":  # The C library takes no empty value.
+        if value == b"":  # The C library rejects an empty value.
             raise Failed(f"Failed to set key {key}. Error {error_name(Status.INVALID_PARAM)}")
         with failure(f"Failed to set key {key}. Error"):
             self._cmap.set(key, value, TYPES[type_name])
 
     def delete(self, keys: Sequence[str]) -> None:
-        """Delete these keys, up to the first that fails."""
+        """Delete these keys, stopping at the first error."""
         for key in keys:
             with failure(f"Can't delete key {key}. Error"):
                 self._cmap.delete(key)
 
     def delete_prefix(self, prefix: str) -> None:
-        """Delete every key that starts with ``prefix``; a refusal is printed and is no failure."""
+        """Delete every key that starts with ``prefix``. Errors are printed, but do not affect the exit status."""
         for key, _kind in self._keys(prefix):
             try:
                 self.delete([key])
@@ -107,7 +107,7 @@ class MapTool:
                 print(error, file=sys.stderr)
 
     def apply_file(self, path: str) -> None:
-        """Carry out the lines of a file; one that cannot be opened is printed and is no failure (upstream's habit)."""
+        """Apply each line of a file. As with upstream, an unreadable file is reported but does not affect the exit status."""
         try:
             with open(path, encoding="utf-8", errors="surrogateescape") as file:
                 lines = file.read().splitlines()
@@ -131,7 +131,7 @@ class MapTool:
                 self.set(*words[:3])
 
     def watch(self, keys: Sequence[str], *, prefix: bool) -> None:
-        """Print changes until a line that starts with "q", or the end, comes from stdin."""
+        """Print changes until standard input reaches EOF or has a line that starts with "q"."""
         for key in keys:
             with failure("Failed to add tracking function. Error"):
                 self._cmap.track(key, prefix=prefix)
@@ -166,7 +166,7 @@ class MapTool:
     def _print(self, key: str, value: Value) -> None:
         name = TYPE_NAMES[ValueType(value.kind)]
         if isinstance(value.value, bytes):
-            # With -q upstream leaves the key out and keeps the rest.
+            # With -q, upstream omits "KEY (" but still prints the closing parenthesis.
             head = "bin)" if self._quiet else f"{key} (bin)"
             print(f"{head} = {escaped(value.value)}" if self._binary else head)
             return
@@ -175,7 +175,7 @@ class MapTool:
 
 
 def parse_value(type_name: str, text: str) -> Plain:
-    """The value that ``text`` stands for, read as scanf(3) does: as far as it is a number. Raises Failed."""
+    """Parse a value of the given type. As with scanf(3), text after a number is ignored. Raises Failed."""
     if type_name not in TYPES:
         raise Failed(f"Unknown type {type_name}")
     if type_name == "str":
@@ -197,8 +197,8 @@ def parse_value(type_name: str, text: str) -> Plain:
     signed, bits = type_name[0] == "i", int(type_name[1:])
     value = int(number[1])
     if not signed and value < 0:
-        value += 1 << 64  # scanf reads a negative number as an unsigned one, too.
-    if bits == 64:  # ... and a number that is too large as the largest.
+        value += 1 << 64  # scanf accepts a negative number for an unsigned type, and wraps it around.
+    if bits == 64:  # scanf clamps a number that is out of range.
         return max(-1 << 63, min(value, (1 << 63) - 1)) if signed else min(value, (1 << 64) - 1)
     low, high = (-1 << bits - 1, 1 << bits - 1) if signed else (0, 1 << bits)
     if not low <= value < high:
@@ -207,7 +207,7 @@ def parse_value(type_name: str, text: str) -> Plain:
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """Run the command; 0, or 1 for any error and where no key has one of the prefixes."""
+    """Run the command. Return 0, or 1 on error or if no key matches any of the prefixes."""
     return run(_run, arguments)
 
 
@@ -227,7 +227,7 @@ def _run(arguments: Sequence[str]) -> int:
             if value not in MAPS:
                 raise Failed("invalid map name, must be 'default', 'icmap' or 'stats'")
             chosen = MAPS[value]
-        else:  # The last option that names an action counts.
+        else:  # The last action wins.
             action, argument = option, value
             if option == "-C":
                 if value not in STATISTICS:

@@ -21,7 +21,7 @@ LARGEST_INT: Final = 0x7FFFFFFF
 
 
 def run(command: Callable[[Sequence[str]], int], arguments: Sequence[str] | None) -> int:
-    """Run a command with its arguments (None: those of the process), and return its exit status."""
+    """Run a command with these arguments, or those of the process if None, and return its exit status."""
     try:
         return command(command_line(arguments))
     except Failed as error:
@@ -48,27 +48,27 @@ def parse_options(arguments: Sequence[str], short: str, long: Sequence[str] = ()
 
 
 def whole_number(text: str, low: int, high: int) -> int | None:
-    """The decimal number that ``text`` is, or None where it is none or is outside ``low`` to ``high``."""
+    """Parse a decimal integer. Return None if ``text`` is malformed or outside the range ``low`` to ``high``."""
     number = int(text) if re.fullmatch(r"[ \t]*[+-]?[0-9]+", text) else None
     return number if number is not None and low <= number <= high else None
 
 
 def error_name(error: CorosyncError | Status) -> str:
-    """The name that C programs print for an error, for example CS_ERR_TRY_AGAIN."""
+    """Return an error's name in the C API, for example CS_ERR_TRY_AGAIN."""
     status = error if isinstance(error, Status) else error.status
     return "CS_OK" if status == Status.OK else f"CS_ERR_{status.name}"
 
 
 def error_number(error: CorosyncError) -> int:
-    """The number of an error, which C programs print in some places."""
+    """Return an error's numeric code, which some of upstream's messages print."""
     return int(error.status)
 
 
 @contextmanager
 def failure(text: str, shown: Callable[[CorosyncError], object] = error_name, *, own_status: bool = False) -> Iterator[None]:
-    """Where the daemon refuses what is asked of it inside, the command ends with this text and the error's name or number.
+    """Convert a CorosyncError into Failed, with ``text`` followed by the error as formatted by ``shown``.
 
-    ``own_status``: the number is the command's exit status, too.
+    With ``own_status``, the error's numeric code is also the exit status.
     """
     try:
         yield

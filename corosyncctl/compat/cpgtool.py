@@ -29,7 +29,7 @@ options:
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """Run the command; 0, or 1 for an error."""
+    """Run the command. Return 0, or 1 on error."""
     return run(_run, arguments)
 
 

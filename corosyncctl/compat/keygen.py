@@ -33,7 +33,7 @@ def build_parser() -> argparse.ArgumentParser:
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """Write the key; 0, or 1 for a bad option or random source, 2 to 5 for the step of the writing that failed."""
+    """Write the key. Return 0, 1 for a bad option or random source, or 2 to 4 if creating, securing or writing the file fails."""
     options = build_parser().parse_args(arguments)
     if not SMALLEST_KEY <= options.size <= LARGEST_KEY:
         print(f"corosync-keygen: Unsupported key size (supported <{SMALLEST_KEY},{LARGEST_KEY}>)\n", file=sys.stderr)
@@ -57,7 +57,7 @@ def main(arguments: list[str] | None = None) -> int:
 
 
 def _write(path: str, key: bytes) -> int:
-    """An existing file is replaced by the new content; nobody but its owner can read it at any moment."""
+    """Write the key file, overwriting any existing one. The key is never readable by anyone but the file's owner."""
     try:
         descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600)
     except OSError as error:

@@ -60,21 +60,21 @@ FLAGS: Final = {
 
 
 class Display(NamedTuple):
-    """What the options say about the output."""
+    """The output options."""
 
     every_address: bool
     numeric: bool
     hexadecimal: bool
     device_column: bool
     order: str
-    """``a``, ``n`` or ``i``."""
+    """The sort order of the nodes: ``a`` (the daemon's), ``n`` (name) or ``i`` (node id)."""
 
 
 class QuorumTool:
-    """One run of the command, connected to the services that it needs."""
+    """The actions of ``corosync-quorumtool``, with the connections that they need."""
 
     def __init__(self, display: Display, connections: ExitStack) -> None:
-        """Connect; ``connections`` closes everything. Raises Failed."""
+        """Connect to the services, and register the connections with ``connections`` for closing. Raises Failed."""
         self._display = display
         self._connections = connections
         try:
@@ -95,7 +95,7 @@ class QuorumTool:
 
     @cached_property
     def _cfg(self) -> Cfg:
-        """Only addresses need it: loading it and connecting take a tenth of the command's time."""
+        """The cfg connection, opened on demand: only addresses need it, and it costs a tenth of the run time."""
         from libcfg import Cfg
 
         try:
@@ -104,15 +104,15 @@ class QuorumTool:
             raise Failed("Cannot initialise CFG service") from None
 
     def status(self) -> int:
-        """Print everything once; 0 where this part of the cluster is quorate, else 2."""
-        if not self.configured:  # What upstream says there, by mistake.
+        """Print the status once. Return 0 if this partition is quorate, and 2 otherwise."""
+        if not self.configured:  # Reproduces upstream's misleading message.
             raise Failed(f"Unable to start votequorum status tracking: {error_name(Status.BAD_HANDLE)}")
         state = self._state(Track.CURRENT)
         self._show(state)
         return 0 if state.quorate else NOT_QUORATE
 
     def monitor(self) -> int:
-        """Print everything now and after every change, until the daemon ends."""
+        """Print the status now and after every change, until the daemon exits."""
         if not self.configured:
             print("\nQuorum is not configured - cannot monitor", flush=True)
             return self.status()
@@ -190,7 +190,7 @@ class QuorumTool:
             return Info()
 
     def _name(self, node: int) -> str:
-        """The configured name, or what the first address resolves to; with -a the other addresses, too."""
+        """Return a node's configured name, or else the host name of its first address. With -a, add its other addresses."""
         name = self._names.get(node, "")
         if name and not self._display.every_address:
             return name
@@ -217,7 +217,7 @@ class QuorumTool:
         return 0
 
     def set_expected(self, votes: int) -> int:
-        """Change the votes that the cluster expects."""
+        """Set the expected votes."""
         if self.votes is None:
             raise Failed("You cannot change expected votes, corosync is not using votequorum")
         with failure("Unable to set expected votes:"):
@@ -225,7 +225,7 @@ class QuorumTool:
         return 0
 
     def unregister_device(self) -> int:
-        """End the registration of the quorum device, if there is one."""
+        """Unregister the quorum device, if there is one."""
         if self.votes is None:
             raise Failed("You cannot unregister quorum device, corosync is not using votequorum")
         with failure("Unable to unregister quorum device:"):
@@ -243,7 +243,7 @@ def _device_state(flags: int) -> str:
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """Run the command; 0, 1 for an error, 2 where the status is shown and there is no quorum."""
+    """Run the command. Return 0, 1 on error, or 2 if the status shows no quorum."""
     return run(_run, arguments)
 
 
@@ -273,7 +273,7 @@ def _run(arguments: Sequence[str]) -> int:
                     raise Failed("Invalid ordering option. valid orders are a(address), i(node ID) or n(name)")
                 order = value
         if option in ("-s", "-m", "-l", "-f", "-e", "-v"):
-            action = option  # The last one counts.
+            action = option  # The last action wins.
     given = {option for option, _ in options}
     display = Display("-a" in given, "-i" in given, "-H" in given, "-p" in given, order)
     with ExitStack() as connections:
