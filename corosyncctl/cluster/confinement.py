@@ -11,17 +11,17 @@ PREFIX: Final = "stats.confinement."
 
 
 class Confinement(NamedTuple):
-    """One process, such as ``executive``, ``log`` or ``engine cpg``. Without anything active or missing, it has opted out."""
+    """The confinement of one process, such as ``log`` or ``engine cpg``. Both collections are empty if it has opted out."""
 
     process: str
     active: tuple[str, ...]
-    """Of ``no_new_privs``, ``landlock``, ``capabilities`` and ``seccomp``."""
+    """The mechanisms in force: any of ``no_new_privs``, ``landlock``, ``capabilities`` and ``seccomp``."""
     missing: dict[str, str]
     """The mechanisms that the host does not allow, each with the reason."""
 
 
 def confinement(statistics: Cmap) -> list[Confinement]:
-    """Return the processes by name; none for Corosync, or for a corosyncd from before confinement."""
+    """Return each process's confinement, sorted by name. The list is empty for Corosync and for older corosyncd releases."""
     values = {key.removeprefix(PREFIX): printable(str(entry.value)) for key, entry in statistics.items(PREFIX)}
     processes = []
     for name in sorted({key.rpartition(".")[0] for key in values}):

@@ -1,4 +1,4 @@
-"""What the flight recorder of this node's daemon has written: where its files are, and what an entry says.
+"""Locates and parses the local daemon's flight record.
 
 Source: docs/start/install.md; docs/protocol/tools.md §8.
 """
@@ -18,7 +18,7 @@ ASK_SECONDS: Final = 3.0
 
 
 class Entry(NamedTuple):
-    """One line of the log, with local time. ``boot`` names the time since the host was started."""
+    """One log entry, with local time. ``boot`` is the host's boot id."""
 
     time: datetime
     subsystem: str
@@ -31,7 +31,7 @@ class Entry(NamedTuple):
 
 
 def state_directory() -> str:
-    """Where the running daemon keeps its state; where none answers, what the configuration says, or else the default."""
+    """Return the daemon's state directory. If no daemon responds, fall back to the configuration, then to the default."""
     try:
         with time_limit(ASK_SECONDS), Cmap() as cmap:
             return str(cmap.get("system.state_dir"))
@@ -40,7 +40,7 @@ def state_directory() -> str:
 
 
 def _configured() -> str:
-    from corosyncd.config import problems, source, tree  # Slower to load than a running daemon is to answer.
+    from corosyncd.config import problems, source, tree  # Importing these takes longer than querying a running daemon.
 
     found: tree.Node | None = source.read(source.choose()[0], problems.Problems())
     for name in ("system", "state_dir"):

@@ -1,4 +1,4 @@
-"""What a configuration comes to: its settings with the defaults, and what its quorum section contradicts."""
+"""Computes the effective settings of a configuration, and finds conflicts in its quorum section."""
 
 from __future__ import annotations
 
@@ -10,19 +10,19 @@ from corosyncd.totem.config import derive
 
 
 def _votes(loaded: Outcome) -> Reading | None:
-    """What votequorum makes of it; None without that provider. Raises ConfigurationError."""
+    """Return votequorum's settings, or None if it is not the quorum provider. Raises ConfigurationError."""
     if loaded.settings["quorum_provider"] != "corosync_votequorum" or loaded.local is None:
         return None
     return read(StaticKeys(dict(loaded.keys)), loaded.local.node_id, 0)
 
 
 def quorum_contradiction(loaded: Outcome) -> str:
-    """Why the quorum service would refuse to start; "" where it would not."""
+    """Return why the quorum service would refuse to start, or "" if it would start."""
     return conflict(dict(loaded.keys), loaded.local.node_id) if loaded.local else ""
 
 
 def in_force(loaded: Outcome) -> dict[str, tuple[str, str | None]]:
-    """Every setting by its key: the value in force, and the one in the file, where it has one. The file has no errors."""
+    """Return each key's effective value and its value in the file, if any. The configuration must be free of errors."""
     written = {name: str(value.python()) for name, value in loaded.keys}
     settings = loaded.settings
     found = dict(written)

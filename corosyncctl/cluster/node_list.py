@@ -1,4 +1,4 @@
-"""The configuration in force, as the map of either daemon has it: single settings, and the nodes. Source: cmap_keys(8)."""
+"""Reads settings and the nodelist from the map of a running corosyncd or Corosync. Source: cmap_keys(8)."""
 
 import re
 from itertools import count
@@ -11,17 +11,17 @@ LINKS = range(8)
 
 
 class ConfiguredNode(NamedTuple):
-    """A node of the node list. ``name`` is empty where the configuration gives none."""
+    """A nodelist entry. ``name`` is empty if none is configured."""
 
     id: int
     name: str
     addresses: dict[int, str]
-    """By link, as the configuration has them."""
+    """The addresses as configured, by link number."""
     votes: int = 1
 
 
 def setting(cmap: Cmap, key: str) -> Plain | None:
-    """The value of a key; None where the daemon does not tell it."""
+    """Return the value of a key, or None if it cannot be read."""
     try:
         return cmap.get(key)
     except CorosyncError:
@@ -29,9 +29,9 @@ def setting(cmap: Cmap, key: str) -> Plain | None:
 
 
 def node_names(cmap: Cmap) -> dict[int, str]:
-    """The configured names by node id, in a third of the requests that ``configured_nodes`` takes.
+    """Return the configured names by node id, using a third of the requests of ``configured_nodes``.
 
-    It ends at a gap, which only an operator makes who deletes keys.
+    The scan stops at the first gap in the list, which exists only if an operator has deleted keys.
     """
     names: dict[int, str] = {}
     for place in count():
@@ -43,7 +43,7 @@ def node_names(cmap: Cmap) -> dict[int, str]:
 
 
 def node_list(cmap: Cmap) -> list[ConfiguredNode]:
-    """As ``configured_nodes``, in little more than half the requests. It relies on all nodes having the same links."""
+    """Return the nodelist, using about half the requests of ``configured_nodes``. All nodes must have the same links."""
 
     def get(place: int, name: str) -> Plain | None:
         try:
@@ -61,7 +61,7 @@ def node_list(cmap: Cmap) -> list[ConfiguredNode]:
 
 
 def configured_nodes(cmap: Cmap) -> list[ConfiguredNode]:
-    """The node list, by node id. Raises CorosyncError."""
+    """Return the nodelist, sorted by node id. Raises CorosyncError."""
     keys = {key: value.value for key, value in cmap.items("nodelist.node.")}
     found = []
     for key, value in keys.items():

@@ -1,6 +1,6 @@
 """Predicts what a running partition decides after a loss or a reload, by running votequorum's vote count on a copy of its state.
 
-This module has no arithmetic of its own. It rebuilds the engine's state from a snapshot, and delivers what the ring would.
+The module rebuilds the engine's state from a snapshot and replays the messages that the ring would deliver.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from corosyncd.icmap.values import Value, integer_of, text, text_of, uint32
 from libcmap import Cmap
 
 Keys = Mapping[str, Value]
-"""Keys of a map or a file, of which votequorum's matter."""
+"""The keys of a map or a file. Only those of votequorum are used."""
 
 _RUNTIME: Final = "runtime.votequorum."
 VOTING_KEY: Final = re.compile(r"quorum\.|runtime\.votequorum\.|nodelist\.node\.\d+\.(nodeid|quorum_votes)$")
@@ -36,7 +36,7 @@ def voting_values(cmap: Cmap) -> dict[str, int | str]:
 
 
 def keys_from(values: Mapping[str, int | str]) -> Keys:
-    """Invert ``voting_values``. The engine does not care about the width of a number, and ignores one out of range."""
+    """Invert ``voting_values``. Integer widths are irrelevant to the engine, and values out of range are dropped."""
     usable = {key: value for key, value in values.items() if isinstance(value, str) or 0 <= value < 1 << 32}
     return {key: text(value) if isinstance(value, str) else uint32(value) for key, value in usable.items()}
 
@@ -51,7 +51,7 @@ def weights(keys: Keys) -> dict[int, int]:
 
 
 class _NoHost:
-    """Ignores a vote count's logging, decisions and timer. last_man_standing's timer could only lower the votes needed."""
+    """A stub host that ignores all calls. Dropping last_man_standing's timer is safe, since it only lowers the votes needed."""
 
     def __getattr__(self, _name: str) -> _NoHost:
         return self
@@ -83,12 +83,12 @@ class _Recorder(VoteCount):
 
 @dataclass(frozen=True, slots=True)
 class Partition:
-    """The members of one ring, as one of them counts their votes. A quorum device that votes for it is expected to continue."""
+    """The vote count of one ring, from one member's view. A quorum device that votes for it is assumed to continue."""
 
     votes: Votes
     settings: Settings
     interrupted: bool = False
-    """Whether a member was without quorum at some point on the way here, however briefly."""
+    """Whether any member lost quorum, however briefly, during the simulated steps."""
 
     @classmethod
     def of(cls, view: Snapshot, keys: Keys) -> Partition:
@@ -120,7 +120,7 @@ class Partition:
 
     @property
     def quorate(self) -> bool:
-        """Whether it has quorum."""
+        """Whether the partition has quorum."""
         return self.votes.quorate
 
     @property
@@ -134,7 +134,7 @@ class Partition:
         return self.votes.quorum
 
     def without(self, gone: Collection[int], *, cleanly: bool = False) -> Partition:
-        """Return what remains when these nodes fail at once, or shut down ``cleanly``."""
+        """Return the state after these nodes fail simultaneously, or shut down ``cleanly``."""
         staying = tuple(node for node in self.votes.members if node not in gone)
         if staying == self.votes.members:
             return self
@@ -204,7 +204,7 @@ class Partition:
 
 
 def _settings_in_force(view: Snapshot, keys: Keys) -> Settings:
-    """The options come from the snapshot where it has them, because upstream's map may show ones that need a restart."""
+    """Rebuild votequorum's settings. The snapshot takes precedence, since upstream's map may show options not yet in force."""
     assert view.votes is not None
     features = view.votes.features
     options = {key: keys[key] for key in (*_TIE_BREAKER_KEYS, *EXPECTED_VOTES_TRACKING_KEYS) if key in keys}

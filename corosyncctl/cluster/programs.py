@@ -15,12 +15,12 @@ _COROSYNC_CONF: Final = {"pcs": "pcs", "crm": "crmsh", "pmxcfs": "pmxcfs"}
 
 
 def relying_on_fencing() -> tuple[str, ...]:
-    """The installed software that expects a failed node to stay down until it has been fenced."""
+    """Return the installed software that expects a failed node to stay down until it has been fenced."""
     return _installed(_FENCING)
 
 
 def needing_corosync_conf() -> tuple[str, ...]:
-    """The installed software that reads corosync.conf, and cannot use YAML."""
+    """Return the installed software that reads corosync.conf and cannot use YAML."""
     return _installed(_COROSYNC_CONF)
 
 

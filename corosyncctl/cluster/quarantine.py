@@ -10,7 +10,7 @@ from corosyncctl.tool import counted, printable
 from libcmap import Cmap
 
 HELD_COUNT: Final = "stats.totem.quarantined"
-"""Exists only if the daemon supports quarantine."""
+"""A statistics key that exists only if the daemon supports quarantine."""
 UNSTABLE_FAULTS: Final = 2
 _CAUSES: Final = {
     "departed": ("it left without notice (a crash or an outage)", "Check its log, its power and its network."),
@@ -28,7 +28,7 @@ _CAUSES: Final = {
 """The reason and the remedy for each cause."""
 _OTHER_CAUSE: Final = ("it disrupted the ring ({cause})", "Check its log.")
 _RETRIED: Final = ("unreachable", "silent")
-"""Causes for which ``left`` counts down to a trial, which may fail."""
+"""The causes for which ``left`` counts down to a readmission attempt, which may fail."""
 
 
 def reason(cause: str, peer: str) -> str:
@@ -37,7 +37,7 @@ def reason(cause: str, peer: str) -> str:
 
 
 class Quarantine(NamedTuple):
-    """What the local daemon records about a node that has disrupted the ring. Times are in seconds."""
+    """The local daemon's record of a node that has disrupted the ring. Times are in seconds."""
 
     state: str
     """``held``: kept out of the ring. ``watched``: admitted, but it had a fault recently."""
@@ -46,11 +46,11 @@ class Quarantine(NamedTuple):
     """The node that it cannot reach, if that is the cause."""
     faults: int = 0
     hold: int = 0
-    """For how long it must pass the heartbeat and full-size packet test."""
+    """How long the node must pass the heartbeat and full-size packet test."""
     healthy: int = 0
-    """For how long it has passed."""
+    """How long it has been passing that test."""
     left: int = 0
-    """Until readmission if it keeps passing, or until the next trial."""
+    """The time until readmission if the node keeps passing, or until the next readmission attempt."""
     passing: bool = False
 
     @property
@@ -64,7 +64,7 @@ class Quarantine(NamedTuple):
         return self.held or self.faults >= UNSTABLE_FAULTS
 
     def headline(self, name: str) -> str:
-        """``node3 is quarantined``."""
+        """Return the node's state as a clause, such as ``node3 is quarantined``."""
         if self.held:
             return f"{name} is quarantined"
         faults = counted(self.faults, "recent fault")

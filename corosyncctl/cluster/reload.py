@@ -19,10 +19,10 @@ RELOAD_SECONDS: Final = 150.0
 RESULT_SECONDS: Final = 70.0
 """How much longer than the local node another node may take to read its file."""
 FIRST_REPORT_SECONDS: Final = 3.0
-"""A member that is still silent this long after the local result has gone round the ring is taken for an upstream node."""
+"""A member that has not reported within this time after the local result was delivered is assumed to run Corosync."""
 POLL_SECONDS: Final = 0.05
 ATTEMPTS: Final = 10
-"""A second apart, while a membership is being formed."""
+"""The number of reload attempts, a second apart, while a membership is being formed."""
 _PREFIXES: Final = ("nodelist.node.", "runtime.members.", RELOAD_REPORTS, RELOAD_ERROR)
 
 
@@ -63,7 +63,7 @@ def _await_reports(cmap: Cmap, own: int) -> dict[str, Plain]:
             keys = {key: value.value for prefix in _PREFIXES for key, value in cmap.items(prefix)}
             states = {result.id: result.status for result in _results(keys)}
             now = time.monotonic()
-            # Only corosyncd has the summary. Its own report is late while the ring is stalled, and so are the others.
+            # Only corosyncd has the summary key. A stalled ring delays all reports, including the local one.
             if states.get(own) == "reading" or (states.get(own) == "unknown" and RELOAD_SUMMARY in keys):
                 unfinished_at = now
             waiting = {"reading", "unknown"} if now - unfinished_at < FIRST_REPORT_SECONDS else {"reading"}

@@ -32,16 +32,16 @@ from libcmap.values import pack_value
 KEY: Final = "encryption key"
 """Name of the ``Change`` for a key file that is not in force."""
 SECRET: Final = "totem.key"
-"""Corosync has the key in its map, where the file has it."""
+"""Corosync exposes the encryption key under this map key if the file contains it inline."""
 DETECTION_TIME: Final = "a lost host is found"
-"""Name of a ``Change``, which scripts match in the JSON output."""
+"""The name of the ``Change`` for the failure detection time. Scripts match it in the JSON output."""
 PREDICT_SECONDS: Final = 30.0
-"""For reading the whole map, which takes a thousand requests."""
+"""The time limit for reading the whole map, which takes about a thousand requests."""
 _NODE: Final = "nodelist.node."
 
 
 class Change(NamedTuple):
-    """A setting or a consequence, before and after; "" where there is none."""
+    """The old and new value of a setting or a derived quantity. An unset value is ""."""
 
     name: str
     before: str
@@ -53,33 +53,33 @@ class Change(NamedTuple):
         return "failure detection" if self.name == DETECTION_TIME else self.name
 
     def __str__(self) -> str:
-        """Nodes that come and go have a line for themselves."""
+        """Format the change. An added or removed node is shown with + or -."""
         if self.name == "nodelist":
             return f"+ {self.after}" if self.after else f"- {self.before}"
         return f"{self.before or 'unset'} → {self.after or 'unset'}"
 
 
 class DryRun(NamedTuple):
-    """What a reload would do on this node."""
+    """The predicted effect of a reload on this node."""
 
     refused: tuple[str, ...] = ()
-    """Why the daemon would not take the file over. It would keep all its settings."""
+    """The reasons why the daemon would reject the file and keep its current settings."""
     at_once: tuple[Change, ...] = ()
     after_restart: tuple[Change, ...] = ()
-    """These stay as they are until every node was restarted."""
+    """Changes that take effect only after every node has been restarted."""
     consequences: tuple[Change, ...] = ()
     warnings: tuple[str, ...] = ()
     """Changed settings without effect, and changes that endanger the membership."""
 
     def as_json(self) -> dict[str, Any]:
-        """One object for programs."""
+        """Return the JSON form."""
         changes = {
             name: [change._asdict() for change in getattr(self, name)] for name in ("at_once", "after_restart", "consequences")
         }
         return {"schema": 1, "refused": list(self.refused), **changes, "warnings": list(self.warnings)}
 
     def report(self) -> str:
-        """For people."""
+        """Return the human-readable form."""
         if self.refused:
             return "\n".join((*map(printable, self.refused), "A reload would be refused: this node would keep its settings."))
         titles = {
@@ -182,7 +182,7 @@ def _key_change(loaded: Outcome) -> Iterator[Change]:
 
 
 def differences(before: Mapping[str, str], after: Mapping[str, str]) -> list[Change]:
-    """The keys whose values differ. Nodes go by their names, since their positions change when one is taken out of the list."""
+    """Return the keys whose values differ. Nodes are matched by name, since removing one shifts the others' positions."""
     (nodes_before, others_before), (nodes_after, others_after) = _nodes(before), _nodes(after)
     found = _compare("", others_before, others_after)
     for name in dict.fromkeys((*nodes_before, *nodes_after)):
@@ -195,7 +195,7 @@ def differences(before: Mapping[str, str], after: Mapping[str, str]) -> list[Cha
 
 
 def _nodes(keys: Mapping[str, str]) -> tuple[dict[str, dict[str, str]], dict[str, str]]:
-    """The nodes by their names, or else their ids, with their keys; and all other keys."""
+    """Split the keys into those of each node, indexed by its name or id, and all others."""
     nodes: dict[str, dict[str, str]] = {}
     others = {}
     for key, value in keys.items():

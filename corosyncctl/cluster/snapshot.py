@@ -1,6 +1,6 @@
-"""What one node knows about its cluster at one moment. Text and JSON show the same snapshot.
+"""One node's view of its cluster at one moment, from which both text and JSON output are rendered.
 
-Whatever a daemon does not tell is None, never zero. Source: cmap_keys(8), docs/protocol/client-api.md.
+A value that the daemon does not report is None, never zero. Source: cmap_keys(8), docs/protocol/client-api.md.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from libvotequorum import Info, InfoFlag, Votequorum
 SCHEMA: Final = 1
 """Version of the JSON form; fields are only ever added to it."""
 ANSWER_SECONDS: Final = 10.0
-"""Within which a daemon answers, also while a membership is formed."""
+"""The time limit for a reply from the daemon, which allows for a membership change."""
 LISTEN_SECONDS: Final = 5.0
 NOT_RESPONDED: Final = "the daemon has not responded"
 VOTING: Final = "voting"
@@ -49,7 +49,7 @@ class ObservedLink(NamedTuple):
 
 
 class ObservedNode(NamedTuple):
-    """A configured node or a member. ``votes`` is None where votequorum is not the provider or does not know the node."""
+    """A configured node or a member. ``votes`` is None if votequorum is not in use or does not know the node."""
 
     id: int
     name: str
@@ -58,27 +58,27 @@ class ObservedNode(NamedTuple):
     links: tuple[ObservedLink, ...]
     configured_votes: int = 1
     config_version: int | None = None
-    """As of its last membership."""
+    """The version that the node announced when it was last a member."""
     quarantine: Quarantine | None = None
     device: str | None = None
     """The quorum device on a member: "voting", "not voting" or "not registered". None without a device."""
 
     @property
     def held(self) -> bool:
-        """Whether it is quarantined."""
+        """Whether the node is quarantined."""
         return self.quarantine is not None and self.quarantine.held
 
     @property
     def reachable(self) -> bool:
-        """Whether its daemon answers on some link, which it may do without being a member."""
+        """Whether any link to the node is connected, which does not imply that it is a member."""
         return any(link.connected for link in self.links)
 
 
-Link, Node = ObservedLink, ObservedNode  # The names in earlier releases.
+Link, Node = ObservedLink, ObservedNode  # Aliases for the names that earlier releases used.
 
 
 class Votes(NamedTuple):
-    """How votequorum counts. ``needed`` votes make a part of the cluster quorate."""
+    """votequorum's vote count. A partition needs ``needed`` votes for quorum."""
 
     total: int
     needed: int
@@ -86,7 +86,7 @@ class Votes(NamedTuple):
     device: str | None
     """Name of the registered quorum device."""
     device_votes: int
-    """What the device adds to ``total`` now."""
+    """The votes that the device currently contributes to ``total``."""
     features: tuple[str, ...]
     """Settings that change the count when nodes leave, by their names in the configuration."""
 
@@ -99,9 +99,9 @@ class Snapshot(NamedTuple):
     """Id of the node that was asked."""
     quorate: bool
     representative: int
-    """The ring's id has two parts: a node id ..."""
+    """The node id part of the ring id."""
     sequence: int
-    """... and a sequence number."""
+    """The sequence number part of the ring id."""
     votes: Votes | None
     nodes: tuple[ObservedNode, ...]
     token_timeout_seconds: float
@@ -115,11 +115,11 @@ class Snapshot(NamedTuple):
     corosyncd: bool = True
     """False if the daemon is upstream Corosync."""
     ip_version: str = "ipv6-4"
-    """How the daemon resolves the addresses that are names."""
+    """The address family preference with which the daemon resolves host names."""
     cpg_refused: bool = False
     """Whether the connection for the test message was refused."""
     interfaces: tuple[Interface, ...] = ()
-    """This node's, for the links that could be inspected."""
+    """The local interfaces of the links that could be inspected."""
     device_host: str | None = None
     """The server of the configured quorum device; empty if it has none, and None without a device."""
 
@@ -157,11 +157,11 @@ class Snapshot(NamedTuple):
         return found + [f"engine {name} is disabled after repeated failures" for name in self.disabled_engines]
 
     def find(self, name: str) -> ObservedNode | None:
-        """The node with this name or id."""
+        """Return the node with this name or id, or None."""
         return next((node for node in self.nodes if name in (node.name, str(node.id))), None)
 
     def named(self, names: Iterable[str]) -> list[ObservedNode]:
-        """The nodes with these names or ids. Raises Failed for one that there is not."""
+        """Return the nodes with these names or ids. Raises Failed for an unknown node."""
         found = []
         for name in names:
             node = self.find(name)
@@ -171,7 +171,7 @@ class Snapshot(NamedTuple):
         return found
 
     def members_named(self, names: Iterable[str]) -> list[ObservedNode]:
-        """The members with these names or ids. Raises Failed for one that is none."""
+        """Return the members with these names or ids. Raises Failed if any is not a member."""
         found = self.named(names)
         for node in found:
             if not node.member:
@@ -180,7 +180,7 @@ class Snapshot(NamedTuple):
         return found
 
     def as_json(self) -> dict[str, Any]:
-        """One object for programs."""
+        """Return the JSON form."""
         return {
             "schema": SCHEMA,
             "cluster": self.cluster,
@@ -242,13 +242,13 @@ _FEATURES: Final = {
 
 
 def take() -> Snapshot:
-    """Ask the daemon. Raises CorosyncError where it cannot be asked, Failed where it does not answer."""
+    """Take a snapshot. Raises CorosyncError if the daemon is unreachable, and Hung if it does not reply in time."""
     with time_limit(ANSWER_SECONDS) as extend, contextlib.closing(Reader(extend)) as reader:
         return reader.snapshot()
 
 
 def take_probed() -> Snapshot:
-    """As ``take``, and test whether the ring delivers messages."""
+    """Take a snapshot, and test whether the ring delivers messages."""
     from corosyncctl.cluster.probe import STALL_SECONDS, send_test_message
 
     snapshot = take()
@@ -268,7 +268,7 @@ def heard_between(earlier: Snapshot, later: Snapshot) -> set[tuple[int, int]]:
 
 
 def listen(snapshot: Snapshot) -> tuple[Snapshot, set[tuple[int, int]]]:
-    """Watch doubtful links for a moment. Return a new snapshot, and the links that are down although packets arrive on them.
+    """Watch suspect links briefly. Return a new snapshot, and the links that are down although packets arrive on them.
 
     knet pings four times per token timeout, and takes a link down after half of it.
     """
@@ -284,7 +284,7 @@ def listen(snapshot: Snapshot) -> tuple[Snapshot, set[tuple[int, int]]]:
 
 @contextlib.contextmanager
 def time_limit(seconds: float) -> Iterator[Callable[[], object]]:
-    """End what the main thread does inside the block after so long. Yields a function that restarts the time. Raises Failed."""
+    """Raise Hung in the main thread if the block runs longer than ``seconds``. Yields a function that restarts the timer."""
 
     def end(_number: int, _frame: FrameType | None) -> NoReturn:
         raise Hung(f"{NOT_RESPONDED} for {seconds:g} s: it is hung, or this host is overloaded", UNREACHABLE)
@@ -304,7 +304,7 @@ class Reader:
     def __init__(self, progress: Callable[[], object] = lambda: None) -> None:
         """Connect. Raises CorosyncError, as does ``snapshot``.
 
-        ``progress`` is called after every few replies: on a busy host, a whole snapshot takes long although nothing hangs.
+        ``progress`` is called every few replies, so that the caller can tell a slow daemon on a busy host from a hung one.
         """
         self._progress = progress
         with contextlib.ExitStack() as stack:
@@ -354,7 +354,7 @@ class Reader:
         )
 
     def _own_addresses(self, node: ConfiguredNode | None) -> dict[int, str]:
-        """The daemon knows what names resolved to; asking the resolver again could block."""
+        """Return this node's numeric addresses. Names are looked up in the daemon, since the resolver could block."""
         written = node.addresses if node else {}
         with contextlib.suppress(CorosyncError, ValueError):
             if not all(map(_is_numeric, written.values())):
@@ -378,7 +378,7 @@ class Reader:
         return ObservedNode(node.id, name, member, info.votes if info else None, links, node.votes, version, entry, state)
 
     def _multicast_addresses(self, node: int) -> dict[int, str]:
-        """A ring over multicast needs no nodelist."""
+        """Return a node's addresses from cfg, for a multicast ring without a nodelist."""
         try:
             return {link: status.destination for link, status in enumerate(self._cfg.node_status(node).links) if status.enabled}
         except CorosyncError:

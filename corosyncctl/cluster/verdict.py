@@ -1,4 +1,4 @@
-"""A snapshot's quorum decision in words, and what would change it."""
+"""Describes a snapshot's quorum state, and how to regain quorum."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _DO_NOT: Final = "do not lower the expected votes (risk of split brain)."
 
 
 def verdict(snapshot: Snapshot) -> str:
-    """The quorum decision with its numbers."""
+    """Describe the quorum state, with the vote counts."""
     votes = snapshot.votes
     if votes is None:
         return "quorate" if snapshot.quorate else "NO QUORUM"
@@ -25,10 +25,10 @@ def verdict(snapshot: Snapshot) -> str:
 
 
 def quorum_advice(snapshot: Snapshot, running: Sequence[ObservedNode] | None = ()) -> str:
-    """Which voters would restore quorum, and what to do if they never return.
+    """Describe which voters would restore quorum, and what to do if they never return.
 
-    ``running`` are missing nodes that still answer, besides those whose links are up; None if that was not checked.
-    Lowering the expected votes while one of them runs could leave two quorate partitions.
+    ``running`` lists missing nodes that respond although their links are down, or is None if that was not checked. Lowering the
+    expected votes while one of them runs could leave two quorate partitions.
     """
     absent, votes = snapshot.missing, snapshot.votes
     if votes is None or not absent:
