@@ -17,7 +17,7 @@ from libcfg import Cfg, ShutdownFlag
 
 REFUSED: Final = 1
 POLL_SECONDS: Final = 0.2
-"""Between two looks at the cluster: a node that is not up yet has no event to wait for."""
+"""The polling interval of ``wait``. It must poll, since a daemon that has not started sends no events."""
 
 
 def add_reload(parser: argparse.ArgumentParser) -> None:
@@ -35,7 +35,7 @@ def add_reload(parser: argparse.ArgumentParser) -> None:
 def reload(options: argparse.Namespace) -> int:
     """Reload every member; return 1 if any refuses its file or does not finish, or if the dry run predicts a refusal."""
     if options.dry_run:
-        from corosyncctl.commands.dry_run import dry_run  # Loads what reads configurations.
+        from corosyncctl.commands.dry_run import dry_run  # Imports the configuration parser, which is slow.
 
         result = dry_run(options.config)
         print(json.dumps(result.as_json()) if options.json else result.report())
@@ -61,7 +61,7 @@ def add_leave(parser: argparse.ArgumentParser) -> None:
 
 
 def leave(options: argparse.Namespace) -> int:
-    """Stop this node's daemon; 1 where the others would lose their quorum, or a program objects."""
+    """Stop the local daemon. Return 1 if the other nodes would lose quorum or a client vetoes the shutdown."""
     snapshot = take()
     objection = None if options.force else cost(snapshot, snapshot.node)
     if objection is not None:
@@ -81,7 +81,7 @@ def leave(options: argparse.Namespace) -> int:
 
 
 def cost(snapshot: Snapshot, leaver: int) -> str | None:
-    """Why a node should not leave; None where the others stay quorate, or have no quorum to lose."""
+    """Return why a node should not leave, or None if the others stay quorate or have no quorum to lose."""
     others = [node for node in snapshot.nodes if node.member and node.id != leaver]
     if snapshot.votes is None or not snapshot.quorate or not others:
         return None
@@ -108,7 +108,7 @@ def add_expel(parser: argparse.ArgumentParser) -> None:
 
 
 def expel(options: argparse.Namespace) -> int:
-    """End the daemon of another node; 1 where the others would lose their quorum."""
+    """Kill another node's daemon. Return 1 if the remaining nodes would lose quorum."""
     snapshot = take()
     (node,) = snapshot.members_named([options.node])
     if node.id == snapshot.node:
@@ -129,7 +129,7 @@ def add_reopen_logs(parser: argparse.ArgumentParser) -> None:
 
 
 def reopen_logs(_options: argparse.Namespace) -> int:
-    """Open this node's log files anew."""
+    """Reopen this node's log files."""
     with Cfg() as cfg:
         cfg.reopen_log_files()
     return 0
@@ -146,7 +146,7 @@ def add_wait(parser: argparse.ArgumentParser) -> None:
 
 
 def wait(options: argparse.Namespace) -> int:
-    """Wait until the daemon answers and everything asked for is true; 1 where it is not in time."""
+    """Wait until the daemon responds and all requested conditions hold. Raises Failed on timeout."""
     deadline = time.monotonic() + options.timeout
     while True:
         try:

@@ -1,7 +1,8 @@
 """``corosyncctl agent``: this host's part of a cluster-wide command, which runs it over ssh.
 
-It reads one JSON object from standard input and prints one. Every operation may be repeated. A stalled host may run one long
-after the command has given up, so those that change anything verify the cluster lock, and a write also the previous content.
+It reads one JSON object from standard input and prints one. Every operation is idempotent. A stalled host may run an operation
+long after the command has given up, so operations that change anything verify the cluster lock. A write also verifies the file's
+previous content.
 """
 
 from __future__ import annotations
@@ -41,7 +42,7 @@ from corosyncd.knet.key import KEY_FILE
 from libcmap import Cmap, ValueType
 
 LARGEST_REQUEST: Final = 64 << 20
-"""Bytes; two configurations of the largest size fit, with every character escaped."""
+"""The size limit in bytes. It fits two configurations of the maximum size, with every character escaped."""
 BOOT_ID: Final = Path("/proc/sys/kernel/random/boot_id")
 READ_ONLY: Final = frozenset(("inspect", "check", "key", "report", "device-inspect", "device-export"))
 """The operations that need no lock."""
@@ -55,7 +56,7 @@ def add_agent(parser: argparse.ArgumentParser) -> None:
 
 
 def agent(options: argparse.Namespace) -> int:
-    """Carry out one operation, even if the caller goes away."""
+    """Run one operation to completion, even if the caller disconnects."""
     signal.signal(signal.SIGHUP, lambda _number, _frame: None)  # SIG_IGN would be inherited by a daemon.
     try:
         request = json.loads(sys.stdin.buffer.read(LARGEST_REQUEST))
@@ -65,7 +66,7 @@ def agent(options: argparse.Namespace) -> int:
         raise Failed("expected a request from another corosyncctl on standard input") from None
     lock = request.get("lock") or {"folder": lock_folder(options.config)}
     with nullcontext() if options.operation in READ_ONLY else fenced(**lock):
-        # The retries are here because the caller's would find standard input consumed.
+        # Retry here, because a retry by main() would find standard input already consumed.
         reply = retry_while_busy(lambda: _OPERATIONS[options.operation](options.config, request), 10)
     print(json.dumps(reply))
     return 0
@@ -88,7 +89,7 @@ def _key_file(config: str) -> str:
 
 
 def _default_file(config: str) -> str:
-    """Where this host wants a configuration if it has none."""
+    """Return the path at which to create a configuration on this host."""
     path = source.choose(config)[0]
     if config or (service.has_corosyncd() and not (path in source.DEFAULT_FILES and programs.needing_corosync_conf())):
         return path
@@ -122,7 +123,7 @@ def _inspect(config: str, request: Json) -> Json:
 
 
 def _details(paths: list[str], *, running: bool) -> Json:
-    """What only a change needs."""
+    """Return the additional state that a cluster change needs."""
     details: Json = {
         "previous_files": {path: text for path in paths if (text := read_text(f"{os.path.realpath(path)}.bak")) is not None},
         "users": _users(paths[0]),
@@ -139,7 +140,7 @@ def _users(path: str) -> dict[str, str]:
 
 
 def _check(config: str, request: Json) -> Json:
-    """Validate files as this host's daemon would, without installing them. A key and ``users`` may be yet to come."""
+    """Validate files as this host's daemon would, without installing them. The key and ``users`` need not be installed yet."""
     _, snapshot = _daemon()
     path, text = next(iter(request["files"].items()))
     with tempfile.TemporaryDirectory() as folder:
@@ -219,7 +220,7 @@ def _start(config: str, _request: Json) -> Json:
 
 
 def _retire(config: str, _request: Json) -> Json:
-    """Stop the daemon for good: with its old nodelist it would form a cluster of its own."""
+    """Stop the daemon permanently, since with its old nodelist it would form a cluster of its own."""
     service.stop()
     if "quorum.device.net.host" in settings_of(file := source.choose(config)[0], read_text(file) or ""):
         device.stop(forget=True)

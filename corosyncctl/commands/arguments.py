@@ -38,11 +38,11 @@ COMMANDS: Final = {
     "wait": ("commands.administration", "wait until the cluster is quorate or the given nodes are members"),
     "agent": ("commands.agent", "carry out this host's part of another node's command; not for direct use"),
 }
-"""Every command: its module, which has a function ``add_COMMAND``, and its help."""
+"""The module and help text of each command. The module defines ``add_COMMAND``."""
 
 
 def common_options() -> argparse.ArgumentParser:
-    """Options that may stand anywhere."""
+    """Return a parser for the options that may appear anywhere on the command line."""
     options = argparse.ArgumentParser(add_help=False, allow_abbrev=False)
     options.add_argument("--instance", metavar="NAME", help="daemon instance to connect to (default: COROSYNC_INSTANCE)")
     options.add_argument("--version", action="version", version=f"corosyncctl {VERSION}")
@@ -50,7 +50,7 @@ def common_options() -> argparse.ArgumentParser:
 
 
 def parser(chosen: str | None) -> argparse.ArgumentParser:
-    """The command line; only the ``chosen`` command (None: every one) has its arguments, and has its module loaded."""
+    """Build the parser. Only the ``chosen`` command's module is imported to add its arguments; None imports all."""
     top = argparse.ArgumentParser(
         prog="corosyncctl", description="Inspect and operate a Corosync cluster.", parents=[common_options()]
     )

@@ -1,4 +1,4 @@
-"""``corosyncctl config``: makes, checks, shows, converts and compares configuration files."""
+"""``corosyncctl config``: creates, checks, shows, converts and compares configuration files."""
 
 from __future__ import annotations
 
@@ -133,7 +133,7 @@ def _diff(options: argparse.Namespace) -> int:
 
 
 def _short(files: list[str]) -> list[str]:
-    """Names without folders, where they still differ."""
+    """Return the files' base names, or the full paths if the base names are ambiguous."""
     names = [Path(file).name for file in files]
     return names if len(set(names)) == len(names) else files
 

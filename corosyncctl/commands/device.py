@@ -110,7 +110,7 @@ def _refuse_unsuitable(rollout: Rollout, host: TargetHost) -> None:
 
 
 def _refuse_namesake(rollout: Rollout, nodes: Clients, server: ServerState, host: TargetHost) -> None:
-    """qnetd tells clusters apart by name only, and would take two with one name for partitions of the same."""
+    """Refuse a server with another cluster of the same name. qnetd would treat the two as partitions of one cluster."""
     absent = {each.id for each in rollout.local.hosts()} - {each.id for each in nodes.reports}
     ours = {each.id for each, report in nodes.reports.items() if report["running"]}
     certified = nodes.holders(server.authority)
@@ -124,7 +124,7 @@ def _refuse_namesake(rollout: Rollout, nodes: Clients, server: ServerState, host
 
 
 def _refuse_mixed_algorithms(rollout: Rollout, server: ServerState, algorithm: str) -> None:
-    """qnetd would reject the restarted clients for as long as a skipped node is connected with the old algorithm."""
+    """Refuse a new algorithm while a skipped node is connected with the old one: qnetd would reject the restarted clients."""
     connected = [host.name for host in rollout.local.hosts() if host.id in server.clients and host not in rollout.states]
     if connected and algorithm != (current := settings.algorithm_of(rollout.local.file())):
         raise Failed(
@@ -142,7 +142,7 @@ def _remove(options: argparse.Namespace) -> int:
         try:
             rollout.check_quorum(device_stopped=True)
             stop_first = True
-        except LosesQuorum:  # It needs the device's vote until the reload lowers the quorum.
+        except LosesQuorum:  # The cluster needs the device's vote until the reload lowers the quorum.
             stop_first = False
         rollout.validate(device_stopped=stop_first)
         if not options.dry_run:
@@ -161,7 +161,7 @@ def _remove(options: argparse.Namespace) -> int:
 
 
 def _has_had_device(rollout: Rollout, hosts: Collection[TargetHost]) -> bool:
-    """An interrupted run may have left it only in the previous files."""
+    """Return whether a device is registered or configured. After an interrupted run, only the backups may mention it."""
     for state in (rollout.states[host] for host in hosts):
         for path, text in (*state.files.items(), *state.previous_files.items()):
             with suppress(Failed):  # A previous file may be invalid.

@@ -1,4 +1,4 @@
-"""``corosyncctl groups``: the process groups of the cluster and the programs in them."""
+"""``corosyncctl groups``: lists the cluster's process groups and their members."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def groups(options: argparse.Namespace) -> int:
     with Cmap() as cmap, Cmap(Map.STATS) as statistics, Cpg() as cpg:
         names = {node.id: node.name for node in configured_nodes(cmap)}
         here = cpg.local_nodeid()
-        # The statistics know the programs of this node alone: stats.ipcs.service2.PID.POINTER.procname.
+        # Process names are known only for local clients: stats.ipcs.service2.PID.POINTER.procname.
         programs = {
             int(match[1]): str(value.value)
             for key, value in statistics.items("stats.ipcs.")
@@ -45,7 +45,7 @@ def groups(options: argparse.Namespace) -> int:
     if not found:
         print("No client has joined a group.")
     for name, members in sorted(found.items()):
-        text = name.removesuffix(b"\0").decode(errors="backslashreplace")  # C clients count the terminator.
+        text = name.removesuffix(b"\0").decode(errors="backslashreplace")  # C clients include the NUL in the name.
         print(f"{printable(text)}  {counted(len(members), 'member')}")
         width = max(len(member["node"]) for member in members)
         for member in members:

@@ -1,4 +1,4 @@
-"""``corosyncctl install``: puts the unit, the commands and their manual in place, for the environment that it runs from."""
+"""``corosyncctl install``: installs the service unit, commands and man pages for the current Python environment."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from corosyncctl.commands.arguments import parser
 from corosyncctl.tool import Failed
 
 MARK: Final = "Installed by corosyncctl."
-"""Every file that is put in place has it, so that only those are ever replaced or removed."""
+"""A marker in every installed file. Files without it are never replaced or removed."""
 COMMANDS: Final = {
     "corosync": "the cluster engine",
     "corosync-blackbox": "print the flight record of this node",
@@ -36,19 +36,19 @@ _SERVE_ENABLED: Final = ("systemctl", "--quiet", "is-enabled", "corosync-serve.s
 
 @dataclass(frozen=True, slots=True)
 class Item:
-    """One path to put in place: a file with this content, or a link to this target."""
+    """One path to install: a file with this content, or a symbolic link to this target."""
 
     path: Path
     content: str | Path
 
     def is_ours(self) -> bool:
-        """Whether what is there now was put there by this command."""
+        """Return whether the existing file or link was installed by this command."""
         if self.path.is_symlink():
             return isinstance(self.content, Path) and self.path.readlink().name == self.content.name
         return self.path.is_file() and MARK in self.path.read_text(errors="replace")[:200]
 
     def put(self) -> None:
-        """Write the file or make the link, whatever is there."""
+        """Write the file or create the link, replacing any existing one."""
         self.path.parent.mkdir(parents=True, exist_ok=True)
         self.path.unlink(missing_ok=True)
         if isinstance(self.content, Path):
@@ -71,7 +71,7 @@ def add_install(parser: argparse.ArgumentParser) -> None:
 
 
 def install(options: argparse.Namespace) -> int:
-    """Show what is to be done, ask, and do it; 1 where the answer is no."""
+    """Show the planned changes, ask for confirmation, and apply them. Return 1 if the user declines."""
     packaging = options.root != Path("/")
     todo = []
     for item in items(options.root, openrc=options.openrc):
@@ -106,7 +106,7 @@ def install(options: argparse.Namespace) -> int:
             create_accounts(openrc=options.openrc)
         for command in (["systemctl", "daemon-reload"], ["systemd-tmpfiles", "--create", "corosync.conf"]):
             if shutil.which(command[0]):
-                subprocess.run(command, check=False, stderr=subprocess.DEVNULL)  # there may be no systemd that runs
+                subprocess.run(command, check=False, stderr=subprocess.DEVNULL)  # systemd may not be running.
     if not options.remove and not packaging:
         start = "rc-service corosync start" if options.openrc else "systemctl enable --now corosync"
         print("\nNext, once every node has the software: corosyncctl setup NAME=ADDRESS ...")
@@ -134,7 +134,7 @@ def create_accounts(*, openrc: bool) -> None:
 
 
 def _confirmed() -> bool:
-    """Ask for confirmation. Raises Failed if there is nobody to ask."""
+    """Ask for confirmation. Raises Failed if standard input is closed or empty."""
     try:
         return input("Continue? [y/N] ").strip().lower() in ("y", "yes")
     except (EOFError, RuntimeError):  # RuntimeError: standard input is closed.
@@ -143,7 +143,7 @@ def _confirmed() -> bool:
 
 
 def items(root: Path, *, openrc: bool) -> Iterator[Item]:
-    """Everything that is put in place below ``root``."""
+    """Yield every file and link to install under ``root``."""
     prefix = Path(sys.prefix)
     packaging = root != Path("/")
     if packaging and prefix.is_relative_to(root.resolve()):
@@ -174,7 +174,7 @@ def _documentation(root: Path) -> Iterator[Item]:
     shells = {"bash": "usr/share/bash-completion/completions/corosyncctl", "zsh": "usr/share/zsh/vendor-completions/_corosyncctl"}
     for shell, path in shells.items():
         text = shtab.complete(whole, shell)
-        first, _, rest = text.partition("\n")  # zsh wants its #compdef on the first line
+        first, _, rest = text.partition("\n")  # zsh requires #compdef on the first line.
         yield Item(root / path, f"{first}\n# {MARK}\n{rest}")
     pages = {page.name: page.read_text("utf-8") for page in (files("corosyncctl") / "data" / "man").iterdir()}
     pages |= {"corosync.conf.5": ".so man5/corosync.yaml.5\n", "corosync.8": ".so man8/corosyncd.8\n"}
@@ -183,13 +183,13 @@ def _documentation(root: Path) -> Iterator[Item]:
 
 
 def package_of(path: Path) -> str | None:
-    """The distribution's package that owns a path, or the same page of the manual compressed; None where there is none."""
+    """Return the distribution package that owns a path or its gzipped variant, or None."""
     compressed = path.with_name(f"{path.name}.gz")
     if not path.exists():
         return package_of(compressed) if compressed.exists() else None
     for command in (["dpkg-query", "--search"], ["rpm", "--query", "--file"]):
         if shutil.which(command[0]):
-            # dpkg-query prints the path behind the name.
+            # dpkg-query prints "PACKAGE: PATH".
             done = subprocess.run([*command, path], capture_output=True, text=True, check=False)
             return done.stdout.partition(":")[0].strip() if done.returncode == 0 else None
     return None

@@ -1,7 +1,7 @@
-"""``corosyncctl key``: makes the key that encrypts a ring, and gives a running cluster another one.
+"""``corosyncctl key``: generates the ring's encryption key, or rotates it in a running cluster.
 
-Each daemon reads its own key file at a reload. Keys travel by ssh and never over the ring, where who has the old one could read
-the new one.
+Each daemon reads its own key file on reload. Keys are sent over ssh, never over the ring, where anyone with the old key could
+read the new one.
 """
 
 from __future__ import annotations
@@ -89,7 +89,7 @@ def _hosts() -> list[TargetHost]:
 
 
 def _rotatable(config: str) -> tuple[str, Outcome, list[str]]:
-    """The key file, the configuration, and its pending edits. Raises Failed if the key cannot be rotated."""
+    """Return the key file, the configuration and its pending edits. Raises Failed if the key cannot be rotated."""
     with time_limit(ANSWER_SECONDS), Cmap() as cmap, Cfg() as cfg:
         own = cfg.local_nodeid()
         if _text(cmap, "totem.crypto_hash") in ("", "none") and _text(cmap, "totem.secauth") != "on":
@@ -106,7 +106,7 @@ def _rotatable(config: str) -> tuple[str, Outcome, list[str]]:
 
 
 def by_hand(names: Iterable[str], path: str) -> str:
-    """What ``--ssh`` does, as steps for people."""
+    """Return the manual steps that are equivalent to ``--ssh``."""
     return f"""\
 A node with a different key from the others is cut off, so give the new one to all: {", ".join(names)}.
 'corosyncctl key rotate --ssh' does and checks all of this. By hand:

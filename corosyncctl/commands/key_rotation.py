@@ -74,7 +74,7 @@ def _reload_others(rollout: Rollout, hosts: list[TargetHost]) -> None:
 def _check_reload(rollout: Rollout, hosts: list[TargetHost]) -> Collection[int]:
     """Refuse if a reload, which applies each member's pending edits, would endanger quorum. Return the members.
 
-    A node without a usable corosyncctl is taken to have this node's file.
+    A node without a usable corosyncctl is assumed to have this node's file.
     """
     states = rollout.agents.states(hosts, compare=False, details=True)
     local = next(state for host, state in states.items() if host.local)
@@ -135,7 +135,7 @@ def _distribute(files: KeyFiles, key: bytes) -> None:
 
 
 def _activate(loaded: Outcome) -> bool:
-    """Reload, and wait until the key of ``loaded`` is in force. Return False if the local daemon (upstream) cannot tell."""
+    """Reload, and wait until the key of ``loaded`` is in force. Return False for Corosync, which cannot report it."""
     if failed := [result for result in reload_cluster() if result.failed]:
         raise Unfinished(table(failed))
     deadline = time.monotonic() + CHANGE_SECONDS

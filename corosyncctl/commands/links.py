@@ -1,4 +1,4 @@
-"""``corosyncctl link``: add a network to a running cluster, or take one away."""
+"""``corosyncctl link``: adds a link to a running cluster, or removes one."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ def _add(options: argparse.Namespace) -> int:
 
 
 def _number(rollout: Rollout, addresses: dict[str, str], wanted: int | None) -> int:
-    """The link's number; that of an interrupted run, if any file already has these addresses."""
+    """Choose the link number, reusing that of an interrupted run if any file already has these addresses."""
     used: dict[int, dict[str, str]] = {}
     for state in rollout.states.values():
         for node in state.file().sections(NODES):

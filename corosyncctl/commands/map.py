@@ -47,7 +47,7 @@ def _connect(options: argparse.Namespace) -> Cmap:
 
 @contextmanager
 def _explained(key: str) -> Iterator[None]:
-    """The daemon's answers about this key, as Failed with what to do."""
+    """Convert the daemon's errors about this key into Failed, with advice."""
     try:
         yield
     except NotExist:
@@ -63,7 +63,7 @@ def _plain(value: Value) -> Any:
 
 
 def list_keys(options: argparse.Namespace) -> int:
-    """Print the keys with a prefix; 1 where there is none."""
+    """Print the keys with a prefix. Return 1 if there are none."""
     with _connect(options) as cmap:
         found = {key: _plain(value) for key, value in cmap.items(options.prefix)}
     if options.json:
@@ -104,7 +104,7 @@ def delete_key(options: argparse.Namespace) -> int:
 
 
 def watch_keys(options: argparse.Namespace) -> int:
-    """Print changes as they come; ends when it is interrupted or the daemon stops."""
+    """Print changes until the command is interrupted or the daemon stops."""
     with _connect(options) as cmap:
         cmap.track(options.prefix, prefix=True)
         for change in cmap.events():

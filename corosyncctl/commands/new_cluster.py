@@ -1,4 +1,4 @@
-"""``corosyncctl config new``: a complete configuration of an encrypted cluster, and its key."""
+"""``corosyncctl config new``: writes the configuration and key of a new encrypted cluster."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ _NAME: Final = re.compile(r"[A-Za-z0-9]([A-Za-z0-9._-]{0,251}[A-Za-z0-9])?")
 
 
 class NewNode(NamedTuple):
-    """A node of the cluster to be made, with its address on each link."""
+    """A node of the new cluster, with its address on each link."""
 
     name: str
     addresses: tuple[str, ...]
@@ -61,7 +61,7 @@ def parse_node(text: str) -> NewNode:
 
 
 def new(options: argparse.Namespace) -> int:
-    """Write both files; 1 where something is in the way."""
+    """Write the configuration and the key. Return 1 if the arguments are invalid or a file cannot be written."""
     yaml_path, conf_path = source.DEFAULT_FILES
     tools = programs.needing_corosync_conf()
     output = options.output or (conf_path if tools else yaml_path)
@@ -99,7 +99,7 @@ def new(options: argparse.Namespace) -> int:
 
 
 def format_notice(tools: Iterable[str], *, is_corosync_conf: bool) -> str:
-    """Explain the choice of format where these programs are installed, or warn about it."""
+    """Explain why corosync.conf was chosen for these installed programs, or warn that they cannot read YAML."""
     if is_corosync_conf:
         return f"The configuration is in corosync.conf, because {listed(tools)} cannot read YAML."
     return f"Warning: {listed(tools)} cannot read YAML; 'corosyncctl config convert' writes a corosync.conf."
@@ -127,7 +127,7 @@ def fault_of(nodes: list[NewNode], name: str) -> str:
 
 
 def configuration(nodes: list[NewNode], name: str, key_file: str = KEY_FILE, *, two_node: bool = True) -> str:
-    """The file's text. ``two_node`` applies if there are two nodes."""
+    """Return the configuration as YAML. ``two_node`` applies only if there are two nodes."""
     entries = "".join(
         f"    - name: {node.name}\n      nodeid: {number}\n"
         + "".join(f"      ring{link}_addr: {_quoted(address)}\n" for link, address in enumerate(node.addresses))
@@ -159,7 +159,7 @@ def _quoted(value: str) -> str:
 
 
 def _write(path: Path, text: str) -> None:
-    """Whole or not at all."""
+    """Write a file atomically."""
     path.parent.mkdir(parents=True, exist_ok=True)
     temporary = path.with_name(f".{path.name}.new")
     temporary.write_text(text)

@@ -81,7 +81,7 @@ def _setup(options: argparse.Namespace) -> int:
             file.put(TOTEM, "config_version", "1")
         for host in hosts:
             _provide(rollout, host, file.name, file.text, options)
-        # An interrupted run may have started nodes with a key. One without this cluster's file may be another cluster's.
+        # Reuse the key of an interrupted run, but not that of a joining host, which may belong to another cluster.
         holders = [host for host in hosts if host not in rollout.joiners and rollout.states[host].key_digest]
         holders.sort(key=lambda host: rollout.states[host].daemon != "running")
         _provide_key(rollout, hosts, rollout.fetch_key(holders[0]) if holders else os.urandom(KEY_BYTES), options.force)
@@ -100,7 +100,7 @@ def _has_settings(state: State, path: str, text: str) -> bool:
 
 
 def _provide(rollout: Rollout, host: TargetHost, path: str, text: str, options: argparse.Namespace) -> None:
-    """Plan the configuration of a joining host. One that it has already is kept if it is the same cluster's."""
+    """Plan the configuration of a joining host. An existing file is kept if it has this cluster's settings."""
     state = rollout.states[host]
     if _has_settings(state, path, text):
         rollout.files[host] = dict(state.files)
@@ -122,7 +122,7 @@ def _provide(rollout: Rollout, host: TargetHost, path: str, text: str, options: 
 
 
 def _needing_corosync_conf(rollout: Rollout) -> list[str]:
-    """Such programs on one node manage the files of all."""
+    """Return the programs on any node that need corosync.conf. They manage the files of all nodes."""
     return [name for state in rollout.states.values() for name in state.needing_corosync_conf]
 
 
@@ -157,7 +157,7 @@ def _add(options: argparse.Namespace) -> int:
         if device := Clients.configured(rollout):
             device.admit(hosts, joiner)
             if _has_joined(local, joiner):
-                device.follow([*hosts, joiner], options.algorithm)  # All that an interrupted run can have left undone.
+                device.follow([*hosts, joiner], options.algorithm)  # The only step that an interrupted run can have missed.
                 return conclude(options, f"{new.name} is a member, with node id {joiner.id}.")
         rollout.edit(hosts, lambda file: _enter(file, joiner, addresses, options.two_node))
         rollout.inspect([joiner], key_file=local.key_file)
@@ -193,7 +193,7 @@ def _add(options: argparse.Namespace) -> int:
 
 
 def _require_one_ring(rollout: Rollout, joiner: TargetHost) -> None:
-    """A node that reaches both sides of a partition could join either, and its start would disturb both."""
+    """Refuse to add a node to a partitioned cluster: it could join either side, and would disrupt both."""
     views = {host: view for host, view in rollout.views.items() if host.id != joiner.id}
     for host, view in views.items():
         members = {node.id for node in view.nodes if node.member}
@@ -205,11 +205,11 @@ def _enter(file: Editor, joiner: TargetHost, addresses: dict[int, str], two_node
     edits.add_node(file, joiner.name, joiner.id, addresses, two_node=two_node)
     nodes = file.sections(NODES)
     if len(nodes) == 2 and any(name_of(node) == joiner.name and node.get("quorum_votes") == "0" for node in nodes):
-        _with_vote(file, joiner.name, 1)  # An interrupted run has made the first of two steps.
+        _with_vote(file, joiner.name, 1)  # Complete an interrupted run that added the node without its vote.
 
 
 def _with_vote(file: Editor, name: str, vote: int) -> Editor:
-    """Take a node's one vote away, or give it back."""
+    """Set a node's vote to 0 or 1, and adjust the expected votes to match."""
     index = list(map(name_of, file.sections(NODES))).index(name)
     if expected := int(settings_of(file.name, file.text).get("quorum.expected_votes", 0)):
         file.put(QUORUM, "expected_votes", str(expected + (1 if vote else -1)))
@@ -221,7 +221,7 @@ def _with_vote(file: Editor, name: str, vote: int) -> Editor:
 
 
 def _would_cost_lone_node_quorum(rollout: Rollout) -> bool:
-    """A single node that expects two votes has no quorum until the second node has joined."""
+    """Return whether a one-node cluster would lose quorum between the reload and the second node's arrival."""
     if len({host.id for host in (*rollout.local.hosts(), *rollout.files)}) == 2:
         try:
             rollout.check_quorum()
@@ -236,7 +236,7 @@ def _has_joined(local: State, joiner: TargetHost) -> bool:
 
 
 def _provide_users(rollout: Rollout, joiner: TargetHost) -> None:
-    """Plan the copy of uidgid.d. Files that only the joiner has stay."""
+    """Plan the copy of uidgid.d. Files that exist only on the joining host are kept."""
     present = rollout.states[joiner].users
     users = {name: text for name, text in rollout.local.users.items() if present.get(name) != text}
     if (different := sorted(users.keys() & present.keys())) and not rollout.force:
@@ -246,7 +246,7 @@ def _provide_users(rollout: Rollout, joiner: TargetHost) -> None:
 
 
 def _identify(rollout: Rollout, local: State, new: NewNode, wanted_id: int | None) -> tuple[TargetHost, dict[int, str]]:
-    """The new node's id and addresses. An interrupted run may have put it into some of the files."""
+    """Return the new node's id and addresses. After an interrupted run, some files may already list it."""
     links = list(addresses_of(local.file().sections(NODES)[0]))
     if len(new.addresses) != len(links):
         raise Failed(f"the cluster has {counted(len(links), 'link')}; give {new.name} one address on each, separated by commas")
@@ -267,7 +267,7 @@ def _remove(options: argparse.Namespace) -> int:
         hosts = rollout.begin(leaver=options.node)
         device = Clients.configured(rollout)
         if rollout.leaver is None:
-            # After an interruption only other nodes may still list it. It was stopped before the first file was written.
+            # After an interrupted run, only other nodes may still list the node. It was stopped before any file was written.
             rollout.leaver, rollout.leaver_failure = _find(options.node, rollout.states.values()), "this node no longer lists it"
         if (leaver := rollout.leaver) is None:
             if former := _find(options.node, (replace(each, files=each.previous_files) for each in rollout.states.values())):

@@ -73,7 +73,7 @@ def _release(options: argparse.Namespace) -> int:
 def _wait_released(statistics: Cmap, node: ObservedNode) -> None:
     deadline = time.monotonic() + RELEASE_SECONDS
     while True:
-        with suppress(TryAgain):  # The node is joining. Repeating the command would report that it is not quarantined.
+        with suppress(TryAgain):  # The node is joining. Retrying the whole command would report that it is not quarantined.
             entry = read(statistics, node.id)
             if entry is None or not entry.held:
                 return

@@ -1,4 +1,4 @@
-"""``corosyncctl quorum``: the votes, what the loss of nodes would mean, and the votes that the cluster expects."""
+"""``corosyncctl quorum``: shows the votes, predicts the effect of losing nodes, and sets the expected votes."""
 
 from __future__ import annotations
 
@@ -21,9 +21,9 @@ ESTIMATES: Final = {
     "last_man_standing": "with last_man_standing the cluster needs fewer votes some time after a loss",
     "allow_downscale": "with allow_downscale the cluster needs fewer votes after a node has left cleanly",
 }
-"""Settings by which a cluster may stay quorate although a sudden loss of the same nodes would cost quorum."""
+"""Settings that may keep a cluster quorate although a sudden loss of the same nodes would not."""
 DECISION_SECONDS: Final = 2.0
-"""Longest wait for the decision after a changed number: with wait_for_all, enough votes may not be enough."""
+"""The longest wait for quorum after the expected votes change. With wait_for_all, it may never come."""
 POLL_SECONDS: Final = 0.05
 
 
@@ -37,7 +37,7 @@ def add_quorum(parser: argparse.ArgumentParser) -> None:
 
 
 def quorum(options: argparse.Namespace) -> int:
-    """Show the votes, now and without some nodes; 0 where the cluster is, or would stay, quorate, else 2."""
+    """Show the votes, optionally without some nodes. Return 0 if the cluster is or would stay quorate, and 2 otherwise."""
     if options.action == "expect":
         if options.votes is None or options.votes < 1:
             raise Failed("specify the expected votes, for example: corosyncctl quorum expect 2")
@@ -70,7 +70,7 @@ def quorum(options: argparse.Namespace) -> int:
 
 
 def decided() -> None:
-    """Wait until quorum has followed the votes: a changed number has to go round the ring first."""
+    """Wait until the quorum state matches the votes. A change takes effect only once the ring has delivered it."""
     deadline = time.monotonic() + DECISION_SECONDS
     while True:
         snapshot = take()
@@ -87,7 +87,7 @@ def partition_of(snapshot: Snapshot) -> Partition:
 
 
 def count(partition: Partition, without: list[ObservedNode], *, cleanly: bool = False) -> dict[str, Any]:
-    """The votes without some members, and whether they are enough."""
+    """Predict the vote count and the quorum state without these members."""
     lost = {node.id: node.name for node in without if node.member}
     left = partition.without(lost, cleanly=cleanly)
     return {
@@ -100,7 +100,7 @@ def count(partition: Partition, without: list[ObservedNode], *, cleanly: bool = 
 
 
 def show(snapshot: Snapshot, cases: list[dict[str, Any]]) -> None:
-    """Print a line for each case, and what makes the answer an estimate."""
+    """Print a line for each case, followed by any caveats of the prediction."""
     votes = snapshot.votes
     assert votes is not None
     titles = ["without " + " and ".join(case["without"]) if case["without"] else "now" for case in cases]

@@ -43,7 +43,7 @@ def _report(options: argparse.Namespace) -> int:
             nodes[host.id] = reply["files"]
         else:
             failures[host.name] = reply["failure"]
-    # Folders go by node id, and file names are sanitised, so that no name can act as a path.
+    # Directories are named by node id, and file names are sanitised, to prevent path traversal.
     members = {
         f"node-{node}/{re.sub(r'[^A-Za-z0-9.-]', '_', name)}": text for node in nodes for name, text in nodes[node].items()
     }

@@ -30,7 +30,7 @@ def add_metrics(parser: argparse.ArgumentParser) -> None:
 
 
 def _metrics(options: argparse.Namespace) -> int:
-    """Exit with 0 even if the daemon is down, so that a text file collector replaces its file."""
+    """Print the metrics. Return 0 even if the daemon is down, so that a textfile collector still replaces its file."""
     with needs("metrics"):
         from corosyncctl.monitor.metrics import render
 
@@ -86,7 +86,7 @@ def _serve(options: argparse.Namespace) -> int:
     names = {name.lower() for name in ("localhost", options.listen[0], *options.allow_host)}
     page = server.application([*server.page_routes(sampler), server.metrics_route(sampler)], names)
     listeners = [(_listen(options.listen, "page", "/"), page)]
-    if options.metrics_listen:  # Prometheus sends whatever name its target has.
+    if options.metrics_listen:  # Accept any Host header: Prometheus sends the name of its target.
         only_metrics = server.application([server.metrics_route(sampler)], None)
         listeners.append((_listen(options.metrics_listen, "metrics", "/metrics"), only_metrics))
     sampler.start()

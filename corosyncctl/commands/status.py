@@ -27,7 +27,7 @@ def add_status(parser: argparse.ArgumentParser) -> None:
 
 
 def status(options: argparse.Namespace) -> int:
-    """Show the cluster; 0 where all is well, 1 where it is degraded, 2 without quorum or with a split brain."""
+    """Show the cluster. Return 0 if it is healthy, 1 if it is degraded, and 2 without quorum or with a split brain."""
     if getattr(options, "ssh", False) or getattr(options, "watch", False):
         from corosyncctl.commands import views  # Loads rich.
 
@@ -35,7 +35,7 @@ def status(options: argparse.Namespace) -> int:
     case = observe.quickly(getattr(options, "config", ""))
     found = diagnose(case).findings
     if options.json:
-        import json  # Here, since people wait for the other form.
+        import json  # Imported lazily to keep the text output fast.
 
         state = case.snapshot.as_json() if case.snapshot else {"schema": SCHEMA, "error": "the daemon is not responding"}
         print(json.dumps(state | findings.as_json(found)))

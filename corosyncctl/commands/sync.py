@@ -30,7 +30,7 @@ def sync(options: argparse.Namespace) -> int:
             if not options.force:
                 raise Failed(f"{listed(edited)} has a newer config_version; sync from there, or add --force to overrule it")
             version = max(newest.values()) + 1
-        elif newer:  # An interrupted run has raised it.
+        elif newer:  # An interrupted run has already raised the version.
             version = max(newest.values())
         elif version and version == rollout.running_version and rollout.states[hosts[0]].pending:
             version += 1  # The file was edited, but its version was not.
@@ -49,7 +49,7 @@ def sync(options: argparse.Namespace) -> int:
 
 
 def _files(host: TargetHost, state: State, path: str, text: str) -> dict[str, str]:
-    """A file in the other format is converted, unless it is equivalent already: it would lose its comments."""
+    """Plan a host's files. One in the other format is replaced only if its settings differ, since conversion drops comments."""
     if host.local:
         return dict(state.files)
     files = {}
@@ -66,11 +66,11 @@ def _content(files: dict[str, str]) -> list[dict[str, str]]:
 
 
 def _versions(rollout: Rollout) -> dict[TargetHost, int]:
-    """The higher of each host's config_version in its file and in force."""
+    """Return each host's config_version: the one in its file or the one in force, whichever is higher."""
     found = {}
     for host, state in rollout.states.items():
         own = state.snapshot and state.snapshot.find(str(host.id))
         found[host] = (own and own.config_version) or 0
-        with suppress(Failed):  # A broken file is what is being replaced.
+        with suppress(Failed):  # An invalid file is about to be replaced anyway.
             found[host] = max([found[host], *(version_of(*file) for file in state.files.items())])
     return found

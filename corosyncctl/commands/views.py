@@ -40,7 +40,7 @@ READING_AGE: Final = 2.0
 
 
 class Screen(NamedTuple):
-    """One state of a view. In a pipe, ``--watch`` prints it again only when ``signature`` changes."""
+    """One rendering of a view. In a pipe, ``--watch`` reprints it only when ``signature`` changes."""
 
     content: RenderableType
     data: dict[str, Any]
@@ -99,7 +99,7 @@ def _link(link: ObservedLink | None) -> Text:
 
 
 def _links(views: Iterable[Snapshot]) -> Table:
-    """A row for each direction between two nodes."""
+    """Return a table of link states, with a row for each ordered pair of nodes."""
     pairs = [(view, node) for view in views for node in view.nodes if node.id != view.node]
     numbers = sorted({link.number for _, node in pairs for link in node.links})
     result = table("FROM", "TO", "MEMBER", *(f"LINK {number}" for number in numbers))
@@ -115,7 +115,7 @@ def _lines(found: list[Finding]) -> list[Text]:
 
 
 def _signature(found: list[Finding]) -> list[str]:
-    return [re.sub(r"\bin \d+ s\b|\d\d:\d\d:\d\d", "", each.summary + each.next_step) for each in found]  # Time is no change.
+    return [re.sub(r"\bin \d+ s\b|\d\d:\d\d:\d\d", "", each.summary + each.next_step) for each in found]  # Ignores times.
 
 
 def _local(sampler: Sampler) -> Screen:
@@ -185,7 +185,7 @@ def _row(host: TargetHost, state: State | str, known: dict[TargetHost, State]) -
 
 
 def _disagreements(state: State, known: dict[TargetHost, State]) -> dict[str, str]:
-    """How a node deviates from most nodes, or from its own files: a word for the table, and a sentence."""
+    """Return how a node differs from the majority or from its own files, as table labels mapped to sentences."""
 
     def settings(each: State) -> tuple[tuple[str, str], ...]:
         return tuple(sorted(next((shared_settings(*file, version=True) for file in each.files.items()), {}).items()))
