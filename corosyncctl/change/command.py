@@ -1,4 +1,4 @@
-"""The frame of a command that changes the cluster: its interruption, the release of its lock, and its final report."""
+"""The common handling of a command that changes the cluster: interrupts, releasing the lock, and the final report."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from corosyncctl.tool import Failed, listed, printable
 
 @contextmanager
 def rolling_out(options: argparse.Namespace) -> Iterator[Rollout]:
-    """Yield a rollout, and release its lock at the end. A failure or an interrupt says whether anything was changed."""
+    """Yield a rollout, and release its lock on exit. After a failure or an interrupt, report whether anything was changed."""
 
     def interrupt(number: int, _frame: object) -> NoReturn:
         raise Failed(f"interrupted by {signal.Signals(number).name}")

@@ -1,4 +1,4 @@
-"""A configuration file in the other format, with a sentence for everything that cannot be carried over."""
+"""Converts a configuration between YAML and corosync.conf, and reports whatever cannot be carried over."""
 
 from __future__ import annotations
 
@@ -19,16 +19,16 @@ from corosyncd.config.tree import Mapping, Node, Scalar, Sequence
 
 
 class Converted(NamedTuple):
-    """``text`` is empty where the file has errors."""
+    """The result of a conversion. ``text`` is empty if the input has errors."""
 
     text: str
     errors: list[Problem]
     notes: list[str]
-    """What is lost, or said in other words, for people."""
+    """Messages about content that was dropped or rewritten."""
 
 
 def convert(path: str, *, on_this_host: bool = True) -> Converted:
-    """A corosync.conf as YAML, or YAML as a corosync.conf. ``on_this_host`` also checks the result's addresses and key file."""
+    """Convert a file to the other format. ``on_this_host`` also checks the result's addresses and key file."""
     problems = Problems()
     tree = source.read(path, problems)
     if problems.errors:
@@ -47,7 +47,7 @@ def convert(path: str, *, on_this_host: bool = True) -> Converted:
         text = conf_file.write(tree, notes)
     if _has_comments(path):
         notes.warning(Place(path), "", "comments are not carried over")
-    # What the new file says is compared with the old one, so that no loss goes unsaid.
+    # Parse the result and compare it with the input, so that every loss is reported.
     name = "corosync.yaml" if from_conf else "corosync.conf"
     again = Problems()
     parse = yaml_file.parse if from_conf else conf_file.parse
@@ -66,7 +66,7 @@ def convert(path: str, *, on_this_host: bool = True) -> Converted:
 
 
 def _refused_on_this_host(path: str, name: str, text: str) -> list[Problem]:
-    """The errors that only the result has; the file may be meant for another host."""
+    """Return the errors that the result has but the input lacks. Shared errors may mean that the file is for another host."""
     with tempfile.TemporaryDirectory() as folder:
         Path(folder, name).write_bytes(text.encode(errors="surrogateescape"))
         errors = load(f"{folder}/{name}").errors
@@ -75,7 +75,7 @@ def _refused_on_this_host(path: str, name: str, text: str) -> list[Problem]:
 
 
 def _converted(section: Mapping, path: str, notes: Problems) -> Mapping:
-    """The section without what has no effect, true and false of YAML as the words that they stand for."""
+    """Return the section without ineffective values, and with YAML's booleans replaced by the equivalent keywords."""
     kinds = schema.SECTIONS[path].kinds() if path in schema.SECTIONS else {}
 
     def converted(node: Node, name: str, kind: Kind | None) -> Node | None:
@@ -106,7 +106,7 @@ def _fits(kind: Kind, scalar: Scalar) -> bool:
 
 
 def _unencrypted(tree: Mapping) -> Mapping:
-    """The file with ``crypto_cipher: none`` at the end of its totem section."""
+    """Return the tree with ``crypto_cipher: none`` appended to its totem section."""
     none = (Scalar("crypto_cipher", tree.place), Scalar("none", tree.place))
     entries: list[tuple[Scalar, Node]] = []
     for key, node in tree.entries:

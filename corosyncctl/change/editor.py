@@ -44,7 +44,7 @@ class Editor:
     """The text of one file. Each method parses it at most twice, and raises Failed for a layout that it cannot handle."""
 
     def __init__(self, name: str, text: str) -> None:
-        """``name`` determines the format, and appears in error messages."""
+        """Wrap a file's text. ``name`` determines the format, and appears in error messages."""
         self.name = name
         self.text = text
         self._is_conf = source.is_corosync_conf(name, text.encode(errors="surrogateescape"))
@@ -106,7 +106,7 @@ class Editor:
             splice = self._layout().add_occurrence(existing[-1].ancestors[-1], path[-1], values)
         else:
             index = self._first(path[:-1])
-            if any(key.text == path[-1] for key, _ in self._find(path[:-1])[index].mapping.entries):  # An empty one, in YAML.
+            if any(key.text == path[-1] for key, _ in self._find(path[:-1])[index].mapping.entries):  # An empty YAML section.
                 splices = self._layout().delete(self._find(path[:-1])[index].mapping, path[-1])
                 self._commit(path, splices, map(_Section.content, self._all()))
             splice = self._layout().add_section(self._find(path[:-1])[self._first(path[:-1])].mapping, path[-1], values)
@@ -126,7 +126,7 @@ class Editor:
         return [section for section in self._all() if section.path == path]
 
     def _first(self, path: Path) -> int:
-        """The first occurrence that can take a key; the ``a`` that ``a.b {`` implies cannot."""
+        """Return the first occurrence that can take a key. The section ``a`` that ``a.b {`` implies cannot."""
         for index, section in enumerate(self._find(path)):
             if section.mapping.span != NOWHERE or not path:
                 return index
@@ -183,7 +183,7 @@ def _parsed(kind: Kind | None, scalar: Scalar) -> str:
 
 
 def _by_path(contents: Iterable[_Content]) -> dict[Path, list[dict[str, list[str]]]]:
-    """Empty sections do not count. In YAML they look like empty values."""
+    """Group the sections' values by path. Empty sections are ignored, since in YAML they look like empty values."""
     found: dict[Path, list[dict[str, list[str]]]] = {}
     for path, written in contents:
         values = {key: texts for key, texts in written.items() if any(texts) or ".".join((*path, key)) not in schema.SECTIONS}

@@ -1,4 +1,4 @@
-"""The edits of a configuration that the cluster commands make. Repeating one changes nothing, so a command can be rerun."""
+"""The configuration edits of the cluster commands. They are idempotent, so a command can be rerun."""
 
 from __future__ import annotations
 
@@ -67,11 +67,11 @@ def _adjust_quorum(file: Editor, votes: int, two_node: bool) -> None:
         file.put(DEVICE, "votes", str(total - 1))  # Enough for any one node, and too few for quorum by itself.
         votes *= 2
     if expected := _number(file.get(QUORUM, "expected_votes") or "0"):
-        # A number above the listed votes counts nodes that are yet to come, and a new node is one of them.
+        # Expected votes above the listed total stand for future nodes, and a new node is one of those.
         limit = max(expected, total + _number(file.get(DEVICE, "votes") or "0"))
         file.put(QUORUM, "expected_votes", str(max(1, min(expected + votes, limit))))
     has_arbiter = file.get(DEVICE, "model") or is_on(file, "auto_tie_breaker")
-    if file.get(QUORUM, "two_node") is not None and not is_on(file, "two_node"):  # The administrator's decision.
+    if file.get(QUORUM, "two_node") is not None and not is_on(file, "two_node"):  # The administrator has turned it off.
         return
     if node_votes(file) != [1, 1]:
         file.put(QUORUM, "two_node", None)

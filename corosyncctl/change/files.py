@@ -38,7 +38,7 @@ def digest(path: str) -> str | None:
 
 
 def replace_file(path: str, data: bytes, mode: int | None = None, *, backup: bool = True) -> None:
-    """Write a file whole or not at all, with the previous one as a ``backup`` in FILE.bak. Its owner and default mode stay."""
+    """Replace a file atomically, keeping its owner and, by default, its mode. ``backup`` keeps the old file as FILE.bak."""
     target = Path(path).resolve()
     target.parent.mkdir(parents=True, exist_ok=True)
     descriptor, temporary = tempfile.mkstemp(prefix=f".{target.name}.", dir=target.parent)

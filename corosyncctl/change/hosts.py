@@ -26,11 +26,11 @@ THIS_HOST: Final = TargetHost("this host", local=True)
 
 @dataclass(frozen=True, slots=True)
 class State:
-    """What the agent's ``inspect`` reports."""
+    """A host's state, as the agent's ``inspect`` operation reports it."""
 
     version: str
     daemon: str
-    """running, stopped or hung."""
+    """The daemon's state: "running", "stopped" or "hung"."""
     snapshot: Snapshot | None
     node: int | None
     files: dict[str, str]
@@ -38,7 +38,7 @@ class State:
     default_file: str
     errors: list[str]
     pending: list[str]
-    """What a reload would change, or why it would be refused."""
+    """The settings that a reload would change, or the reasons why it would be refused."""
     needs_restart: list[str]
     key_file: str
     key_digest: str | None
@@ -66,7 +66,7 @@ class State:
         raise Failed(f"{self.default_file} does not exist; 'corosyncctl setup' creates a cluster")
 
     def hosts(self) -> list[TargetHost]:
-        """Return the nodes of the file, taking this state for the local one. Raises Failed."""
+        """Return the nodes in the file, with this state's node marked as local. Raises Failed."""
         found = []
         for node in self.file().sections(NODES):
             if not node.get("nodeid", "").isdecimal():
@@ -92,7 +92,7 @@ class Agents:
     """The agents of a cluster."""
 
     def __init__(self, config: str = "") -> None:
-        """``config`` is the path of the configuration on every host; by default each uses its own."""
+        """Set the path of the configuration on every host. By default, each host uses its own."""
         self._options = [f"--config={config}"] if config else []
         self.ssh = Ssh()
         self.lock = ClusterLock(self.ssh, config)
@@ -100,7 +100,7 @@ class Agents:
     def ask(
         self, operation: str, requests: Mapping[TargetHost, Json], done: Callable[[TargetHost, Json], None] | None = None
     ) -> dict[TargetHost, Json]:
-        """Run an operation on these hosts in parallel. The reply of one that failed has ``failure`` and ``unreachable``."""
+        """Run an operation on these hosts in parallel. A failed host's reply has the keys ``failure`` and ``unreachable``."""
         replies: dict[TargetHost, Json] = {}
 
         def finished(host: TargetHost, reply: Reply) -> None:

@@ -38,7 +38,7 @@ class KeyFiles:
     """The key file at one path on every host. Each method acts on all hosts in parallel, and raises Unfinished."""
 
     def __init__(self, ssh: Ssh, hosts: list[TargetHost], path: str, verify_lock: Callable[[], None]) -> None:
-        """No host is contacted yet. ``verify_lock`` raises Failed once the cluster lock is lost."""
+        """Prepare the steps without contacting a host. ``verify_lock`` must raise Failed once the cluster lock is lost."""
         self.hosts = hosts
         self._ssh = ssh
         self._verify_lock = verify_lock

@@ -28,7 +28,7 @@ class Layout(ABC):
     """The text of a file, to which the spans of the nodes refer."""
 
     def __init__(self, name: str, text: str) -> None:
-        """``name`` is for error messages."""
+        """Wrap a file's text. ``name`` appears in error messages."""
         self._name = name
         self._text = text
         self._newline = next((each for each in ("\r\n", "\n", "\r") if each in text), "\n")
@@ -61,7 +61,7 @@ class Layout(ABC):
         return self._text.rfind(self._newline[-1], 0, position) + 1
 
     def _line_end(self, position: int) -> int:
-        """The start of the next line."""
+        """Return the offset at which the next line starts."""
         return self._text.find(self._newline[-1], position) + 1 or len(self._text)
 
     def _before(self, position: int) -> str:
@@ -185,7 +185,7 @@ class YamlLayout(Layout):
         return [(start, end, " ".join(comments))]
 
     def remove(self, parent: Mapping, key: str, section: Mapping) -> list[Splice]:
-        """Remove an item, but not its comments. The key goes with the last one."""
+        """Remove an item, but not its comments. Removing the last item also removes the key."""
         sequence = _entry(parent, key)[1]
         if not isinstance(sequence, Sequence) or len(sequence.items) == 1:
             return self.delete(parent, key)
@@ -203,13 +203,13 @@ class YamlLayout(Layout):
         return self._insert_lines(section.span[1] or len(self._text), [indent + line for line in lines])
 
     def _dash(self, sequence: Sequence, index: int) -> int:
-        """The position of the '-' that introduces an item of a block sequence."""
+        """Return the position of the '-' that introduces an item of a block sequence."""
         after = sequence.items[index - 1].span[1] if index else self._line_start(sequence.span[0])
         match = _DASH.search(self._text, after)
         return match.end() - 1 if match else sequence.items[index].span[0]
 
     def _comments(self, span: Span, nodes: Iterable[Node]) -> list[str]:
-        """Between scalars, a '#' can only start a comment."""
+        """Return the comments in a span. Between scalars, a '#' can only start a comment."""
         edges = [span[0], *(edge for node in nodes for scalar in _scalars(node) for edge in scalar.span), span[1]]
         gaps = zip(edges[::2], edges[1::2], strict=True)
         return [comment for start, end in gaps for comment in _COMMENT.findall(self._text, start, end)]

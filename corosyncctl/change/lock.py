@@ -1,8 +1,8 @@
 """The cluster-wide lock: an flock(2) on every participating host, held by a shell that lives as long as the command's connection.
 
-It needs neither a daemon nor corosyncctl on the hosts. Only root can open the lock file, which names the holder and has its
-token. The agent compares that token before each step, so a step that arrives after the lock has passed on does nothing. One that
-is already running holds a second file, for which the next holder waits.
+It needs neither a daemon nor corosyncctl on the hosts. Only root can open the lock file, which contains the holder's name and
+token. The agent checks that token before each step, so a step that arrives after the lock has changed hands does nothing. A
+running step locks a second file, for which the next holder waits.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ LOST_SECONDS: Final = 20.0
 """The holder gives up after this long without a reply, which is before the host can have released the lock."""
 HEARTBEAT_SECONDS: Final = 3.0
 WAIT_SECONDS: Final = 5
-"""For another holder, which may just have exited."""
+"""How long to wait for another holder, which may just have exited."""
 _BUSY: Final = "the cluster is being changed by "
 _SCRIPT: Final = "; ".join(
     (
@@ -56,10 +56,10 @@ def lock_folder(config: str) -> str:
 
 
 class ClusterLock:
-    """The lock of one command. Its hosts must overlap with those of any other command; ``quorum_guard`` sees to that."""
+    """The lock of one command. Its hosts must overlap with those of any other command, which ``quorum_guard`` ensures."""
 
     def __init__(self, ssh: Ssh, config: str) -> None:
-        """No host is contacted yet."""
+        """Initialise the lock without contacting any host."""
         self._ssh = ssh
         self._folder = lock_folder(config)
         self._token = secrets.token_hex(16)
@@ -72,7 +72,7 @@ class ClusterLock:
     def acquire(self, hosts: Collection[TargetHost]) -> dict[TargetHost, Reply]:
         """Lock the hosts, and return the replies of those that failed. Raises Failed if another command holds any.
 
-        All are tried at once. If one is taken, they are locked one by one in the order of their names, which one contender wins.
+        All hosts are tried in parallel. On contention they are locked one by one in name order, so that exactly one command wins.
         """
         failed = self._try(hosts, 0)
         if any(_BUSY in reply.error for reply in failed.values()):
@@ -112,7 +112,7 @@ class ClusterLock:
     def _listen(self) -> None:
         for host, session in self._sessions.items():
             session.received.clear()
-            # A second read finds the end of the output behind the last reply.
+            # The second read detects an EOF that follows the last reply.
             if _now() - self._heard[host] > LOST_SECONDS or not (session.receive(0) and session.receive(0)):
                 self._lost.add(host)
             elif session.received:
@@ -143,12 +143,12 @@ class ClusterLock:
 
 
 def _now() -> float:
-    return time.clock_gettime(time.CLOCK_BOOTTIME)  # The hosts' leases also run while this one is suspended.
+    return time.clock_gettime(time.CLOCK_BOOTTIME)  # The leases keep running while this host is suspended.
 
 
 @contextmanager
 def fenced(folder: str, token: str | None = None) -> Iterator[None]:
-    """Run one step on this host, unless ``token`` no longer holds the lock. Earlier versions send none. Raises Failed."""
+    """Guard one step on this host. Raises Failed if ``token`` no longer holds the lock. Earlier versions send no token."""
     os.makedirs(folder, exist_ok=True)
     with open(os.open(Path(folder, STEP_FILE), os.O_WRONLY | os.O_CREAT, 0o600), "wb") as step:
         fcntl.flock(step, fcntl.LOCK_EX)

@@ -8,9 +8,9 @@ KEY_BYTES: Final = 256
 
 
 def write_key(path: Path, *, replace: bool = False) -> bool:
-    """Write a new key, whole or not at all; nobody but its owner can read it at any moment.
+    """Write a new key atomically. It is never readable by anyone but the file's owner.
 
-    False where there is a file that is not to be replaced. Raises OSError.
+    Return False if the file exists and ``replace`` is not set. Raises OSError.
     """
     path.parent.mkdir(parents=True, exist_ok=True)
     temporary = path.with_name(f".{path.name}.{os.getpid()}")

@@ -1,4 +1,4 @@
-"""The options that all cluster changes share. It is apart from them so that ``config`` loads quickly."""
+"""The options that all cluster changes share. They have their own module so that ``config`` loads quickly."""
 
 import argparse
 

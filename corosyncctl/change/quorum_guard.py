@@ -34,25 +34,25 @@ class Participant(NamedTuple):
 
     id: int
     view: Snapshot | None
-    """None if its daemon is stopped."""
+    """The node's snapshot; None if its daemon is stopped."""
     in_force: Keys
     current: Keys | None
-    """Its file; None if it has none of this cluster, and is joining."""
+    """The keys of its current file; None for a joining node, which has no file of this cluster."""
     planned: Keys
 
 
 @dataclass
 class Plan:
-    """A change, as far as quorum is concerned."""
+    """The aspects of a change that affect quorum."""
 
     participants: Sequence[Participant]
     names: Mapping[int, str]
     leaver: int | None = None
-    """A node that is stopped for good before the others change."""
+    """A node that is stopped permanently before the others change."""
     assumed_down: Collection[int] = ()
-    """Nodes that, by the administrator's word, will never run with their old configuration."""
+    """Nodes that the administrator has declared will never run with their old configuration again."""
     two_node: bool = False
-    """Whether the administrator has agreed to turn it on."""
+    """Whether the administrator has agreed to turn two_node on."""
     device_stopped: bool = False
     """Whether the quorum device stops voting before the reload."""
 
@@ -87,7 +87,7 @@ def _parsed(name: str, text: str) -> Keys:
 
 
 def _at_start(keys: Keys | None, node: int) -> Electorate | None:
-    """None for a file with which a node does not start, or does not count votes."""
+    """Return the electorate with which a node would start; None if the file is invalid or has no quorum provider."""
     if keys and "quorum.provider" in keys:
         with suppress(Conflict):
             return Electorate.of(keys, read(StaticKeys(keys), node, 0).settings)
@@ -140,7 +140,7 @@ class _Guard:
         return f". Only if {self._named(absent)} {'is' if len(absent) == 1 else 'are'} powered off, see --assume-down"
 
     def require_exclusion(self) -> None:
-        """The absent nodes are not locked, so they must be unable to pass this same test."""
+        """Refuse the change if the absent nodes, which are not locked, could pass this same test and make a concurrent one."""
         has_device = any(each.view and each.view.votes and each.view.votes.device_votes for each in self._plan.participants)
         for electorate in (each.without_two_node() for each in self._in_force or self._old):
             if absent := self._absent(electorate):
@@ -154,7 +154,7 @@ class _Guard:
                     )
 
     def require_quorum(self) -> None:
-        """Votes change only with quorum, or with every node in view."""
+        """Refuse to change votes without quorum, unless all nodes are members."""
         if not any(each.quorate for each in self._partitions.values()):
             for node, partition in self._partitions.items():
                 before, after = self._nodes[node].in_force, self._nodes[node].reloaded
@@ -168,7 +168,7 @@ class _Guard:
         return list({each.votes.members: each for each in self._partitions.values() if each.quorate}.values())
 
     def keep_quorum(self, partition: Partition) -> bool:
-        """Follow a partition through the steps; return whether it needs two_node for the first."""
+        """Simulate the steps on a partition. Return whether it needs two_node while the leaving node stops."""
         leaver, bridged = self._plan.leaver, False
         if leaver in partition.votes.members:
             assert leaver is not None
@@ -188,7 +188,7 @@ class _Guard:
         return bridged
 
     def _refuse_withheld_vote(self, partition: Partition) -> None:
-        """With ffsplit, qnetd votes for nobody while its clients list different nodes, and an absent node may be a client."""
+        """Refuse a change that needs ffsplit's vote: qnetd withholds it while an absent client has a different nodelist."""
         node = self._nodes[partition.votes.own_id]
         before, after = node.in_force, node.reloaded
         assert before is not None
@@ -201,7 +201,7 @@ class _Guard:
             )
 
     def _may_bridge(self, partition: Partition, leaver: int) -> bool:
-        """two_node on one of two nodes is harmless as long as the other cannot be quorate alone."""
+        """Return whether two_node may be turned on temporarily on one of two nodes: the other must not be quorate alone."""
         electorate = self._nodes[partition.votes.own_id].in_force
         assert electorate is not None
         alone = electorate.is_quorate(electorate.claims([leaver]), device=True)
@@ -230,11 +230,11 @@ class _Guard:
         nodes = self._nodes.values()
         if all(node.in_force == node.reloaded and node.file == node.new_file for node in nodes):
             return
-        # What is in force everywhere was checked when it came into force; spreading it to stale files only helps.
+        # A configuration that is in force everywhere has already been checked. Copying it over stale files is safe.
         new = _distinct(each for node in nodes for each in node.new if [each] != self._in_force)
         if any(each.rules.two_node for each in new) and not (self._plan.two_node or any(e.rules.two_node for e in self._old)):
             raise Failed("the change would turn two_node on, with which both nodes can be quorate at once; add --two-node")
-        # If the old configuration allows a split by itself, as with two_node, no change could be made otherwise.
+        # Skip old configurations that already allow a split, as two_node does, or every change would be refused.
         old = [each for each in self._old if each not in new and not splits_by_itself(each)]
         agreed = {each: each.without_two_node() for each in new if len(each.nodes) <= 2}
         for holdings, device in self._phases():
@@ -268,7 +268,7 @@ class _Guard:
                 )
 
     def _phases(self) -> Iterator[tuple[Holdings, bool]]:
-        """What each node may be running with, and whether the device may vote: after the change, and during it."""
+        """Yield each node's possible configurations, and whether the device may vote: first after the change, then during it."""
         absent: dict[int, list[Electorate]] = {}
         for electorate in self._old:
             for node in self._absent(electorate):
@@ -280,7 +280,7 @@ class _Guard:
 
 
 def _against_split(first: Electorate, second: Electorate) -> str:
-    """What to do about a split between an old or new configuration and a new one."""
+    """Return advice on avoiding a split between these two configurations."""
     total = sum(second.votes.values()) + second.device_votes
     if second.rules.expected_votes_tracking and second.expected_votes < total and splits_by_itself(second.without_two_node()):
         return (

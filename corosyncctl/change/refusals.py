@@ -1,4 +1,4 @@
-"""Refusals of a change that do not concern votes. ``replies`` are those of every participant to ``check``."""
+"""Safety checks of a change that do not concern votes. ``replies`` are the participants' replies to ``check``."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def refuse_proxmox(state: State, name: str) -> None:
 
 
 def refuse_loopback(replies: Mapping[TargetHost, Json]) -> None:
-    """Loopback addresses work only if all nodes have them and share one network stack."""
+    """Refuse loopback addresses, unless all nodes use them and share one network stack."""
     one_host = len({reply.get("network") for reply in replies.values()}) == 1
     for host, reply in replies.items():
         addresses = [address for node in reply.get("addresses", {}).values() for address in node]
@@ -40,7 +40,7 @@ def refuse_bystanders(
     leaver: TargetHost | None,
     leaver_failure: str,
 ) -> None:
-    """Every member takes part in a reload, and must keep a link to every other."""
+    """Refuse a change that leaves out a running node, or that removes the last working link between two members."""
     taking_part = {host.id for host in replies}
     for host, view in views.items():
         links = {int(node): numbers for node, numbers in replies[host]["links"].items()}

@@ -1,4 +1,4 @@
-"""What a change does to each node's file: the diffs to show, and the content that would be lost."""
+"""Shows the diffs of a change, and finds the content that it would discard."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ def _show_grouped(prefix: str, lines: Mapping[TargetHost, Iterable[str]]) -> Non
 
 
 def _content(files: Mapping[str, str]) -> set[tuple[str, str]]:
-    """Comments and settings. Those on which nodes must agree count without their value, since aligning it is the purpose."""
+    """Return the files' comments and settings. Cluster-wide settings omit their values, which the change is meant to align."""
     found = set()
     for path, text in files.items():
         shared = shared_settings(path, text, version=True)
@@ -76,10 +76,10 @@ def _content(files: Mapping[str, str]) -> set[tuple[str, str]]:
 def discarded(
     states: Mapping[TargetHost, State], files: Mapping[TargetHost, Mapping[str, str]], hosts: Collection[TargetHost], version: int
 ) -> dict[TargetHost, list[str]]:
-    """Return what these hosts would lose that is their own, as opposed to what was edited out of this node's file.
+    """Return the host-specific content that these hosts would lose, as opposed to content deleted from this node's file.
 
-    Content is common if this node had it, in force or in its previous file, or if all other nodes have it or had it. So are
-    the cluster-wide settings of a file older than the config_version in force, ``version``: its node has missed a change.
+    Content is not host-specific if this node had it, in force or in its previous file, or if all other nodes have or had it. Nor
+    are the cluster-wide settings of a file older than ``version``, the config_version in force: that node has missed a change.
     """
     had = {host: _content(state.files) | _content(state.previous_files) for host, state in states.items() if state.files}
     common = set().union(*(had[host] for host in had if host.local))

@@ -1,4 +1,4 @@
-"""The one path of every cluster change: lock, inspect, validate, stop the leaver, write, reload, and equip the joiners.
+"""The steps of every cluster change: lock, inspect, validate, stop the leaving node, write, reload, and set up joining nodes.
 
 A rollout keeps no state and only moves forward. Each step is derived from what the nodes have now, so rerunning an interrupted
 command completes it. Nothing is written until every node has validated its file, and nothing is reloaded until all have it.
@@ -37,30 +37,30 @@ class Rollout:
     """One change. Callers ``begin``, fill ``files`` and ``keys``, ``validate``, and then ``apply``. Each raises Failed."""
 
     def __init__(self, options: argparse.Namespace) -> None:
-        """No host is contacted yet."""
+        """Initialise the rollout without contacting any host."""
         self.agents = Agents(options.config)
         self.dry_run: bool = getattr(options, "dry_run", False)
         self.force: bool = getattr(options, "force", False)
         """Whether content that only some nodes have may be discarded."""
         self.two_node: bool = getattr(options, "two_node", False)
-        """Whether it may be turned on."""
+        """Whether two_node may be turned on."""
         self._assumed_down: list[str] = getattr(options, "assume_down", [])
         self._skipped: list[str] = [*getattr(options, "skip", []), *self._assumed_down]
         self.states: dict[TargetHost, State] = {}
         self.files: dict[TargetHost, dict[str, str]] = {}
-        """What each host is to have, by path."""
+        """The planned content of each host's files, by path."""
         self.keys: dict[TargetHost, bytes] = {}
-        """For the hosts that need the key."""
+        """The key to install on each host that needs it."""
         self.users: dict[TargetHost, dict[str, str]] = {}
         """Files to put into uidgid.d, by name."""
         self.superseded: dict[TargetHost, list[str]] = {}
         """Files that are renamed when the host gets its configuration in the other format."""
         self.joiners: set[TargetHost] = set()
-        """Stopped hosts without a file of this cluster. They get theirs last, so that they cannot vote too early."""
+        """Stopped hosts without a file of this cluster. Their files are written last, so that they cannot vote too early."""
         self.leaver: TargetHost | None = None
         """The node that is being removed."""
         self.leaver_failure = ""
-        """Why it cannot be stopped, if that is so."""
+        """Why the leaving node cannot be stopped; empty if it can."""
         self.begun = False
         self._may_skip = hasattr(options, "skip")
         self._edited: set[TargetHost] = set()
@@ -162,7 +162,7 @@ class Rollout:
         return [name for name in dict.fromkeys(names) if name not in self._assumed_down]
 
     def plan_again(self, hosts: Iterable[TargetHost]) -> None:
-        """Begin a further change under the same lock. Each FILE.bak keeps what the file was before the command."""
+        """Begin a further change under the same lock. Each FILE.bak keeps the content from before the command."""
         self.files, self.keys, self.users, self.superseded, self.joiners = {}, {}, {}, {}, set()
         self._assumed_down = [name for name in self._assumed_down if not (self.leaver and self.leaver.name == name)]
         self.leaver, self._backup = None, False
@@ -251,7 +251,7 @@ class Rollout:
         self._validated = True
 
     def check_quorum(self, *, device_stopped: bool = False) -> None:
-        """The part of ``validate`` that concerns votes; see ``quorum_guard``."""
+        """Run the checks of ``validate`` that concern votes. See ``quorum_guard``."""
         known = {host.name: host.id for state in self.states.values() for host in known_hosts(state)}
         fallback = next((state.voting for state in self.states.values() if state.voting), None)
         participants = []
@@ -260,7 +260,7 @@ class Rollout:
             if not state.snapshot and (not state.files or _cluster_name(state.files) != _cluster_name(files)):
                 self.joiners.add(host)
             current = None if host in self.joiners else keys_of(state.files)
-            voting = state.voting or fallback  # An earlier agent does not report it.
+            voting = state.voting or fallback  # Agents of earlier releases do not report it.
             participants.append(
                 Participant(host.id, state.snapshot, keys_from(voting) if voting else current or {}, current, keys_of(files))
             )
@@ -304,7 +304,7 @@ class Rollout:
         self.wait("leave", self.views, f"continues without {leaver.name}", obstacle)
 
     def _write(self, hosts: Iterable[TargetHost]) -> None:
-        """Install what has changed. The lowest node id goes first: there, a command of a version without the lock fails."""
+        """Install the changed files. The lowest node id goes first, so that a concurrent older, lockless command fails there."""
         requests: dict[TargetHost, Json] = {}
         for host in sorted(hosts):
             if files := uploads(self.states[host], self.files[host], self.keys.get(host), self.users.get(host, {})):

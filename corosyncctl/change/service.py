@@ -22,16 +22,16 @@ from libcmap import Cmap
 
 SERVICE_SECONDS: Final = 90.0
 _ALREADY_RUNNING: Final = 18
-"""The exit status of either daemon."""
+"""The exit status with which corosyncd and Corosync report that a daemon is already running."""
 
 
 def has_corosyncd() -> bool:
-    """Whether corosyncd's daemon is installed, and not only its commands."""
+    """Return whether corosyncd's daemon is installed, and not only its commands."""
     return find_spec("posix_ipc") is not None
 
 
 def version(snapshot: Snapshot | None) -> str:
-    """Return the name of the daemon that runs, or that would, with the installed version."""
+    """Return the name and installed version of the daemon that is running or would be started."""
     if snapshot.corosyncd if snapshot else has_corosyncd():
         return f"corosyncd {VERSION}"
     found = re.search(r"version '([^']+)'", _run("/usr/sbin/corosync", "-v")[1])
@@ -84,7 +84,7 @@ def _is_listening() -> bool:
 
 
 def _run(*command: str) -> tuple[int, str]:
-    """The exit status and the end of the output, which goes to a file because a daemon would keep a pipe open."""
+    """Return a command's exit status and last output. The output goes to a file, because a daemon would keep a pipe open."""
     with tempfile.TemporaryFile() as output:
         try:
             status = subprocess.call(

@@ -1,7 +1,7 @@
 """Searches for two disjoint sets of nodes that could both be quorate while nodes have different configurations.
 
-votequorum's own code decides each candidate. A partition is quorate if one member says so, and that member counts the votes that
-the others claim against its own expected votes. More votes never hurt, so one candidate per vote sum is enough.
+votequorum's own code evaluates each candidate. A partition is quorate if any member considers it so, comparing the votes that the
+others claim with its own expected votes. Quorum is monotonic in the votes, so one candidate per vote sum is enough.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ Claims = tuple[tuple[int, int], ...]
 
 @dataclass(frozen=True)
 class Electorate:
-    """All that decides quorum in one configuration."""
+    """The settings of one configuration that determine quorum."""
 
     nodes: Claims
     expected_votes: int
@@ -32,14 +32,14 @@ class Electorate:
 
     @classmethod
     def of(cls, keys: Keys, settings: Settings) -> Electorate:
-        """``settings`` is what votequorum has read from ``keys``."""
+        """Build the electorate from ``keys`` and the ``settings`` that votequorum has read from them."""
         model, algorithm = (text_of(keys.get(f"quorum.device.{name}")) for name in ("model", "net.algorithm"))
         nodes, ffsplit = tuple(sorted(weights(keys).items())), model == "net" and algorithm in ("", "ffsplit")
         return cls(nodes, settings.expected_votes, settings.rules, settings.device_votes, ffsplit)
 
     @cached_property
     def votes(self) -> dict[int, int]:
-        """By node id."""
+        """The votes of each node, by id."""
         return dict(self.nodes)
 
     @cached_property
@@ -53,7 +53,7 @@ class Electorate:
         }.get(self.rules.tie_breaker)
 
     def without_two_node(self) -> Electorate:
-        """Return the same with a plain majority."""
+        """Return a copy with two_node turned off."""
         return replace(self, rules=replace(self.rules, two_node=False))
 
     def claims(self, nodes: Iterable[int]) -> Claims:
@@ -61,11 +61,11 @@ class Electorate:
         return tuple((node, self.votes[node]) for node in nodes if node in self.votes)
 
     def can_gain_quorum(self) -> bool:
-        """Whether a cluster without quorum gains it once all nodes and the device are present."""
+        """Return whether a cluster without quorum gains it once all nodes and the device are present."""
         return self.is_quorate(self.nodes, device=True, waiting=True)
 
     def is_quorate(self, members: Claims, *, device: bool, waiting: bool = False) -> bool:
-        """Whether these nodes have quorum when they split from the rest, with or without the ``device``'s vote.
+        """Return whether these nodes have quorum when they split from the rest, with or without the ``device``'s vote.
 
         Nodes that are ``waiting`` have had no quorum so far, so wait_for_all applies and they know no lowest or highest node.
         """
@@ -93,12 +93,12 @@ Holdings = Mapping[int, Collection[Electorate]]
 
 
 def find_split(first: Electorate, second: Electorate, holdings: Holdings, *, device: bool) -> tuple[list[int], list[int]] | None:
-    """Return a set that is quorate under ``first`` and a disjoint one that is under ``second``, if there are such.
+    """Return two disjoint sets that are quorate under ``first`` and ``second`` respectively, or None.
 
     With ``device``, the quorum device votes for one of them, whichever it may choose.
     """
     judges = (first, second)
-    # By the first set's votes and what each set has (a node with its configuration, its tie breaker): the second set's best.
+    # Maps the first set's votes and both sets' flags (has its configuration, has its tie breaker) to the best second set.
     best: dict[tuple[int, int], tuple[int, Claims, Claims]] = {(0, 0): (0, (), ())}
     for node, held in holdings.items():
         choices = {
@@ -124,5 +124,5 @@ def find_split(first: Electorate, second: Electorate, holdings: Holdings, *, dev
 
 
 def splits_by_itself(electorate: Electorate) -> bool:
-    """Whether two partitions can be quorate although all nodes have this configuration."""
+    """Return whether two partitions can be quorate although all nodes have this configuration."""
     return find_split(electorate, electorate, dict.fromkeys(electorate.votes, (electorate,)), device=True) is not None
