@@ -1,4 +1,4 @@
-"""corosync-qdevice on the nodes, as steps of a rollout.
+"""The rollout steps that manage corosync-qdevice on the nodes.
 
 It reads its settings only at startup, and qnetd rejects a node whose algorithm differs from the others'. A device that votes
 while the nodes disagree on its votes could also make two partitions quorate. So every change of its settings stops it on all
@@ -27,7 +27,7 @@ class Clients:
     """The clients of one server. Each method raises Failed."""
 
     def __init__(self, rollout: Rollout, address: str, port: int) -> None:
-        """``rollout`` has begun."""
+        """Bind the clients to a ``rollout`` on which ``begin`` has been called."""
         self.address = address
         self.port = port
         self.cluster = rollout.local.file().get(TOTEM, "cluster_name") or ""
@@ -61,7 +61,7 @@ class Clients:
             )
 
     def require_port(self, hosts: Iterable[TargetHost], *, listening: bool = True) -> None:
-        """Verify that these inspected hosts reach the server's port. Unless it is ``listening``, a refusal is good enough."""
+        """Verify that these inspected hosts reach the server's port. Unless ``listening``, a refused connection counts."""
         for host in hosts:
             report = self.reports[host]
             if report["unreachable_because"] and (listening or not report["refused"]):
@@ -79,7 +79,7 @@ class Clients:
         return [host for host, each in certified.items() if authority in (None, each["authority"])]
 
     def must_restart(self, authority: str | None = None) -> bool:
-        """Whether the planned files, or a certificate from this ``authority``, need corosync-qdevice to be stopped first."""
+        """Return whether corosync-qdevice must be stopped for the planned files or a certificate from this ``authority``."""
         for host, files in self._rollout.files.items():
             state, report = self._rollout.states[host], self.reports[host]
             planned = {key: value.python() for key, value in keys_of(files).items() if key.startswith(_PREFIX)}
@@ -138,7 +138,7 @@ class Clients:
             self.require_port([joiner])
 
     def follow(self, hosts: Collection[TargetHost], algorithm: str | None) -> None:
-        """Adapt the device to a nodelist that has just changed: equip a new node, and change the algorithm if it is safe."""
+        """Adapt the device to a changed nodelist: give a new node the certificate, and change the algorithm if that is safe."""
         rollout = self._rollout
         count = len(_file(next(iter(rollout.files.values()), rollout.local.files)).sections(NODES))
         current = settings.algorithm_of(rollout.local.file())
@@ -150,7 +150,7 @@ class Clients:
         outdated = rollout.unaccounted  # Includes a leaver that was not stopped, which plan_again forgets.
         rollout.plan_again(hosts)
         self.inspect(hosts)
-        if donor := next(iter(self.holders()), None):  # Without one, the cluster does not use client certificates.
+        if donor := next(iter(self.holders()), None):  # If no node has a certificate, the cluster does not use them.
             self.certify(hosts, self.reports[donor]["authority"])
         obstacle = "some nodes are left out" if outdated or len(hosts) < count else self._retune(hosts, wanted)
         if obstacle and wanted != current:
@@ -198,6 +198,6 @@ def _has_vote(state: State) -> bool:
 
 
 def _essential(values: Json) -> dict[str, str]:
-    """The settings that the commands change."""
+    """Return the device settings that these commands can change."""
     names = ("model", "votes", "net.host", "net.port", "net.tls", "net.algorithm")
     return {name: str(values[_PREFIX + name]) for name in names if _PREFIX + name in values}

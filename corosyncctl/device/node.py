@@ -64,7 +64,7 @@ def _authority() -> str:
 
 
 def _subject() -> str:
-    """The cluster for which this node has a valid certificate."""
+    """Return the name of the cluster for which this node has a valid certificate, or ""."""
     if not _output("certutil", "-V", "-d", DATABASE, "-n", CERTIFICATE, "-u", "C", "-e"):
         return ""
     found = re.search(r'Subject: "CN=([^"]*)"', _run("certutil", "-L", "-d", DATABASE, "-n", CERTIFICATE))
@@ -103,7 +103,7 @@ def _encoded(path: Path) -> str:
 
 
 def _new_database(authority: str) -> None:
-    """A database that has a certificate is kept as nssdb.bak."""
+    """Create an NSS database that trusts ``authority``. An existing one with a certificate is kept as nssdb.bak."""
     if _output("certutil", "-L", "-d", DATABASE, "-n", CERTIFICATE):
         shutil.rmtree(DATABASE.with_suffix(".bak"), ignore_errors=True)
         DATABASE.rename(DATABASE.with_suffix(".bak"))
@@ -137,7 +137,7 @@ def _export(_config: str, _request: Json) -> Json:
 
 
 def _import(_config: str, request: Json) -> Json:
-    """Install what another node has exported."""
+    """Install the certificate and key that another node has exported."""
     _new_database(request["authority"])
     with _private_file(request["bundle"]) as file:
         _run(CERTUTIL, "-m", "-c", file)
@@ -145,7 +145,7 @@ def _import(_config: str, request: Json) -> Json:
 
 
 def _start(_config: str, request: Json) -> Json:
-    """Enable the service, and start it ``now`` on request. Its unit would also start a stopped daemon."""
+    """Enable the service, and start it only if ``now`` is set, since its unit would also start a stopped daemon."""
     _run("sh", "-c", services.enable(SERVICE))
     if request["now"]:
         _run("sh", "-c", services.start(SERVICE))

@@ -51,12 +51,12 @@ base64 <"$db/cluster-$cluster.crt"
 
 
 class ServerState(NamedTuple):
-    """What the host reports."""
+    """The state of the corosync-qnetd host."""
 
     authority: str
     """Its CA certificate in base64; empty if it has none yet."""
     port: int | None
-    """None unless corosync-qnetd is running."""
+    """The listening port; None unless corosync-qnetd is running."""
     clients: frozenset[int]
     """The ids of the nodes that are connected under the cluster's name."""
     signed_before: bool
@@ -67,13 +67,13 @@ class Server:
     """The server of one cluster. Each method raises Failed."""
 
     def __init__(self, ssh: Ssh, host: TargetHost, cluster: str) -> None:
-        """The host is not contacted yet."""
+        """Initialise the object without contacting the host."""
         self.host = host
         self._ssh = ssh
         self._cluster = cluster
 
     def inspect(self) -> ServerState:
-        """Return the state, unless the server is not installed or does not verify clients."""
+        """Return the state. Raises Failed if the server is not installed or does not verify clients."""
         output = self._run(_INSPECT)
         port = re.search(r"^QNetd address:.*:(\d+)$", output, re.MULTILINE)
         if port and not re.search(r"^TLS:\s*(Supported|Required) \(client certificate required\)", output, re.MULTILINE):

@@ -23,7 +23,7 @@ def start(service: str) -> str:
 
 
 def stop(service: str) -> str:
-    """Return the command that stops and disables a service, also if it was started by hand."""
+    """Return the command that stops and disables a service, even if it was started manually."""
     choice = _CHOICE.format(
         systemd=f"systemctl disable --now {service}",
         openrc=f"rc-update del {service}; rc-service {service} stop",

@@ -1,4 +1,4 @@
-"""The edits of a configuration that add, retune and remove the quorum device. Repeating one changes nothing."""
+"""Idempotent configuration edits that add, adjust and remove the quorum device."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ INCOMPATIBLE: Final = ("last_man_standing", "auto_tie_breaker", "allow_downscale
 
 
 def algorithm_for(nodes: int) -> str:
-    """Return the algorithm that suits this many nodes: ffsplit's single vote is of no use to an odd number."""
+    """Return the algorithm for a cluster of this size. ffsplit's single vote does not help an odd number of nodes."""
     return "lms" if nodes % 2 else "ffsplit"
 
 
@@ -87,5 +87,5 @@ def _expected_votes(file: Editor) -> int:
 
 def _expect_more(file: Editor, votes: int) -> None:
     if expected := _expected_votes(file):
-        # votequorum adds the device's votes by itself to a number that covers only the nodes.
+        # If expected_votes covers only the nodes, votequorum adds the device's votes itself.
         file.put(QUORUM, "expected_votes", str(max(expected + votes, min(expected, sum(node_votes(file))))))
