@@ -1,4 +1,4 @@
-"""Support bundles: a node's files without keys, the archive, and the case that ``explain`` reads from one."""
+"""Collects, writes and reads support bundles, which contain a node's state, logs and configuration without keys."""
 
 from __future__ import annotations
 
@@ -29,14 +29,14 @@ from corosyncd.config import source
 from libcmap import Cmap, Map
 
 LOG_BYTES: Final = 2 << 20
-"""Of each log, from its end."""
+"""How much of the end of each log a bundle includes."""
 LARGEST_MEMBER: Final = 16 << 20
 LARGEST_BUNDLE: Final = 1 << 30
-"""Bytes after decompression that ``explain`` reads of one JSON file, and of all files."""
+"""The decompressed size limits, in bytes, for one JSON file and for the whole bundle."""
 KEPT_BYTES: Final = 128 << 20
-"""The reader's limit for a node's events. Earlier releases wrote a whole log; 16 MiB of that fit."""
+"""The reader's memory limit for a node's events. It fits 16 MiB of log, since earlier releases included whole logs."""
 _MAP: Final = ("config.", "logging.", "nodelist.", "quorum.", "resources.", "runtime.", "system.", "totem.", "uidgid.")
-"""The daemon's keys. Those of applications are left out, since they may hold anything."""
+"""The prefixes of the daemon's own keys. Application keys are omitted, since they may hold anything."""
 _COMMAND_SECONDS: Final = 10.0
 _COMMANDS: Final = {
     "journal.txt": ("journalctl", "--unit=corosync", "--output=short-iso-precise", "--lines=5000", "--no-pager"),
@@ -101,7 +101,7 @@ def collect(config: str) -> dict[str, str]:
 
 
 def _exported(events: list[Event]) -> str:
-    """Return the newest events that fit into LOG_BYTES. Routine ones give way first."""
+    """Return the newest events that fit into LOG_BYTES. Routine events are dropped first."""
     lines, room = {}, LOG_BYTES
     for _, _, place in sorted(((bool(each.name), each.is_notable(), place) for place, each in enumerate(events)), reverse=True):
         line = f"{events[place].as_json()}\n"
@@ -143,7 +143,7 @@ def _events_of(file: IO[bytes], name: str) -> list[Event]:
 
 
 def read_bundle(path: str) -> Case:
-    """Return the case as the bundle's author saw it. Nothing is extracted to disk. Raises Failed, OSError."""
+    """Return the case that a bundle recorded. Nothing is extracted to disk. Raises Failed, OSError."""
     folders: dict[str, dict[str, str]] = {}
     records: dict[str, list[Event]] = {}
     try:

@@ -1,4 +1,4 @@
-"""Why a node is not a member. What can be observed now decides; the records only say how it left."""
+"""Determines why a node is not a member. Current observations take precedence, and the records only show how it left."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ BRIEF: Final = timedelta(seconds=10)
 """A daemon's last error, or its exit because of an old config_version, lies within this time of its departure."""
 EXITS: Final = (Cause.STOPPED, Cause.KILLED, Cause.ENDED, Cause.DAEMON_FAILED, Cause.START_FAILED, Cause.CONFIG_VERSION)
 _SYMPTOMS: Final = (Cause.SILENCE, Cause.NETWORK, Cause.UNRESPONSIVE, Cause.NOT_JOINING, Cause.ENDED, Cause.UNKNOWN)
-"""What a quarantine looks like from the membership and the links alone."""
+"""The causes that a quarantine can be mistaken for, judging by the membership and the links alone."""
 _LIST_SIGNS: Final = ("local_node_list_differs", "peer_node_list_differs", "node_id_mismatch", "sender_mismatch")
 _ERRORS: Final = ("error", "crit", "alert", "emerg")
 
@@ -42,7 +42,7 @@ def why(case: Case, node: int) -> Explanation:
 
 
 def signs_of_life(case: Case, node: ObservedNode) -> bool:
-    """Whether a missing node's daemon is running, as far as direct evidence shows."""
+    """Return whether there is direct evidence that a missing node's daemon is running."""
     if (daemon := case.daemon(node.id)) is not Daemon.UNKNOWN:
         return daemon is not Daemon.STOPPED
     warnings = _warnings(case, node, "crypto_mismatch", "node_not_responding", *_LIST_SIGNS)
@@ -50,7 +50,7 @@ def signs_of_life(case: Case, node: ObservedNode) -> bool:
 
 
 def _warnings(case: Case, node: ObservedNode, *names: str) -> Evidence:
-    """The latest warning of each of these kinds that this node and the missing one each still repeat about the other."""
+    """Return the latest of each named warning that this node and the missing node are still logging about each other."""
     found: list[tuple[int, Event]] = []
     for witness, other in ((case.here, node.id), (node.id, case.here)):
         latest: dict[str, tuple[int, Event]] = {}
@@ -72,11 +72,11 @@ def _found(
     return Explanation(node.id, cause, confidence, culprits=(culprit,) * bool(culprit), detail=detail, evidence=evidence)
 
 
-# The present, from the inside outwards
+# Rules for the current state, starting at the local node
 
 
 def _process(case: Case, node: int) -> Explanation | None:
-    """A daemon exists, but is hung, still starting, or refuses connections."""
+    """Detect a daemon that exists but is hung, still starting, or refusing connections."""
     events, daemon = case.history.get(node, []), case.daemon(node)
     alive = case.process if node == case.here else None
     waiting = bool(events) and events[-1].name == "start_waiting"
@@ -90,7 +90,7 @@ def _process(case: Case, node: int) -> Explanation | None:
 
 
 def _ended(case: Case, node: int, past: Explanation) -> Explanation | None:
-    """The node was asked, and has no daemon. Its own record tells how that ended."""
+    """Explain from its own record why a node that was queried has no daemon."""
     events = case.history.get(node, [])
     if case.daemon(node) is not Daemon.STOPPED:
         return None
@@ -107,7 +107,7 @@ def _ended(case: Case, node: int, past: Explanation) -> Explanation | None:
 
 
 def _cut_off(case: Case, node: ObservedNode, past: Explanation) -> Explanation | None:
-    """One end has no working interface or address for any link to the other, or lacks names and so stays out of the ring."""
+    """Detect that one end has no usable interface or address on any link to the other, or cannot resolve its names."""
     exited = past.cause in EXITS and past.cause is not Cause.ENDED and node.id not in case.views
     for end, other in ((case.here, node.id), (node.id, case.here)):
         if (seen := case.vantages.get(end)) and not exited:
@@ -120,7 +120,7 @@ def _cut_off(case: Case, node: ObservedNode, past: Explanation) -> Explanation |
 
 
 def _differences(case: Case, node: ObservedNode, *words: str) -> list[str]:
-    """The settings with one of these words in their key in which a running node's file differs from this node's."""
+    """Return the keys containing one of these words whose values differ between a running node's file and this node's."""
     ours, theirs = (case.files.get(each, Files()) for each in (case.here, node.id))
     if ours.settings is None or theirs.settings is None or node.id not in case.views:
         return []
@@ -130,7 +130,7 @@ def _differences(case: Case, node: ObservedNode, *words: str) -> list[str]:
 
 
 def _odd_one(case: Case, node: ObservedNode) -> int:
-    """Of this node and a missing one, the one that is alone; if both may be, the one that has restarted since they last met."""
+    """Return which of this node and a missing one is isolated. If both may be, choose the one that has restarted."""
     alone = {end: len(seen.view.nodes) - len(seen.view.missing) == 1 for end, seen in case.vantages.items()}
     if not alone[case.here] or not alone.get(node.id, True):
         return case.here if alone[case.here] else node.id
@@ -140,7 +140,7 @@ def _odd_one(case: Case, node: ObservedNode) -> int:
 
 
 def _key(case: Case, node: ObservedNode, _past: Explanation) -> Explanation | None:
-    """One end cannot read the other's packets, or their key files differ."""
+    """Detect that one end cannot decrypt the other's packets, or that their key files differ."""
     evidence = _warnings(case, node, "crypto_mismatch")
     ends = [case.files.get(each, Files()) for each in (case.here, node.id)]
     comparable = node.id in case.views and all(each.key_in_force is not False for each in ends)
@@ -153,7 +153,7 @@ def _key(case: Case, node: ObservedNode, _past: Explanation) -> Explanation | No
 
 
 def _node_list(case: Case, node: ObservedNode, _past: Explanation) -> Explanation | None:
-    """The node runs with other nodes or addresses."""
+    """Detect that the node is running with a different nodelist."""
     lists = [
         {(each.id, link.number, link.address) for each in seen.view.nodes for link in each.links}
         for end in (case.here, node.id)
@@ -168,14 +168,14 @@ def _node_list(case: Case, node: ObservedNode, _past: Explanation) -> Explanatio
 
 
 def _settings(case: Case, node: ObservedNode, _past: Explanation) -> Explanation | None:
-    """The node uses another port, transport or address family."""
+    """Detect that the node uses a different port, transport or address family."""
     multicast = (case.files.get(case.here, Files()).settings or {}).get("totem.transport") == "udp"
     keys = _differences(case, node, "mcastport", "transport", "ip_version", *("mcastaddr", "cluster_name") * multicast)
     return _found(node, Cause.SETTINGS, True, _odd_one(case, node), listed(keys)) if keys and not node.reachable else None
 
 
 def _pair(case: Case, node: ObservedNode, past: Explanation) -> Explanation | None:
-    """The node reaches some members but not another, by its own links or by what a third node has recorded."""
+    """Detect that the node reaches all members but one, from its own links or from a third node's record."""
     assert case.snapshot is not None
     # Heavy loss takes all links down in turn, so any one pair may look broken for a moment.
     outages = Counter(
@@ -196,7 +196,7 @@ def _pair(case: Case, node: ObservedNode, past: Explanation) -> Explanation | No
 
 
 def _links_up(case: Case, node: ObservedNode, past: Explanation) -> Explanation | None:
-    """The node answers on a link, or its packets arrive."""
+    """Explain a missing node that has a connected link, or whose packets still arrive."""
     assert case.snapshot is not None
     if node.reachable:  # A link stays up for a moment after its node has gone.
         just_left = past.at is not None and abs(case.now - past.at).total_seconds() < case.snapshot.token_timeout_seconds
@@ -207,7 +207,7 @@ def _links_up(case: Case, node: ObservedNode, past: Explanation) -> Explanation 
 
 
 def _running(case: Case, node: ObservedNode, past: Explanation) -> Explanation | None:
-    """The daemon there was asked and is running, so the fault lies between the nodes."""
+    """Blame the network or a firewall if the missing node's daemon was queried and is running."""
     if node.id not in case.views:
         return None
     if case.network.answers(*node.links):
@@ -216,7 +216,7 @@ def _running(case: Case, node: ObservedNode, past: Explanation) -> Explanation |
 
 
 def _outdated(case: Case, node: ObservedNode, past: Explanation) -> Explanation | None:
-    """The node announced an older config_version, and left right after joining."""
+    """Detect that the node announced an older config_version and left right after joining."""
     assert case.snapshot is not None
     newest = max((each.config_version or 0 for each in case.snapshot.nodes if each.member), default=0)
     if past.cause not in EXITS or past.at is None or not 0 < (node.config_version or 0) < newest:
@@ -226,8 +226,8 @@ def _outdated(case: Case, node: ObservedNode, past: Explanation) -> Explanation 
 
 
 def _silent(case: Case, node: ObservedNode, past: Explanation) -> Explanation | None:
-    """Nothing comes from the daemon, and no exit is recorded."""
-    if past.cause in (Cause.KEY, Cause.NODE_LIST):  # That is over, or it would still be logged.
+    """Explain a node that sends nothing and has no recorded exit."""
+    if past.cause in (Cause.KEY, Cause.NODE_LIST):  # A mismatch that persisted would still be logged.
         past = Explanation(node.id)
     if past.cause is Cause.ENDED:  # Inferred from the lack of a token timeout, which a second fault can hide.
         past = replace(past, cause=Cause.SILENCE)
@@ -252,11 +252,11 @@ def _blame_quarantine(case: Case, found: Explanation, node: int, cause: str, pee
     return replace(found, cause=Cause.QUARANTINED, confidence=Confidence.CERTAIN, culprits=(node,), detail=detail)
 
 
-# The past
+# Rules for the recorded history
 
 
 def _recorded(case: Case, node: int) -> Explanation:
-    """How the node last left, with the last error of the daemon that exited then."""
+    """Return how the node last left, citing its daemon's last error if it exited."""
     found = departure(case.history, case.here, node)
     events = case.history.get(node, [])
     if found.cause not in EXITS or found.at is None:

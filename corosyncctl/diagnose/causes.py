@@ -1,10 +1,10 @@
-"""Why a node left: flight records in, an explanation out. Nothing here reads a clock or a file, so the simulator can feed it.
+"""Derives from flight records why a node left. Nothing here reads a clock or a file, so the simulator can use it.
 
-What happened is a separation: a ring without the node is formed at a witness, whose record tells since when the node was silent.
-The node's own record tells what became of it: the first thing that it says afterwards is that it stopped, that it did not run,
-that it starts anew, or that it misses the others, too. Only that record makes an explanation certain.
+A departure appears as a separation: a witness forms a ring without the node, and the witness's record shows when the node fell
+silent. The next event in the node's own record gives the cause: a shutdown, a scheduling pause, a restart, or the loss of the
+other nodes. Only the node's own record makes an explanation certain.
 
-The events are those of ``corosyncd.log.catalog``; see also docs/howto/troubleshooting.md; docs/reference/failover.md.
+The events are defined in ``corosyncd.log.catalog``. See also docs/howto/troubleshooting.md and docs/reference/failover.md.
 """
 
 from __future__ import annotations
@@ -19,32 +19,32 @@ from typing import Final
 from corosyncctl.diagnose.events import Event
 
 Records = Mapping[int, list[Event]]
-"""By node id, each in the order of time."""
+"""Each node's events in chronological order, by node id."""
 Evidence = tuple[tuple[int, Event], ...]
-"""Lines of the records, each with its node."""
+"""Supporting events, each with the id of the node that logged it."""
 
 
 class Cause(Enum):
-    """What made a node leave."""
+    """The reason why a node left or is missing."""
 
     STOPPED = "stopped"
     KILLED = "killed"
     DAEMON_FAILED = "daemon failed"
     HOST_FAILED = "host failed"
     ENDED = "ended"
-    """Stopped, killed or failed: nobody had to wait for the node, so its host lives."""
+    """The daemon stopped, was killed or failed. The ring re-formed without a timeout, so the host is up."""
     NOT_SCHEDULED = "not scheduled"
     NETWORK = "network"
     BROKEN_PAIR = "broken pair"
     KEY = "other key"
-    """It left for any reason, and cannot come back: its key or cipher is not that of the others."""
+    """The node cannot rejoin, because its key or cipher differs from the other nodes'."""
     NODE_LIST = "node list"
     SETTINGS = "other settings"
-    """It runs with another port or transport."""
+    """The node uses a different port or transport."""
     CUT_OFF = "cut off"
-    """It, or the node that misses it, has no working interface or address."""
+    """The node or the observer has no working interface or address."""
     SILENCE = "silence"
-    """Nothing came from the node any more: its host, power, a cable or a firewall."""
+    """The node stopped responding, because of its host, power, a cable or a firewall."""
     CONFIG_VERSION = "config version"
     START_FAILED = "exited with error"
     WAITING = "waiting to start"
@@ -54,14 +54,14 @@ class Cause(Enum):
     UNRESPONSIVE = "unresponsive"
     """Its host answers ping, and nothing is known about its daemon."""
     NOT_JOINING = "not joining"
-    """Its links are up."""
+    """The node's links are up, but it does not join the ring."""
     QUARANTINED = "quarantined"
-    """The node, or the one that misses it; no more specific cause is known."""
+    """The node or the observer is quarantined, and no more specific cause is known."""
     UNKNOWN = "unknown"
 
 
 class Confidence(Enum):
-    """How much an explanation can be relied on."""
+    """How reliable an explanation is."""
 
     CERTAIN = "certain"
     LIKELY = "likely"
@@ -70,23 +70,23 @@ class Confidence(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Explanation:
-    """Why a node left the others."""
+    """The cause of a node's absence or last departure, with its evidence."""
 
     node: int
     cause: Cause = Cause.UNKNOWN
     confidence: Confidence = Confidence.UNKNOWN
     at: datetime | None = None
-    """When the ring without it was formed."""
+    """When the ring without the node was formed."""
     since: datetime | None = None
-    """Its last sign of life before ``at``, where nobody saw it leave."""
+    """The node's last recorded activity before ``at``, if no witness saw it leave."""
     back: datetime | None = None
-    """When it was a member again."""
+    """When the node rejoined."""
     culprits: tuple[int, ...] = ()
-    """Whom the cause lies with: a pair that does not reach each other, or the node that killed it or was not scheduled."""
+    """The nodes at fault: a pair that cannot reach each other, the node that requested a kill, or the one that paused."""
     detail: str = ""
-    """What the record says of it: a reason, how long."""
+    """Additional information from the record, such as a reason or a duration."""
     evidence: Evidence = ()
-    """The lines that it rests on, by node, in the order of time."""
+    """The supporting events, in chronological order."""
 
     def citing(self, *more: tuple[int, Event]) -> Explanation:
         """Return the explanation with more evidence."""
@@ -100,31 +100,31 @@ class _Separation:
     witness: int
     ring: Event
     since: datetime
-    """The beginning of the silence."""
+    """When the node fell silent."""
     announced: bool
-    """Whether the node said that it leaves."""
+    """Whether the node announced that it was leaving."""
 
 
 MARGIN: Final = timedelta(seconds=1)
-"""How exactly events of two nodes can be compared: the token takes so long on an idle ring."""
+"""The tolerance for comparing times between nodes. A token rotation can take this long on an idle ring."""
 ROUNDS: Final = 3
-"""So many times the length of the separation may pass until nodes know which pair does not reach each other."""
+"""How long the members may take to identify an unreachable pair, as a multiple of the separation's duration."""
 FATAL_RECOVERIES: Final = ("reboot", "shutdown", "watchdog", "quit")
 _LIFECYCLE: Final = ("start", "stop", "killed")
 _WITNESSED: Final = {"kill_requested": Cause.KILLED, "node_shut_down": Cause.STOPPED, "peer_exited": Cause.DAEMON_FAILED}
-"""In order of precedence: the port is also closed after a kill or a shutdown."""
+"""The witness events that reveal a cause, in order of precedence. The port also closes after a kill or a shutdown."""
 
 
 def why_left(records: Records, here: int, node: int) -> Explanation:
-    """Why ``node`` left the others for the last time, as far as these records tell; ``here`` is whose view counts first.
+    """Return why ``node`` last left, according to these records. The view of ``here`` takes precedence.
 
-    A single record makes nothing certain.
+    A single record is never enough for a certain explanation.
     """
     return departure(aligned(records, here), here, node)
 
 
 def departure(records: Records, here: int, node: int) -> Explanation:
-    """As ``why_left``, for records that are already aligned."""
+    """Return why ``node`` last left, according to records that are already aligned."""
     witnesses = [here, *records] if node != here else [other for other in records if other != here]
     separation = next(filter(None, (_separation(records, witness, node) for witness in witnesses)), None)
     if separation is None:
@@ -140,12 +140,12 @@ def departure(records: Records, here: int, node: int) -> Explanation:
 
 
 def _lacking(records: Records) -> set[int]:
-    """Members whose records are not there: they may know of a broken pair."""
+    """Return the members whose records are missing. They might have recorded a broken pair."""
     return set[int]().union(*(members_changed(each)[0] for events in records.values() for each in events)) - records.keys()
 
 
 def _of(records: Records, separation: _Separation, node: int) -> Explanation:
-    """The cause of a separation, by the strongest evidence that there is."""
+    """Return the cause of a separation, from the strongest available evidence."""
     found = _pause_of_witness(records, separation, node) or _by_pair(records, separation, node)
     if found is None and node in records:
         together = {each.ring for each in records[separation.witness] if each.ring and each.time < separation.ring.time}
@@ -155,13 +155,13 @@ def _of(records: Records, separation: _Separation, node: int) -> Explanation:
 
 
 def _by_key(records: Records, since: datetime, node: int) -> Explanation | None:
-    """The node is away, and the others cannot read what it sends, or it cannot read what they send."""
+    """Detect that the others cannot decrypt the absent node's packets, or that it cannot decrypt theirs."""
     lines: dict[bool, tuple[int, Event]] = {}
-    """The latest of the node itself (True), and of others."""
+    """The latest warning from the node itself (True), and from any other node (False)."""
     for other, events in records.items():
         members, unreadable = _final_state(events)
         if other == node and not members <= {node}:
-            continue  # It reads others, so the odd one is whom it cannot read.
+            continue  # The node shares a ring with others, so the mismatch is not its own.
         for whom, each in unreadable.items():
             if each.time >= since and node in (other, whom):
                 lines[other == node] = (other, each)
@@ -184,7 +184,7 @@ def _final_state(events: list[Event]) -> tuple[set[int], dict[int, Event]]:
 
 
 def aligned(records: Records, here: int) -> dict[int, list[Event]]:
-    """All records by the clock of one node: members of a ring see it formed at the same moment."""
+    """Shift all records to one node's clock, using the fact that all members install a ring at the same moment."""
     rings = {each.ring: each.time for each in records.get(here, []) if each.ring}
     found = {}
     for node, events in records.items():
@@ -195,12 +195,12 @@ def aligned(records: Records, here: int) -> dict[int, list[Event]]:
 
 
 def members_changed(ring: Event) -> tuple[set[int], set[int]]:
-    """Who joined and who left with a ring."""
+    """Return the nodes that joined and those that left in a membership event."""
     return (set(ring.fields["joined"]), set(ring.fields["left"])) if ring.name == "membership_formed" else (set(), set())
 
 
 def _separation(records: Records, witness: int, node: int) -> _Separation | None:
-    """The last ring of a witness that the node left; None where it was back, and then the witness started and has not met it."""
+    """Find the witness's last ring that the node left. Return None if the node rejoined and the witness has restarted since."""
     events = records.get(witness, [])
     met = started = False
     for place in range(len(events) - 1, -1, -1):
@@ -220,7 +220,7 @@ def _separation(records: Records, witness: int, node: int) -> _Separation | None
 
 
 def _silences(events: list[Event], ring: Event) -> Iterator[datetime]:
-    """When the trouble began that led to a ring, by each sign of it in the record of a member."""
+    """Yield the start of the disruption that led to a ring, as estimated from each symptom in a member's record."""
     place = next((place for place, each in enumerate(events) if each.ring == ring.ring), None)
     for each in reversed(events[:place] if place is not None else []):
         if each.kind == "ring":
@@ -234,14 +234,14 @@ def _silences(events: list[Event], ring: Event) -> Iterator[datetime]:
 
 
 def _pause_of_witness(records: Records, separation: _Separation, node: int) -> Explanation | None:
-    """The witness itself did not run, so it was the one that left."""
+    """Detect that the witness itself paused for longer than the token timeout, and so was the node that dropped out."""
     witness, ring = separation.witness, separation.ring
     for each in records[witness]:
         if (
             each.name == "process_paused"
             and 0 < each.fields["token_ms"] < each.fields["pause_ms"]
             and each.time <= ring.time < each.time + 10 * MARGIN
-            and (each.time + MARGIN >= separation.since or separation.since == ring.time)  # It cannot tell what it slept through.
+            and (each.time + MARGIN >= separation.since or separation.since == ring.time)  # A paused witness records no symptoms.
         ):
             return _paused(node, witness, each)
     return None
@@ -253,7 +253,7 @@ def _paused(node: int, culprit: int, pause: Event) -> Explanation:
 
 
 def _by_pair(records: Records, separation: _Separation, node: int) -> Explanation | None:
-    """A third node says that the node and another one do not reach each other."""
+    """Detect a third node's report that the node and another one cannot reach each other."""
     length = separation.ring.time - separation.since + MARGIN
     begun, over = separation.since - length, separation.ring.time + ROUNDS * length
     for other, events in records.items():
@@ -268,12 +268,12 @@ def _by_pair(records: Records, separation: _Separation, node: int) -> Explanatio
 
 
 def _ran(events: Iterable[Event], since: datetime, until: datetime) -> bool:
-    """Whether a node's record shows that it ran all the time."""
+    """Return whether a record shows no start, exit or pause in this interval."""
     return not any(each.kind in (*_LIFECYCLE, "pause") and since <= each.time <= until for each in events)
 
 
 def _by_own_record(events: list[Event], separation: _Separation, node: int, first: int) -> Explanation | None:
-    """The first thing that the node says once the others miss it; ``first`` is the place behind the last ring with them."""
+    """Explain a separation by the next relevant event in the node's own record, from the index ``first`` onwards."""
     for place, each in enumerate(events[first:], first):
         if each.time < separation.since - MARGIN:
             continue
@@ -312,7 +312,7 @@ def _resets_host(each: Event) -> bool:
 
 
 def _by_witnesses(records: Records, separation: _Separation, node: int) -> Explanation:
-    """Without the node's own record: what the others say of it."""
+    """Explain a separation from the other nodes' records alone."""
     begun, over = separation.since - MARGIN, separation.ring.time + MARGIN
     during = [(other, each) for other, events in records.items() for each in events if begun <= each.time <= over]
     for name, cause in _WITNESSED.items():
@@ -325,7 +325,7 @@ def _by_witnesses(records: Records, separation: _Separation, node: int) -> Expla
 
 
 def _alone(records: Records, node: int) -> Explanation:
-    """Nobody else's record is there: the last time that the node's own one shows it without the others, or not running."""
+    """Explain the node's last isolation or downtime from its own record, if no witness recorded a separation."""
     events = records.get(node, [])
     members: set[int] = set()
     absence: tuple[int, set[int]] | None = None
@@ -361,7 +361,7 @@ def _alone(records: Records, node: int) -> Explanation:
 
 
 def why_down(events: list[Event], node: int, boot: str, now: datetime) -> Explanation | None:
-    """Why a daemon does not run that has not recorded its end; None where it has. ``boot``: the id of the host's present boot."""
+    """Explain a daemon that is down without a recorded exit; None if it recorded one. ``boot`` is the current boot id."""
     last = events[-1]
     if last.kind in ("stop", "killed"):
         return None

@@ -1,4 +1,4 @@
-"""The one diagnosis behind every view: observations in, findings out. Nothing here does I/O.
+"""The diagnosis behind every view. It turns observations into findings, and does no I/O.
 
 The rules run from the local node outwards: daemon, addresses and carrier, links, peers, membership, votes. What an inner finding
 explains is withheld from the outer rules, so that a node with a fault of its own does not blame the others.
@@ -18,9 +18,9 @@ from corosyncctl.diagnose.wording import findings_of
 from corosyncctl.tool import listed
 
 _ROOT_CAUSES: Final = ("address-missing", "no-carrier", "name-unresolved", "duplicate-address", "path-mtu")
-"""These explain whatever else is wrong with their links."""
+"""The findings that account for any other fault on their links."""
 _OF_ONE_END: Final = _ROOT_CAUSES[:2]
-"""These affect a node's link to every peer."""
+"""The findings that affect a node's link to every peer."""
 
 
 class Diagnosis(NamedTuple):
@@ -51,7 +51,7 @@ def diagnose(case: Case) -> Diagnosis:
         found += _once_each(each for seen in case.witnesses for each in ring_rule(seen, found))
     if own := case.vantages.get(ring_case.here):
         found += [*ring.second_quorum(ring_case, own, absences), *ring.no_quorum(ring_case, own, found)]
-    if not any(each.id == "daemon-waiting" and case.here in each.nodes for each in found):  # It names the file's error.
+    if not any(each.id == "daemon-waiting" and case.here in each.nodes for each in found):  # It quotes the file's error.
         found += local.files(case)
     # Split brain comes first, because repairing its cause merges two sets of running services.
     return Diagnosis([*ring.split_brain(case), *found, *ring.disagreements(case, found)], absences)
@@ -75,7 +75,7 @@ def _with_consequence(case: Case, finding: Finding, absences: Sequence[Explanati
 
 
 def _unexplained(seen: Vantage, found: Sequence[Finding], reported: Sequence[Finding]) -> Links:
-    """The links to members that have no root cause, and that another node has not ``reported`` under the same rule."""
+    """Return the links to members that have no root cause and that no other node has ``reported`` under the same rule."""
     covered = set()
     for each in [*(each for each in found if each.id in _ROOT_CAUSES), *reported]:
         covered |= {(each.nodes[0] if each.id in _OF_ONE_END else node, link) for node, link in each.links}
@@ -87,7 +87,7 @@ def _unexplained(seen: Vantage, found: Sequence[Finding], reported: Sequence[Fin
 
 
 def _peers(case: Case, absences: Sequence[Explanation], inner: Sequence[Finding]) -> list[Finding]:
-    """The missing nodes, except those that an inner finding or a quarantine accounts for."""
+    """Return findings for the missing nodes, except those that an inner finding or a quarantine accounts for."""
     cloned = {node for each in inner if each.id == "duplicate-address" for node in each.nodes}
     vague = (Cause.SILENCE, Cause.UNRESPONSIVE, Cause.FIREWALL, Cause.NOT_JOINING, Cause.NETWORK)
     untold = [

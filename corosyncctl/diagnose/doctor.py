@@ -1,4 +1,4 @@
-"""``corosyncctl doctor``: looks for what will hurt this cluster, and says what to do about it. It changes nothing."""
+"""``corosyncctl doctor``: checks the cluster for problems and recommends fixes. It changes nothing."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def add_doctor(parser: argparse.ArgumentParser) -> None:
 
 
 def doctor(options: argparse.Namespace) -> int:
-    """Show what every rule finds; 0 where all is well, 1 with a warning, 2 with a problem, 3 where no daemon answers."""
+    """Run all checks. Return 0 if they pass, 1 for a warning, 2 for a problem, and 3 if no daemon responds."""
     if options.rule:
         print(reasoning(options.rule))
         return 0
@@ -57,7 +57,7 @@ def _findings(facts: Facts, check: str) -> Result | None:
 
 
 def as_json(name: str, finding: Result) -> dict[str, str]:
-    """A finding with what its rule says, for programs."""
+    """Return the JSON form of a check's result, with its limit and source."""
     return {
         "rule": name,
         "severity": finding.severity.name.lower(),
@@ -71,12 +71,12 @@ def as_json(name: str, finding: Result) -> dict[str, str]:
 
 
 def label(severity: Severity) -> str:
-    """PASS, WARN, FAIL or UNKNOWN."""
+    """Return the label of a severity: PASS, WARN, FAIL or UNKNOWN."""
     return "UNKNOWN" if severity is Severity.SKIP else severity.name
 
 
 def report(found: dict[str, Result]) -> str:
-    """A line for each finding with the next step below it, and the sum."""
+    """Format each result with its next step, followed by a summary line."""
     width = max(map(len, found))
     margin = max(len(label(finding.severity)) for finding in found.values())
     lines = []
@@ -94,7 +94,7 @@ def report(found: dict[str, Result]) -> str:
 
 
 def reasoning(name: str) -> str:
-    """Why a rule is there, its limits, and where they come from."""
+    """Return a check's rationale, its limits and their source."""
     rule = RULES[name]
     text = " ".join((inspect.getdoc(rule.check) or "").split())
     return f"{textwrap.fill(text, WIDTH)}\n\nLimit:   {rule.limit}\nSource:  {rule.source}"

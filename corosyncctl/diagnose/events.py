@@ -1,4 +1,4 @@
-"""``corosyncctl events``: what has happened to this node, from its flight recorder or from a log of Corosync's."""
+"""``corosyncctl events``: shows a node's history, from its flight record or from a Corosync log."""
 
 import argparse
 import json
@@ -50,7 +50,7 @@ _IMPLIED: Final = re.compile(
     r"|Token has not been received in|Killed by node|Node(?! \d+ (?:\(this node\) )?is (?:no longer )?quarantined)"
     r"|Config reload requested by|Configuration was reloaded)"
 )
-"""Openings that only repeat the kind, and are omitted from the display."""
+"""Message prefixes that only repeat the kind, and are omitted from the display."""
 _LOG_DELAY: Final = timedelta(seconds=2)
 """How much later the journal may date an event than the flight record does."""
 RECENT_BYTES: Final = 128 << 10
@@ -59,7 +59,7 @@ RECENT_BYTES: Final = 128 << 10
 
 @dataclass(frozen=True, slots=True)
 class Event:
-    """One thing that happened, with local time."""
+    """One log event, with local time."""
 
     time: datetime
     subsystem: str
@@ -68,10 +68,10 @@ class Event:
     text: str
     """The whole text as it was logged."""
     detail: str
-    """The part of it that ``kind`` does not say."""
+    """The text without the prefix that ``kind`` implies."""
     ring: str | None = None
     boot: str = ""
-    """Names the time since the host was started, in the flight recorder and the journal only."""
+    """The host's boot id. Only the flight record and the journal have it."""
     name: str = ""
     """The event name (``corosyncd.log.catalog``); empty for unrecognised text."""
     fields: Fields = field(default_factory=dict, compare=False)
@@ -79,17 +79,17 @@ class Event:
     """Set only when events of several hosts are listed together."""
 
     def is_notable(self) -> bool:
-        """Whether it is of a known kind, or a warning or worse."""
+        """Return whether the event has a known kind, or is a warning or worse."""
         return self.name in KINDS or self.level not in ROUTINE
 
     def line(self) -> str:
-        """For people."""
+        """Return the human-readable form."""
         kind = f"{self.kind} {self.ring}" if self.ring else self.kind
         head = f"{self.time:%m-%d %H:%M:%S}.{self.time.microsecond // 100_000}{self.host and '  '}{self.host}"
         return printable(f"{head}  {kind:12} {self.detail}".rstrip())
 
     def as_json(self) -> str:
-        """For programs; ``parse`` reads it."""
+        """Return the event as one line of JSON, which ``parse`` can read back."""
         entry = {"time": self.time.isoformat(), "kind": self.kind, "ring": self.ring, "text": self.text}
         entry |= {"subsystem": self.subsystem, "level": self.level, "boot": self.boot, "event": self.name or None}
         entry |= {"host": self.host} if self.host else {}
@@ -120,7 +120,7 @@ def parse(lines: Iterable[str]) -> Iterator[Event]:
 
 def events_in(logs: Iterable[Log], *, with_hosts: bool = False) -> list[Event]:
     """Merge logs chronologically. ``with_hosts`` names each event's host, if there are several."""
-    # Rotated files may meet within one second.
+    # Consecutive rotated files may share a timestamp, so order the files first.
     ordered = sorted((log.lines for log in logs if log.lines), key=lambda lines: (lines[0].entry.time, lines[-1].entry.time))
     lines = sorted(chain.from_iterable(ordered), key=lambda line: line.entry.time)
     if with_hosts and len(distinct({line.host for line in lines})) > 1:
@@ -129,7 +129,7 @@ def events_in(logs: Iterable[Log], *, with_hosts: bool = False) -> list[Event]:
 
 
 def read(paths: Iterable[Path]) -> list[Event]:
-    """Everything in these logs and flight records, in the order of time. Raises Failed, OSError."""
+    """Return all events in these logs and flight records, in chronological order. Raises Failed, OSError."""
     return events_in(map(read_file, paths))
 
 
@@ -155,7 +155,7 @@ def _one_host(path: Path, names: Collection[str], others: Collection[str]) -> Lo
 
 
 def _reported(path: Path, log: Log) -> Log:
-    """Raises Failed for a file that has text but no events."""
+    """Report the skipped lines, and return the log. Raises Failed for a file that has text but no events."""
     if not log.lines and (notes := log.skipped.notes()):
         raise Failed(f"{path}: no line is a Corosync log message with a timestamp: {'; '.join(notes)}")
     if not log.lines:
@@ -184,7 +184,7 @@ def recent(folder: str) -> list[Event]:
 
 
 def recorded(folder: str) -> list[Event]:
-    """Everything that the flight recorder has, in order."""
+    """Return the whole flight record, in chronological order."""
     return read(Path(folder).glob(FILES))
 
 
@@ -197,7 +197,7 @@ def supersedes(logged: list[Event], recorded: list[Event]) -> bool:
 
 
 def since(text: str) -> datetime:
-    """A moment as people write it: ``10:00`` (today), ``2026-12-17 10:00``, or ``30m``, ``2h``, ``1d`` ago."""
+    """Parse a time: ``10:00`` (today), ``2026-12-17 10:00``, or an age such as ``30m``, ``2h`` or ``1d``."""
     now = datetime.now().astimezone()
     age = re.fullmatch(r"(\d+)([smhd])", text)
     if age:
@@ -226,7 +226,7 @@ def add_events(parser: argparse.ArgumentParser) -> None:
 
 
 def events(options: argparse.Namespace) -> int:
-    """Print what has happened; 1 where there is no record."""
+    """Print the events. Raises Failed if there is no record."""
     folder = "" if options.files else state_directory()
     sizes = _sizes(options.files or Path(folder).glob(FILES))
     if options.files:

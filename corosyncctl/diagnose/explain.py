@@ -1,4 +1,4 @@
-"""``corosyncctl explain``: why a node left, why there is no quorum, who does not reach whom. It changes nothing."""
+"""``corosyncctl explain``: explains why a node left, why there is no quorum, or which links are down. It changes nothing."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ def add_explain(parser: argparse.ArgumentParser) -> None:
 
 
 def explain(options: argparse.Namespace) -> int:
-    """Explain what was asked for; 1 if neither the observations nor the records tell why a node left."""
+    """Print the requested explanation. Return 1 if the reason for a departure is unknown."""
     if options.what.endswith(".tar.gz"):
         options.report, options.what = options.what, ""
     case, what = gather(options), options.what
@@ -80,7 +80,7 @@ def explain(options: argparse.Namespace) -> int:
 
 
 def answer(case: Case, what: str) -> tuple[list[Finding], list[Explanation]]:
-    """Return the findings that bear on a question, then earlier departures, and the explanations of the nodes concerned."""
+    """Return the findings relevant to a question, followed by earlier departures, and the explanations for their nodes."""
     found, absences = diagnose(case)
     if what == "links":
         found = [each for each in found if each.links or each.id in _OF_THE_NETWORK or IDS[each.id] in _NETWORK_CHECKS]
@@ -105,7 +105,7 @@ def _concerns(case: Case, finding: Finding, node: int) -> bool:
 
 
 def gather(options: argparse.Namespace) -> Case:
-    """The nodes, from the daemon or else from its file, and all records that there are. Raises Failed."""
+    """Collect the observations and records that the options select. Raises Failed."""
     if options.report:
         from corosyncctl.diagnose.bundle import read_bundle
 
@@ -138,26 +138,26 @@ def last_to_leave(case: Case) -> list[int]:
     for each in reversed(case.records[witness][1:]):
         if each.kind == "start":
             return [witness]
-        if left := members_changed(each)[1] & case.names.keys():  # Others were taken out of the configuration.
+        if left := members_changed(each)[1] & case.names.keys():  # Ignore nodes that are no longer configured.
             return sorted(left)
     return []
 
 
 def last_incident(case: Case) -> list[Finding]:
-    """Return the latest departure, as far as its nodes are back."""
+    """Return the findings for the latest departure, limited to the nodes that have rejoined."""
     past = [why(case, node) for node in last_to_leave(case) if node not in case.absent]
     return findings_of(case, (each for each in past if each.cause is not Cause.UNKNOWN))
 
 
 def since(case: Case) -> str:
-    """Since when there are records, for the end of a sentence."""
+    """Return a clause that states how far back the records go."""
     if not case.records:
         return " as far as is known without a flight record (specify a daemon log with --record)"
     return f" since the start of the record ({moment(min(events[0].time for events in case.records.values()))})"
 
 
 def in_words(case: Case, finding: Finding) -> str:
-    """A finding in full: how certain it is, what it rests on, and what to do."""
+    """Format a finding in full, with its certainty, evidence and next step."""
     lines = [finding.summary + f" [{finding.id}]" * (finding.severity > Severity.PASS), _certainty(case, finding)]
     width = max((len(case.name(node)) for node, _ in finding.evidence), default=0)
     quoted = [f"{case.name(node):{width}}  {event.line()}" for node, event in finding.evidence]
@@ -174,7 +174,7 @@ def _certainty(case: Case, finding: Finding) -> str:
 
 
 def links_down(case: Case) -> Iterator[str]:
-    """A sentence for each direction of a link between members that is down."""
+    """Yield a sentence for each direction of a link between members that is down."""
     yield from (each.summary for each in down_by_record(case))
     for seen in case.vantages.values():
         outages = seen.outages()
@@ -185,7 +185,7 @@ def links_down(case: Case) -> Iterator[str]:
 
 
 def as_json(case: Case, found: Iterable[Explanation]) -> dict[str, Any]:
-    """One object for programs."""
+    """Return the JSON form of the explanations."""
     return {
         "schema": SCHEMA,
         "quorate": case.snapshot and case.snapshot.quorate,

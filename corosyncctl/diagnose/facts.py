@@ -1,4 +1,4 @@
-"""What ``corosyncctl doctor`` knows of this host and its daemon, gathered in one place and only by reading.
+"""Collects the facts about this host and its daemon that ``corosyncctl doctor`` checks. It changes nothing.
 
 Sources: proc(5), adjtimex(2), ping(8), firewall-cmd(1), the kernel's Documentation/networking/bonding.rst.
 """
@@ -34,25 +34,25 @@ from libcmap import Cmap, Map, Plain
 
 _COUNTERS: Final = ("stats.srp.", "stats.totem.", "stats.schedmiss.")
 _TIME_ERROR: Final = 5
-"""What adjtimex(2) returns where nothing keeps the clock right."""
+"""The return value of adjtimex(2) if the clock is not synchronised."""
 
 
 class Bond(NamedTuple):
-    """Several network cards as one, below an address of the ring."""
+    """A bonded interface that carries one of the ring's addresses."""
 
     name: str
     mode: str
-    """In the kernel's words, for example ``IEEE 802.3ad Dynamic link aggregation``."""
+    """The kernel's description of the mode, for example ``IEEE 802.3ad Dynamic link aggregation``."""
     lacp_rate: str
     """``slow`` or ``fast``; "" in other modes."""
 
 
 @dataclass(frozen=True, slots=True)
 class Facts:
-    """Everything that the rules look at. The defaults are those of a sound host, so that a test says only what is wrong."""
+    """The input of the checks. The defaults describe a healthy host, so that a test specifies only what is wrong."""
 
     snapshot: Snapshot | None = None
-    """None where no daemon answers. ``running`` and ``statistics``, its two maps, are empty then."""
+    """None if no daemon responds, in which case its two maps, ``running`` and ``statistics``, are empty."""
     running: Mapping[str, Plain] = field(default_factory=dict)
     statistics: Mapping[str, Plain] = field(default_factory=dict)
     file: str = source.DEFAULT_FILES[0]
@@ -61,38 +61,38 @@ class Facts:
     unknown: str = ""
     """Why the file's settings are not known; empty if they are."""
     warnings: tuple[str, ...] = ()
-    """What is doubtful in the file, except for a lack of encryption."""
+    """The file's warnings, except the one about missing encryption."""
     transport: str = "knet"
     encrypted: bool = True
     node_count: int = 3
     token: float = 3.65
     consensus: float = 4.38
-    """Seconds, as they are in force; without a daemon, as they would be."""
+    """The timeouts in seconds: those in force, or without a daemon those of the file."""
     peers: tuple[Peer, ...] | None = ()
-    """None where this host has no ping."""
+    """The ping results; None if ping is not installed."""
     bonds: tuple[Bond, ...] = ()
     clock_kept: bool = True
-    """Whether something keeps this host's clock right."""
+    """Whether the host's clock is synchronised."""
     closed_zone: str = ""
-    """The zone of firewalld that the ring's interface is in, and that lets no cluster through."""
+    """The firewalld zone of a ring interface, if that zone blocks cluster traffic."""
     shared_memory: int = 1 << 30
     """Free bytes of /dev/shm."""
     disk: int | None = 1 << 30
-    """Free bytes where the daemon keeps its state; None if that is not known."""
+    """Free bytes in the state directory; None if that is not known."""
     log_disk: tuple[int, str] | None = None
     """Free bytes and name of the fullest log directory."""
     fencing_watchdog: bool = False
     """Whether Proxmox resets this host when its HA services lose quorum."""
     restart: restart_policy.RestartPolicy | None = None
-    """What makes the init system restart a failed daemon."""
+    """The setting that makes the init system restart a failed daemon, if any."""
     relying_on_fencing: tuple[str, ...] = ()
-    """Installed software, such as Pacemaker."""
+    """The installed software that relies on fencing, such as Pacemaker."""
     needing_corosync_conf: tuple[str, ...] = ()
-    """Installed software, such as pcs."""
+    """The installed software that needs corosync.conf, such as pcs."""
     real_time: bool | None = None
-    """Whether the daemon runs in real time; None where its process is not known."""
+    """Whether the daemon has real-time priority; None if its process is not known."""
     confinement: tuple[Confinement, ...] = ()
-    """Of the daemon's processes; empty for Corosync."""
+    """The confinement of the daemon's processes; empty for Corosync."""
     now: float = 0.0
     """Seconds since the epoch."""
     findings: tuple[Finding, ...] = ()
@@ -100,9 +100,9 @@ class Facts:
 
 
 def gather(path: str = "", case: Case | None = None) -> Facts:
-    """Look at this host and ask its daemon. ``path``: the configuration, by default the one that a daemon would read.
+    """Inspect this host and query its daemon. ``path`` is the configuration file, by default the daemon's.
 
-    Raises CorosyncError where a daemon is there but cannot be asked.
+    Raises CorosyncError if a running daemon cannot be queried.
     """
     case = case or thoroughly(path)
     snapshot = case.snapshot
@@ -185,7 +185,7 @@ def _log_disk(loaded: Outcome) -> tuple[int, str] | None:
 
 
 def _real_time(run_dir: Path) -> bool | None:
-    """Source: docs/protocol/configuration.md §19.4, the pid file."""
+    """Return whether the process in the pid file has real-time priority. Source: docs/protocol/configuration.md §19.4."""
     try:
         policy = os.sched_getscheduler(int((run_dir / "corosync.pid").read_text()))
         return policy & ~os.SCHED_RESET_ON_FORK in (os.SCHED_RR, os.SCHED_FIFO)
@@ -197,7 +197,7 @@ def _real_time(run_dir: Path) -> bool | None:
 
 
 def ping(loaded: Outcome) -> tuple[Peer, ...] | None:
-    """Ping every address of every other node; None without the program."""
+    """Ping every address of every other node. Return None if ping is not installed."""
     if loaded.local is None:
         return None
     mtu = 0 if loaded.settings["knet"] is not None else loaded.settings["totem"].get("netmtu") or 1500
@@ -206,14 +206,14 @@ def ping(loaded: Outcome) -> tuple[Peer, ...] | None:
 
 
 def _interfaces(loaded: Outcome) -> Iterator[str]:
-    """The interfaces that have this node's addresses."""
+    """Yield the interfaces that have this node's addresses."""
     for address in loaded.local.links.values() if loaded.local else ():
         if number := interface_of(address):
             yield socket.if_indextoname(number)
 
 
 def _bonds(interfaces: Iterable[str]) -> Iterator[Bond]:
-    """The bonds among these interfaces and below them: under a bridge or a VLAN."""
+    """Yield the bonds among these interfaces, including those beneath a bridge or a VLAN."""
     waiting, seen = list(interfaces), set[str]()
     while waiting:
         name = waiting.pop()
@@ -227,7 +227,7 @@ def _bonds(interfaces: Iterable[str]) -> Iterator[Bond]:
 
 
 def read_bond(name: str, description: str) -> Bond:
-    """A bond from its file in /proc/net/bonding."""
+    """Parse a file in /proc/net/bonding."""
     values = {
         key.strip(): value.strip() for key, colon, value in (line.partition(":") for line in description.splitlines()) if colon
     }
@@ -235,7 +235,7 @@ def read_bond(name: str, description: str) -> Bond:
 
 
 def closed_zone(interfaces: Iterable[str], port: int) -> str:
-    """The first of their zones of firewalld that lets neither clusters nor the ring's port through; "" where there is none."""
+    """Return the first firewalld zone of these interfaces that allows neither high-availability nor the port, or ""."""
     if _firewalld("--state") is None:
         return ""
     for interface in interfaces:
@@ -248,6 +248,6 @@ def closed_zone(interfaces: Iterable[str], port: int) -> str:
 
 
 def _firewalld(*words: str) -> str | None:
-    """What the command prints; None where it says no."""
+    """Return the output of firewall-cmd, or None if it fails or answers a query with no."""
     output = programs.output_of(["firewall-cmd", *words])
     return output and output.strip()

@@ -16,7 +16,7 @@ from corosyncctl.diagnose.observations import Case, Links, Vantage, since_start
 from corosyncctl.tool import listed
 
 FLAPS: Final = 2
-"""Separate recent outages of the links to a member that count as flapping."""
+"""The number of recent outages of a member's links that counts as flapping."""
 LARGEST_OVERHEAD: Final = 180
 """Bytes by which knet's payload may fall short of the path MTU: IPv6, UDP, knet's header, encryption and rounding."""
 UNDISCOVERED_MTU: Final = 540
@@ -35,13 +35,13 @@ _DOWN: Final = {
 
 
 def _describe(links: Links) -> str:
-    """``Link 0 to node2 and node3``."""
+    """Name the links, as in ``Link 0 to node2 and node3``."""
     numbers = sorted({link.number for _, link in links})
     return f"{'Links' if len(numbers) > 1 else 'Link'} {listed(map(str, numbers))} to {listed(node.name for node, _ in links)}"
 
 
 def duplicates(seen: Vantage) -> Iterator[Finding]:
-    """Several hosts answer ARP for a node's address."""
+    """Report node addresses for which several hosts answer ARP."""
     claimed = seen.network.duplicates or {}
     for node in seen.view.nodes:
         if links := [(node, link) for link in node.links if link.address in claimed]:
@@ -54,7 +54,7 @@ def duplicates(seen: Vantage) -> Iterator[Finding]:
 
 
 def down(seen: Vantage, links: Links, inner: Sequence[Finding]) -> Iterator[Finding]:
-    """Links are down, grouped by what is known about the reason. Packet loss takes a link down for moments."""
+    """Report links that are down, grouped by symptom. Brief outages that packet loss explains are left out."""
     losing = {end for each in inner if each.id == "packet-loss" for node, _ in each.links for end in (node, each.observer)}
     last = seen.outages()
     groups: dict[str, list[tuple[ObservedNode, ObservedLink]]] = defaultdict(list)
@@ -72,14 +72,14 @@ def down(seen: Vantage, links: Links, inner: Sequence[Finding]) -> Iterator[Find
 
 
 def down_by_record(case: Case) -> Iterator[Finding]:
-    """The record of a member that was not asked ends with a link to another member down."""
+    """Report links that are down according to the record of a member that was not queried."""
     members = {node.id for node in case.snapshot.nodes if node.member} if case.snapshot else set()
     for witness in sorted((members & case.history.keys()) - case.vantages.keys()):
         last: dict[tuple[int, int], Event] = {}
         for each in since_start(case.history[witness]):
             if each.name in ("link_down", "link_up"):
                 last[each.fields["node"], each.fields["link"]] = each
-            elif joined := members_changed(each)[0]:  # Older flight records do not have the links that came up.
+            elif joined := members_changed(each)[0]:  # Older flight records lack link_up events.
                 last = {key: event for key, event in last.items() if key[0] not in joined}
         for (node, link), each in last.items():
             if each.name == "link_down" and node in members:
@@ -104,7 +104,7 @@ def _symptom(seen: Vantage, node: ObservedNode, link: ObservedLink, went_down: E
 
 
 def narrow(seen: Vantage, links: Links, inner: Sequence[Finding]) -> Iterator[Finding]:
-    """The path MTU is below the interface's, as knet or ping has measured."""
+    """Report a path MTU below the interface's MTU, as measured by knet or ping."""
     mtus = {**seen.network.mtus, **{each.link: each.mtu for each in seen.view.interfaces}}
     links = [(node, link) for node, link in links if link.connected and not seen.view.fixed_mtu]
     severity = Severity.FAIL if seen.view.stalled else Severity.WARN
@@ -123,7 +123,7 @@ def narrow(seen: Vantage, links: Links, inner: Sequence[Finding]) -> Iterator[Fi
 
 
 def lossy(seen: Vantage, links: Links, inner: Sequence[Finding]) -> Iterator[Finding]:
-    """The log shows packet loss, or links that flap while their node stays a member."""
+    """Report logged packet loss, and links that flap while their node stays a member."""
     crashing = {node for each in inner if each.id == "crash-loop" for node in each.nodes}
     open_links = {(node.id, link.number) for node, link in links if node.id not in crashing}
     peers = [node for node in seen.view.nodes if node.links and all((node.id, each.number) in open_links for each in node.links)]
@@ -150,7 +150,7 @@ def _concerns(signs: Sequence[Event], link: ObservedLink) -> bool:
 
 
 def _signs_of_loss(seen: Vantage, node: int) -> list[Event]:
-    """Only events since the node joined count: its absence explains what came before."""
+    """Return the evidence of packet loss since the node last joined. Its absence explains earlier events."""
     events: list[Event] = []
     for each in seen.run:
         if each.kind == "ring":
@@ -165,5 +165,5 @@ def _signs_of_loss(seen: Vantage, node: int) -> list[Event]:
     measured += [each for each in lately if each.name == "frames_retransmitted"][-1:]
     downs = [each for each in lately if each.name == "link_down"]
     flaps = 1 + sum(later.time - earlier.time > _SAME_OUTAGE for earlier, later in pairwise(downs))
-    # What was lost while a link was failing is not packet loss.
+    # Packets lost around a link outage do not count as packet loss.
     return [each for each in measured if all(abs(each.time - at) > _SAME_OUTAGE for at in outages)] + downs * (flaps >= FLAPS)

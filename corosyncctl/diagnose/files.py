@@ -17,12 +17,12 @@ _RIGHTS: Final = re.compile(r"Permission denied|not writable by this user")
 
 
 def daemon_errors(errors: Iterable[object], *, privileged: bool) -> list[str]:
-    """An ordinary user's lack of rights says nothing about the daemon's."""
+    """Return the errors that would affect the daemon, which excludes an unprivileged caller's permission errors."""
     return [printable(text) for text in map(str, errors) if privileged or not _RIGHTS.search(text)]
 
 
 def files_of(loaded: Outcome, snapshot: Snapshot | None) -> Files | None:
-    """Judge this host's files; None if the caller may not inspect them. Raises CorosyncError."""
+    """Check this host's files against the daemon. Return None if the caller may not inspect them. Raises CorosyncError."""
     if loaded.errors:
         errors = daemon_errors(loaded.errors, privileged=os.geteuid() == 0)
         return Files(errors) if errors else None

@@ -1,4 +1,4 @@
-"""What the diagnosis concludes. Every view shows these findings; docs/reference/findings.md has a section for each id."""
+"""The findings that every view shows. docs/reference/findings.md has a section for each id."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ _FAULT_KINDS: Final = {
 
 
 class Severity(IntEnum):
-    """How bad something is. SKIP, shown as UNKNOWN: it could not be inspected."""
+    """The severity of a finding or check. SKIP, shown as UNKNOWN, means that the check could not run."""
 
     SKIP = -1
     PASS = 0
@@ -53,7 +53,7 @@ class Severity(IntEnum):
 
 
 class Finding(NamedTuple):
-    """One thing that is wrong. The texts are whole sentences, except for ``candidates`` and ``command``."""
+    """One diagnosed problem. The texts are whole sentences, except for ``candidates`` and ``command``."""
 
     id: str
     severity: Severity
@@ -66,7 +66,7 @@ class Finding(NamedTuple):
     candidates: tuple[str, ...] = ()
     """The causes that the evidence does not rule out; empty if the finding is certain."""
     command: str = ""
-    """What separates the candidates."""
+    """The command that distinguishes between the candidates."""
     observer: int = 0
     """The node that sees it."""
 
@@ -87,7 +87,7 @@ class Finding(NamedTuple):
         ]
 
     def as_json(self) -> dict[str, Any]:
-        """One object for programs."""
+        """Return the JSON form."""
         return self._asdict() | {
             "severity": self.severity.name.lower(),
             "certain": not self.candidates,

@@ -11,11 +11,11 @@ from corosyncctl.diagnose.observations import RECENT, Case, Vantage
 from corosyncctl.tool import listed
 
 CRASHES: Final = 2
-"""So many deaths of a daemon or an engine within RECENT are a finding of their own."""
+"""The number of crashes of a daemon or an engine within RECENT that counts as a crash loop."""
 
 
 def crash_loops(case: Case) -> Iterator[Finding]:
-    """A daemon has repeatedly been restarted after it had formed a ring and then ended without a clean shutdown."""
+    """Report daemons that have repeatedly formed a ring, exited uncleanly and been restarted."""
     for node, events in case.history.items():
         restarts, serving = [], False
         for place, each in enumerate(events):
@@ -32,7 +32,7 @@ def crash_loops(case: Case) -> Iterator[Finding]:
 
 
 def engines(seen: Vantage) -> Iterator[Finding]:
-    """An engine is disabled, keeps dying, or refuses clients."""
+    """Report engines that are disabled, keep dying, or refuse clients."""
     disabled = seen.view.disabled_engines
     for name in disabled:
         summary = f"The engine {name} is disabled after repeated failures."
@@ -49,7 +49,7 @@ def engines(seen: Vantage) -> Iterator[Finding]:
 
 
 def interfaces(seen: Vantage) -> Iterator[Finding]:
-    """The node lacks its address on a link, or the interface has no carrier. A link that works proves otherwise."""
+    """Report a missing address or carrier on a link, unless that link is connected anyway."""
     for own in seen.view.interfaces:
         links = [(node, link) for node, link in seen.links if link.number == own.link]
         if own.carrier or any(link.connected for _, link in links):
@@ -67,7 +67,7 @@ def interfaces(seen: Vantage) -> Iterator[Finding]:
 
 
 def names(seen: Vantage) -> Iterator[Finding]:
-    """The daemon started without some links, and their names still do not resolve."""
+    """Report links that the daemon started without, and whose names still do not resolve."""
     waits = [each for each in seen.run if each.name == "names_unresolved"][-1:]
     resolved = {each.fields.get("name") for each in seen.run if each.name == "name_resolved"}
     awaited = "".join(each.text for each in waits)
@@ -83,7 +83,7 @@ def names(seen: Vantage) -> Iterator[Finding]:
 
 
 def files(case: Case) -> Iterator[Finding]:
-    """A node's files are invalid, or are not what its daemon runs with."""
+    """Report files that are invalid, or that differ from the settings in force."""
     for node, own in case.files.items():
         found = []
         if own.errors:

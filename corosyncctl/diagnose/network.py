@@ -23,11 +23,11 @@ from corosyncctl.diagnose.observations import Network, Peer
 from corosyncd.config.resolver import is_numeric, lookup
 
 PINGS: Final = 5
-"""To each address, and as many again of full size."""
+"""The number of small pings sent to each address, and also of full-sized ones."""
 PINGS_AT_ONCE: Final = 64
-"""Processes."""
+"""The maximum number of concurrent ping processes."""
 PING_SECONDS: Final = 10.0
-"""After which a ping is killed."""
+"""The time after which a ping process is killed."""
 ARP_SECONDS: Final = 0.5
 HEADERS: Final = {4: 28, 6: 48}
 """Bytes that IP and ICMP add to ping's payload, by IP version."""
@@ -51,13 +51,13 @@ def survey(snapshot: Snapshot) -> Network:
         ]
     answers = [each.result() for each in asked]
     found = {address: macs for answer in answers for address, macs in (answer or {}).items()}
-    if len(usable) < len(snapshot.interfaces):  # A card that is down cannot show that it shares a segment.
+    if len(usable) < len(snapshot.interfaces):  # An interface that is down hides how many share a segment.
         found = {address: macs for address, macs in found.items() if address in own or len(macs) > len(snapshot.interfaces)}
     return Network(pinged.result(), mtus, found if found or (answers and None not in answers) else None)
 
 
 def _numeric(address: str, ip_version: str) -> str:
-    """The address that the daemon would use; empty if the name does not resolve."""
+    """Return the address that the daemon would use, or "" if the name does not resolve."""
     return str(ip_address(address)) if is_numeric(address) else lookup(address, ip_version) or ""
 
 
@@ -91,7 +91,7 @@ def _round_trip(program: str, address: str, options: Sequence[str]) -> float | N
 def duplicates(
     interface: str, addresses: Sequence[str], own: set[str], ip_version: str = "ipv6-4"
 ) -> dict[str, tuple[str, ...]] | None:
-    """Return the MAC addresses of each address that several cards claim. None unless IPv4, Ethernet and CAP_NET_RAW.
+    """Return the MAC addresses of each address that several cards claim, or None without IPv4, Ethernet and CAP_NET_RAW.
 
     The probes have the sender address 0.0.0.0, so they change no host's ARP cache. Linux answers for an address on every card, so
     each node may have as many cards on the segment as this host has.

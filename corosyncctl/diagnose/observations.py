@@ -1,4 +1,4 @@
-"""The observations that a diagnosis is made from. Whatever was not or could not be inspected is None, UNKNOWN or absent."""
+"""The input of a diagnosis. Anything that was not inspected, or could not be, is None, UNKNOWN or absent."""
 
 from __future__ import annotations
 
@@ -25,12 +25,12 @@ BOOT_ID: Final = Path("/proc/sys/kernel/random/boot_id")
 RECENT: Final = timedelta(minutes=10)
 """How long recurring trouble is reported after it last occurred."""
 REPEATED: Final = timedelta(seconds=150)
-"""A warning is repeated every minute while it holds, so an older one no longer does."""
+"""A warning is repeated every minute while its condition lasts, so one older than this is obsolete."""
 Links = Sequence[tuple[ObservedNode, ObservedLink]]
 
 
 class Daemon(Enum):
-    """What a node's daemon did when it was asked."""
+    """The observed state of a node's daemon."""
 
     RUNNING = "running"
     STOPPED = "stopped"
@@ -44,17 +44,17 @@ class Peer(NamedTuple):
     name: str
     address: str
     round_trip: float | None
-    """Seconds, the shortest of several; None without a reply, which a firewall may intend."""
+    """The shortest round trip in seconds; None without a reply, which may be due to a firewall."""
     long_passes: bool | None = None
     """Whether packets of the expected MTU arrive unfragmented; None if that is not known."""
 
 
 class Network(NamedTuple):
-    """What was measured independently of the daemon. The defaults mean that nothing was."""
+    """The results of probing the network independently of the daemon. The defaults mean that it was not probed."""
 
     peers: tuple[Peer, ...] | None = None
     mtus: Mapping[int, int] = {}
-    """Of the local interfaces, by link number."""
+    """The MTUs of the local interfaces, by link number."""
     duplicates: Mapping[str, tuple[str, ...]] | None = None
     """The MAC addresses of each IP address that several hosts claim."""
 
@@ -69,11 +69,11 @@ class Files(NamedTuple):
     errors: Sequence[str] = ()
     """Why a start or a reload would be refused."""
     pending: Sequence[str] = ()
-    """What a reload would change."""
+    """The settings that a reload would change."""
     needs_restart: Sequence[str] = ()
     key_in_force: bool | None = None
     settings: Mapping[str, str] | None = None
-    """Those that all nodes should share. This field and the next are read only to compare nodes."""
+    """The settings that all nodes should share. This field and the next are read only to compare nodes."""
     key_digest: str | None = None
 
 
@@ -84,7 +84,7 @@ class Case:
     here: int
     names: Mapping[int, str]
     snapshot: Snapshot | None
-    """None if no daemon answers."""
+    """The local daemon's snapshot; None if it does not respond."""
     records: dict[int, list[Event]] = field(default_factory=dict)
     asked: bool = False
     """Whether the other nodes were asked."""
@@ -103,7 +103,7 @@ class Case:
     """The other nodes that were asked, and have no daemon."""
     files: Mapping[int, Files] = field(default_factory=dict)
     process: bool | None = None
-    """If no daemon answers here: whether one holds the pid file's lock."""
+    """Whether a process holds the pid file's lock. It is checked only if the local daemon does not respond."""
     probed: bool = True
     """Whether the network was probed for signs of life."""
     loaded: Outcome | None = None
@@ -129,11 +129,11 @@ class Case:
         return Daemon.STOPPED if node == self.here or node in self.stopped else Daemon.UNKNOWN
 
     def within(self, events: Sequence[Event], age: timedelta) -> list[Event]:
-        """Return the end of a record. Events from before a backward step of the clock lie in the future, and are not recent."""
+        """Return the events of the last ``age``. Events that a backward clock step has put far in the future are excluded."""
         return list(takewhile(lambda each: abs(self.now - each.time) <= age, reversed(events)))[::-1]
 
     def from_largest_partition(self) -> Case:
-        """Return the case as another node sees it, for want of a local daemon; this one if no daemon is running."""
+        """Return the case as seen from the largest partition, for use without a local daemon; self if there is none."""
         if not self.views:
             return self
         node = max(self.views, key=lambda node: (self.views[node].quorate, -len(self.views[node].missing)))
@@ -150,13 +150,13 @@ class Case:
 
     @property
     def witnesses(self) -> list[Vantage]:
-        """The vantages whose opinion of the ring counts: those of this partition, and of any that has quorum."""
+        """The vantages whose view of the ring is trusted: those in this partition or in any quorate one."""
         absent = self.absent
         return [seen for node, seen in self.vantages.items() if node not in absent or seen.view.quorate]
 
     @cached_property
     def history(self) -> Records:
-        """The records, by this node's clock."""
+        """The records, aligned to this node's clock."""
         return aligned(self.records, self.here)
 
     @cached_property
@@ -172,11 +172,11 @@ class Case:
 
 
 class Vantage(NamedTuple):
-    """What one running node observes."""
+    """The observations of one running node."""
 
     view: Snapshot
     run: Sequence[Event]
-    """Its record since the daemon started."""
+    """The node's events since its daemon started."""
     lately: Sequence[Event]
     now: datetime
     network: Network
@@ -190,7 +190,7 @@ class Vantage(NamedTuple):
 
     @property
     def links(self) -> list[tuple[ObservedNode, ObservedLink]]:
-        """Its links to all other nodes."""
+        """The node's links to all other nodes."""
         return [(node, link) for node in self.view.nodes if node.id != self.view.node for link in node.links]
 
     def last(self, *names: str) -> list[Event]:

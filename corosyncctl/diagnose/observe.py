@@ -21,11 +21,11 @@ from corosyncctl.tool import UNREACHABLE, Failed, printable
 from libcmap import Cmap
 
 PROBED_NODES: Final = 4
-"""If more nodes are in doubt, ``status`` leaves it to ``explain`` to probe them."""
+"""``status`` probes the network for at most this many suspect nodes, and otherwise leaves that to ``explain``."""
 
 
 def of_snapshot(snapshot: Snapshot, events: list[Event]) -> Case:
-    """Return what a snapshot and the node's record tell, without sending anything."""
+    """Build a case from a snapshot and the node's record, without sending anything."""
     names = {node.id: node.name for node in snapshot.nodes}
     addresses = {node.id: node.links[0].address for node in snapshot.nodes if node.links}
     return Case(snapshot.node, names, snapshot, {snapshot.node: events} if events else {}, addresses=addresses, probed=False)
@@ -54,7 +54,7 @@ def thoroughly(config: str = "") -> Case:
     case = _probed(of_snapshot(snapshot, []), snapshot)
     if snapshot.corosyncd:
         events = recorded(state_directory())
-    else:  # A flight record would date from when corosyncd ran here.
+    else:  # Any flight record is left over from an earlier corosyncd.
         with Cmap() as cmap:
             events = _log(partial(setting, cmap))
     loaded = load(config, hint=str(case.here))  # A running daemon knows which node it is.
@@ -75,7 +75,7 @@ def _probed(case: Case, snapshot: Snapshot) -> Case:
 
 
 def _log(value_of: Callable[[str], object]) -> list[Event]:
-    """Read the log file that these settings name, or else the journal or syslog, which know nothing of instances."""
+    """Read the log file that these settings name. Without one, use the journal or syslog, unless an instance is selected."""
     from corosyncctl.logs.hosts import fetch
     from corosyncctl.ssh import Ssh, TargetHost
 
@@ -88,7 +88,7 @@ def _log(value_of: Callable[[str], object]) -> list[Event]:
 
 
 def without_daemon(config: str, *, hung: bool = False, thorough: bool = False) -> Case:
-    """Return what the file and the flight record tell. The local node has the id 0 if the file does not identify it."""
+    """Build a case from the configuration and the flight record. The local node's id is 0 if the file does not identify it."""
     from corosyncctl.diagnose.files import files_of
     from corosyncd.config.load import DEFAULT_RUN_DIRECTORY, load
 
@@ -114,7 +114,7 @@ def without_daemon(config: str, *, hung: bool = False, thorough: bool = False) -
 
 
 def _is_locked(pid_file: Path) -> bool | None:
-    """Test the lock without taking it. None if the file cannot be opened: the daemon may have been given another."""
+    """Test the lock without taking it. Return None if the file cannot be opened, since the daemon may use another path."""
     try:
         with pid_file.open("rb") as file:
             try:
@@ -127,7 +127,7 @@ def _is_locked(pid_file: Path) -> bool | None:
 
 
 def fail_without_daemon(case: Case) -> NoReturn:
-    """End a command that needs the daemon, with the diagnosis. Raises Failed."""
+    """Raise Failed with the diagnosis, for a command that needs the daemon."""
     instance = os.environ.get("COROSYNC_INSTANCE")
     daemon = f"no daemon for instance {instance}" if instance else "no cluster daemon"
     lines = [line for each in diagnose(case).findings for line in each.lines()]

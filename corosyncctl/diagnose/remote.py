@@ -73,7 +73,7 @@ def survey(config: str, *, probe: bool = False) -> dict[TargetHost, State | str]
 
 
 def with_states(case: Case, states: Mapping[TargetHost, State | str]) -> Case:
-    """Add the agents' replies. One that comes from another node than was asked for is ignored."""
+    """Add the agents' replies to a case. A reply from a different node than the one addressed is ignored."""
     known = {host.id: state for host, state in states.items() if not isinstance(state, str) and state.node in (host.id, None)}
     others = {node: state for node, state in known.items() if node != case.here}
     return replace(

@@ -1,4 +1,4 @@
-"""Whether the init system restarts a failed daemon. Sources: systemd.unit(5), systemd.service(5), openrc-run(8)."""
+"""Finds out whether the init system restarts a failed daemon. Sources: systemd.unit(5), systemd.service(5), openrc-run(8)."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from corosyncctl.cluster.programs import output_of
 
 UNIT: Final = "corosync.service"
 UNIT_DIRECTORIES: Final = tuple(f"{prefix}/systemd/system" for prefix in ("etc", "run", "usr/local/lib", "usr/lib", "lib"))
-"""In order of precedence."""
+"""The directories of unit files, in order of precedence."""
 _OPENRC_FILES: Final = ("etc/conf.d/corosync", "etc/init.d/corosync")
 _DISABLED: Final = {"Restart": "no", "RestartForceExitStatus": ""}
 """The settings that can restart a service, with their defaults."""
@@ -21,11 +21,11 @@ class RestartPolicy(NamedTuple):
 
     setting: str
     file: str
-    """Empty if systemd has loaded the setting, but no file contains it any more."""
+    """The file with the setting; empty if systemd has loaded the setting but no file still contains it."""
 
 
 def find(root: Path = Path("/")) -> RestartPolicy | None:
-    """The policy that is in effect, or that the next daemon-reload or boot puts into effect."""
+    """Return the policy that is in effect, or that the next daemon-reload or boot will put into effect."""
     loaded = _ask_systemd()
     current = loaded.get("LoadState") == "loaded" and loaded.get("NeedDaemonReload") == "no"
     files = [Path(name) for name in f"{loaded.get('FragmentPath', '')} {loaded.get('DropInPaths', '')}".split()]
@@ -37,14 +37,14 @@ def find(root: Path = Path("/")) -> RestartPolicy | None:
 
 
 def _ask_systemd() -> dict[str, str]:
-    """The unit's properties; empty if systemd is not running."""
+    """Return the unit's properties, or nothing if systemd is not running."""
     properties = ",".join([*_DISABLED, "LoadState", "NeedDaemonReload", "FragmentPath", "DropInPaths"])
     output = output_of(["systemctl", "show", f"--property={properties}", UNIT]) or ""
     return {name: value for name, _, value in (line.partition("=") for line in output.splitlines())}
 
 
 def _unit_files(root: Path) -> list[Path]:
-    """The unit and its drop-ins, in the order in which systemd applies them."""
+    """Return the unit and its drop-ins, in the order in which systemd applies them."""
     directories = [root / name for name in UNIT_DIRECTORIES]
     drop_ins: dict[str, Path] = {}
     for folder in (f"{UNIT}.d", "service.d"):

@@ -18,7 +18,7 @@ from corosyncctl.diagnose.wording import moment
 from corosyncctl.tool import counted, listed
 
 REPEATS: Final = 3
-"""So many recent departures of a node, or rings without a change of members, are a finding of their own."""
+"""The number of recent departures of a node, or of rings with unchanged members, that is reported as a finding."""
 _DEVICE: Final = {
     "not registered": ("corosync-qdevice is not running", "Run on {}: systemctl start corosync-qdevice", ()),
     "not voting": (
@@ -30,7 +30,7 @@ _DEVICE: Final = {
 
 
 def quarantines(seen: Vantage, inner: Sequence[Finding] = ()) -> Iterator[Finding]:
-    """A node is quarantined or unstable."""
+    """Report nodes that are quarantined or unstable."""
     for node in seen.view.nodes:
         if (entry := node.quarantine) and entry.is_problem:
             why = entry.why(f"{node.name} (this node)" if node.id == seen.view.node else node.name, seen.view.name)
@@ -41,7 +41,7 @@ def quarantines(seen: Vantage, inner: Sequence[Finding] = ()) -> Iterator[Findin
 
 
 def flapping(seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]:
-    """Nodes keep leaving without notice. If all others leave together, the observer is the one."""
+    """Report nodes that keep leaving without notice. If all others leave together, blame the observer."""
     departures: dict[tuple[int, ...], list[Event]] = defaultdict(list)
     expelled: set[int] = set()
     for each in seen.lately:
@@ -63,7 +63,7 @@ def flapping(seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]:
 
 
 def stall(seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]:
-    """The ring does not deliver messages."""
+    """Report a ring that does not deliver messages."""
     if seen.view.stalled:
         evidence = seen.last("frames_missing", "ring_stalled", "ring_not_delivering", "sync_overdue", "token_lost")
         summary = "The ring is stalled: a test message was not delivered in time."
@@ -75,7 +75,7 @@ def stall(seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]:
 
 
 def unstable(seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]:
-    """The ring re-forms although no node comes or goes, and nothing else explains it, such as a node that fails to join."""
+    """Report a ring that keeps re-forming with the same members, unless another fault explains it."""
     rings: list[Event] = []
     for each in seen.lately:
         if each.name == "membership_formed":
@@ -92,7 +92,7 @@ def unstable(seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]:
 
 
 def disagreements(case: Case, inner: Sequence[Finding]) -> Iterator[Finding]:
-    """Nodes differ in their files, or in what they run with."""
+    """Report nodes whose files or running settings differ from the majority's."""
     members = [node for node in (case.snapshot.nodes if case.snapshot else ()) if node.member]
     tables: list[Mapping[int, Mapping[str, object]]] = [
         {node: {**own.settings, "the key file": own.key_digest} for node, own in case.files.items() if own.settings is not None},
@@ -112,7 +112,7 @@ def disagreements(case: Case, inner: Sequence[Finding]) -> Iterator[Finding]:
 
 
 def _deviations(table: Mapping[int, Mapping[str, object]], odd: Collection[int]) -> dict[int, list[str]]:
-    """The keys in which each node deviates from the commonest set of values. Nodes that are already ``odd`` lose a tie."""
+    """Return the keys in which each node differs from the most common values. Nodes that are already ``odd`` lose a tie."""
     if not table:
         return {}
     sets = (frozenset(table[node].items()) for node in sorted(table, key=lambda node: node in odd))
@@ -122,7 +122,7 @@ def _deviations(table: Mapping[int, Mapping[str, object]], odd: Collection[int])
 
 
 def device(seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]:
-    """The quorum device does not vote for some members."""
+    """Report members for which the quorum device does not vote."""
     for state, (because, step, candidates) in _DEVICE.items():
         if names := listed(node.name for node in seen.view.nodes if node.device == state):
             summary = f"The quorum device is not voting on {names}: {because}."
@@ -131,7 +131,7 @@ def device(seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]:
 
 
 def expected_votes(seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]:
-    """More votes are expected than all voters have."""
+    """Report expected votes that exceed the total of all voters."""
     votes = seen.view.votes
     if votes is None or any(node.device not in (None, VOTING) for node in seen.view.nodes):
         return
@@ -144,7 +144,7 @@ def expected_votes(seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]
 
 
 def split_brain(case: Case) -> Iterator[Finding]:
-    """Two partitions without a common member both have quorum."""
+    """Report two disjoint partitions that both have quorum."""
     views = (seen.view for seen in case.vantages.values() if seen.view.quorate and seen.view.votes)
     quorate = dict.fromkeys(frozenset(node.id for node in view.nodes if node.member) for view in views)
     for one, other in combinations(quorate, 2):
@@ -157,7 +157,7 @@ def split_brain(case: Case) -> Iterator[Finding]:
 
 
 def second_quorum(case: Case, seen: Vantage, absent: Collection[Explanation]) -> Iterator[Finding]:
-    """The missing nodes that may be running have enough votes for a quorum of their own, as two_node allows."""
+    """Warn if the missing nodes that may be running have enough votes for a quorum of their own, as two_node allows."""
     votes, ended = seen.view.votes, {each.node for each in absent if each.cause in EXITS}
     unseen = [
         node
@@ -176,7 +176,7 @@ def second_quorum(case: Case, seen: Vantage, absent: Collection[Explanation]) ->
 
 
 def no_quorum(case: Case, seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]:
-    """This partition has no quorum. Silence proves nothing while the fault may be this node's own."""
+    """Report a partition without quorum. After a local network fault, the silent nodes are not assumed to be down."""
     view = seen.view
     if view.quorate:
         return

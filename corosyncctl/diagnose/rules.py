@@ -32,14 +32,14 @@ LITTLE_DISK, TOO_LITTLE_DISK = 16 << 20, 1 << 20
 PAUSES_SECONDS: Final = 86400.0
 LOST_SHARE: Final = 0.01
 FEW_RETRANSMITS: Final = 10
-"""So many occur on a healthy network, for example while nodes join."""
+"""This many retransmits occur on a healthy network, for example while nodes join."""
 _NEW_TIMERS: Final = listed(f"totem.{key}: {value}" for key, value in FAILURE_TIMERS.items())
 _QUICK_TIMERS: Final = (
     f"For 4 s at any cluster size, set {_NEW_TIMERS} on every node, then reload. "
     "Network outages, pauses for VM migration and the sbd or watchdog timeouts must fit."
 )
 _FORMER_TIMERS: Final = {"totem.token": 1700, "totem.token_coefficient": 0}
-"""What ``config new`` of 0.1.0 wrote."""
+"""The timers that ``config new`` wrote in version 0.1.0."""
 
 
 class Result(NamedTuple):
@@ -53,7 +53,7 @@ class Result(NamedTuple):
 
 
 class Rule(NamedTuple):
-    """A check with its limits and where they come from."""
+    """A check, with its limits and their source."""
 
     check: Callable[[Facts], Result]
     limit: str
@@ -69,7 +69,7 @@ def _links(facts: Facts) -> list[tuple[ObservedNode, ObservedLink]]:
 
 
 def cluster(facts: Facts) -> Result:
-    """Programs such as Pacemaker stop their services where there is no quorum.
+    """Clients such as Pacemaker stop their services in a partition without quorum.
 
     A failed node or a stalled ring is a problem. A stopped node, a link that is down or a quorum device that does not vote is a
     warning, since the next failure may cost quorum.
@@ -88,9 +88,9 @@ def quarantine(facts: Facts) -> Result:
 
 
 def configuration(facts: Facts) -> Result:
-    """With an error in the file, the daemon goes on until it is restarted, and then does not come back.
+    """If the file has an error, the daemon keeps running, but fails at its next restart.
 
-    A setting that was changed in the file and not brought into force surprises at the next restart in the same way.
+    Likewise, a setting that was edited but not reloaded takes effect unexpectedly at the next restart.
     """
     if facts.unknown:
         return Result(Severity.SKIP, facts.unknown)
@@ -120,10 +120,10 @@ def file_format(facts: Facts) -> Result:
 
 
 def restart(facts: Facts) -> Result:
-    """Where nodes are fenced, a failed daemon must stay down.
+    """In a cluster with fencing, a failed daemon must stay down.
 
     systemd restarts sbd together with the daemon. That disarms the watchdog while the node's resources keep running, and the
-    other nodes start them a second time. A node that rejoins before it is powered off also stalls the ring when it is.
+    other nodes start them a second time. A node that rejoins just before it is fenced also stalls the ring a second time.
     """
     policy = facts.restart
     if policy is None:
@@ -140,10 +140,10 @@ def restart(facts: Facts) -> Result:
 
 
 def timeouts(facts: Facts) -> Result:
-    """A host that goes down is noticed after the token timeout, and left out after the consensus timeout behind it.
+    """A failed host is detected after the token timeout, and removed after a further consensus timeout.
 
-    Until then no message is delivered. Both grow with the number of nodes. Where Proxmox's HA services are active, a watchdog
-    resets every host that is without quorum for 60 s: the whole cluster, if it is still waiting for one lost host.
+    Until then no message is delivered. Both timeouts grow with the number of nodes. With Proxmox HA, a watchdog resets every host
+    that has no quorum for 60 s, which is the whole cluster if it is still waiting for one failed host.
     """
     if facts.unknown and facts.snapshot is None:
         return Result(Severity.SKIP, facts.unknown)
@@ -161,9 +161,9 @@ def timeouts(facts: Facts) -> Result:
 
 
 def token(facts: Facts) -> Result:
-    """A busy host, a snapshot or the migration of a virtual machine holds a daemon up for longer than a short token timeout.
+    """High load, a snapshot or a VM migration can pause a daemon for longer than a short token timeout.
 
-    Then the others go on without it, although nothing has failed. Corosync raised its default from 1 s to 3 s for that reason.
+    The other nodes then remove it, although nothing has failed. Corosync raised its default from 1 s to 3 s for that reason.
     """
     if facts.unknown and facts.snapshot is None:
         return Result(Severity.SKIP, facts.unknown)
@@ -174,9 +174,9 @@ def token(facts: Facts) -> Result:
 
 
 def consensus(facts: Facts) -> Result:
-    """With three nodes and more, nodes must have the time to agree who is left before one of them starts a new round.
+    """With three or more nodes, the survivors need time to agree on a membership before one of them starts a new round.
 
-    With a shorter consensus timeout, memberships change more often than the nodes do.
+    A shorter consensus timeout causes needless membership changes.
     """
     if facts.unknown and facts.snapshot is None:
         return Result(Severity.SKIP, facts.unknown)
@@ -187,7 +187,7 @@ def consensus(facts: Facts) -> Result:
 
 
 def network(facts: Facts) -> Result:
-    """The token visits one node after the other, so each message waits for several trips through the network."""
+    """The token visits the nodes in turn, so each message waits for several network hops."""
     mute = {peer.address for peer in facts.peers or () if peer.round_trip is None}
     if dead := [(node, link) for node, link in _links(facts) if not link.connected and link.address in mute]:
         text = f"no reply to ping or on the ring from {listed(f'{node.name} ({link.address})' for node, link in dead)}"
@@ -216,9 +216,9 @@ def addresses(facts: Facts) -> Result:
 
 
 def path_mtu(facts: Facts) -> Result:
-    """Where a switch or a tunnel drops large packets, the token passes and the messages do not.
+    """If a switch or a tunnel drops large packets, the token circulates but messages are lost.
 
-    With udpu and udp, frames are as long as totem.netmtu. knet adapts to the path, but the ring stalls until it has.
+    With udpu and udp, frames are up to totem.netmtu bytes long. knet adapts to the path, but the ring stalls until it has.
     """
     if facts.transport == "knet":
         return _knet_mtu(facts)
@@ -253,10 +253,10 @@ def _without_peers(facts: Facts) -> Result:
 
 
 def bonds(facts: Facts) -> Result:
-    """Several cards as one help only where they notice a dead port before the token timeout ends, and keep frames in order.
+    """A bond helps only if it detects a dead port within the token timeout, and keeps frames in order.
 
-    With the LACP rate slow, a dead port is noticed after 90 s. Modes that spread the frames of one connection over several cards
-    bring them out of order, or need the switch to know of it.
+    With the LACP rate slow, a dead port is detected after 90 s. Modes that spread one connection over several interfaces reorder
+    frames, or need support from the switch.
     """
     if facts.unknown:
         return Result(Severity.SKIP, facts.unknown)
@@ -271,14 +271,14 @@ def bonds(facts: Facts) -> Result:
 
 
 def clock(facts: Facts) -> Result:
-    """The ring needs no common time. Whoever compares the logs of several nodes does."""
+    """The ring does not need synchronised clocks, but comparing the logs of several nodes does."""
     if facts.clock_kept:
         return Result(Severity.PASS, "synchronised")
     return Result(Severity.WARN, "the clock is not synchronised", "Run chrony or systemd-timesyncd.")
 
 
 def firewall(facts: Facts) -> Result:
-    """A node that hears nobody, or whom nobody hears, cannot form a ring."""
+    """A node cannot join a ring if its traffic is blocked in either direction."""
     explained = any(each.nodes and not each.candidates for each in facts.findings)
     if facts.statistics.get("stats.srp.firewall_enabled_or_nic_failure") and not explained:
         text = "the daemon has repeatedly failed to form a ring"
@@ -297,14 +297,14 @@ def firewall(facts: Facts) -> Result:
 
 
 def memory(facts: Facts) -> Result:
-    """Programs talk to the daemon through /dev/shm, with about 3 MB for a connection. Where it is full, they cannot connect."""
+    """Each client connection needs about 3 MB in /dev/shm. If it is full, clients cannot connect."""
     text = f"{facts.shared_memory >> 20} MiB of /dev/shm are free"
     advice = "Free some space, or enlarge it: mount -o remount,size=512M /dev/shm"
     return _free_space(facts.shared_memory, LITTLE_MEMORY, TOO_LITTLE_MEMORY, text, advice)
 
 
 def disk(facts: Facts) -> Result:
-    """The daemon keeps the number of the ring there, and its flight record. Where the disk is full, it does not start again.
+    """The state directory holds the ring id and the flight record. If its disk is full, the daemon cannot restart.
 
     With a full log disk the daemon keeps running, but its log stops.
     """
@@ -326,10 +326,10 @@ def _free_space(free: int, little: int, too_little: int, text: str, advice: str)
 
 
 def priority(facts: Facts) -> Result:
-    """On a busy host, other programs keep a daemon waiting that does not run in real time, until the others give it up.
+    """On a busy host, a daemon without real-time priority can be starved of CPU time until the other nodes remove it.
 
-    Corosync always asks for real time, corosyncd with ``system.sched_rr: yes``. By default corosyncd takes it only while the
-    host is overloaded. Control groups of containers, and kernels with RT_GROUP_SCHED, refuse it.
+    Corosync always requests real-time priority, and corosyncd does with ``system.sched_rr: yes``. By default corosyncd uses it
+    only while the host is overloaded. Container cgroups and kernels with RT_GROUP_SCHED refuse it.
     """
     upstream = bool(facts.statistics) and "stats.totem.pauses" not in facts.statistics
     wanted = facts.written.get("system.sched_rr", "yes" if upstream else "auto") == "yes"
@@ -342,7 +342,7 @@ def priority(facts: Facts) -> Result:
 
 
 def pauses(facts: Facts) -> Result:
-    """A daemon that does not run for longer than the token timeout has lost its place in the ring when it comes back."""
+    """A daemon that is not scheduled for longer than the token timeout is removed from the ring."""
     delays = []
     for key, at in facts.statistics.items():
         if key.startswith("stats.schedmiss.") and key.endswith(".timestamp") and isinstance(at, int):
@@ -359,7 +359,7 @@ def pauses(facts: Facts) -> Result:
 
 
 def losses(facts: Facts) -> Result:
-    """Frames that are lost on the way are sent again. Many of them slow down the cluster, and can break the ring."""
+    """Lost frames are retransmitted. Frequent retransmits slow down the cluster, and can break the ring."""
     snapshot = facts.snapshot
     if snapshot is None or snapshot.frames_sent is None or snapshot.frames_resent is None:
         return Result(Severity.SKIP, "no daemon is responding" if snapshot is None else "the daemon does not count them")
@@ -373,7 +373,7 @@ def losses(facts: Facts) -> Result:
 
 
 def encryption(facts: Facts) -> Result:
-    """Without encryption, whoever reaches the ring's network can read all messages, and can stop every node with one packet."""
+    """Without encryption, anyone with access to the ring's network can read all messages, and stop every node with one packet."""
     if facts.unknown:
         return Result(Severity.SKIP, facts.unknown)
     if facts.encrypted:
@@ -383,7 +383,7 @@ def encryption(facts: Facts) -> Result:
 
 
 def confinement(facts: Facts) -> Result:
-    """A client that exploits an engine gains only what that process has kept. A node works without confinement."""
+    """Confinement limits what a client gains by exploiting an engine. A node also works without it."""
     if facts.snapshot is None:
         return _NO_DAEMON
     active = dict.fromkeys(name for each in facts.confinement for name in each.active)

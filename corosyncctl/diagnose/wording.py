@@ -16,13 +16,13 @@ from corosyncctl.tool import listed
 
 
 class Words(NamedTuple):
-    """The finding for a cause. The texts are formats."""
+    """The wording of the finding for a cause. The texts are format strings."""
 
     id: str
     because: str
     next: str
     candidates: str = ""
-    """What else would look the same, separated by semicolons."""
+    """The possible causes if the finding is uncertain, separated by semicolons."""
 
 
 _START: Final = "run on {culprits}: systemctl start corosync"
@@ -132,13 +132,13 @@ WORDS: Final = {
     ),
 }
 _DEPARTURES: Final = (*EXITS, Cause.HOST_FAILED, Cause.NOT_SCHEDULED, Cause.NETWORK, Cause.SILENCE, Cause.BROKEN_PAIR)
-"""The causes that happened at a moment, as opposed to states."""
+"""The causes that are events, as opposed to lasting states."""
 _OWN_SIDE: Final = (Cause.SILENCE, Cause.NETWORK, Cause.FIREWALL, Cause.UNRESPONSIVE, Cause.UNKNOWN)
 """If all other nodes are missing for one of these, the local node is the likelier culprit."""
 
 
 def moment(time: datetime) -> str:
-    """Return a time, with its date if that is not today."""
+    """Format a time, with its date if that is not today."""
     time = time.astimezone()
     return f"{time:%H:%M:%S}" if time.date() == datetime.now().astimezone().date() else f"{time:%Y-%m-%d %H:%M:%S}"
 
@@ -169,7 +169,7 @@ def _finding(case: Case, group: Sequence[Explanation]) -> Finding:
     severity = _severity(case, found)
     candidates = _candidates(case, found, absent=severity > Severity.PASS)
     if severity is Severity.PASS and found.cause in (Cause.STOPPED, Cause.KILLED):
-        step = ""  # It has been restarted.
+        step = ""  # The daemon has already been restarted.
     elif candidates == _RESTARTED:
         step = f"If the daemon is still down, {step[0].lower()}{step[1:]}"
     evidence = tuple(dict.fromkeys(line for each in group for line in each.evidence))
@@ -178,7 +178,7 @@ def _finding(case: Case, group: Sequence[Explanation]) -> Finding:
 
 
 def _severity(case: Case, found: Explanation) -> Severity:
-    """PASS for a node that is a member again."""
+    """Return the severity of an absence, which is PASS if the node has rejoined."""
     if found.node not in case.absent:
         return Severity.PASS
     if found.node == case.here:
@@ -196,7 +196,7 @@ def _subject(case: Case, found: Explanation, names: str, several: bool) -> str:
 
 
 def _candidates(case: Case, found: Explanation, *, absent: bool) -> str:
-    """A record tells how a daemon ended, but not that it is still down."""
+    """Return the remaining candidate causes. A record shows how a daemon exited, but not that it is still down."""
     if absent and found.cause in EXITS and case.daemon(found.node) is Daemon.UNKNOWN:
         return _RESTARTED
     if found.confidence is Confidence.CERTAIN:
