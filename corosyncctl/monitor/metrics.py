@@ -1,4 +1,4 @@
-"""Prometheus metrics of a reading. What a daemon does not count is left out rather than reported as 0."""
+"""Renders a reading as Prometheus metrics. Counters that the daemon lacks are omitted rather than reported as 0."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ METRICS: Final[dict[str, tuple[str, Sequence[str]]]] = {
     "key_in_force": ("Whether the key file is the one in force.", ()),
     "reload_refused": ("Whether this node refused the last reload.", ()),
 }
-"""By name after ``corosync_``: the help text, and the labels besides ``cluster_name``."""
+"""The help text and the labels other than ``cluster_name``, by metric name without ``corosync_``."""
 Value = tuple[str, float | None, Sequence[str]]
 
 

@@ -1,4 +1,4 @@
-"""What the live views show: a reading with its diagnosis, and the history."""
+"""The data of the live views: a reading with its diagnosis, and the history."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def problem(finding: Finding) -> dict[str, Any]:
 
 
 def margin(snapshot: Snapshot) -> str:
-    """How far the partition is from losing or gaining quorum."""
+    """Describe how far the partition is from losing or gaining quorum."""
     votes = snapshot.votes
     if votes is None:
         return "votes are not counted"

@@ -1,4 +1,4 @@
-"""Readings for metrics and live views. To spare the daemon, they fetch single keys over connections that stay open."""
+"""Readings for metrics and live views. To limit the daemon's load, they fetch single keys over persistent connections."""
 
 from __future__ import annotations
 
@@ -37,16 +37,16 @@ class Reading(NamedTuple):
     """Seconds since the epoch."""
     snapshot: Snapshot
     counters: dict[str, int]
-    """Those of the statistics map that the daemon has, without the prefix ``stats.``."""
+    """The counters that the daemon's statistics map has, without the prefix ``stats.``."""
     pings: dict[tuple[int, int], tuple[int, int]]
     """knet's heartbeats sent and answered, by node and link."""
     engine_deaths: dict[str, int]
-    """Empty on upstream."""
+    """The number of deaths of each engine; empty for Corosync."""
     reload_refused: bool
 
 
 class DaemonMonitor:
-    """Everything that is kept open to one daemon. All methods raise CorosyncError, and block while the daemon hangs."""
+    """The persistent connections to one daemon. All methods raise CorosyncError, and block while the daemon hangs."""
 
     def __init__(self, progress: Callable[[], object] = lambda: None) -> None:
         """Connect. See ``Reader`` for ``progress``."""
@@ -59,7 +59,7 @@ class DaemonMonitor:
             keys = [entry.key.split(".") for entry in self._reader.cmap.iterate("runtime.services.")]
             self._engines = [key[2] for key in keys if key[-1] == "service_id"]
             self.state_directory = ""
-            """Where the flight record is; empty on upstream."""
+            """The directory of the flight record; empty for Corosync."""
             if number(self._reader.statistics, "stats.totem.pauses") is not None:
                 self.state_directory = str(setting(self._reader.cmap, "system.state_dir") or DEFAULT_FOLDER)
             self._resources = stack.pop_all()
@@ -69,7 +69,7 @@ class DaemonMonitor:
         self.refused = False
         """Whether cpg refused the last new connection."""
         self.reloads = 0
-        """Rises whenever the configuration in force may have changed."""
+        """A counter that increases whenever the configuration in force may have changed."""
 
     def wait(self, seconds: float) -> bool:
         """Wait for a change of membership, quorum or configuration. Return whether there was one."""
@@ -95,7 +95,7 @@ class DaemonMonitor:
         return self._stalled
 
     def _connect(self) -> None:
-        """The probe's own connection outlives an exhaustion of descriptors or of /dev/shm, so another one is tried."""
+        """Test whether cpg accepts a new client. An existing connection survives an exhaustion of descriptors or /dev/shm."""
         try:
             if self._probe is None:
                 self._probe = Probe()

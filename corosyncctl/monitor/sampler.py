@@ -1,6 +1,6 @@
 """Keeps a recent reading of the daemon, and the last hour's history.
 
-Threads of its own talk to the daemon, so one that hangs blocks only them: the reading ages, and counts as missing.
+Only background threads call the daemon, so a hung daemon blocks nothing else. The reading then ages, and is treated as missing.
 """
 
 from __future__ import annotations
@@ -22,12 +22,12 @@ from corosyncctl.monitor.readings import DaemonMonitor, Reading, compare_files
 from corosyncctl.tool import printable
 
 BACKGROUND_SECONDS: Final = 5.0
-"""Between two readings that nobody asked for, between two test messages, and between two points of a latency plot."""
+"""The interval between background readings, between test messages, and between the points of a latency plot."""
 PATIENCE_SECONDS: Final = 4.0
 """A daemon that has not replied within this time counts as hung."""
 COMPARE_SECONDS: Final = 300.0
 RECHECK_SECONDS: Final = 20.0
-"""Between two comparisons of unchanged files that are in force, and of those that are not: a new key takes effect unannounced."""
+"""The interval between comparisons while the files are not in force. It is short because a key change sends no event."""
 HISTORY_SECONDS: Final = 3600.0
 MEMBERSHIPS_KEPT: Final = 500
 LATENCIES_KEPT: Final = 60
@@ -41,7 +41,7 @@ _RECONNECT_SECONDS: Final = 0.5
 
 
 class Membership(NamedTuple):
-    """The members and their quorum from a moment on; None while they are not known."""
+    """The members and the quorum state from ``time`` onwards; None while they are unknown."""
 
     time: float
     members: frozenset[int] | None
@@ -49,10 +49,10 @@ class Membership(NamedTuple):
 
 
 class Sampler:
-    """Observes the local daemon from ``start`` until the process ends. Other threads may use it freely."""
+    """Observes the local daemon from ``start`` until the process exits. It is thread-safe."""
 
     def __init__(self, config: str = "") -> None:
-        """``config`` is the file to compare with the daemon."""
+        """Set the configuration file to compare with the daemon."""
         self.config = config
         self._updated = threading.Condition()
         self._wanted = threading.Event()
@@ -83,7 +83,7 @@ class Sampler:
         return self._error
 
     def request(self, age: float) -> bool:
-        """Ask for a new reading if the last is older than ``age`` seconds. Return whether it is."""
+        """Request a new reading if the last is older than ``age`` seconds. Return whether one was requested."""
         if outdated := time.monotonic() - self._read_at > age:
             self._wanted.set()
         return outdated
@@ -93,7 +93,7 @@ class Sampler:
         with self._updated:
             before = self._read_at
             if self.request(age):
-                for _ in range(2):  # A hung daemon shows after the first round. One that is only slow gets another.
+                for _ in range(2):  # A hung daemon is detected after the first wait. A slow one gets a second.
                     if self._updated.wait_for(
                         lambda: self._read_at > before or self.error not in ("", _STARTING), PATIENCE_SECONDS
                     ):
@@ -110,11 +110,11 @@ class Sampler:
                 with closing(DaemonMonitor(self._progress)) as connection:
                     self._follow(connection)
             except TryAgain:
-                pass  # It is starting or synchronising, and counts as hung if that lasts.
+                pass  # The daemon is starting or synchronising. It counts as hung if this persists.
             except (CorosyncError, OSError) as error:
                 if (
                     isinstance(error, AccessDenied) and self._error != DENIED
-                ):  # The metrics cannot tell it from a daemon that is down.
+                ):  # In the metrics, this looks like a daemon that is down.
                     print(f"corosyncctl: {DENIED}", file=sys.stderr, flush=True)
                 with self._updated:
                     self._error, self._asked_at = _REASONS.get(type(error)) or printable(str(error)), None
@@ -186,7 +186,7 @@ class Sampler:
             return list(self.memberships), list(self.history)
 
     def _compare(self) -> None:
-        """Comparing is costly and may wait for DNS, so it is done apart, and only after a file or the daemon has changed."""
+        """Compare the files with the daemon after either changes. This has its own thread, since it may block on DNS."""
         paths: list[str] = []
         compared: object = None
         while True:

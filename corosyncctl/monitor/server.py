@@ -26,12 +26,12 @@ from corosyncctl.monitor import metrics, overview
 from corosyncctl.monitor.sampler import Sampler
 
 MAXIMUM_CONNECTIONS: Final = 64
-"""Per listening address; further ones are closed immediately."""
+"""The limit per listening address. Further connections are closed immediately."""
 CONNECTION_SECONDS: Final = 10.0
 """A connection serves one request, and is closed after this time even if the client is slow."""
 SCRAPE_AGE: Final = 1.0
 PAGE_AGE: Final = 2.0
-"""Seconds for which a reading is reused, so that more clients cost the daemon nothing."""
+"""How long a reading is reused, in seconds, so that more clients add no load on the daemon."""
 HEADERS: Final = [
     (
         "Content-Security-Policy",
@@ -51,7 +51,7 @@ _FILES: Final = {
 
 
 class _Cache:
-    """One value, computed once for each key, so that more clients cost no more diagnoses."""
+    """A cache of one value, so that concurrent clients share one diagnosis."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
@@ -65,7 +65,7 @@ class _Cache:
 
 
 def metrics_route(sampler: Sampler) -> Route:
-    """``/metrics``."""
+    """Return the route for ``/metrics``."""
 
     cache = _Cache()
 
@@ -78,7 +78,7 @@ def metrics_route(sampler: Sampler) -> Route:
 
 
 def page_routes(sampler: Sampler) -> list[Route]:
-    """The page's files, and ``/state.json``, which leaves out the view if the client has ``seen`` it."""
+    """Return the routes for the page's files and ``/state.json``, which omits a view that the client has already ``seen``."""
     views, outages = _Cache(), _Cache()
 
     def state(request: Request) -> Response:
@@ -102,7 +102,7 @@ def page_routes(sampler: Sampler) -> list[Route]:
 
 
 def is_allowed(header: str, names: Collection[str]) -> bool:
-    """Whether a Host header is an address or a known name. Any other may be a web site that has rebound its name to this host."""
+    """Return whether a Host header is an address or a known name. Any other may be a DNS rebinding attack."""
     with suppress(ValueError):
         host = urlsplit(f"//{header}").hostname or ""
         return "@" not in header and (host.rstrip(".") in names or bool(ip_address(host)))
@@ -123,7 +123,7 @@ def application(routes: Sequence[Route], names: Collection[str] | None) -> ASGIA
 
 
 class _Limited(H11Protocol):
-    """uvicorn neither refuses idle connections nor limits the time for a request's headers."""
+    """Adds the limits that uvicorn lacks: on the number of idle connections, and on the time for a request's headers."""
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(transport)
