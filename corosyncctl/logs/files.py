@@ -14,13 +14,13 @@ from corosyncctl.logs.skipped import Reason, Skipped
 from corosyncctl.tool import Failed
 
 LONGEST_LINE: Final = 1 << 20
-"""Characters. The longest entry of a flight record is a quarter of this."""
+"""The limit in characters. The longest entry of a flight record is a quarter of this."""
 LARGEST_LOG: Final = 4 << 30
-"""Bytes after decompression."""
+"""The limit in bytes, after decompression."""
 _CHUNK: Final = 1 << 16
 _HEAD: Final = 512
 _LAYERS: Final = 3
-"""A logrotate pattern that matches its own output compresses a file more than once."""
+"""The limit on nested compression, which occurs if a logrotate pattern matches its own output."""
 _COMPRESSED: Final = {b"\x1f\x8b": "gzip", b"\xfd7zXZ\0": "lzma", b"BZh": "bz2"}
 _UNSUPPORTED: Final = {
     rb"\x28\xb5\x2f\xfd|[\x50-\x5f]\x2a\x4d\x18": "is compressed with zstd; decompress it first: zstd -d",
@@ -38,7 +38,7 @@ Lines = Iterator[tuple[int, str]]
 
 
 class _Source(io.RawIOBase):
-    """A stream whose first bytes can be inspected, even if it is a pipe. Damaged compressed data ends it."""
+    """A stream whose first bytes can be inspected, even if it is a pipe. Damaged compressed data is treated as EOF."""
 
     def __init__(self, file: IO[bytes], name: str, skipped: Skipped, compressed: bool) -> None:
         self._file, self._name, self._skipped, self._compressed = file, name, skipped, compressed
@@ -101,7 +101,7 @@ def _decompressed(file: IO[bytes], name: str, skipped: Skipped) -> _Source:
 
 
 def _split(text: IO[str], skipped: Skipped) -> Lines:
-    """A run of NULs also ends a line: a crash leaves one in the middle of a file, and ``copytruncate`` at its start."""
+    """Split into lines, also at a run of NULs. A crash leaves one inside a file, and ``copytruncate`` at its start."""
     number, pending, too_long = 1, "", False
     while chunk := text.read(_CHUNK):
         *complete, pending = (pending + chunk).split("\n")
@@ -146,7 +146,7 @@ def _joined(lines: Lines, skipped: Skipped) -> Lines:
 
 
 def _exported(file: IO[bytes], skipped: Skipped) -> Lines:
-    """The journal export format: ``NAME=value`` lines, or a name followed by a 64-bit length and binary data."""
+    """Parse the journal export format: ``NAME=value`` lines, or a name followed by a 64-bit length and binary data."""
     entry: dict[str, str] = {}
     number = 0
     while line := file.readline(LONGEST_LINE):

@@ -45,7 +45,7 @@ class Line(NamedTuple):
     entry: Entry
     host: str = ""
     ambiguous: bool = False
-    """The text may begin with a function name."""
+    """Whether the text may begin with a function name."""
     channel: str = ""
     """How the line reached syslog or the journal: ``syslog`` or ``stderr``."""
 
@@ -68,7 +68,7 @@ class Parser:
             if boot := _BOOT.match(line):
                 self._enter(_boot_id(boot[1]))
             return None
-        line = line.replace("\xa0", " ")  # From a copy out of a web page or a mail.
+        line = line.replace("\xa0", " ")  # Left by copying from a web page or an email.
         found = self._text(line)
         return found if isinstance(found, Line) or _OURS.search(line) else Reason.OTHER_PROGRAM
 
@@ -94,7 +94,7 @@ class Parser:
 
 
 def _written(text: str, moment: datetime | Reason, boot: str) -> Line | Reason | None:
-    """Parse what the daemon writes after the timestamp; None if it is something else."""
+    """Parse the daemon's own layout after the timestamp. Return None if the text does not match."""
     head = _LOG_FILE.match(text)
     message = _MESSAGE.match(text, head.end() if head else 0)
     if message is None:
@@ -150,7 +150,7 @@ def _journal(text: str) -> Line | Reason:
 
 
 def _field(fields: dict[str, Any], name: str) -> str:
-    """The journal writes binary data as a list of bytes, and a repeated field as a list of values."""
+    """Decode a journal field. Binary data is a list of bytes, and a repeated field is a list of values."""
     value = fields.get(name) or ""
     if isinstance(value, list):
         value = bytes(value).decode(errors="replace") if isinstance(value[0], int) else value[0]

@@ -11,7 +11,7 @@ from corosyncctl.ssh import Reply, Ssh, TargetHost
 
 FETCHED_LINES: Final = 10_000
 SEARCHED_BYTES: Final = 64 << 20
-"""Of a log file, from its end."""
+"""How much of the end of a log file is searched."""
 
 # Prints the host's name and UTC offset, then the log. $1, if given, replaces the log file that the configuration names.
 _SCRIPT: Final = rf"""
@@ -59,8 +59,8 @@ printf '%s %s\n%s\n' "$(uname -n)" "$(date +%z)" "$log"
 def fetch(ssh: Ssh, hosts: Iterable[TargetHost], file: str | None = None) -> dict[TargetHost, Log | str]:
     """Return each host's log, or why there is none. Retransmit lists and debug messages are left out.
 
-    It is the first of these that has lines: the log file with its last rotated file, the journal, and syslog.
-    ``file`` overrides the log file in the host's corosync.conf; an empty one means that there is none.
+    The first source that has lines is used: the log file with its last rotated file, the journal, or syslog. ``file`` overrides
+    the log file in the host's corosync.conf, and an empty string means that there is none.
     """
     command = ("sh", "-s", "--", *(() if file is None else (file,)))
     replies = ssh.run(dict.fromkeys(hosts, command), _SCRIPT.encode())

@@ -1,6 +1,7 @@
-"""Reads one log in a single pass and in bounded memory, and settles what a line alone cannot tell.
+"""Reads one log in a single pass and in bounded memory, and resolves what a single line leaves ambiguous.
 
-That is its year, whether its text begins with a function name, whether its host is wanted, and whether it is a duplicate.
+It determines each line's year, whether the text begins with a function name, whether the host is wanted, and whether the line is
+a duplicate.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ MAXIMUM_HOSTS: Final = 1024
 _FUNCTION: Final = re.compile(r"(?:[a-z_][a-z0-9_]{0,63}|<\w{1,16}>) ")
 _OVERLAP: Final = 64 << 10
 _PLAUSIBLE: Final = datetime(2010, 1, 1)
-"""An earlier modification time was set by an archiver or a build tool."""
+"""A modification time before this is assumed to have been set by an archiver or a build tool."""
 _ECHO: Final = timedelta(seconds=2)
 """The longest delay between the copies of a message that went to both syslog and standard error."""
 
@@ -46,9 +47,9 @@ class _Kept(NamedTuple):
     number: int
     cost: int
     year: int
-    """Relative to the first line's."""
+    """The year, relative to that of the first line."""
     named: bool | None
-    """Whether the host logged function names at that point; None if no earlier line tells."""
+    """Whether the host logged function names at that point; None if no earlier line shows it."""
     line: Line
 
 
@@ -81,7 +82,7 @@ class Reader:
     """Reads one log."""
 
     def __init__(self, hosts: Collection[str] = (), kept_bytes: int = KEPT_BYTES) -> None:
-        """If a log has several hosts, only the lines of ``hosts`` are kept; of all, if that is empty."""
+        """Set the limits. If a log has several hosts and ``hosts`` is not empty, only their lines are kept."""
         self.skipped = Skipped()
         self._wanted = hosts
         self._limit = kept_bytes
@@ -94,7 +95,7 @@ class Reader:
         self._sizes = [0, 0, 0]
 
     def read(self, lines: Iterable[tuple[int, str]], written: datetime | None = None, zone: tzinfo | None = None) -> Log:
-        """``written`` is when the log last changed (default: now), and ``zone`` that of its times (default: the local one)."""
+        """Read numbered lines. ``written`` is the log's modification time (default: now), ``zone`` its zone (default: local)."""
         parser = Parser()
         for number, text in lines:
             line = parser.parse(text)
@@ -112,7 +113,7 @@ class Reader:
         return Log(_without_echoes(found), hosts, self.skipped)
 
     def _admits(self, host: str) -> bool:
-        """The first host is admitted even if it is unwanted: if it stays the only one, the log is taken to be the wanted one."""
+        """Return whether to keep a host's lines. The first host's are always kept, in case it turns out to be the only one."""
         if host not in self._hosts:
             if len(self._hosts) >= MAXIMUM_HOSTS:
                 return False
@@ -134,7 +135,7 @@ class Reader:
             self.skipped.add(Reason.OVER_LIMIT, oldest.number)
 
     def _has_function(self, host: str, text: str) -> bool | None:
-        """A function name looks like any lower-case word, so a line that could be either follows the last that could not."""
+        """Return whether a text begins with a function name. If that is ambiguous, follow the host's last unambiguous line."""
         word = _FUNCTION.match(text)
         if word is None or is_known(text) or level_of(text) != UNKNOWN:
             named = False
@@ -176,7 +177,7 @@ def _drained(kept: deque[_Kept]) -> Iterator[_Kept]:
 
 
 def _local(moment: datetime, zone: tzinfo | None, previous: datetime | None) -> datetime:
-    """When daylight saving time ends, a local time occurs twice. It is the second if the log has already passed the first."""
+    """Convert to local time. A time that occurs twice at the end of DST is the later one if the log has passed the earlier."""
     if moment.tzinfo or zone:
         return moment.replace(tzinfo=moment.tzinfo or zone).astimezone()
     first = moment.astimezone()
@@ -184,7 +185,7 @@ def _local(moment: datetime, zone: tzinfo | None, previous: datetime | None) -> 
 
 
 def _without_echoes(lines: list[Line]) -> list[Line]:
-    """With ``to_stderr`` and ``to_syslog``, the journal has every message twice. Keep the first copy, with a known level."""
+    """Drop the duplicates that ``to_stderr`` with ``to_syslog`` leaves in the journal, keeping the first and a known level."""
     if len({line.channel for line in lines} - {""}) < 2:
         return lines
     found: list[Line] = []

@@ -1,4 +1,4 @@
-"""The account of what the reader left out of a log."""
+"""Tracks the lines that the log reader has skipped."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from corosyncctl.tool import counted
 
 
 class Reason(Enum):
-    """Why a line was skipped. The value follows "3 lines"."""
+    """Why a line was skipped. The value is the text that follows a count such as "3 lines"."""
 
     MALFORMED = "in an unknown format"
     NO_TIME = "without a timestamp, which logging.timestamp turns on"

@@ -53,7 +53,7 @@ _PATTERNS: Final = (
     ("watchdog_keepalive_skipped", r"The executive took .*(?:skipping the watchdog keepalive|no sign of life for the watchdog)"),
 )
 PATTERNS: Final = tuple((name, re.compile(pattern)) for name, pattern in _PATTERNS)
-"""Matched against the start of a text; the first match wins. The groups are the fields that the diagnosis may rely on."""
+"""The patterns, matched against the start of a text. The first match wins, and its groups become the event's fields."""
 _VERSION_MISMATCH: Final = "Received config version ("
 _ANY: Final = re.compile("|".join(re.sub(r"\(\?P<\w+>", "(?:", pattern) for _, pattern in _PATTERNS))
 _REQUIRED: Final = {name: tuple(pattern.groupindex) for name, pattern in PATTERNS}

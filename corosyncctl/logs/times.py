@@ -13,7 +13,7 @@ from corosyncctl.logs.skipped import Reason
 NO_YEAR: Final = 4
 """Stands in for a missing year. It is a leap year, so that February 29 is valid."""
 DISORDER_DAYS: Final = 62
-"""A date that goes back by more than this belongs to the next year. Less happens when rotated files are concatenated."""
+"""A backward jump of more days than this starts a new year. Smaller jumps occur when rotated files are concatenated."""
 
 _CLOCK: Final = r"(?P<clock>\d\d:\d\d:\d\d(?:[.,]\d{1,9})?)"
 _STAMPS: Final = tuple(
@@ -57,7 +57,7 @@ class Stamp(NamedTuple):
 
 
 def split_time(line: str, booted: datetime | None = None) -> Stamp:
-    """Parse the timestamp that begins a line. ``booted`` dates a monotonic one."""
+    """Parse the timestamp that begins a line. A monotonic timestamp is relative to ``booted``."""
     for pattern in _STAMPS:
         if match := pattern.match(line):
             try:
@@ -85,7 +85,7 @@ def _time(parts: dict[str, str], booted: datetime | None) -> datetime | Reason:
 
 
 class Years:
-    """Counts the turns of the year in one log. Only its end tells which years those are."""
+    """Counts year rollovers in a log without years. The absolute years are known only at its end."""
 
     def __init__(self) -> None:
         self._turns = 0
@@ -106,7 +106,7 @@ class Years:
         return self._turns
 
     def first(self, written: datetime) -> int:
-        """Return the latest first year for which no line is newer than ``written``, give or take a time zone."""
+        """Return the latest first year for which no line is newer than ``written``, allowing for a time zone difference."""
         if self._newest is None:
             return written.year
         limit, (turns, newest) = written + timedelta(days=1), self._newest
