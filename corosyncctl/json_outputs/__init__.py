@@ -25,4 +25,4 @@ OUTPUTS: Final[dict[str, object]] = {
     "config show": ConfigShow,
     "config diff": ConfigDiff,
 }
-"""What each line of a command's output is."""
+"""The type of each line of a command's output."""

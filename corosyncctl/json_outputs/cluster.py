@@ -41,15 +41,15 @@ class Quarantine(TypedDict):
     cause: str
     """The latest [fault](../internals/quarantine.md#faults), such as `departed`."""
     peer: int
-    """The node that it cannot reach; otherwise 0."""
+    """The id of the node that it cannot reach, or 0."""
     faults: int
     """The number of recent faults."""
     hold: int
     """How long it must pass the health check."""
     healthy: int
-    """How long it has passed."""
+    """How long it has been passing the health check."""
     left: int
-    """The time until readmission if it keeps passing, or until the next trial."""
+    """The time until readmission if it keeps passing, or until the next readmission attempt."""
     passing: bool
     """Whether it passes the health check now."""
 
@@ -70,9 +70,9 @@ class NodeEntry(TypedDict):
     configured_votes: int
     """Its `quorum_votes` in the nodelist."""
     config_version: int | None
-    """As of its last membership; null if it has not been a member."""
+    """The version that it announced when it was last a member; null if it never was."""
     quarantine: Quarantine | None
-    """Null without a recent fault."""
+    """Its quarantine record; null if it has had no recent fault."""
     device: Literal["voting", "not voting", "not registered"] | None
     """The state of the quorum device on a member; null without a device."""
 
@@ -89,7 +89,7 @@ class Votes(TypedDict):
     device: str | None
     """The name of the registered quorum device."""
     device_votes: int
-    """What the device adds to `total` now."""
+    """The votes that the device currently contributes to `total`."""
     features: list[str]
     """The options in force that change the count, such as `two_node`."""
 
@@ -111,7 +111,7 @@ class Interface(TypedDict):
     address: str
     """This node's address on the link."""
     name: str
-    """Empty if no interface that is up has the address."""
+    """The interface name; empty if no interface that is up has the address."""
     carrier: bool
     """Whether the interface has a carrier."""
     mtu: int
@@ -130,7 +130,7 @@ class Snapshot(Versioned):
     ring: Ring
     """The current ring."""
     votes: Votes | None
-    """Null if votequorum is not in use."""
+    """The vote count; null if votequorum is not in use."""
     nodes: list[NodeEntry]
     """All configured nodes and members, by id."""
     token_timeout_seconds: float
@@ -154,7 +154,7 @@ class Snapshot(Versioned):
     device_host: str | None
     """The server of the quorum device; null without a device."""
     problems: list[str]
-    """Symptoms, as phrases. Findings have the causes."""
+    """Short descriptions of the symptoms. The findings give the causes."""
 
 
 class QuarantinedNode(Quarantine):
@@ -197,7 +197,7 @@ class Groups(Versioned):
     """The process groups."""
 
     groups: list[Group]
-    """By name."""
+    """The groups, sorted by name."""
 
 
 class MapChange(TypedDict):

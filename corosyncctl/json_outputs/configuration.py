@@ -59,15 +59,15 @@ class Problem(TypedDict):
     file: str
     """The file's path."""
     line: int
-    """Counted from 1; 0 if it concerns the whole file."""
+    """The line number, starting at 1; 0 if the problem concerns the whole file."""
     column: int
-    """Counted from 1; 0 if it is not known."""
+    """The column number, starting at 1; 0 if it is not known."""
     key: str
     """The setting concerned."""
     found: str
     """The value in the file."""
     allowed: str
-    """What is allowed."""
+    """A description of the allowed values."""
     message: str
     """What is wrong, and what to do."""
     status: int
@@ -80,9 +80,9 @@ class ConfigCheck(Versioned):
     file: str
     """The file that was checked."""
     errors: list[Problem]
-    """What keeps the daemon from starting."""
+    """The problems that prevent the daemon from starting."""
     warnings: list[Problem]
-    """What it would log at the start."""
+    """The warnings that the daemon would log at startup."""
 
 
 class Setting(TypedDict):
@@ -100,7 +100,7 @@ class ConfigShow(Versioned):
     file: str
     """The file that was read."""
     settings: dict[str, Setting]
-    """By key."""
+    """The settings, by key."""
 
 
 class ConfigDiff(Versioned):

@@ -22,20 +22,20 @@ class Evidence(TypedDict):
     node: int
     """The id of the node that logged it."""
     time: str
-    """In ISO 8601 format."""
+    """The time of the message, in ISO 8601 format."""
     text: str
     """The message."""
 
 
 class Finding(TypedDict):
-    """One thing that is wrong."""
+    """One diagnosed problem."""
 
     id: str
     """One of the ids in [Findings](findings.md)."""
     severity: Literal["warn", "fail", "critical"]
-    """How bad it is."""
+    """The severity."""
     summary: str
-    """A sentence for people."""
+    """A human-readable description."""
     next_step: str
     """What to do about it."""
     observer: int
@@ -45,7 +45,7 @@ class Finding(TypedDict):
     links: list[LinkId]
     """The links concerned."""
     evidence: list[Evidence]
-    """The log messages that it rests on."""
+    """The log messages that support it."""
     certain: bool
     """Whether the cause is directly observed."""
     candidates: list[str]
@@ -73,11 +73,11 @@ class Diagnosed(Versioned):
     """The findings of a command."""
 
     diagnosis: list[Finding]
-    """The findings, innermost first."""
+    """The findings, starting with those closest to the local node."""
 
 
 class View(TypedDict):
-    """One node's own account, fetched over ssh."""
+    """One node's own view, fetched over ssh."""
 
     id: int
     """The node id."""
@@ -88,11 +88,11 @@ class View(TypedDict):
     daemon: str | None
     """The state of its daemon, such as `stopped` or `hung`; null if it was not reached."""
     snapshot: Snapshot | None
-    """Null unless its daemon responded."""
+    """Its view of the cluster; null unless its daemon responded."""
     configuration: str
     """How its files compare with the other nodes': `same`, `differs`, `invalid` and so on."""
     problems: list[str]
-    """Its symptoms, as phrases."""
+    """Short descriptions of its symptoms."""
 
 
 class StatusWithoutDaemon(Diagnosed):
@@ -101,7 +101,7 @@ class StatusWithoutDaemon(Diagnosed):
     faults: list[Fault]
     """Some of the findings, in an older form."""
     views: NotRequired[list[View]]
-    """With `--ssh`: every node's own account."""
+    """With `--ssh`: every node's own view."""
     error: NotRequired[str]
     """Without `--ssh`: why there is no snapshot."""
 
@@ -112,7 +112,7 @@ class Status(Snapshot, Diagnosed):
     faults: list[Fault]
     """Some of the findings, in an older form."""
     views: NotRequired[list[View]]
-    """With `--ssh`: every node's own account."""
+    """With `--ssh`: every node's own view."""
 
 
 class Check(TypedDict):
@@ -127,7 +127,7 @@ class Check(TypedDict):
     measured: str
     """What was found."""
     limit: str
-    """What the check demands."""
+    """The thresholds or conditions that the check applies."""
     next_step: str
     """What to do about a warning or failure."""
     suggestion: str
@@ -147,7 +147,7 @@ class Event(TypedDict):
     """One log message. It also has the [fields of its event](../howto/monitoring.md#filtering-the-json-log)."""
 
     time: str
-    """In ISO 8601 format."""
+    """The time of the message, in ISO 8601 format."""
     kind: str
     """The class under which it is listed, such as `ring` or `link down`, or else its subsystem."""
     ring: str | None
@@ -163,7 +163,7 @@ class Event(TypedDict):
     event: str | None
     """The event name; null for an unrecognised message."""
     host: NotRequired[str]
-    """Given if events of several hosts are listed."""
+    """The host name; present only if events of several hosts are listed."""
 
 
 class Explanation(TypedDict):
@@ -174,19 +174,19 @@ class Explanation(TypedDict):
     name: str
     """Its name."""
     cause: str
-    """Such as `stopped`, `daemon failed`, `network` or `unknown`."""
+    """The cause, such as `stopped`, `daemon failed`, `network` or `unknown`."""
     confidence: Literal["certain", "likely", "unknown"]
-    """How far the cause can be relied on."""
+    """How reliable the cause is."""
     left: str | None
     """When it left, in ISO 8601 format."""
     back: str | None
     """When it rejoined; null if it has not."""
     culprits: list[int]
-    """The ids of the nodes at fault, where the cause names any."""
+    """The ids of the nodes at fault, if the cause identifies any."""
     detail: str
-    """A particular of the cause, such as an exit status."""
+    """Additional information, such as an exit status."""
     evidence: list[Event]
-    """The messages that it rests on. Their `node` is the one that logged them, unless the event has a field of that name."""
+    """The supporting messages. Their `node` is the node that logged them, unless the event has a field of that name."""
 
 
 class Explain(Diagnosed):
@@ -199,7 +199,7 @@ class Explain(Diagnosed):
     links_down: list[str]
     """A sentence for each direction of a link between members that is down."""
     explanations: list[Explanation]
-    """One for each node concerned."""
+    """An explanation for each node concerned."""
     faults: list[Fault]
     """Some of the findings, in an older form."""
 
@@ -223,4 +223,4 @@ class Quorum(Diagnosed):
     """The votes now, and with `--without` also the prediction."""
 
     cases: list[Prediction]
-    """The present state first."""
+    """The present state, followed by the prediction if one was requested."""
