@@ -1,3 +1,3 @@
-"""Commands for the people who run a cluster, and those that other programs call."""
+"""The administration command ``corosyncctl`` and the ``corosync-*`` tools."""
 
 from corosyncd import moved  # noqa: F401 - registers the former module paths

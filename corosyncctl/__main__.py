@@ -16,12 +16,12 @@ from corosyncd.extras import needs
 __all__ = ["COMMANDS", "main", "parser"]
 
 BUSY_SECONDS: Final = 10.0
-"""Seconds for which a command is repeated that the daemon cannot answer yet."""
+"""How long a command is retried while the daemon replies with TRY_AGAIN."""
 RETRY_SECONDS: Final = 0.2
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """Run one command and return its exit status; 3 where no daemon answers, or it refuses this user."""
+    """Run one command and return its exit status, which is 3 if the daemon is unreachable or denies access."""
     chosen, words = common_options().parse_known_args(command_line(arguments))
     if chosen.instance is not None:
         os.environ["COROSYNC_INSTANCE"] = chosen.instance
@@ -46,13 +46,13 @@ def main(arguments: list[str] | None = None) -> int:
         except Failed as error:
             print(f"corosyncctl: {printable_lines(str(error))}", file=sys.stderr)
             return error.status
-        except OSError as error:  # A file that was named, or that this user may not write.
+        except OSError as error:  # For example, a file argument is missing or not writable.
             print(f"corosyncctl: {error.filename or 'the system'}: {error.strerror}", file=sys.stderr)
             return FAILURE
 
 
 def explain(error: CorosyncError) -> str:
-    """What an error means to an administrator, and what to do."""
+    """Describe an error for an administrator, with the remedy."""
     if isinstance(error, AccessDenied):
         return "permission denied; run as root, or add the user to the group corosync-monitor (read-only) or to uidgid"
     if not isinstance(error, LibraryError):

@@ -1,7 +1,7 @@
 """Runs commands on nodes, in parallel: as a child process on this host, and elsewhere over ssh.
 
-Each command runs inside a small shell script that frames its output, so nothing that a login prints is taken for a reply. The
-other host needs only a POSIX shell.
+Each command runs inside a small shell script that frames its output, so login messages are not mistaken for a reply. The remote
+host needs only a POSIX shell.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ TIMEOUT_SECONDS: Final = 20.0
 EXIT_SECONDS: Final = 1.0
 """How long ssh may take to exit after the reply. A login's background job can keep it open indefinitely."""
 OPTIONS: Final = (
-    "IgnoreUnknown=*",  # Older clients lack the last three.
+    "IgnoreUnknown=*",  # Older clients do not support the last three options.
     "BatchMode=yes",
     "ConnectTimeout=10",
     "LogLevel=INFO",
@@ -38,18 +38,18 @@ OPTIONS: Final = (
     "ClearAllForwardings=yes",
     "ForwardX11=no",
     "Tunnel=no",
-    "ControlMaster=no",  # An existing master is used, but a new one would die with the command that started it.
+    "ControlMaster=no",  # Use an existing control master, but start none: it would die with the command that started it.
     "SessionType=default",
     "StdinNull=no",
     "ForkAfterAuthentication=no",
 )
-"""They override what ssh_config(5) sets for interactive logins, and leave alone how a host is reached."""
+"""Overrides for the interactive settings of ssh_config(5). They do not affect how a host is reached."""
 _DESCRIPTORS: Final = 16
-"""Enough for one host, with its lock and a command."""
+"""The file descriptors that one host needs for its lock and one command."""
 _SSH_FAILED: Final = 255
 _NOT_FOUND: Final = 127
 
-# One line without backslashes or exclamation marks, which some login shells interpret inside quotes. $0 is the frame's mark.
+# One line without backslashes or exclamation marks, which some login shells interpret inside quotes. $0 is the frame marker.
 _FIND: Final = 'PATH=$PATH:/usr/local/sbin:/usr/local/bin:/usr/sbin:/sbin; p=$(command -v "$1") || p=$1; shift; set -- "$p" "$@"'
 _SUDO: Final = 'test "$(id -u)" = 0 || set -- env LANGUAGE=C sudo -n -- "$@"'
 _FRAME: Final = 'echo "$0:started"; exec 3>&1; e=$({ %s >&3; } 2>&1); printf %%s "$0:errors:$e$0:end"'
@@ -67,7 +67,7 @@ _NO_SUDO: Final = re.compile(
 
 
 class TargetHost(NamedTuple):
-    """A node. ssh reaches it by its name or, failing that, by its address."""
+    """A host on which commands run. ssh connects to its name or, failing that, to its address."""
 
     name: str
     id: int = 0
@@ -81,14 +81,14 @@ class Reply(NamedTuple):
     output: str
     error: str
     unreachable: bool = False
-    """The host may be down, as opposed to refusing the login or the command."""
+    """Whether the host may be down, as opposed to refusing the login or the command."""
 
 
 class Session:
     """One running command. Its input stays open if ``request`` is None."""
 
     def __init__(self, words: Sequence[str], request: bytes | None) -> None:
-        """Start it. Raises OSError."""
+        """Start the command. Raises OSError."""
         self.received = bytearray()
         self._errors = _memory_file(b"")
         # Neither kind of input can raise SIGPIPE: one is a file, and the pipe's reading end stays open here.
@@ -105,7 +105,7 @@ class Session:
         self._feed.write(data)
 
     def receive(self, seconds: float) -> bool:
-        """Append to ``received`` what arrives first within this time. Return False at the end of the output."""
+        """Wait up to this time for output, and append it to ``received``. Return False at the end of the output."""
         assert self._process.stdout is not None
         poll = select.poll()
         poll.register(self._process.stdout, select.POLLIN)
@@ -127,7 +127,7 @@ class Session:
                 os.killpg(self._process.pid, signal.SIGKILL)
 
     def close(self, seconds: float = EXIT_SECONDS) -> tuple[int, str]:
-        """End the command, by force after this time. Return the exit status and standard error of the local process."""
+        """Wait up to this time for the command, then kill it. Return the local process's exit status and standard error."""
         self.end_input()
         with suppress(subprocess.TimeoutExpired):
             self._process.wait(seconds)
@@ -138,7 +138,7 @@ class Session:
 
 
 def _memory_file(data: bytes) -> IO[bytes]:
-    """A file that never reaches a disk, since a request may hold the key."""
+    """Return an in-memory file, since a request may contain the key and must not reach a disk."""
     file = os.fdopen(memfd_create("corosyncctl"), "w+b")
     file.write(data)
     file.seek(0)
@@ -156,11 +156,11 @@ class _Attempt(NamedTuple):
     diagnostics: str = ""
     """What ssh printed, if the login failed."""
     session: Session | None = None
-    """The command, if it was to stay running and does."""
+    """The session of a long-lived command that is still running."""
 
 
 class _Call:
-    """The sessions of one call, which an exception in the calling thread kills."""
+    """The sessions of one call. They are killed if the calling thread raises an exception."""
 
     def __init__(self, timeout: float, ready: bytes) -> None:
         self.timeout = timeout
@@ -184,10 +184,10 @@ class _Call:
 
 
 class Ssh:
-    """Reaches the hosts of one command, and remembers for each which destination works, and whether sudo does."""
+    """The ssh client of one command. It remembers each host's working destination, and whether sudo works there."""
 
     def __init__(self) -> None:
-        """No host is contacted yet."""
+        """Initialise the client without contacting any host."""
         self._destinations: dict[TargetHost, tuple[str, ...]] = {}
         self._without_sudo: dict[TargetHost, str] = {}
 
@@ -209,7 +209,7 @@ class Ssh:
     def open(
         self, commands: Mapping[TargetHost, Sequence[str]], ready: bytes, timeout: float
     ) -> dict[TargetHost, Session | Reply]:
-        """Start commands that keep running. Return the session of each that has printed ``ready``, or else its reply.
+        """Start long-lived commands. Return each host's session if it has printed ``ready``, and otherwise its reply.
 
         New hosts get a trial login first, so that no session has to wait for a host that is down.
         """
@@ -244,7 +244,7 @@ class Ssh:
                 raise
 
     def _privileged(self, call: _Call, host: TargetHost, words: Sequence[str], request: bytes) -> _Attempt:
-        """Use sudo for a login other than root. If it refuses, the login's own rights may be enough."""
+        """Run a command with sudo unless the login is root. If sudo refuses, try the login's own privileges."""
         if host.local:
             return _attempt(call, (), words, request, sudo=False)
         if host not in self._without_sudo:
@@ -259,7 +259,7 @@ class Ssh:
         return attempt._replace(reply=attempt.reply._replace(error=f"{attempt.reply.error}; {advice}"))
 
     def _logged_in(self, call: _Call, host: TargetHost, words: Sequence[str], request: bytes) -> _Attempt:
-        """Try each destination until a login succeeds. If none does, return the most telling failure."""
+        """Try each destination until a login succeeds. If none does, return the most informative failure."""
         failures = []
         for destination in [self._destinations[host]] if host in self._destinations else _destinations(host):
             attempt = _attempt(call, destination, words, request, sudo=host not in self._without_sudo)
@@ -282,7 +282,7 @@ def _destinations(host: TargetHost) -> Iterator[tuple[str, ...]]:
 
 
 def _attempt(call: _Call, destination: Sequence[str], words: Sequence[str], request: bytes, *, sudo: bool) -> _Attempt:
-    """Run a command once; on this host if there is no destination."""
+    """Run a command once, locally if there is no destination."""
     mark = secrets.token_hex(8)
     script = "; ".join([_FIND, *([_SUDO] if sudo else []), _FRAME % (_STREAMED if call.ready else _COLLECTED)])
     line = ["sh", "-c", script, mark, *words]

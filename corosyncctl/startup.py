@@ -10,13 +10,14 @@ from collections.abc import Sequence
 
 
 def command_line(arguments: Sequence[str] | None) -> Sequence[str]:
-    """The arguments of a command: those given to its ``main``, or the process's own.
+    """Return the arguments passed to a command's ``main``, or else those of the process.
 
-    A process of its own is set up as a C program is: SIGINT and SIGPIPE end it, and undecodable text passes unchanged.
+    In the second case, make the process behave like a C program: SIGINT and SIGPIPE terminate it, and undecodable bytes pass
+    through unchanged.
     """
     if arguments is not None:
         return arguments
-    gc.freeze()  # Or the collector looks through all modules once more before the process ends: a tenth of the command's time.
+    gc.freeze()  # Avoids a full collection at exit, which takes a tenth of the command's run time.
     signal.signal(signal.SIGINT, signal.SIG_DFL)
     signal.signal(signal.SIGPIPE, signal.SIG_DFL)
     for name in ("stdout", "stderr"):

@@ -1,4 +1,4 @@
-"""Tables and progress, through rich. It uses colour only on a terminal and without NO_COLOR, and never interprets names."""
+"""Tables and progress output, using rich. Markup is disabled, and colour needs a terminal and no NO_COLOR."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def table(*headings: str) -> Table:
 
 @contextmanager
 def progress(step: str, names: Iterable[str]) -> Iterator[Callable[[str, str, bool], None]]:
-    """Show whom a step is waiting for. Yields a function that prints a node's result and whether it is good."""
+    """Show the nodes that a step is waiting for. Yields a function that prints a node's result as a success or failure."""
     waiting, screen = list(names), console()
     width = max(map(len, waiting), default=0)
     with screen.status(text(f"{step}: {listed(waiting)}")) as spinner:

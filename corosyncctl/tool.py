@@ -12,20 +12,20 @@ T = TypeVar("T")
 
 FAILURE: Final = 1
 UNREACHABLE: Final = 3
-"""Exit status of corosyncctl where the daemon cannot be asked."""
+"""The exit status of corosyncctl if the daemon is unreachable."""
 
 
 class Failed(Exception):
-    """The command ends with this status; the text goes to stderr."""
+    """An error that terminates the command with an exit status and a message on standard error."""
 
     def __init__(self, text: str, status: int = FAILURE) -> None:
-        """``text`` is upstream's line."""
+        """Store the message and the exit status."""
         super().__init__(text)
         self.status = status
 
 
 def retry_while_busy(ask: Callable[[], T], attempts: int) -> T:
-    """Ask up to so many times, a second apart, while the daemon cannot answer yet. Raises what the last attempt raises."""
+    """Call ``ask`` up to ``attempts`` times, a second apart, while it raises TryAgain. The last attempt's error propagates."""
     for _ in range(attempts - 1):
         try:
             return ask()
@@ -35,19 +35,19 @@ def retry_while_busy(ask: Callable[[], T], attempts: int) -> T:
 
 
 def printable(text: str) -> str:
-    """Escape control characters, so that text from a file or another node cannot drive the terminal."""
+    """Escape control characters, so that text from a file or another node cannot control the terminal."""
     if text.isprintable():
         return text
     return "".join(letter if letter.isprintable() else ascii(letter)[1:-1] for letter in text)
 
 
 def printable_lines(text: str) -> str:
-    """As ``printable``, but keep line breaks."""
+    """Escape control characters other than line breaks."""
     return "\n".join(map(printable, text.split("\n")))
 
 
 def listed(names: Iterable[str], limit: int = 4) -> str:
-    """``a``, ``a and b``, ``a, b and c``; beyond ``limit`` names, ``a, b, c and 5 more``."""
+    """Join names as ``a, b and c``, or as ``a, b, c and 5 more`` if there are more than ``limit``."""
     words = list(dict.fromkeys(names))
     if len(words) > limit:
         words[limit - 1 :] = [f"{len(words) - limit + 1} more"]
@@ -55,14 +55,14 @@ def listed(names: Iterable[str], limit: int = 4) -> str:
 
 
 def counted(number: int, word: str) -> str:
-    """``1 vote``, ``2 votes``."""
+    """Format a number with its noun, as in ``1 vote`` and ``2 votes``."""
     return f"{number} {word}{'' if number == 1 else 's'}"
 
 
 def escaped(octets: bytes) -> str:
-    r"""Bytes as upstream's tools show them: printable ones as they are, ``\\`` for a backslash, ``\x0A`` for others.
+    r"""Escape bytes as upstream's tools do: ``\\`` for a backslash, and ``\x0A`` for an unprintable byte.
 
-    A byte from 0x80 on has eight digits, since upstream prints it as a negative number.
+    Bytes of 0x80 and above get eight digits, because upstream sign-extends them.
     """
     return "".join(_escaped_byte(byte) for byte in octets)
 
