@@ -97,15 +97,15 @@ def find_split(first: Electorate, second: Electorate, holdings: Holdings, *, dev
 
     With ``device``, the quorum device votes for one of them, whichever it may choose.
     """
-    judges = (first, second)
+    electorates = (first, second)
     # Maps the first set's votes and both sets' flags (has its configuration, has its tie breaker) to the best second set.
     best: dict[tuple[int, int], tuple[int, Claims, Claims]] = {(0, 0): (0, (), ())}
     for node, held in holdings.items():
         choices = {
-            (side, each.votes[node], ((each == judge) | (node == judge.tie_breaker) << 1) << 2 * side)
-            for side, judge in enumerate(judges)
+            (side, each.votes[node], ((each == electorate) | (node == electorate.tie_breaker) << 1) << 2 * side)
+            for side, electorate in enumerate(electorates)
             for each in held
-            if node in judge.votes and node in each.votes
+            if node in electorate.votes and node in each.votes
         }
         for (total, marks), (other, left, right) in list(best.items()):
             for side, votes, mark in sorted(choices):
@@ -114,10 +114,10 @@ def find_split(first: Electorate, second: Electorate, holdings: Holdings, *, dev
                 value = (other + votes, left, (*right, claim)) if side else (other, (*left, claim), right)
                 if key not in best or value[0] >= best[key][0]:
                     best[key] = value
-    both_judged = 0b0101
+    both_configured = 0b0101
     device_goes_to = (0, 1) if device and (first.device_votes or second.device_votes) else (None,)
     for (_, marks), (_, left, right) in best.items():
-        for chosen in device_goes_to if marks & both_judged == both_judged else ():
+        for chosen in device_goes_to if marks & both_configured == both_configured else ():
             if first.is_quorate(left, device=chosen == 0) and second.is_quorate(right, device=chosen == 1):
                 return [node for node, _ in left], [node for node, _ in right]
     return None

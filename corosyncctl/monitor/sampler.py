@@ -23,7 +23,7 @@ from corosyncctl.tool import printable
 
 BACKGROUND_SECONDS: Final = 5.0
 """The interval between background readings, between test messages, and between the points of a latency plot."""
-PATIENCE_SECONDS: Final = 4.0
+HUNG_SECONDS: Final = 4.0
 """A daemon that has not replied within this time counts as hung."""
 COMPARE_SECONDS: Final = 300.0
 RECHECK_SECONDS: Final = 20.0
@@ -78,7 +78,7 @@ class Sampler:
     def error(self) -> str:
         """Why ``last`` is not current; empty if it is."""
         asked_at = self._asked_at
-        if asked_at is not None and time.monotonic() - asked_at >= PATIENCE_SECONDS:
+        if asked_at is not None and time.monotonic() - asked_at >= HUNG_SECONDS:
             return HUNG
         return self._error
 
@@ -94,9 +94,7 @@ class Sampler:
             before = self._read_at
             if self.request(age):
                 for _ in range(2):  # A hung daemon is detected after the first wait. A slow one gets a second.
-                    if self._updated.wait_for(
-                        lambda: self._read_at > before or self.error not in ("", _STARTING), PATIENCE_SECONDS
-                    ):
+                    if self._updated.wait_for(lambda: self._read_at > before or self.error not in ("", _STARTING), HUNG_SECONDS):
                         break
             return None if self.error else self.last
 
