@@ -59,7 +59,7 @@ class Editor:
         ]
 
     def get(self, path: Path, key: str) -> str | None:
-        """Return a value of a section, whichever occurrence has it."""
+        """Return a key's value from whichever occurrence of a section has it."""
         return next((each[key] for each in reversed(self.sections(path)) if key in each), None)
 
     def put(self, path: Path, key: str, value: str | None) -> None:

@@ -64,7 +64,7 @@ def _adjust_quorum(file: Editor, votes: int, two_node: bool) -> None:
         return
     total = sum(node_votes(file))
     if file.get(NET, "algorithm") == "lms" and file.get(DEVICE, "votes") == str(total - votes - 1) and total:
-        file.put(DEVICE, "votes", str(total - 1))  # Enough for any one node, and too few for quorum by itself.
+        file.put(DEVICE, "votes", str(total - 1))  # Gives any one node quorum, but not the device alone.
         votes *= 2
     if expected := _number(file.get(QUORUM, "expected_votes") or "0"):
         # Expected votes above the listed total stand for future nodes, and a new node is one of those.

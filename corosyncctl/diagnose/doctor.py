@@ -44,7 +44,7 @@ def doctor(options: argparse.Namespace) -> int:
 
 
 def examine(facts: Facts) -> dict[str, Result]:
-    """Return each check's findings from the diagnosis, or else its own result."""
+    """Return each check's result. Findings of the diagnosis take precedence over running the check."""
     return {name: _findings(facts, name) or rule.check(facts) for name, rule in RULES.items()}
 
 

@@ -214,7 +214,7 @@ class Prediction(TypedDict):
     needed: int
     """The votes needed for quorum."""
     quorate: bool
-    """Whether the rest has quorum."""
+    """Whether the remaining members have quorum."""
     survives_next_loss: bool
     """Whether it would keep quorum after losing any one more member."""
 

@@ -101,7 +101,7 @@ def _decompressed(file: IO[bytes], name: str, skipped: Skipped) -> _Source:
 
 
 def _split(text: IO[str], skipped: Skipped) -> Lines:
-    """Split into lines, also at a run of NULs. A crash leaves one inside a file, and ``copytruncate`` at its start."""
+    """Split into lines, treating NULs as a line break. A crash or ``copytruncate`` can leave a run of them in a file."""
     number, pending, too_long = 1, "", False
     while chunk := text.read(_CHUNK):
         *complete, pending = (pending + chunk).split("\n")

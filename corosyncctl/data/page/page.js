@@ -57,7 +57,7 @@ function marks(view, concerns) {
     concerns(problem) ? [element("span", {class: `mark ${problem.severity}`, title: `${problem.cause} ${problem.next_step}`}, index + 1)] : []);
 }
 
-// Plots stretch what there is so far over their whole width.
+// Plots scale the available history to their full width.
 const covered = (view, first, longest) => Math.min(longest, Math.max(30, view.time - (first ?? view.time)));
 const timelineSeconds = (view) => covered(view, view.memberships[0]?.[0], view.history_seconds);
 
@@ -90,7 +90,7 @@ function linkCell(view, node, number) {
     element("span", {class: "muted"}, link.mtu ? `MTU ${link.mtu}` : ""), ...problems);
 }
 
-// Without quorum, this node is the one that is out, and it cannot know what the missing nodes did.
+// Without quorum, this node is the isolated one, and the state of the missing nodes is unknown.
 function nodeHistory(view, node) {
   return view.memberships.map(([time, members], index) => {
     const quorate = view.quorum[index][1];
