@@ -149,7 +149,7 @@ class _Guard:
                 theirs = electorate.is_quorate(electorate.claims(absent), device=not has_device)
                 if theirs or not (ours or (len(present), -min(present, default=0)) > (len(absent), -min(absent))):
                     raise Failed(
-                        f"this part of the cluster has no quorum of its own: {self._named(absent)} may be running, and be "
+                        f"this partition has no quorum of its own: {self._named(absent)} may be running, and be "
                         f"changed from there. Run the command on that side, or restore the connection{self._override(absent)}"
                     )
 

@@ -247,7 +247,7 @@ class Rollout:
         replaced = [host for host in self.files if host not in self._edited and not self.force]
         if lost := review.discarded(self.states, self.files, replaced, self.running_version):
             lines = "".join(f"{host.name} would lose {listed(items)}\n" for host, items in lost.items())
-            raise Failed(f"{lines}Copy what should stay into this node's file, or add --force to discard it")
+            raise Failed(f"{lines}Copy anything worth keeping into this node's file, or add --force to discard it")
         self._validated = True
 
     def check_quorum(self, *, device_stopped: bool = False) -> None:
@@ -387,7 +387,7 @@ def _problem(operation: str, reply: Json) -> str:
 
 def _skip_hint(hosts: Iterable[TargetHost]) -> str:
     flags = " ".join(f"--skip {host.name}" for host in hosts)
-    return flags and f"; to leave out what is down, add {flags}"
+    return flags and f"; to skip the nodes that are down, add {flags}"
 
 
 def _needs_partner(state: State) -> str:

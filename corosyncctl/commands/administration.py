@@ -68,7 +68,7 @@ def leave(options: argparse.Namespace) -> int:
         print(f"Refused: {objection}", file=sys.stderr)
         return REFUSED
     if options.check:
-        print(f"This node may leave: {'the others stay' if snapshot.quorate else 'this part of the cluster is not'} quorate.")
+        print(f"This node may leave: {'the others stay' if snapshot.quorate else 'this partition is not'} quorate.")
         return 0
     with Cfg() as cfg:
         try:

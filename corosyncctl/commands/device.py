@@ -120,7 +120,7 @@ def _refuse_namesake(rollout: Rollout, nodes: Clients, server: ServerState, host
             "totem.cluster_name, run corosyncctl config sync, and restart the nodes one at a time"
         )
     if server.signed_before and not certified:
-        print(printable(f"Warning: {host.name} has served a cluster named '{nodes.cluster}' before. No two may share a name."))
+        print(printable(f"Warning: {host.name} has served a cluster named '{nodes.cluster}' before. Names must be unique."))
 
 
 def _refuse_mixed_algorithms(rollout: Rollout, server: ServerState, algorithm: str) -> None:

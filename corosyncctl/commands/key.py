@@ -111,7 +111,7 @@ def by_hand(names: Iterable[str], path: str) -> str:
 A node with a different key from the others is cut off, so give the new one to all: {", ".join(names)}.
 'corosyncctl key rotate --ssh' does and checks all of this. By hand:
 
-1  Make the key on this node:               corosyncctl key generate -k {path}.new
+1  Generate the key on this node:           corosyncctl key generate -k {path}.new
 2  Copy it to {path}.new on every other node, over a secure channel, with mode 0400.
 3  Compare on every node:                   sha256sum {path}.new
 4  If all are equal, on every node:         mv {path}.new {path}

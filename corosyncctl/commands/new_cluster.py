@@ -86,7 +86,7 @@ def new(options: argparse.Namespace) -> int:
         print(f"{error.filename} cannot be written: {error.strerror}", file=sys.stderr)
         return 1
     print(f"{output}  written: {len(options.node)} node{'s' if len(options.node) > 1 else ''}, encrypted")
-    print(f"{options.key_file}  {'written: keep it secret' if key_made else 'kept: it existed already'}")
+    print(f"{options.key_file}  {'written: keep it secret' if key_made else 'kept: it already exists'}")
     for path in superseded:
         print(f"{path}  renamed to {path}.bak")
     if tools and (not options.output or output == yaml_path):

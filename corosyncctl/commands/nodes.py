@@ -303,5 +303,5 @@ def _mention_two_node(rollout: Rollout) -> None:
     elif len(editor(path, text).sections(NODES)) == 2 and TWO_NODE not in settings and not has_arbiter:
         print(
             "With two nodes, the loss of either costs quorum. Add a quorum device (corosyncctl device add HOST). Or, with "
-            "fencing, set 'two_node: 1' in the quorum section and run corosyncctl config sync; --two-node does that at once."
+            "fencing, set 'two_node: 1' in the quorum section and run corosyncctl config sync; --two-node sets it from the start."
         )

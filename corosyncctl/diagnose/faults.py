@@ -132,7 +132,7 @@ def lossy(seen: Vantage, links: Links, inner: Sequence[Finding]) -> Iterator[Fin
         return
     events = sorted((each for own in signs.values() for each in own), key=lambda each: each.time)
     links = [(node, link) for node, link in links if _concerns(signs.get(node.name, []), link)]
-    where = f"on the way to {listed(signs)}, last logged at {events[-1].time:%H:%M:%S}."
+    where = f"on the path to {listed(signs)}, last logged at {events[-1].time:%H:%M:%S}."
     shrunk = [each for each in seen.last("link_mtu_low") if each.time >= events[0].time - _MTU_AFTERMATH]
     if shrunk or any(each.fields.get("mtu_suspected") for each in events):
         up = [(node, link) for node, link in links if link.connected]  # It does not explain a link that is down.

@@ -23,7 +23,7 @@ _DEVICE: Final = {
     "not registered": ("corosync-qdevice is not running", "Run on {}: systemctl start corosync-qdevice", ()),
     "not voting": (
         "corosync-qdevice is registered, but casts no vote",
-        "Check corosync-qnetd on the device's host, and the way to it (TCP port 5403).",
+        "Check corosync-qnetd on the device's host, and the network path to it (TCP port 5403).",
         ("corosync-qnetd is down or unreachable", "it votes for another partition", "corosync-qdevice is hung"),
     ),
 }
@@ -85,7 +85,7 @@ def unstable(seen: Vantage, inner: Sequence[Finding]) -> Iterator[Finding]:
             rings = []
     explained = any(each.links or each.id == "node-flapping" for each in inner)
     if len(rings) >= REPEATS and not explained and not any(node.reachable for node in seen.view.missing):
-        summary = f"The ring has re-formed {len(rings)} times since {moment(rings[0].time)}, although no node came or went."
+        summary = f"The ring has re-formed {len(rings)} times since {moment(rings[0].time)}, although no node joined or left."
         causes = ("packet loss", "a member pauses", "a second host has a node's address")
         found = seen.finding("ring-unstable", Severity.WARN, summary, "Check the members' logs.", rings)
         yield found.uncertain("corosyncctl doctor, on each node", *causes)

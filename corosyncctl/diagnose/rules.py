@@ -36,7 +36,7 @@ FEW_RETRANSMITS: Final = 10
 _NEW_TIMERS: Final = listed(f"totem.{key}: {value}" for key, value in FAILURE_TIMERS.items())
 _QUICK_TIMERS: Final = (
     f"For 4 s at any cluster size, set {_NEW_TIMERS} on every node, then reload. "
-    "Network outages, pauses for VM migration and the sbd or watchdog timeouts must fit."
+    "Check that this suits your network outages, VM migration pauses, and sbd or watchdog timeouts."
 )
 _FORMER_TIMERS: Final = {"totem.token": 1700, "totem.token_coefficient": 0}
 """The timers that ``config new`` wrote in version 0.1.0."""
@@ -170,7 +170,7 @@ def token(facts: Facts) -> Result:
     text = f"the token timeout is {facts.token * 1000:.0f} ms"
     if facts.token >= SHORT_TOKEN:
         return Result(Severity.PASS, text)
-    return Result(Severity.WARN, text, "Raise totem.token, unless these hosts never pause for as long.")
+    return Result(Severity.WARN, text, "Raise totem.token, unless these hosts never pause for that long.")
 
 
 def consensus(facts: Facts) -> Result:
@@ -243,7 +243,9 @@ def _knet_mtu(facts: Facts) -> Result:
     if unmeasured := [node.name for node, link in links if not link.connected or 0 < (link.mtu or 0) <= UNDISCOVERED_MTU]:
         return Result(Severity.SKIP, f"not measured on every link to {listed(unmeasured)}")
     smallest = min((link.mtu for _, link in links if link.mtu), default=0)
-    return Result(Severity.PASS, f"knet sends up to {smallest} bytes of payload per packet" if smallest else "no path is narrow")
+    return Result(
+        Severity.PASS, f"knet sends up to {smallest} bytes of payload per packet" if smallest else "no reduced path MTU was found"
+    )
 
 
 def _without_peers(facts: Facts) -> Result:
@@ -267,7 +269,7 @@ def bonds(facts: Facts) -> Result:
         if any(word in bond.mode for word in DOUBTFUL_BONDS):
             return Result(Severity.WARN, f"{bond.name}: the mode is {bond.mode}", "Use active-backup or LACP (802.3ad).")
     names = ", ".join(bond.name for bond in facts.bonds)
-    return Result(Severity.PASS, f"{names}: a dead port is detected quickly" if names else "the ring uses none")
+    return Result(Severity.PASS, f"{names}: a dead port is detected quickly" if names else "the ring uses no bond")
 
 
 def clock(facts: Facts) -> Result:
@@ -366,7 +368,7 @@ def losses(facts: Facts) -> Result:
     text = f"{snapshot.frames_resent:,} of {snapshot.frames_sent:,} frames were retransmitted"
     if snapshot.frames_resent <= max(FEW_RETRANSMITS, LOST_SHARE * snapshot.frames_sent):
         if snapshot.stalled or any(each.id == "ring-unstable" for each in facts.findings):
-            return Result(Severity.SKIP, "this node's retransmits say little while the ring is stalled or unstable")
+            return Result(Severity.SKIP, "the retransmit count is unreliable while the ring is stalled or unstable")
         return Result(Severity.PASS, text)
     advice = "Look for errors and drops on the interfaces (ip -s link) and in full receive buffers (nstat UdpRcvbufErrors)."
     return Result(Severity.WARN, text, advice)
@@ -411,7 +413,7 @@ RULES: Final = {
     ),
     "token": Rule(token, f"warning below {SHORT_TOKEN * 1000:.0f} ms", "https://github.com/corosync/corosync/pull/600"),
     "consensus": Rule(
-        consensus, f"warning below {CONSENSUS_FACTOR} token timeouts with three nodes and more", "corosync.conf(5), consensus"
+        consensus, f"warning below {CONSENSUS_FACTOR} token timeouts with three or more nodes", "corosync.conf(5), consensus"
     ),
     "network": Rule(
         network,
@@ -448,6 +450,6 @@ RULES: Final = {
     "pauses": Rule(pauses, "none in 24 h", "cmap_keys(8), stats.schedmiss"),
     "losses": Rule(losses, f"warning above {LOST_SHARE:.0%} of the frames", "cmap_keys(8), stats.srp.mcast_retx"),
     "encryption": Rule(encryption, "every packet is encrypted", "corosync.conf(5), crypto_cipher"),
-    "confinement": Rule(confinement, "none: it shows what is in force", "landlock(7), seccomp(2), capabilities(7)"),
+    "confinement": Rule(confinement, "none; for information only", "landlock(7), seccomp(2), capabilities(7)"),
 }
 """Every rule, in the order in which the findings are shown."""

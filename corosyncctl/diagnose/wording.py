@@ -32,8 +32,8 @@ _CABLES: Final = "Check the cables, switch ports and firewall of {culprits}."
 _DARK: Final = "the host is off or hung; its network, or the path between these nodes, has failed; a firewall drops its packets"
 _INCOMPATIBLE: Final = "the two nodes use different ports, keys, transports or node lists"
 _SYNC: Final = "On a node with the correct file, run corosyncctl config sync, then restart the daemon of {culprits}."
-_RESTARTED: Final = "the daemon is still down; a firewall, or another port, key or node list, keeps the restarted daemon out"
-_UNRECORDED: Final = "the cause above; another that only the node's own log shows"
+_RESTARTED: Final = "the daemon is still down; a firewall, or a different port, key or node list, keeps the restarted daemon out"
+_UNRECORDED: Final = "the cause above; a cause that only the node's own log shows"
 WORDS: Final = {
     Cause.STOPPED: Words("daemon-stopped", "it was shut down cleanly", "Run on {culprits}: systemctl start corosync"),
     Cause.KILLED: Words(
@@ -78,7 +78,7 @@ WORDS: Final = {
     Cause.NETWORK: Words("network-failed", "the network between {culprits} and the others failed", _CABLES, _DARK),
     Cause.BROKEN_PAIR: Words(
         "broken-pair",
-        "{culprits} cannot reach each other, although others reach both",
+        "{culprits} cannot reach each other, although other nodes reach both",
         "Check firewall rules, VLANs and switch ports between these two.",
         "the path between the two is blocked; one of them was paused or restarted meanwhile; heavy packet loss",
     ),
@@ -94,7 +94,7 @@ WORDS: Final = {
         f"{_SYNC} If it was removed from the cluster, stop its daemon instead.",
         "its node list is outdated; this node's list is outdated",
     ),
-    Cause.SETTINGS: Words("settings-mismatch", "the daemons are running, but {culprits} has another {detail}", _SYNC),
+    Cause.SETTINGS: Words("settings-mismatch", "the daemons are running, but {culprits} has a different {detail}", _SYNC),
     Cause.FIREWALL: Words(
         "firewall",
         "its daemon is running, but a firewall or heavy loss blocks the ring ({detail})",
@@ -126,7 +126,7 @@ WORDS: Final = {
     ),
     Cause.UNKNOWN: Words(
         "node-missing",
-        "nothing has come from it, and no departure is recorded",
+        "nothing has been received from it, and no departure is recorded",
         "Check that the host is up, and that its daemon is running with the same file: corosyncctl config diff",
         f"its daemon is not running; {_DARK}; {_INCOMPATIBLE}",
     ),

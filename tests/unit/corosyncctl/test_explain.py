@@ -45,7 +45,7 @@ def test_a_cause_with_its_confidence_evidence_and_next_step() -> None:
     assert text_of(records, 1, 2) == (
         "node3 left at 2026-03-01 10:00:09: it was shut down cleanly. [daemon-stopped]\n"
         "This is likely, not certain: there is no record of node3 here (--record node3=FILE).\n"
-        "Possible causes: the daemon is still down; a firewall, or another port, key or node list, keeps the restarted "
+        "Possible causes: the daemon is still down; a firewall, or a different port, key or node list, keeps the restarted "
         "daemon out. To tell them apart: corosyncctl explain --ssh\n"
         "\n"
         "node1  03-01 10:00:09.0  left         3 was shut down by sysadmin\n"
@@ -114,7 +114,7 @@ def test_a_node_that_was_back_is_not_missing_for_the_old_reason() -> None:
     records = {2: [line(0, ALL), line(9, "A new membership (1.d) was formed. Members left: 3")]}
     records[2] += [line(12, "A new membership (1.11) was formed. Members joined: 3"), line(20, START)]
     assert why_left(records, 2, 3).cause is Cause.UNKNOWN
-    assert text_of(records, 1, 2, here=2).startswith("node3 is not a member: nothing has come from it")
+    assert text_of(records, 1, 2, here=2).startswith("node3 is not a member: nothing has been received from it")
     records[2] += [line(21, UNREADABLE.format(1)), line(22, UNREADABLE.format(3))]
     assert text_of(records, 2, here=2).startswith("node1 and node3 are not members: packets cannot be read, since the key")
 
