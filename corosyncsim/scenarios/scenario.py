@@ -254,11 +254,6 @@ def _knet(given: Command) -> KnetOptions | None:
     return knet
 
 
-def load_of(load: Load) -> Command:
-    """The command that lets programs send by chance."""
-    return Command("load", (), _options_of(load, IDLE))
-
-
 def load(given: Command) -> Load:
     """What a ``load`` command asks for; raises BadScenario."""
     given.allow(_names(Load))
