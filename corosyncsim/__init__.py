@@ -1,4 +1,4 @@
-"""The simulator: the real protocol core on virtual time, under faults, watched by property checkers."""
+"""A deterministic simulator that runs the real protocol core on virtual time, injects faults and checks properties."""
 
 from importlib import import_module
 from typing import TYPE_CHECKING, Final
@@ -16,7 +16,7 @@ _MODULES: Final = {"Cluster": "cluster", "Conditions": "network", "MakeCluster":
 
 
 def __getattr__(name: str) -> object:
-    """Import on first use: pytest loads this package for its plugin, even where the daemon's dependencies are missing."""
+    """Import on first use, because pytest loads this package for its plugin even if the daemon's dependencies are missing."""
     if name not in _MODULES:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     return getattr(import_module(f"{__name__}.{_MODULES[name]}"), name)

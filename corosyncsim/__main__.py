@@ -1,7 +1,7 @@
-"""The simulator's command: ``run`` and ``campaign`` over many seeds, ``replay`` to read one, or a scenario.
+"""The simulator's command line: ``run`` and ``campaign`` check many seeds, and ``replay`` shows one seed or scenario.
 
-Exit status: 0 when every property held in every run, 1 when one was violated, a run could not be judged or a campaign missed a
-mechanism, 2 for a wrong command line, 130 when it was interrupted.
+Exit status: 0 if every property held in every run; 1 if a property was violated, a run could not be checked or a campaign missed
+a mechanism; 2 for a usage error; 130 if interrupted.
 """
 
 from __future__ import annotations
@@ -38,20 +38,20 @@ SEEDS_LIMIT = 1_000_000
 NODES_LIMIT = 16
 JOBS_LIMIT = 256
 SHRUNK_LIMIT = 3
-"""Failing seeds of one command that are shrunk."""
+"""Maximum number of failing seeds that one command shrinks."""
 CAMPAIGN = ("--level", "cluster", "--links", "1-2", "--encrypted", "--nodes", "2-5", "--minutes", "0.5")
-"""The options of ``run`` and ``replay`` that give a campaign's runs."""
+"""The options with which ``run`` and ``replay`` reproduce a campaign's runs."""
 CAMPAIGN_SEEDS = (1, 1000)
 PROGRESS_SEEDS = 50
-"""A campaign prints a line after so many seeds, so that its log shows where to resume."""
+"""Number of seeds between a campaign's progress lines, which show where to resume."""
 EXIT_WRONG = 2
 EXIT_INTERRUPTED = 128 + 2
 EXIT_READER_GONE = 128 + 13
-"""As a shell reports a death by SIGPIPE: whoever read the output has closed it."""
+"""The status that a shell reports for SIGPIPE. Used when the reader closes standard output."""
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Run the command; returns its exit status."""
+    """Run the command and return its exit status."""
     parser = _parser()
     options = parser.parse_args(arguments)
     if not options.links and (options.encrypted or (options.defect and needs_links(options.defect))):
@@ -61,7 +61,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     try:
         return _replay(options) if options.command == "replay" else _run(options)
     except BrokenPipeError:
-        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())  # or the interpreter complains about it once more
+        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())  # Otherwise the flush at exit fails too.
         return EXIT_READER_GONE
 
 
@@ -117,7 +117,7 @@ def _plan(options: argparse.Namespace, seed: int) -> Plan:
 
 
 def _range(least: int, most: int) -> Callable[[str], tuple[int, int]]:
-    """A parser of ``5`` and ``3-7`` within limits, for argparse."""
+    """Return an argparse type that accepts a number or a range, such as ``5`` or ``3-7``, within the given limits."""
 
     def parse(text: str) -> tuple[int, int]:
         first, _, last = text.partition("-")
@@ -176,7 +176,7 @@ def _run(options: argparse.Namespace) -> int:
 
 
 def _judged(options: argparse.Namespace, seeds: range) -> Generator[Done[int, Report], None, None]:
-    """The seeds' runs in their order, as many at a time as there are jobs."""
+    """Run the seeds on ``--jobs`` processes, and yield the results in seed order."""
 
     def judge(seed: int) -> Report:
         plan = _plan(options, seed)
@@ -188,13 +188,13 @@ def _judged(options: argparse.Namespace, seeds: range) -> Generator[Done[int, Re
 
 
 def _complaints(run: Done[int, Report]) -> list[str]:
-    """What is wrong with a seed's run, a line each."""
+    """Return one line for each problem found in a run."""
     lines = [run.failure] if run.result is None else told(run.result.violations)
     return [f"seed {run.of}: {line}" for line in lines]
 
 
 def _print_shrunk(options: argparse.Namespace, reports: Sequence[Report]) -> None:
-    """The first seeds that failed, each as a short scenario."""
+    """Shrink the first few failing seeds, and print each as a short scenario."""
 
     def shrunk(report: Report) -> str:
         plan, first = _plan(options, report.seed), report.violations[0].number
@@ -208,9 +208,9 @@ def _print_shrunk(options: argparse.Namespace, reports: Sequence[Report]) -> Non
 
 @contextmanager
 def _progress(seeds: int) -> Iterator[Callable[[], None]]:
-    """Something to call behind each seed; it moves a progress bar where somebody watches.
+    """Yield a callback that advances a progress bar by one seed. The bar is shown only on a terminal.
 
-    The bar has no thread of its own: processes are forked beside it.
+    It has no refresh thread, because worker processes are forked while it is displayed.
     """
     if not sys.stderr.isatty():
         yield lambda: None
@@ -221,7 +221,7 @@ def _progress(seeds: int) -> Iterator[Callable[[], None]]:
     except ImportError:
         yield lambda: None
         return
-    # What is printed goes above the bar only where it goes to a terminal, too: else a file would miss it.
+    # Route standard output through the bar only if it is a terminal too, or a redirected file would miss the output.
     screen = sys.stdout.isatty()
     with Progress(console=Console(stderr=True), auto_refresh=False, redirect_stdout=screen) as bar:
         task = bar.add_task("seeds", total=seeds)
@@ -230,7 +230,7 @@ def _progress(seeds: int) -> Iterator[Callable[[], None]]:
 
 
 def _mutant(plan: Plan, name: str | None) -> Mutant | None:
-    """The deliberate defect of this name stands in the second node of the plan."""
+    """Assign the named defect, if any, to the plan's second node."""
     return (name, plan.node_ids[1]) if name else None
 
 
@@ -256,7 +256,7 @@ def _replay(options: argparse.Namespace) -> int:
 
 
 def _play(options: argparse.Namespace) -> int:
-    """Play a scenario file: print it with what really happens."""
+    """Run a scenario file, and print it with the actual output of each block."""
     path = Path(options.seed)
     try:
         played, runner = perform(path.read_text("utf-8"), print if options.frames else None, frames=options.frames)

@@ -1,4 +1,4 @@
-"""A whole simulated cluster: the kernel, the network, the recorder and the nodes, put together from a plan."""
+"""A simulated cluster, assembled from a plan: the kernel, the network, the recorder and the nodes."""
 
 from __future__ import annotations
 
@@ -30,11 +30,11 @@ from libcpg.session import Event
 
 PROBE_INTERVAL: Final = 0.02
 HOLD: Final = 5000
-"""``totem.quarantine_hold`` unless a plan sets it: generated runs are much shorter than the daemon's default."""
+"""The default ``totem.quarantine_hold`` in milliseconds. The daemon's default is much longer than a generated run."""
 
 
 class Cluster:
-    """The world of one run; ``nodes`` in ascending order of their ids."""
+    """The simulated cluster of one run. ``nodes`` is ordered by node id."""
 
     def __init__(
         self,
@@ -60,13 +60,13 @@ class Cluster:
             *plan.node_ids,
             *(mistake.host for mistake in plan.mistakes if mistake.host not in plan.node_ids),
         )
-        """Every machine of the network, those with node lists that no ring can be formed with among them."""
+        """All hosts on the network, including those whose node list keeps them out of every ring."""
         self.key_file = encryption(plan.seed) if plan.knet and plan.knet.encrypted else None
-        """What a node reads at startup and at a reload."""
+        """The key that a node reads at startup and on reload."""
         self.spoilt_links: dict[int, Callable[[Knet], None]] = {}
-        """Deliberate defects of knet, by node."""
+        """Deliberate knet defects, by node."""
         self.networks = [self._network(link) for link in range(plan.knet.links if plan.knet else 1)]
-        """One for each link of knet."""
+        """One network per knet link."""
         self.network = self.networks[0]
         for network in self.networks:
             network.counters = self.network.counters
@@ -93,7 +93,7 @@ class Cluster:
         self.odd_nodes = OddNodes(self, make)
         self._machines = self.nodes | self.odd_nodes.nodes
 
-    # For scenarios: what a test does with a cluster, besides letting a plan's chance do it.
+    # Manual control, for tests and scenarios.
 
     def start(self) -> None:
         """Start every node."""
@@ -101,21 +101,21 @@ class Cluster:
             node.start()
 
     def run(self, seconds: float) -> None:
-        """Let so much simulated time pass."""
+        """Advance simulated time by ``seconds``."""
         self.kernel.run_until(self.kernel.now + seconds)
 
     def run_until(self, reached: Callable[[], bool], seconds: float) -> bool:
-        """Let time pass until ``reached()`` is true, ``seconds`` at most; whether it came to that."""
+        """Advance time until ``reached()`` is true, for at most ``seconds``. Return whether it became true."""
         return wait(self, self.kernel.now + seconds, reached) is not None
 
     def program(self, node_id: int, on_event: Callable[[Event], None] | None = None) -> Member:
-        """A new libcpg-like program on a node of a cluster with services; raises ValueError on a bare ring."""
+        """Start a client with a libcpg-like interface on a node. Raises ValueError if the cluster has no services."""
         if not isinstance(self.programs, Population):
             raise ValueError("the nodes of a bare ring serve no programs: give the plan services")
         return Member(self.programs.services, node_id, on_event)
 
     def partition(self, *sides: Collection[int]) -> None:
-        """Cut the network into these sides; nodes that none of them names are a side together. ``heal`` takes it back."""
+        """Partition the network into ``sides`` until ``heal`` is called. Unlisted nodes form one additional side."""
         self.heal()
         named = {node_id for side in sides for node_id in side}
         parts = [set(side) for side in sides] + [set(self.nodes) - named]
@@ -171,11 +171,11 @@ class Cluster:
         return ring
 
     def ring_ids(self) -> set[RingId]:
-        """The rings that the live nodes belong to, or try to form."""
+        """Return the ids of the rings that the running nodes belong to or are forming."""
         return {node.core.ring_id for node in self.nodes.values() if node.core is not None}
 
     def leaving(self) -> frozenset[Process]:
-        """The incarnations between two configurations, without those that have not had any."""
+        """Return the incarnations that have left one configuration but not yet installed the next."""
         return frozenset(
             node.process
             for node in self.nodes.values()
@@ -183,7 +183,7 @@ class Cluster:
         )
 
     def still_apart(self) -> list[str]:
-        """Why the live nodes are not one configuration: one line each, empty when they are."""
+        """Return the reasons why the running nodes do not share one configuration, or an empty list if they do."""
         live = [node for node in self.nodes.values() if node.power is not Power.DOWN]
         everybody = tuple(node.node_id for node in live)
         reasons = []
@@ -201,7 +201,7 @@ class Cluster:
 
 
 def wait(cluster: Cluster, end: float, reached: Callable[[], bool]) -> float | None:
-    """The time at which ``reached`` became true, looked at now and then until ``end``; None if it did not."""
+    """Advance time, polling ``reached``. Return the time at which it became true, or None if ``end`` came first."""
     while not reached():
         if cluster.kernel.now >= end:
             return None

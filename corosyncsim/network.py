@@ -1,15 +1,14 @@
-"""The simulated network: datagrams between configured nodes, late, lost, doubled, out of order, damaged, or cut off.
+"""The simulated network, which can delay, drop, duplicate, reorder and corrupt datagrams, or partition the nodes.
 
-Every ordered pair of nodes is a way of its own with its own base delay. A way is first in, first out, except for the
-datagrams that chance sends by a detour. Consecutive frames of one multicast that fare alike travel as one train of equal
-segments, cut by the transport's own rule, as generic receive offload hands them to a daemon.
+Every ordered pair of nodes has its own path with its own base delay. A path is FIFO, except for datagrams randomly chosen to take
+a detour. Consecutive unimpaired frames of one multicast travel as a train of equal-sized segments, split by the transport's own
+rule, just as generic receive offload presents them to a daemon.
 
-There is one network below the rings of a run, or one for each link of knet. With ``Conditions.rate``, each host sends
-through a ``Bottleneck``, and a train arrives when its last datagram does.
+A run has one network, or one per knet link. With ``Conditions.rate``, each host sends through a ``Bottleneck``, and a train
+arrives when its last datagram does.
 
-Damage goes no deeper than a datagram checksum would let through: a damaged datagram either vanishes, or arrives so that its
-first bytes or its length give it away. A flipped bit inside an otherwise valid frame cannot be told from a valid frame by any
-member of the protocol, so it proves nothing about it.
+Corruption is always detectable from a datagram's first bytes or its length. Totem relies on the UDP checksum and cannot detect a
+flipped bit in an otherwise valid frame, so injecting one would prove nothing.
 """
 
 from __future__ import annotations
@@ -24,28 +23,28 @@ from corosyncd.transport.datagrams import ETHERNET_SEGMENT, trains
 from corosyncsim.model.kernel import Kernel
 
 WAY_DATAGRAMS_LIMIT: Final = 4096
-"""Datagrams that one way holds at a time; more are dropped, as by a router's full queue."""
+"""Maximum datagrams in flight on one path. Further ones are dropped, as by a router whose queue is full."""
 
 PACKET_OVERHEAD: Final = 42
 """Bytes of Ethernet, IPv4 and UDP headers."""
 NOISE_LIMIT: Final = 65_535
-"""Bytes of a datagram that is nothing but foreign bytes."""
+"""Maximum size in bytes of a datagram of random noise."""
 SELF_DELAY: Final = 20e-6
 REPLAY_DELAY: Final = 2.0
-"""Seconds, in the mean."""
+"""Mean delay of a replayed datagram, in seconds."""
 ICMP_BURST: Final = 6.0
-"""Refusals that a host sends one peer at once (Linux, ``net.ipv4.icmp_ratelimit``) ..."""
+"""Number of ICMP errors that a host sends to one peer in a burst (Linux, ``net.ipv4.icmp_ratelimit``)."""
 ICMP_RATE: Final = 1.0
-"""... and how many more a second."""
+"""Sustained rate of ICMP errors to one peer, per second."""
 FRAME_TYPE_OFFSET: Final = 3
 SMALLEST_FRAME: Final = 25
 CHECKED_WHOLE: Final = (0, 3, 4)
-"""Tokens, joins and commit tokens say in their fixed part how long they are, so that they show a cut anywhere."""
+"""Frame types whose header determines their length, so that any truncation is detectable: token, join and commit token."""
 
 
 @dataclass(frozen=True, slots=True)
 class Conditions:
-    """How ways behave: delays in seconds, the rest probabilities for each datagram."""
+    """The network's behaviour. Delays are in seconds, and probabilities apply to each datagram."""
 
     delay: float = 0.001
     jitter: float = 0.2
@@ -56,14 +55,14 @@ class Conditions:
     detour: float = 0.0
     damage: float = 0.0
     replay: float = 0.0
-    """Somebody records the datagram and sends it again, seconds later."""
+    """Probability that a datagram is captured and replayed seconds later."""
     trains: bool = True
     rate: float = 0.0
-    """Bits per second that each host can send; 0 is unlimited. Like ``queue``, it is fixed when the network is made."""
+    """Bits per second that each host can send, or 0 for no limit. Like ``queue``, it cannot change during a run."""
     queue: int = 1000
-    """Datagrams that can wait for a host's link."""
+    """Length of each host's transmit queue, in datagrams."""
     backpressure: bool = False
-    """Whether a full queue refuses knet's datagrams, as a host's own does, instead of dropping them, as a router's does."""
+    """Whether a full queue rejects knet's datagrams, like a local socket, instead of dropping them, like a router."""
 
     def __post_init__(self) -> None:
         if not self.rate >= 0 or self.queue < 1:
@@ -77,13 +76,13 @@ class Conditions:
         return ", ".join([f"delay {self.delay * 1000:.2f} ms", *said, "in trains" if self.trains else "frame by frame"])
 
     def calm(self) -> Conditions:
-        """The same delays without any misfortune."""
+        """Return the same conditions without loss, duplication, reordering, corruption, replay or tail latency."""
         return replace(self, tail_probability=0.0, loss=0.0, duplication=0.0, detour=0.0, damage=0.0, replay=0.0)
 
 
 @dataclass(slots=True)
 class Counters:
-    """What became of the datagrams."""
+    """Datagram counts by outcome."""
 
     sent: int = 0
     delivered: int = 0
@@ -106,14 +105,14 @@ class Bottleneck:
         self._departures: deque[float] = deque()
 
     def room(self, now: float) -> int:
-        """Datagrams that the queue can still take."""
+        """Return how many more datagrams the queue can take."""
         departures = self._departures
         while departures and departures[0] <= now:
             departures.popleft()
         return self._packets - len(departures)
 
     def enqueue(self, size: int, segment_size: int, now: float) -> tuple[int, float]:
-        """Queue a train of ``size`` bytes. Returns how many of them fit, and when those will have been transmitted."""
+        """Queue a train of ``size`` bytes. Return how many bytes fit, and when they will have been transmitted."""
         size = min(size, segment_size * self.room(now))
         departures = self._departures
         departure = departures[-1] if departures else now
@@ -143,9 +142,10 @@ class _Way:
 
 
 class Network:
-    """Carries frames between ``node_ids``; ``arrive(node id, buffer, segment size, sender)`` is called at each arrival.
+    """Carries frames between ``node_ids``, calling ``arrive(node id, buffer, segment size, sender)`` for each arrival.
 
-    Where ``port_closed(node id)`` nothing arrives: the host answers, and ``refused(sender, receiver, offender)`` is called.
+    While ``port_closed(node id)`` is true, the host returns ICMP errors instead, which call ``refused(sender, receiver,
+    offender)``.
     """
 
     def __init__(
@@ -159,18 +159,18 @@ class Network:
         damaged: Callable[[Random, bytes], bytes] | None = None,
         spread: tuple[float, float] = (0.6, 1.6),
     ) -> None:
-        """``damaged`` damages a packet of knet; without it the network carries the frames themselves.
+        """``damaged`` corrupts a knet packet. Without it, the network carries plain Totem frames.
 
-        Each way's delay is that of ``conditions`` times a factor within ``spread``.
+        Each path's delay is that of ``conditions``, multiplied by a random factor in the range ``spread``.
         """
         self.conditions = conditions
         self.counters = Counters()
         self.egress = {host: Bottleneck(conditions.rate, conditions.queue) for host in node_ids if conditions.rate}
-        """By host: what all its outgoing datagrams pass through."""
+        """The bottleneck for each host's outgoing datagrams."""
         self.ingress: dict[int, Bottleneck] = {}
-        """By host: the same for incoming datagrams."""
+        """The bottleneck for each host's incoming datagrams."""
         self.host_loss: dict[int, float] = {}
-        """By host: the share of datagrams that are lost on all its ways, in both directions."""
+        """By host: the share of its datagrams that are lost, in both directions."""
         self._backpressure = conditions.backpressure
         self._damaged = damaged or _damaged
         self._carries_frames = damaged is None
@@ -186,10 +186,10 @@ class Network:
             if source != destination
         }
 
-    # What faults turn on and off. Each is counted, so that faults may overlap.
+    # Fault controls. Calls nest, so that faults can overlap.
 
     def cut(self, source: int, destination: int) -> None:
-        """Nothing passes from ``source`` to ``destination`` until as many ``mend`` calls have come."""
+        """Drop everything from ``source`` to ``destination`` until a matching call of ``mend``."""
         self._ways[source, destination].cuts += 1
 
     def mend(self, source: int, destination: int) -> None:
@@ -197,7 +197,7 @@ class Network:
         self._ways[source, destination].cuts -= 1
 
     def limit_size(self, source: int, destination: int, size: int) -> None:
-        """Frames above ``size`` bytes vanish on this way: a black hole for large packets."""
+        """Silently drop frames larger than ``size`` bytes on this path, as an MTU black hole does."""
         self._ways[source, destination].size_limits.append(size)
 
     def lift_size_limit(self, source: int, destination: int, size: int) -> None:
@@ -205,7 +205,7 @@ class Network:
         self._ways[source, destination].size_limits.remove(size)
 
     def mute(self, source: int, destination: int, frame_type: int) -> None:
-        """Frames of this Totem type vanish on this way."""
+        """Drop Totem frames of this type on this path."""
         self._ways[source, destination].muted_types.append(frame_type)
 
     def unmute(self, source: int, destination: int, frame_type: int) -> None:
@@ -213,17 +213,17 @@ class Network:
         self._ways[source, destination].muted_types.remove(frame_type)
 
     def mutes(self, source: int, destination: int) -> bool:
-        """Whether any type is muted on this way."""
+        """Return whether any frame type is muted on this path."""
         return bool(self._ways[source, destination].muted_types)
 
     def swallows(self, source: int, destination: int, frame_type: int) -> bool:
-        """Whether a frame inside of knet's packets vanishes, which nobody on the way could tell from others."""
+        """Return whether a frame is muted, and count it if so. The receiver calls this, because knet packets hide the type."""
         swallowed = frame_type in self._ways[source, destination].muted_types
         self.counters.cut += swallowed
         return swallowed
 
     def reject(self, source: int, destination: int, offender: int) -> None:
-        """A firewall on this way refuses everything, in the name of ``offender``; as often as it is called, it is ended."""
+        """Reject everything on this path with ICMP errors from ``offender``, until a matching call of ``admit``."""
         self._ways[source, destination].rejecters.append(offender)
 
     def admit(self, source: int, destination: int, offender: int) -> None:
@@ -231,26 +231,26 @@ class Network:
         self._ways[source, destination].rejecters.remove(offender)
 
     def expire(self, source: int) -> None:
-        """Lose every datagram of a node that is still in flight."""
+        """Drop all datagrams from ``source`` that are still in flight."""
         for way in self._ways.values():
             way.epoch += way.source == source
 
-    # What nodes do.
+    # Sending.
 
     def accepts(self, source: int, count: int) -> int:
-        """How many of ``count`` datagrams the host's queue takes now without refusing any."""
+        """Return how many of ``count`` datagrams the host's queue would accept now."""
         if not self._backpressure or source not in self.egress:
             return count
         return min(count, self.egress[source].room(self._kernel.now))
 
     def multicast(self, source: int, frames: Sequence[bytes], listed: Collection[int] | None = None) -> None:
-        """Send every frame to every other node, or to those of them that are ``listed``."""
+        """Send the frames to all other nodes, or only to the ``listed`` ones."""
         for destination in self._node_ids:
             if destination != source and (listed is None or destination in listed):
                 self.send(source, destination, frames)
 
     def unicast(self, source: int, destination: int, frame: bytes) -> None:
-        """Send one frame to one node; to an unknown node it goes nowhere, to the sender itself it never fails."""
+        """Send one frame. It is dropped if the destination is unknown, and always arrives if the destination is the sender."""
         if destination == source:
             self._kernel.after(SELF_DELAY, self._arrive, source, frame, len(frame), source)
         elif (source, destination) in self._ways:
@@ -337,7 +337,7 @@ class Network:
         self._kernel.at(arrival, arrive, way, way.epoch, buffer, segment_size)
 
     def _pass(self, bottleneck: Bottleneck, buffer: bytes, segment_size: int) -> tuple[bytes, float]:
-        """The part of a train that the queue takes, and when it has passed."""
+        """Return the part of a train that fits in the queue, and the time at which it leaves."""
         size, time = bottleneck.enqueue(len(buffer), segment_size, self._kernel.now)
         self.counters.overflowed += -((size - len(buffer)) // segment_size)
         return buffer[:size], time
@@ -365,7 +365,7 @@ class Network:
         self._arrive(destination, buffer, segment_size, way.source)
 
     def _refuse(self, way: _Way, offender: int) -> None:
-        """Answer one datagram with "port unreachable", unless too many were answered: the answer may be late, or lost."""
+        """Reply to a datagram with "port unreachable", subject to the ICMP rate limit. The reply can be delayed or lost."""
         now, random = self._kernel.now, self._kernel.random.random
         self.counters.refused += 1
         way.refusals_left = min(ICMP_BURST, way.refusals_left + (now - way.refused_at) * ICMP_RATE)
@@ -381,7 +381,7 @@ class Network:
 
 
 def _damaged(random: Random, frame: bytes) -> bytes:
-    """A datagram that everybody can see is damaged: cut short, with a foreign beginning, or all foreign bytes."""
+    """Corrupt a frame detectably: truncate it, alter its header, or replace it with noise."""
     choice = random.randrange(6)
     if choice == 5:
         return b"\xff" + random.randbytes(random.randrange(1, NOISE_LIMIT))

@@ -1,8 +1,8 @@
-"""For users: pytest's fixture ``simulated_cluster``, whole clusters on virtual time to test a replicated application in.
+"""The pytest fixture ``simulated_cluster``, for testing a replicated application on virtual time.
 
-An application's replica runs unchanged on every node: it joins its closed process group, gets libcpg's own events, and answers
-with messages. The test cuts links, kills nodes and lets time pass; a second of the cluster costs milliseconds, and a seed means
-one history. ``docs/howto/testing.md`` walks through an example.
+The application's replica runs unchanged on every node: it joins a closed process group, receives libcpg events and sends
+messages. The test cuts links, kills nodes and advances time. A simulated second takes milliseconds, and a given seed always
+produces the same history. ``docs/howto/testing.md`` walks through an example.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 class MakeCluster(Protocol):
-    """What the fixture gives."""
+    """The factory that the ``simulated_cluster`` fixture provides."""
 
     def __call__(
         self,
@@ -30,22 +30,22 @@ class MakeCluster(Protocol):
         wait_for_all: bool = False,
         **conditions: Any,
     ) -> Cluster:
-        """A cluster whose nodes are up and have found each other.
+        """Return a running cluster whose nodes have formed a ring.
 
-        ``nodes`` is how many, or their ids below 32; ``token`` the token timeout in seconds; ``conditions`` are the fields of
-        ``corosyncsim.network.Conditions``: ``delay=0.02``, ``loss=0.05`` … Raises TypeError for another name, RuntimeError where
-        the nodes do not find each other within a minute.
+        ``nodes`` is a count, or a sequence of node ids below 32. ``token`` is the token timeout in seconds. ``conditions`` are
+        fields of ``corosyncsim.network.Conditions``, such as ``delay=0.02`` or ``loss=0.05``. Raises TypeError for an unknown
+        field, and RuntimeError if the ring does not form within a simulated minute.
         """
         ...
 
 
 @pytest.fixture
 def simulated_cluster() -> Iterator[MakeCluster]:
-    """Makes clusters; when the test has passed, the ring's and the groups' own properties are judged in each of them.
+    """Provide a cluster factory, and check the ring and group properties of each cluster at teardown.
 
-    A violation there is a fault of corosyncd and not the application's: it fails the test with the property's name.
+    A violation fails the test with the property's name. It indicates a bug in corosyncd, not in the application.
     """
-    # Imported here, so that pytest starts as quickly in projects that have the plugin and do not use it.
+    # Import lazily, so that the plugin does not slow down pytest's startup in projects that do not use it.
     try:
         with needs("daemon"):
             from corosyncsim.cluster import Cluster
@@ -66,7 +66,7 @@ def simulated_cluster() -> Iterator[MakeCluster]:
         milliseconds = round(token * 1000)
         timeouts = {"token": milliseconds, "token_coefficient": 1, "join": 50, "merge": 200}
         timeouts["consensus"] = round(CONSENSUS_FACTOR * milliseconds)
-        timeouts["quarantine_hold"] = 0  # As in a lab, a node rejoins at once however often a test makes it fail.
+        timeouts["quarantine_hold"] = 0  # As in a lab, a node rejoins immediately, however often it fails.
         options = Options(wait_for_all=wait_for_all)
         cluster = Cluster(Plan(seed, node_ids, timeouts, Conditions(**conditions), IDLE, False, (), 0.0, options))
         made.append(cluster)

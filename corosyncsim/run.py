@@ -1,6 +1,6 @@
-"""One run: a phase in which faults strike, then a quiet phase in which the cluster has to recover, then judgement.
+"""Executes one run: a fault phase, a quiet phase in which the cluster must recover, and then the property checks.
 
-Safety must hold throughout. Liveness is asked only of the quiet phase, within stated bounds.
+Safety must hold throughout. Liveness is required only in the quiet phase, within stated bounds.
 """
 
 from __future__ import annotations
@@ -26,18 +26,21 @@ from corosyncsim.record.mechanisms import Mechanism
 from corosyncsim.record.overlap import quorum_overlap
 
 MEMBERSHIP_ROUNDS: Final = 3
-"""Rounds of membership that the last fault may leave to be done: one that fails on old knowledge, one a half, one that merges."""
+"""Membership rounds allowed after the last fault: one that fails on stale information, one per partition, and one to merge."""
 LINK_UP: Final = 1.5
-"""Of the token timeout: three answered pings, a quarter of it apart and on the next tick, after one that was lost."""
+"""Time for a link to come up, in token timeouts.
+
+It allows for one lost ping and three answered ones, a quarter of the timeout apart and rounded up to the next tick.
+"""
 DRAIN_BOUND: Final = 30.0
-"""Seconds in which one configuration must deliver what its programs had queued, and one message more from each."""
+"""Seconds allowed for the merged ring to deliver all queued messages, plus one more from each node."""
 CALM: Final = Property(0, "no exception")
 START_SPREAD: Final = 0.2
 
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """What one run did and what it found."""
+    """The statistics and violations of one run."""
 
     seed: int
     simulated: float
@@ -46,7 +49,7 @@ class Report:
     messages: int
     deliveries: int
     configurations: int
-    """Regular ones that were formed, however many nodes installed each."""
+    """The number of distinct regular configurations."""
     tokens: int
     faults: Counter[str]
     one_configuration_after: float | None
@@ -54,20 +57,20 @@ class Report:
     violations: tuple[Violation, ...]
     early_suspicions: int
     quorum_overlap: float
-    """The longest time for which two sides believed in their quorum, seconds."""
+    """The longest time for which two sides were both quorate, in seconds."""
     trace_digest: str
     properties: frozenset[int] = ON_BARE_RINGS
-    """Those that were judged."""
+    """The properties that were checked."""
     mechanisms: frozenset[Mechanism] = frozenset()
-    """Those that were reached."""
+    """The mechanisms that were exercised."""
 
 
 def merge_bound(cluster: Cluster) -> float:
-    """Seconds after the last fault by which all nodes must be one configuration (property 14).
+    """Return the seconds after the last fault within which all nodes must share one configuration (property 14).
 
-    Each round of membership may take a token timeout to be noticed and a consensus timeout to be agreed on; an idle ring shows
-    itself to others once a hold and merge interval. Links of knet come up first, and a quorum device may hold up the
-    synchronisation. With services, a quarantined node first serves its hold-down.
+    Each membership round may take a token timeout to start and a consensus timeout to finish, and an idle ring announces itself
+    once per hold plus merge interval. knet links must come up first, and a quorum device may delay synchronisation. With
+    services, a quarantined node must also wait out its hold-down.
     """
     parameters = cluster.parameters
     hold_down = parameters.quarantine_hold + NOTICE_LIFETIME if cluster.plan.services else 0.0
@@ -77,7 +80,7 @@ def merge_bound(cluster: Cluster) -> float:
 
 
 def starts(plan: Plan) -> dict[int, float]:
-    """When each node starts for the first time, seconds."""
+    """Return each node's initial start time, in seconds."""
     random = Random(f"starts of seed {plan.seed}")
     return {node_id: random.uniform(0.0, START_SPREAD) for node_id in sorted(plan.node_ids)}
 
@@ -90,9 +93,9 @@ def execute(
     frames: bool = True,
     prepare: Callable[[Cluster], None] = lambda cluster: None,
 ) -> tuple[Report, History]:
-    """Run ``plan``; ``sink`` gets the trace line by line, with the ``frames`` on the wire or without them.
+    """Run ``plan``, passing each trace line to ``sink``. Lines about frames are included if ``frames`` is true.
 
-    ``adapt`` may change the cores, and ``prepare`` the cluster before anything runs (for tests of the checkers).
+    To test the checkers, ``adapt`` can wrap the cores, and ``prepare`` can modify the cluster before it starts.
     """
     cluster = Cluster(plan, sink, adapt, frames=frames)
     prepare(cluster)
@@ -111,14 +114,14 @@ def execute(
         cluster.recorder.note("phase", "quiet")
         history.quiet = quiet_phase(cluster)
     except OSError:
-        raise  # the core has no I/O: this is the reader of the trace who went away
+        raise  # The core does no I/O, so the trace's reader must have closed the pipe.
     except Exception as error:
         raised = (raised_by(cluster, error),)
     return judge(cluster, injector, raised), history
 
 
 def judge(cluster: Cluster, injector: Injector, raised: tuple[Violation, ...] = ()) -> Report:
-    """What became of a run that has ended: every property looked at, after what was ``raised``."""
+    """Check all properties of a finished run and return its report, listing the violations in ``raised`` first."""
     recorder = cluster.recorder
     history = recorder.history
     quiet = history.quiet
@@ -146,7 +149,7 @@ def judge(cluster: Cluster, injector: Injector, raised: tuple[Violation, ...] = 
 
 
 def violations_of(cluster: Cluster) -> tuple[Violation, ...]:
-    """Every property that did not hold so far; liveness is judged in a run that has had its quiet phase."""
+    """Return all violations so far. Liveness is checked only after the quiet phase."""
     recorder = cluster.recorder
     return (
         *recorder.rules.violations,
@@ -156,14 +159,14 @@ def violations_of(cluster: Cluster) -> tuple[Violation, ...]:
 
 
 def raised_by(cluster: Cluster, error: Exception) -> Violation:
-    """An exception out of the core is a violation of its own: nothing that a network brings may raise there."""
+    """Convert an exception from the core into a violation, because no network input may make the core raise."""
     where = traceback.extract_tb(error.__traceback__)[-1]
     place = f"{Path(where.filename).name}:{where.lineno}"
     return CALM.broken(0, cluster.kernel.now, f"no step should raise; {place} raised {type(error).__name__}: {error}")
 
 
 def quiet_phase(cluster: Cluster) -> Quiet:
-    """The phase without faults. What the last fault still breaks once the nodes were one begins the wait anew."""
+    """Wait for the cluster to merge and drain. Start over if a late effect of the last fault changes the ring."""
     began = cluster.kernel.now
     united_by = began + merge_bound(cluster)
     while True:
@@ -179,5 +182,5 @@ def quiet_phase(cluster: Cluster) -> Quiet:
 
 
 def _until(cluster: Cluster, end: float, ring_ids: set[RingId]) -> Callable[[Callable[[], bool]], float | None]:
-    """A way to wait until ``end`` at the latest, and no longer than the rings are these."""
+    """Return a wait function that gives up at ``end``, and returns early if the rings change."""
     return lambda reached: wait(cluster, end, lambda: reached() or cluster.ring_ids() != ring_ids)

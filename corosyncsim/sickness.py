@@ -1,4 +1,4 @@
-"""A bare ring with one sick node: the ways in which a node can be sick, and what each costs the healthy ones."""
+"""Models persistent and intermittent faults of one node on a bare ring, and measures their effect on the healthy nodes."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ from corosyncsim.model.payload import NODES_LIMIT
 from corosyncsim.network import Conditions
 
 SHORT_TIMERS: Final = {"token": 1800, "token_coefficient": 0, "token_retransmits_before_loss_const": 10}
-"""Those of ``corosyncctl config new``."""
+"""The timer settings that ``corosyncctl config new`` writes."""
 STALL: Final = 1.0
 """Seconds that a message must wait for its delay to count as a stall."""
 BLACKHOLE: Final = 500
-"""Bytes; below the smallest path MTU that knet would fall back to."""
+"""Packet size limit in bytes, below the smallest path MTU that knet would fall back to."""
 HEAVY_LOSS: Final = 0.6
 RETURN_LIMIT: Final = 150.0
 _SETTLED: Final = 12.0
@@ -42,54 +42,54 @@ def _inbound(cluster: Cluster, node: int) -> list[tuple[int, int]]:
 
 
 def outage(cluster: Cluster, node: int, on: bool) -> None:
-    """The node's cable is out."""
+    """Unplug the node's network cable."""
     _cut(cluster, [way for other, _ in _inbound(cluster, node) for way in ((other, node), (node, other))], on)
 
 
 def deafness(cluster: Cluster, node: int, on: bool) -> None:
-    """The node transmits, but receives nothing."""
+    """Drop all packets to the node, but none from it."""
     _cut(cluster, _inbound(cluster, node), on)
 
 
 def unreachable_peer(cluster: Cluster, node: int, on: bool) -> None:
-    """The node and node 1 cannot reach each other."""
+    """Cut the path between the node and node 1."""
     _cut(cluster, [(1, node), (node, 1)], on)
 
 
 def pause(cluster: Cluster, node: int, on: bool) -> None:
-    """The daemon is not scheduled."""
+    """Suspend the daemon."""
     (cluster.nodes[node].pause if on else cluster.nodes[node].resume)()
 
 
 def crash(cluster: Cluster, node: int, on: bool) -> None:
-    """The daemon is killed and restarted."""
+    """Kill the daemon, or restart it."""
     (cluster.nodes[node].crash if on else cluster.nodes[node].start)()
 
 
 def reboot(cluster: Cluster, node: int, on: bool) -> None:
-    """The host loses power, and boots again."""
+    """Power off the host, or boot it."""
     (cluster.nodes[node].host_down if on else cluster.nodes[node].start)()
 
 
 def blackhole(cluster: Cluster, node: int, on: bool) -> None:
-    """The node receives no large packets."""
+    """Drop large packets to the node."""
     for way in _inbound(cluster, node):
         (cluster.network.limit_size if on else cluster.network.lift_size_limit)(*way, BLACKHOLE)
 
 
 def outbound_blackhole(cluster: Cluster, node: int, on: bool) -> None:
-    """The node's large packets reach nobody."""
+    """Drop large packets from the node."""
     for other, _ in _inbound(cluster, node):
         (cluster.network.limit_size if on else cluster.network.lift_size_limit)(node, other, BLACKHOLE)
 
 
 def heavy_loss(cluster: Cluster, node: int, on: bool) -> None:
-    """Most packets to and from the node are lost."""
+    """Drop most packets to and from the node."""
     cluster.network.host_loss[node] = HEAVY_LOSS if on else 0.0
 
 
 class Sickness(NamedTuple):
-    """A fault that is on for ``down`` seconds and off for ``up`` seconds, in turn; permanent if ``down`` is 0."""
+    """A fault that alternates between ``down`` seconds on and ``up`` seconds off. It is permanent if ``down`` is 0."""
 
     fault: Fault
     down: float = 0.0
@@ -115,18 +115,18 @@ SICKNESSES: Final = (
 
 
 class Outcome(NamedTuple):
-    """What a healthy node saw."""
+    """The effect of a fault, as measured on a healthy node."""
 
     stalls: int
     delivering: float
-    """Share of the time."""
+    """Share of the time during which the ring was not stalled."""
     back_after: float
     """Seconds from the repair until the node was a member again, at most RETURN_LIMIT."""
 
 
 @dataclass(slots=True)
 class VotingRing:
-    """A formed ring of nodes 1 to n, which know their votes as if votequorum had told them."""
+    """A running ring of nodes 1 to n, whose votes are set directly instead of by votequorum."""
 
     cluster: Cluster
 
@@ -141,7 +141,7 @@ class VotingRing:
         votes: Mapping[int, int] | None = None,
         prepare: Callable[[Ring], None] = lambda ring: None,
     ) -> VotingRing:
-        """Each node has one vote unless ``votes`` says otherwise; ``prepare`` may alter every new ring."""
+        """Form a ring in which each node has one vote unless ``votes`` overrides it. ``prepare`` can modify each new core."""
         weights = dict.fromkeys(range(1, nodes + 1), 1) | dict(votes or {})
 
         def adapt(make: MakeCore) -> MakeCore:
@@ -163,20 +163,23 @@ class VotingRing:
         return cls(cluster)
 
     def ring(self, node: int) -> Ring:
-        """A running node's ring."""
+        """Return a running node's ring."""
         core = self.cluster.nodes[node].core
         assert isinstance(core, Ring)
         return core
 
     def send(self, node: int, size: int, queue: Queue = Queue.NORMAL) -> Callable[[], bool]:
-        """Send a message; return a function that tells whether its sender has delivered it."""
+        """Send a message, and return a function that reports whether its sender has delivered it."""
         client = self.cluster.nodes[node].upper
         assert isinstance(client, Bare)
         message = client.submit(size, queue)
         return lambda: message in client.delivered
 
     def suffer(self, sickness: Sickness, node: int, seconds: float, period: float = 0.5) -> Outcome:
-        """Make a node sick, while node 2 sends a message every ``period`` seconds; every fifth is large and safe."""
+        """Apply a fault to a node while node 2 sends a message every ``period`` seconds.
+
+        Every fifth message is large and safe.
+        """
         cluster, fault = self.cluster, sickness.fault
         began = cluster.kernel.now
         cycles = int(seconds // (sickness.down + sickness.up)) if sickness.down else 1

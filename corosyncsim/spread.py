@@ -1,6 +1,6 @@
-"""The same work on many things, spread over processes; what becomes of each comes back in their order.
+"""An ordered parallel map that forks one process per item. With one job, it runs in the calling process.
 
-Each thing has a process of its own, so that one that dies takes no other with it. With one job everything is done in this one.
+Unlike with ``concurrent.futures``, a worker's crash fails only its own item, and running workers can be terminated.
 """
 
 from __future__ import annotations
@@ -21,22 +21,25 @@ A = TypeVar("A")
 R = TypeVar("R")
 
 _PROCESSES = get_context("fork")
-"""What they work on is there already; nothing but the result has to travel."""
+"""Forked workers inherit their input, so only results need to be pickled."""
 
 
 @dataclass(frozen=True, slots=True)
 class Done(Generic[A, R]):
-    """What became of one thing: its ``result``, or why it has none."""
+    """The outcome for one item: its ``result``, or a description of the ``failure``."""
 
     of: A
     result: R | None
     failure: str
     processor: float
-    """Seconds of processor time."""
+    """CPU time in seconds."""
 
 
 def each(work: Callable[[A], R], things: Iterable[A], jobs: int) -> Generator[Done[A, R], None, None]:
-    """Do the work on each thing, on ``jobs`` of them at a time. Whoever closes the iterator ends what is under way."""
+    """Apply ``work`` to each item, ``jobs`` at a time, and yield the outcomes in order.
+
+    Closing the generator kills the workers.
+    """
     return _spread(work, things, jobs) if jobs > 1 else (_do(work, thing) for thing in things)
 
 
@@ -93,7 +96,7 @@ def _start(work: Callable[[A], R], thing: A) -> tuple[Connection, ForkProcess]:
 
 @contextmanager
 def _without_interrupts() -> Iterator[None]:
-    """The terminal interrupts all processes at once; only the first of them is to hear of it, and it ends the others."""
+    """Block SIGINT while forking. Ctrl-C signals the whole process group, but only the parent should handle it."""
     before = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT})
     try:
         yield
@@ -102,11 +105,11 @@ def _without_interrupts() -> Iterator[None]:
 
 
 def _answer(connection: Connection, work: Callable[[A], R], thing: A) -> None:
-    """The life of a process, which begins with interrupts blocked and leaves them so."""
+    """Run one item in a worker, and send back the outcome. SIGINT stays blocked."""
     try:
         connection.send(_do(work, thing))
     except BrokenPipeError:
-        os._exit(1)  # whoever asked is gone
+        os._exit(1)  # The parent has exited.
 
 
 def _end(connection: Connection, ended: _Running[A]) -> Done[A, R]:

@@ -1,4 +1,4 @@
-"""What many runs did, in a few lines."""
+"""Summarises the reports of many runs."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _DATAGRAMS: Final = ("sent", "lost", "cut", "duplicated", "detoured", "damaged",
 
 @dataclass(frozen=True, slots=True)
 class Spent:
-    """Real seconds: what all processors did, what it took from beginning to end, and with how many processes."""
+    """The cost of the runs: total CPU time and elapsed time in seconds, and the number of processes."""
 
     processor: float
     elapsed: float
@@ -25,7 +25,7 @@ class Spent:
 
 
 def summary(reports: Sequence[Report], spent: Spent, *, digest: bool = False) -> Iterator[str]:
-    """What was run, what it cost, and what was found; nothing but that where no run has ended."""
+    """Yield lines that summarise the workload, cost and findings. Without reports, yield only the heading."""
     simulated = sum(report.simulated for report in reports)
     actions = sum(report.actions for report in reports)
     yield f"{len(reports)} runs, {simulated / 3600:.2f} simulated hours, {actions:,} events"
@@ -54,12 +54,12 @@ def summary(reports: Sequence[Report], spent: Spent, *, digest: bool = False) ->
 
 
 def unreached(reports: Sequence[Report]) -> list[Mechanism]:
-    """The mechanisms that no run has reached."""
+    """Return the mechanisms that no run has reached."""
     return [mechanism for mechanism in Mechanism if not any(mechanism in report.mechanisms for report in reports)]
 
 
 def _digest(reports: Sequence[Report]) -> str:
-    """The same for the same seeds and options wherever they run; another one means that a run went differently."""
+    """Return a digest of all traces. It depends only on the seeds and options, so a change means different behaviour."""
     return sha256("".join(report.trace_digest for report in reports).encode()).hexdigest()
 
 
@@ -68,7 +68,7 @@ def _speed(actions: int, simulated: float, seconds: float) -> str:
 
 
 def _longest(reports: Sequence[Report]) -> Iterator[str]:
-    """What took longest, of things that may take a while."""
+    """Yield the slowest merge and the longest quorum overlap."""
     slowest = max(
         (report.one_configuration_after / report.bound for report in reports if report.one_configuration_after), default=0.0
     )

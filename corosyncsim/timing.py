@@ -1,4 +1,4 @@
-"""Derives the times on which the checkers' bounds rest from a run's plan."""
+"""Derives from a run's plan the times that the checkers use in their bounds."""
 
 from __future__ import annotations
 
@@ -10,26 +10,26 @@ from corosyncsim.record.history import Timing
 from corosyncsim.services.options import SYNC_TIMEOUT, Options
 
 JOINS: Final = 4
-"""Join periods until all members have the same sets."""
+"""Join intervals needed for all members to agree on their sets."""
 ROTATIONS: Final = 20
-"""Two of the commit token, up to six in recovery, and three for each of the four synchronised services."""
+"""Token rotations to form a ring: two for commit, up to six for recovery, and three for each of four synchronised services."""
 SLOWEST_HOP: Final = 2.0
-"""Of the mean delay: the slowest way with the most jitter."""
+"""Delay of the slowest path with maximum jitter, as a multiple of the mean delay."""
 BACKLOG: Final = 2_200_000
-"""Bytes that recovery may have to send again if clients send huge messages: two of the largest."""
+"""Bytes that recovery may have to retransmit if clients send huge messages: two messages of the maximum size."""
 AMPLE_RATE: Final = 1e9
 AMPLE_QUEUE: Final = 1000
 """Links with this rate and queue neither drop nor noticeably delay a burst."""
 
 
 def ample(plan: Plan) -> bool:
-    """Whether the links are too fast to be a fault of their own."""
+    """Return whether the links are fast enough never to cause congestion."""
     conditions = plan.conditions
     return not conditions.rate or (conditions.rate >= AMPLE_RATE and conditions.queue >= AMPLE_QUEUE)
 
 
 def timing_of(plan: Plan, parameters: TotemConfig) -> Timing:
-    """The times of a run with these ring parameters."""
+    """Return the time bounds for a plan with these ring parameters."""
     conditions, options, count = plan.conditions, plan.services or Options(), len(plan.node_ids)
     rotation = count * SLOWEST_HOP * conditions.delay + SLOWEST_HOP * options.wake_delay
     transfer = 8 * BACKLOG * (count - 1) / conditions.rate if conditions.rate and options.huge else 0.0

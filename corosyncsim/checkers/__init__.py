@@ -1,7 +1,7 @@
-"""The property checkers: one small module each, over the history of a run.
+"""The property checkers, one module per property.
 
-docs/protocol/evs-properties.md states the properties, under the same numbers.
-``HISTORY_CHECKERS`` judge a finished history. ``ring_rules`` and ``early_suspicion`` watch every step while the run goes on.
+docs/protocol/evs-properties.md specifies the properties under the same numbers. ``HISTORY_CHECKERS`` examine the history of a
+finished run, whereas ``ring_rules`` and ``early_suspicion`` check each step as it happens.
 """
 
 from __future__ import annotations
@@ -81,7 +81,7 @@ HISTORY_CHECKERS: dict[int, Checker] = {
     27: quorum_overlap.check,
     28: responsiveness.check,
 }
-"""Checkers by the number of their property."""
+"""Checkers by property number."""
 
 
 PROPERTIES: dict[int, str] = {
@@ -117,15 +117,15 @@ PROPERTIES: dict[int, str] = {
         responsiveness.PROPERTY,
     )
 }
-"""The names of all properties that are watched, by their numbers."""
+"""Property names by number."""
 ABOVE_THE_RING: Final = (16, 17, 18, 19, 20, 21, 26, 27, 28)
-"""Properties of whole nodes: judged from what programs are told."""
+"""Properties that need full nodes, because they are checked against what clients observe."""
 ON_BARE_RINGS: Final = frozenset(PROPERTIES).difference(ABOVE_THE_RING)
 ON_WHOLE_NODES: Final = frozenset(PROPERTIES) - frozenset((1, 2, 7, 8, 9, 10, 11, 12))
-"""Messages of whole nodes do not name themselves to the ring's checkers: 17 judges what programs are told."""
+"""Messages of full nodes carry no identity that the ring's checkers can read. Property 17 checks their delivery instead."""
 
 
 def check_history(history: History) -> Iterator[Violation]:
-    """Every violation that any checker finds, property by property."""
+    """Yield the violations found by all history checkers, grouped by property."""
     for check in HISTORY_CHECKERS.values():
         yield from check(history)

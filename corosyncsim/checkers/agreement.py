@@ -1,7 +1,7 @@
-"""Property 3, configuration agreement: a process that stays in a configuration shares it with all of its members.
+"""Property 3, configuration agreement.
 
-If a process installs a configuration and neither fails nor leaves it, then every member of that configuration installs it.
-Judged once the network is quiet, when nobody leaves any more. Source: Moser et al., ICDCS 1994, specification 2 (delivery of
+If a process installs a configuration and neither fails nor leaves it, then every member of that configuration installs it. This
+is checked after the quiet phase, when the membership is stable. Source: Moser et al., ICDCS 1994, specification 2 (delivery of
 configuration changes).
 """
 
@@ -16,7 +16,7 @@ PROPERTY = Property(3, "configuration agreement")
 
 
 def check(history: History) -> Iterator[Violation]:
-    """Every member that misses the last configuration of a process that stayed in it; linear in epochs."""
+    """Report members that never installed a surviving process's final configuration. Linear in the number of epochs."""
     if history.quiet is None:
         return
     installed: dict[Ring, set[int]] = {}

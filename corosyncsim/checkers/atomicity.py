@@ -1,8 +1,8 @@
-"""Property 8, failure atomicity: companions deliver the same messages.
+"""Property 8, failure atomicity: processes that change configuration together deliver the same messages.
 
-If two processes both go directly from a configuration to the same next one, they deliver the same set of messages in it and in
-its transitional configuration. Source: Moser et al., ICDCS 1994, specification 4. A message whose beginning went out on an
-earlier ring is not expected of a process that was not there (see ``corosyncsim.record.history``).
+If two processes both move directly from one configuration to the same successor, they deliver the same set of messages in it and
+in its transitional configuration. Source: Moser et al., ICDCS 1994, specification 4. A process need not deliver a message whose
+first fragment was sent on a ring that it did not belong to (see ``corosyncsim.record.history``).
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ PROPERTY = Property(8, "failure atomicity")
 
 
 def check(history: History) -> Iterator[Violation]:
-    """Every message that one companion delivered and another did not; linear in deliveries."""
+    """Report messages delivered by only some of the processes that moved together. Linear in the number of deliveries."""
     companions: dict[tuple[Ring, Ring], list[Epoch]] = {}
     for epochs in history.epochs.values():
         for epoch in epochs:

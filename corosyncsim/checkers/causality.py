@@ -1,8 +1,8 @@
-"""Property 9, causal order: nobody sees an answer before the question.
+"""Property 9, causal order: a reply is never delivered before the message that caused it.
 
-If the sending of m precedes the sending of m' in one configuration, through any chain of sends and deliveries, then whoever
-delivers m' delivered m before. Source: Moser et al., ICDCS 1994, specification 5; Lamport's happened-before, kept here as vector
-clocks: for each sent message the number of messages of each sender that it may depend on.
+If the send of m precedes the send of m' in one configuration, through any chain of sends and deliveries, then a process that
+delivers m' has already delivered m. Source: Moser et al., ICDCS 1994, specification 5. Lamport's happened-before relation is
+tracked with vector clocks: each message records how many messages from each sender it may depend on.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ Clock = dict[Process, int]
 
 
 def check(history: History) -> Iterator[Violation]:
-    """Every delivery that came before one it depends on; deliveries times members."""
+    """Report messages delivered before one of their causal predecessors. Takes O(deliveries × members) time."""
     sendings: dict[tuple[Ring, Process], list[Message]] = {}
     clocks: dict[Message, Clock] = {}
     views: dict[Process, _View] = {}
@@ -45,14 +45,14 @@ def check(history: History) -> Iterator[Violation]:
 
 
 def _in_time(history: History) -> Iterator[tuple[Process, Event]]:
-    """All events of all processes in the order in which they happened."""
+    """Yield the events of all processes in chronological order."""
     streams = [[(event.order, process, event) for event in events] for process, events in history.events.items()]
     for _, process, event in merge(*streams, key=lambda entry: entry[0]):
         yield process, event
 
 
 class _View:
-    """What one process has seen of its present configuration."""
+    """The causal state of one process in its current configuration."""
 
     def __init__(self, history: History, process: Process, sendings: dict[tuple[Ring, Process], list[Message]]) -> None:
         self._history = history
@@ -63,13 +63,13 @@ class _View:
     def enter(self, ring: Ring) -> None:
         self.ring = ring
         self.past: Clock = {}
-        """How many messages of each sender precede whatever this process sends next."""
+        """The vector clock of this process's next message."""
         self._delivered: set[Message] = set()
         self._complete: Clock = {}
-        """How many messages of each sender, counted from the first, were delivered or could not be."""
+        """Per sender, the length of the prefix of its messages that were either delivered or undeliverable."""
 
     def missing(self, needed: Clock) -> Message | None:
-        """A message that should be here and is not, given how many of each sender's are needed."""
+        """Return a message that the vector clock ``needed`` requires but that has not been delivered, or None."""
         for sender, count in needed.items():
             have = self._complete.get(sender, 0)
             if have >= count:
@@ -86,7 +86,7 @@ class _View:
         return message in self._delivered or self._history.had_no_beginning(self._process, self._history.sent[message])
 
     def deliver(self, message: Message, clock: Clock) -> None:
-        """Take the message and its past into this process's own past."""
+        """Record a delivery, and merge the message's vector clock into this process's clock."""
         self._delivered.add(message)
         past = self.past
         for sender, count in clock.items():

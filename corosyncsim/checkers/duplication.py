@@ -1,7 +1,7 @@
-"""Property 2, no duplication: a process delivers a message at most once, and nobody delivers it in another configuration.
+"""Property 2, no duplication: a process delivers a message at most once, and all deliver it in the same configuration.
 
-Source: Moser et al., ICDCS 1994, specification 1 (a message is sent in one configuration, and delivered once, in it or in its
-transitional configuration).
+Source: Moser et al., ICDCS 1994, specification 1 (a message is sent in one configuration, and delivered once, either in that
+configuration or in its transitional one).
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ PROPERTY = Property(2, "no duplication")
 
 
 def check(history: History) -> Iterator[Violation]:
-    """Every second delivery, and every delivery in a second configuration; linear in the number of deliveries."""
+    """Report duplicate deliveries, and deliveries in a second configuration. Linear in the number of deliveries."""
     ring_of: dict[Message, tuple[Ring, Process]] = {}
     for process, epochs in history.epochs.items():
         seen: set[Message] = set()

@@ -1,16 +1,14 @@
-"""Property 23: a member is suspected early only on its own word, never because of ICMP or the reporter's own pause.
+"""Property 23: only a member's own notice justifies suspecting it early; ICMP errors and local pauses never do.
 
-A node's first join after a configuration may list a member as failed only if it has read that member's leave or exit notice, or
-another node's suspicion, or has logged its eviction for a stall or a quarantine.
-A node that was not scheduled for more than a fifth of the token timeout gives the others one token
-retransmit interval to be heard.
+- A node's first join after a configuration may list a member as failed only if the node has received that member's leave or exit
+  notice, has received another node's suspicion, or has logged the member's eviction for a stall or a quarantine.
+- After a pause of more than a fifth of the token timeout, a node waits one token retransmit interval before suspecting anyone.
+- ICMP errors prove nothing in the gather state. A member whose host returns them may be suspected no sooner than one consensus
+  timeout after the node last changed its join sets. Members that another node suspects are exempt. So are members that suspect a
+  node themselves, because they may be excluded as one end of a broken pair just as they crash.
 
-Once a node gathers, refusals prove nothing: a member whose host refuses, whom nobody else suspects, and who suspects nobody (or
-it may be the end of a broken pair that is left out, and have died just then), is suspected no sooner than a consensus timeout
-after the node has told new sets.
-
-Judged by what the network brought and what left, never by the core's word. Times are those of the node's own clock. Source:
-docs/reference/failover.md.
+The checker uses only the frames that were sent and received, not the core's own state. Times are measured on the node's clock.
+Source: docs/reference/failover.md.
 """
 
 from __future__ import annotations
@@ -25,15 +23,17 @@ from corosyncsim.record.wiretap import Join
 
 PROPERTY = Property(23, "early suspicion")
 LATE: Final = 0.06
-"""Seconds by which a join may leave later than the gather that it opens: one join time, where a suspicion is heard of; and one
-more for each other member that is heard to suspect meanwhile."""
+"""Seconds by which a join may lag behind the start of its gather round.
+
+The lag is one join interval when a suspicion is received, plus one for each further member that reports a suspicion meanwhile.
+"""
 INSTANT: Final = 1e-6
-"""Seconds: what two sums of the same times may differ by."""
+"""Tolerance for floating-point error when comparing times, in seconds."""
 
 
 @dataclass(frozen=True, slots=True)
 class Suspicion:
-    """``reporter`` declared ``suspected`` gone before the token was lost; ``members`` is their configuration."""
+    """A record that ``reporter`` declared ``suspected`` failed before the token timed out, in the configuration ``members``."""
 
     time: float
     reporter: int
@@ -43,68 +43,68 @@ class Suspicion:
 
 @dataclass(slots=True)
 class _Incarnation:
-    """What one node has sent and heard since it installed its configuration."""
+    """The joins and errors that one node has seen since it installed its configuration."""
 
     members: tuple[int, ...] = ()
     has_joined: bool = False
     told: set[int] = field(default_factory=set)
-    """Nodes that others have suspected, or that have suspected this node."""
+    """Nodes that it may suspect immediately, because others suspect them or they suspect this node."""
     reporters: set[int] = field(default_factory=set)
-    """Nodes that have suspected any node: they may be excluded for a broken pair."""
+    """Nodes that have reported a suspicion, and so may be excluded as one end of a broken pair."""
     left: set[int] = field(default_factory=set)
     exited: set[int] = field(default_factory=set)
     refusals: set[int] = field(default_factory=set)
-    """Members whose hosts have refused a datagram since they were last heard."""
+    """Members whose hosts have returned an ICMP error since their last frame."""
     proc: frozenset[int] = frozenset()
     suspected: frozenset[int] = frozenset()
     changed: float = -inf
-    """When it told other sets than before."""
+    """When the sets in its joins last changed."""
     patient_until: float = -inf
-    """After it was away."""
+    """End of the grace period that follows a pause."""
 
 
 class EarlySuspicions:
-    """Sees refusals, received and sent joins, and who is heard; collects ``violations`` and the early suspicions."""
+    """Observes joins, received frames and ICMP errors, and collects early suspicions and ``violations``."""
 
     def __init__(self, parameters: TotemConfig) -> None:
         self.violations: list[Violation] = []
         self.suspicions: list[Suspicion] = []
         self.odd_nodes: set[int] = set()
-        """Nodes with a wrong node list: they refuse the others at once, and are not judged."""
+        """Nodes with a wrong node list. They reject their peers immediately, so they are not checked."""
         self._consensus_timeout = parameters.consensus
         self._patience = parameters.token_retransmit
         self._incarnations: dict[int, _Incarnation] = {}
 
     def started(self, node_id: int) -> None:
-        """A node begins a life."""
+        """Reset the state of a node that has started."""
         self._incarnations[node_id] = _Incarnation()
 
     def installed(self, node_id: int, members: tuple[int, ...]) -> None:
-        """A regular configuration."""
+        """Record that a node installed a regular configuration."""
         before = self._incarnations[node_id]
         self._incarnations[node_id] = _Incarnation(members, patient_until=before.patient_until)
 
     def awoken(self, node_id: int, clock: float) -> None:
-        """The node runs again after a long absence."""
+        """Record that a node resumed after a long pause."""
         incarnation = self._incarnations[node_id]
         incarnation.patient_until = clock + self._patience
         incarnation.refusals.clear()
 
     def heard(self, node_id: int, sender: int) -> None:
-        """A frame of that sender was read."""
+        """Record that a node received a frame from ``sender``."""
         self._incarnations[node_id].refusals.discard(sender)
 
     def refused(self, node_id: int, peer: int, offender: int, clock: float) -> None:
-        """The node was told that ``offender`` refuses for ``peer``."""
+        """Record an ICMP error that ``offender`` returned for a datagram to ``peer``."""
         if peer == offender:
             self._incarnations[node_id].refusals.add(peer)
 
     def evicts(self, node_id: int, member: int) -> None:
-        """The node evicts a member that stalls the ring, or has harmed it repeatedly; or it is quarantined, and parts from it."""
+        """Record that a node evicts a member for stalling or disrupting the ring, or drops it while itself quarantined."""
         self._incarnations[node_id].told.add(member)
 
     def join_read(self, node_id: int, join: Join) -> None:
-        """The node reads another's join."""
+        """Record a join received from another node."""
         incarnation = self._incarnations[node_id]
         incarnation.told.update(join.failed)
         if node_id in join.failed:
@@ -117,7 +117,10 @@ class EarlySuspicions:
             incarnation.exited.add(join.sender)
 
     def join_sent(self, node_id: int, join: Join, now: float, clock: float) -> None:
-        """The node sends a join: the one that opens its round needs proof, those that follow are judged by the time since."""
+        """Check an outgoing join.
+
+        Suspicions in the first join of a round need evidence, and later ones need enough elapsed time.
+        """
         incarnation = self._incarnations[node_id]
         proc, failed = frozenset(join.proc), frozenset(join.failed)
         if join.leaves or node_id in self.odd_nodes:

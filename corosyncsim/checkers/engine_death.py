@@ -1,7 +1,8 @@
-"""Property 21, engine death: it costs the engine's own programs their connections, and nobody else anything.
+"""Property 21, engine death: the death of an engine disconnects its own clients and affects nothing else.
 
-An executive gives an engine up for a silence through which it was itself awake. What a restarted engine knows is what the cluster
-agrees on: at the end every node answers the same questions alike. Source: docs/internals/architecture.md "Failure recovery".
+An executive times out an engine only for silence during which the executive itself was running. A restarted engine recovers the
+cluster's agreed state, so all nodes give the same replies to the final queries. Source: docs/internals/architecture.md "Failure
+recovery".
 """
 
 from __future__ import annotations
@@ -16,13 +17,13 @@ from corosyncsim.record.journal import Death, GivenUp, Journal, Lost, Synchronis
 PROPERTY = Property(21, "engine death")
 WITHOUT_SYNC_STATE: Final = frozenset(("cfg",))
 PATIENCE: Final = 0.25
-"""Seconds awake that an executive waits at least: a second, but for pauses too short to be noticed."""
+"""Minimum seconds that a running executive waits for an engine: one second, less any pauses too short to detect."""
 SUCCESSION: Final = 15.0
-"""Seconds in which a restarted engine must be there, and the ring formed anew for it, once nothing else is wrong."""
+"""Seconds allowed for restarting an engine and re-forming the ring, in the absence of other faults."""
 
 
 def check(history: History) -> Iterator[Violation]:
-    """Connections that broke without a cause, and answers that differ; linear in entries."""
+    """Report unexplained disconnections, premature timeouts and inconsistent replies. Linear in the size of the journal."""
     journal = history.services
     if journal is None:
         return
@@ -50,7 +51,7 @@ def check(history: History) -> Iterator[Violation]:
 
 
 def _given_up(history: History, journal: Journal) -> Iterator[Violation]:
-    """While its executive was not scheduled, an engine could not answer it, or was not heard."""
+    """Report engines that were timed out for silence while their executive was paused."""
     for process, events in journal.nodes.items():
         away = [(at, until) for who, at, until in history.pauses if who == process]
         for event in events:
@@ -63,7 +64,7 @@ def _given_up(history: History, journal: Journal) -> Iterator[Violation]:
 
 
 def _successions(history: History, journal: Journal) -> Iterator[Violation]:
-    """Behind the death of an engine with sync state its living node comes to another ring."""
+    """Report nodes that did not form a new ring after the death of an engine with synchronised state."""
     quiet = history.quiet
     if quiet is None or quiet.one_configuration_at is None:
         return

@@ -1,8 +1,8 @@
-"""Property 17, process groups, as one program sees them: what it is told follows from what it was told before.
+"""Property 17, process groups, for a single client: each event is consistent with the events before it.
 
-In each change ``joined`` and ``left`` are exactly the difference to the members told before; the first change of a membership is
-the program's own join; nobody is heard who is not a member, and nothing between one's own leave and one's next join; members are
-on nodes of the ring. Source: cpg_overview(3); docs/protocol/services.md §3.3.
+In each membership change, ``joined`` and ``left`` are exactly the difference from the previous membership. A client's first
+change is its own join. Messages come only from members, and none arrives between the client's leave and its next join. All
+members run on nodes of the ring. Source: cpg_overview(3); docs/protocol/services.md §3.3.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ PROPERTY = Property(17, "process groups")
 
 
 def check(programs: Sequence[Program]) -> Iterator[Violation]:
-    """The faults of programs whose addresses differ, at the nodes that ``corosyncsim.record.groups`` makes of them."""
+    """Check clients with distinct addresses. Violations use the node ids that ``corosyncsim.record.groups`` assigns to them."""
     names = processes(programs)
     for program in programs:
         for time, expected in faults(program):
@@ -25,7 +25,7 @@ def check(programs: Sequence[Program]) -> Iterator[Violation]:
 
 
 def faults(program: Program) -> Iterator[tuple[float, str]]:
-    """When a program was told what does not follow, and what should have been; linear in what it was told."""
+    """Yield the time and a description of each inconsistent event that a client received. Linear in the number of events."""
     own, members = program.address, None
     for told in program.told:
         match told:
@@ -42,7 +42,7 @@ def faults(program: Program) -> Iterator[tuple[float, str]]:
 
 
 def _change(own: Address, before: frozenset[Address] | None, told: Changed) -> Iterator[str]:
-    """What is wrong with a change of the members that the program knew; None: it was none of them."""
+    """Yield the errors in a membership change. ``before`` is the previous membership, or None if the client was not a member."""
     if before is None:
         if own not in told.joined:
             yield f"{_named(own)} should be told of its own join first"

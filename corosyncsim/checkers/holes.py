@@ -1,9 +1,9 @@
-"""Property 11, no holes: what comes out in a regular configuration is the beginning of what was sent in it.
+"""Property 11, no holes: the messages delivered in a regular configuration are a prefix of those sent in it.
 
-If somebody delivers m before m' and a process delivers m' in the same regular configuration, it delivers m as well. In the
-transitional configuration a message may be missing before a later one only where its sender is outside the transitional
-membership. Source: Moser et al., ICDCS 1994, specification 6 (no gaps) and section 2. The ring's own order, read on the wire, is
-the yardstick, so that a message that nobody delivered counts too.
+If any process delivers m before m', then a process that delivers m' in the same regular configuration also delivers m. In the
+transitional configuration, a message may be skipped only if its sender is outside the transitional membership. Source: Moser et
+al., ICDCS 1994, specification 6 (no gaps) and section 2. The reference order is the one observed on the wire, so a message that
+no process delivered also counts as a hole.
 """
 
 from __future__ import annotations
@@ -16,11 +16,11 @@ from corosyncsim.record.history import Delivered, Epoch, History, Message, Ring
 PROPERTY = Property(11, "no holes")
 
 Places = dict[Message | None, tuple[Ring, int]]
-"""The ring of each message, and its place in the order there."""
+"""Each message's ring, and its position in that ring's order."""
 
 
 def check(history: History) -> Iterator[Violation]:
-    """Every message left out before a later one; linear in deliveries and sends."""
+    """Report messages that were skipped although a later one was delivered. Linear in the number of sends and deliveries."""
     places: Places = {
         sent.message: (ring, place) for ring, order in history.order_on_ring.items() for place, sent in enumerate(order)
     }
@@ -53,6 +53,6 @@ def _holes(history: History, epoch: Epoch, places: Places) -> Iterator[tuple[flo
 
 
 def _furthest(epoch: Epoch, deliveries: list[Delivered], places: Places) -> int:
-    """The place on the ring of the latest of its messages among the deliveries; -1 for none."""
+    """Return the highest position on the epoch's ring among ``deliveries``, or -1 if there is none."""
     found = [places[delivery.message] for delivery in deliveries if delivery.message in places]
     return max((place for ring, place in found if ring == epoch.ring), default=-1)

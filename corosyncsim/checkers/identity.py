@@ -1,7 +1,7 @@
-"""Property 4, configuration identity: a ring id means one member list, and ring sequence numbers only grow.
+"""Property 4, configuration identity: a ring id identifies one membership, and ring sequence numbers increase.
 
-Everywhere one ring id stands for the same members; the sequence numbers of the rings that a node installs grow strictly, also
-across its restarts, as long as it keeps its stored sequence number. Source: Amir et al., ACM TOCS 13(4), 1995, section 5 (ring
+A ring id denotes the same members on every node. The sequence numbers of the rings that a node installs increase strictly, even
+across restarts, unless it loses its stored sequence number. Source: Amir et al., ACM TOCS 13(4), 1995, section 5 (ring
 identifiers are unique, which needs stable storage).
 """
 
@@ -18,7 +18,7 @@ PROPERTY = Property(4, "configuration identity")
 
 
 def check(history: History) -> Iterator[Violation]:
-    """Every second meaning of a ring id, and every sequence number that does not grow; n log n in processes."""
+    """Report ring ids with two memberships, and sequence numbers that do not increase. Takes O(n log n) time for n processes."""
     meaning: dict[Ring, tuple[int, ...]] = {}
     for _, incarnations in groupby(
         sorted(history.events), key=lambda process: (process.node_id, history.storage_losses.get(process, 0))

@@ -1,8 +1,8 @@
-"""Property 5, self-inclusion: a process lives in the configurations that it installs, and nowhere else.
+"""Property 5, self-inclusion: a process is a member of every configuration that it installs.
 
-A process is a member of every configuration that it installs; what it sends and delivers belongs to the configuration that it
-installed last; nothing happens after its failure. The first transition of a life comes from no configuration, so it has no
-members at all (see ``transition``). Source: Moser et al., ICDCS 1994, specifications 1 and 2.
+Its sends and deliveries belong to the configuration that it installed last, and it has no events after it fails. The first
+transitional configuration of an incarnation has no predecessor, and therefore no members (see ``transition``). Source: Moser et
+al., ICDCS 1994, specifications 1 and 2.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ PROPERTY = Property(5, "self-inclusion")
 
 
 def check(history: History) -> Iterator[Violation]:
-    """Every event outside the configuration installed last; linear in events."""
+    """Report events that do not belong to the most recently installed configuration. Linear in the number of events."""
     for process, events in history.events.items():
         node_id = process.node_id
         ring = NO_RING

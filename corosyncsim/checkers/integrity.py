@@ -1,8 +1,8 @@
-"""Property 1, integrity: what is delivered was sent, once, before, by a member, and has the same bytes.
+"""Property 1, integrity: every delivered message was sent, and arrives unaltered.
 
-A delivered message was sent exactly once, earlier, by a member of the regular configuration in which (or in whose transitional
-configuration) it is delivered, and its bytes are those that were sent. Source: Moser et al., ICDCS 1994, specification 1
-(basic delivery); a tap on the wire says when and on which ring a message was sent.
+The message was sent exactly once, before its delivery, by a member of the regular configuration in which (or in whose
+transitional configuration) it is delivered. Source: Moser et al., ICDCS 1994, specification 1 (basic delivery). The time and ring
+of each send are taken from the wire.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ PROPERTY = Property(1, "integrity")
 
 
 def check(history: History) -> Iterator[Violation]:
-    """Every breach of integrity; linear in the number of deliveries."""
+    """Report deliveries that violate integrity. Linear in the number of deliveries."""
     for process, epochs in history.epochs.items():
         for epoch in epochs:
             for delivery in epoch.delivered():

@@ -1,4 +1,4 @@
-"""Property 20, the map: whoever tracks keys sees each of their changes once and in order; a reload is applied whole.
+"""Property 20, the map: a tracker sees each change to its keys once and in order, and reloads are atomic.
 
 Source: cmap_track_add(3), docs/protocol/client-api.md §2.3, docs/protocol/configuration.md §15.
 """
@@ -16,7 +16,7 @@ PROPERTY = Property(20, "the map")
 
 
 def check(history: History) -> Iterator[Violation]:
-    """Each tracker against the changes of its node's map, each reload against itself; linear in changes for each tracker."""
+    """Compare each tracker's notifications with its node's changes, and check each reload. Linear in the changes per tracker."""
     journal = history.services
     if journal is None:
         return
@@ -40,7 +40,7 @@ def check(history: History) -> Iterator[Violation]:
 
 
 def _place(real: Sequence[tuple[str, object, object]], seen: Sequence[tuple[str, object, object]]) -> int | None:
-    """Where in the real changes the seen ones end, which are a stretch of them; None where they are not."""
+    """Return the end index of the last occurrence of ``seen`` as a contiguous part of ``real``, or None."""
     for start in range(len(real) - len(seen), -1, -1):
         if real[start] == seen[0] and real[start : start + len(seen)] == seen:
             return start + len(seen)
@@ -52,7 +52,7 @@ def _plain(value: tuple[int, bytes] | None) -> object:
 
 
 def _reloads(process: Process, events: Sequence[NodeEvent]) -> Iterator[Violation]:
-    """All keys of the file come from one reading of it."""
+    """Report reloads that left keys from more than one version of the file."""
     for event in events:
         if isinstance(event, Reloaded):
             readings = sorted({str(value) for _, value in event.keys})

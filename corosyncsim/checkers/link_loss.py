@@ -1,11 +1,12 @@
-"""Property 25: the loss of one link changes no configuration, while another link connects all nodes.
+"""Property 25: losing one link causes no configuration change while another link connects all nodes.
 
-Promised with knet's and totem's default timeouts, on links where chance loses nothing. A link that falls silent goes down after
-half the token timeout, on the next tick of 0.2 s. The token that was lost on it is sent again a token retransmit timeout later,
-over another link. Together with the time that an idle ring holds the token this is just less than the token timeout.
+This holds with the default knet and totem timeouts, on links without random loss. A silent link is marked down on the first 0.2 s
+tick after half the token timeout. A token lost on it is retransmitted over another link one token retransmit timeout later.
+Together with an idle ring's hold time, this adds up to slightly less than the token timeout.
 
-Not promised, as with upstream: in the first ten seconds of a link, and after it was down, its silence is tolerated for longer; a
-link that comes back needs three answered pings before it can stand in for another. So nothing else may have happened for a while.
+As in upstream, it does not hold shortly after another fault. A link's timeout is longer during its first ten seconds and after an
+outage, and a recovered link needs three pongs before it can replace another.
+
 Source: docs/protocol/knet.md §3.1 to §3.4.
 """
 
@@ -23,11 +24,11 @@ PROPERTY = Property(25, "no configuration changes for one lost link")
 LOSSES: Final = frozenset((faults.PARTITION, faults.ISOLATE, faults.ONE_WAY, faults.NOT_TRANSITIVE))
 """Faults that cut a link between some nodes."""
 SETTLING: Final = 12.0
-"""Seconds without another fault, start or death, in which links come up and their silence is tolerated no longer."""
+"""Seconds without a fault, start or crash after which all links are up and use their configured timeout."""
 
 
 def check(history: History) -> Iterator[Violation]:
-    """Every configuration between the loss of one link and the next thing that happens; linear in events times losses."""
+    """Report configurations installed between a link failure and the next fault. Takes O(events × link failures) time."""
     if history.reliable_links < 2:
         return
     ends = [event.time for events in history.events.values() for event in events if isinstance(event, Failed)]
@@ -49,7 +50,7 @@ def check(history: History) -> Iterator[Violation]:
 
 
 def _united(history: History, loss: Strike) -> bool:
-    """Whether all nodes were one configuration when the link was lost."""
+    """Return whether all running nodes shared one configuration when the link failed."""
     rings = set()
     for events in history.events.values():
         past = [event for event in events if event.time <= loss.time]

@@ -1,8 +1,8 @@
-"""Properties 13 and 14: without faults the cluster becomes one, and everything arrives.
+"""Properties 13 and 14: once faults stop, the nodes merge and all messages are delivered.
 
-14, merge and termination: when faults stop and links work, all processes that live come to one common regular configuration
-within a stated bound. 13, liveness: in that configuration the token rotates, queues drain, and what was sent is delivered by all.
-Source: Amir et al., ACM TOCS 13(4), 1995, sections 4 and 5 (termination).
+Property 14, merge and termination: all running processes reach a common regular configuration within a stated bound. Property 13,
+liveness: in that configuration the token rotates, queues drain, and every member delivers every message. Source: Amir et al., ACM
+TOCS 13(4), 1995, sections 4 and 5 (termination).
 """
 
 from __future__ import annotations
@@ -19,7 +19,10 @@ MERGE = Property(14, "merge and termination")
 
 
 def check_delivery(history: History) -> Iterator[Violation]:
-    """What had not arrived when time was up, and what the last ring sent and a member lacks; linear in events."""
+    """Report work unfinished at the deadline, and messages of the final ring that a member lacks.
+
+    Linear in the number of events.
+    """
     quiet = history.quiet
     if quiet is None or quiet.one_configuration_at is None:
         return
@@ -40,7 +43,7 @@ def check_delivery(history: History) -> Iterator[Violation]:
 
 
 def check_merge(history: History) -> Iterator[Violation]:
-    """Nodes that did not come together in time."""
+    """Report a cluster that did not merge in time."""
     quiet = history.quiet
     if quiet is None or quiet.one_configuration_at is not None:
         return

@@ -1,7 +1,7 @@
-"""Property 24: the nodes whose node lists agree go on, and the odd node is named.
+"""Property 24: nodes with matching node lists keep working, and the misconfigured node is identified.
 
-While some nodes have a wrong list, and there is no other fault, the others get each other's messages. No pause is longer
-than two failed membership rounds. The log of one of the nodes names each node that cannot take part, with the difference.
+While some nodes have a wrong list and there is no other fault, the rest keep receiving each other's messages, with no gap longer
+than two failed membership rounds. For each node that cannot join, some node logs how its list differs.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ PROPERTY = Property(24, "node lists")
 
 
 def check(history: History) -> Iterator[Violation]:
-    """Pauses between the deliveries of each node that has a true list all the time; names that no log has."""
+    """Report long delivery gaps on correctly configured nodes, and misconfigured nodes that no log mentions."""
     lists = history.node_lists
     if lists is None:
         return

@@ -1,7 +1,7 @@
-"""Property 17, closed process groups: all members of a group see one history of it.
+"""Property 17, closed process groups: all members of a group see the same history.
 
-What each is told follows from what it was told before (``group_changes``), and was sent. Two members that come to a ring
-together see the same sequence of changes and messages from there on, until one of them ends or is told that the other has left.
+Each member's events are self-consistent (``group_changes``), and every delivered message was sent. Two members that enter a ring
+together then see the same sequence of membership changes and messages, until one exits or is notified that the other has left.
 Source: cpg_overview(8), docs/protocol/services.md §3.3; virtual synchrony as in Birman.
 """
 
@@ -21,32 +21,32 @@ from libcpg.messages import ATOMIC_MESSAGE_LIMIT
 
 PROPERTY = group_changes.PROPERTY
 PEERS: Final = 6
-"""Members that each is compared with on one ring: enough to connect all of them."""
+"""Number of peers that each member is compared with on a ring. Agreement among all members follows transitively."""
 UNKNOWN: Final = -1
-"""The number of a message that its sender has not sent."""
+"""Placeholder number for a message that its supposed sender never sent."""
 
 Step = Heard | Changed
 _Sent = dict[tuple[bytes | None, Place], dict[tuple[int, int], int]]
-"""Of each member of each group: size and checksum of what it has sent, with numbers."""
+"""By group and member: a number for each (size, checksum) that the member sent."""
 
 
 class Stretch(NamedTuple):
-    """What one member was told between two rings."""
+    """The events that one member received on one ring."""
 
     member: ClientJournal
     steps: list[Step]
     joins: bool
-    """Whether it begins with the member's own join, in the middle of the ring's history."""
+    """Whether it starts with the member's own join, partway through the ring's history."""
     ends: bool
-    """Whether the member ended in it, or lost its connection: what else was told on the ring did not reach it."""
+    """Whether the member exited or was disconnected, and so missed the ring's remaining events."""
     next_ring: RingId | None = None
-    """The ring that it was told of next."""
+    """The next ring reported to the member."""
     passage: int = 0
-    """How many of the last steps, changes all, lead to that ring: they say who has come and gone on the way to it."""
+    """Number of trailing steps that are membership changes caused by the transition to the next ring."""
 
 
 def check(history: History) -> Iterator[Violation]:
-    """Linear in entries, but for the comparison of each stretch with a few others."""
+    """Check each member's events, and compare them with those of a few peers. Linear in the size of the journal."""
     journal = history.services
     if journal is None:
         return
@@ -69,12 +69,12 @@ def _sent(members: Sequence[ClientJournal]) -> _Sent:
 
 
 def place(member: ClientJournal) -> Address:
-    """How a group knows the member."""
+    """Return the member's address in its group."""
     return Address(member.node_id, member.pid)
 
 
 def _program(member: ClientJournal, sent: _Sent) -> Program:
-    """What the member was told, for ``group_changes``; a message by its place among those that its sender has sent."""
+    """Convert a member's journal for ``group_changes``, numbering each message by its position among its sender's messages."""
     program = Program(place(member))
     for entry in member.entries:
         match entry:
@@ -90,7 +90,7 @@ def _program(member: ClientJournal, sent: _Sent) -> Program:
 
 
 def _follow(member: ClientJournal, sent: _Sent) -> Iterator[Violation]:
-    """One member's own history, and whether every message was sent by its sender."""
+    """Check that a member's events are self-consistent, and that every message it received was actually sent."""
     program = _program(member, sent)
     for time, expected in group_changes.faults(program):
         yield PROPERTY.broken(member.node_id, time, f"{member}: {expected}")
@@ -101,10 +101,10 @@ def _follow(member: ClientJournal, sent: _Sent) -> Iterator[Violation]:
 
 
 def _compare(history: History, members: Sequence[ClientJournal], cut: set[tuple[Place, int, int]]) -> Iterator[Violation]:
-    """Members of one group that come to a ring together, each with some of those before it.
+    """Compare each group member with a few of the others that were on the same ring.
 
-    Messages of which a part was sent on an earlier ring are left out: a node that came later cannot have them. So are those that
-    are longer than a ring message: the library sends them in parts, between which any change may fall.
+    Messages that began on an earlier ring are ignored, because a node that joined later cannot have them. So are messages larger
+    than a ring message: the library fragments them, and a membership change may fall between the fragments.
     """
     rings: dict[tuple[bytes | None, Ring], list[Stretch]] = {}
     for member in members:
@@ -127,8 +127,11 @@ def _whole(heard: Heard, cut: set[tuple[Place, int, int]]) -> bool:
 
 
 def _stretches(member: ClientJournal) -> Iterator[tuple[RingId, Stretch]]:
-    """The member's history cut where it was told of a ring. What comes before the first is judged only where the ring was told
-    at once with the member's own join: then it is the ring of the join."""
+    """Split a member's history at each ring notification.
+
+    Events before the first notification are included only if it arrived together with the member's own join, because only then is
+    their ring known.
+    """
     ring_id: RingId | None = None
     steps: list[Step] = []
     joins = True
@@ -146,7 +149,7 @@ def _stretches(member: ClientJournal) -> Iterator[tuple[RingId, Stretch]]:
 
 
 def _passage(steps: Sequence[Step], time: float) -> int:
-    """The changes at the end that were told together with the ring at that time."""
+    """Count the trailing membership changes that arrived together with the ring notification at ``time``."""
     count = 0
     for step in reversed(steps):
         if not isinstance(step, Changed) or step.time != time:
@@ -156,10 +159,13 @@ def _passage(steps: Sequence[Step], time: float) -> int:
 
 
 def _divergence(one: Stretch, other: Stretch, history: History, ring: Ring) -> str | None:
-    """Two members on one ring: alike until one ends, or until each is told that the other left."""
+    """Describe how two members' events on a ring differ, or return None.
+
+    They must match until one exits or each sees the other leave.
+    """
     first, second = _overlap(one, other)
     lengths = len(first), len(second)
-    if one.next_ring != other.next_ring:  # on the way to different rings others come and go
+    if one.next_ring != other.next_ring:  # Transitions to different rings have different changes.
         lengths = len(first) - one.passage, len(second) - other.passage
     for index, (mine, theirs) in enumerate(zip(first[: lengths[0]], second[: lengths[1]], strict=False)):
         if mine[1:] == theirs[1:]:
@@ -173,7 +179,7 @@ def _divergence(one: Stretch, other: Stretch, history: History, ring: Ring) -> s
 
 
 def _overlap(one: Stretch, other: Stretch) -> tuple[list[Step], list[Step]]:
-    """What both should have been told: from the later join on, where one has joined in the middle."""
+    """Return the steps that both members should have seen, starting from the later join if either joined partway through."""
     if not (one.joins or other.joins):
         return one.steps, other.steps
     if one.joins and (rest := _from(one.steps[0], other.steps)):
@@ -184,7 +190,7 @@ def _overlap(one: Stretch, other: Stretch) -> tuple[list[Step], list[Step]]:
 
 
 def _from(join: Step, steps: list[Step]) -> list[Step]:
-    """The steps from that one on; none where it is not among them."""
+    """Return the steps from ``join`` onwards, or an empty list if it is absent."""
     for index, step in enumerate(steps):
         if step[1:] == join[1:]:
             return steps[index:]
@@ -192,13 +198,13 @@ def _from(join: Step, steps: list[Step]) -> list[Step]:
 
 
 def _may_have_been_told(steps: Sequence[Step], other: ClientJournal) -> bool:
-    """Whether the other is told to have left in what remains; where nothing more came, it may not have been told yet."""
+    """Return whether ``steps`` report that ``other`` left, or contain no membership change, so that the report may be pending."""
     changes = [step for step in steps if isinstance(step, Changed)]
     return not changes or any(place(other) == (node, pid) for change in changes for node, pid, _ in change.left)
 
 
 def _cut_off(ended: Stretch, other: Stretch, history: History, ring: Ring) -> bool:
-    """Whether the nodes of both parted, and the member ended before it could be told."""
+    """Return whether the members' nodes were partitioned and the first member exited before it could be notified."""
     member = ended.member
     if not ended.ends:
         return False
@@ -207,7 +213,7 @@ def _cut_off(ended: Stretch, other: Stretch, history: History, ring: Ring) -> bo
 
 
 def _order(first: Sequence[Step], second: Sequence[Step], one: Stretch, other: Stretch) -> str | None:
-    """After they have parted, what both still heard of the old ring has one order."""
+    """Check that two separated members received their common messages from the old ring in the same order."""
     mine = [step[1:] for step in first if isinstance(step, Heard)]
     common = set(mine) & {step[1:] for step in second if isinstance(step, Heard)}
     theirs = [step[1:] for step in second if isinstance(step, Heard) and step[1:] in common]
@@ -223,7 +229,7 @@ def _name(step: Step) -> str:
 
 
 def _own_messages(members: Sequence[ClientJournal]) -> Iterator[Violation]:
-    """Whoever still is in its group has heard all that it sent."""
+    """Report remaining members that have not received all of their own messages."""
     for member in members:
         if member.ended_at is not None or member.lost_at is not None or member.left_group:
             continue

@@ -1,8 +1,8 @@
-"""Property 18, quorum: no two parts of the cluster may act at the same time.
+"""Property 18, quorum: two disjoint parts of the cluster are never quorate at the same time.
 
 Each decision must follow from the members' votes and the quorum options (``corosyncsim.record.electorate``). A node keeps its
-decision until the next one; property 27 limits how long it may conflict with a later one elsewhere.
-Source: votequorum(5); docs/protocol/services.md §4.
+decision until the next one; property 27 limits how long it may conflict with a later one elsewhere. Source: votequorum(5);
+docs/protocol/services.md §4.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ PROPERTY = Property(18, "quorum")
 
 
 class Belief(NamedTuple):
-    """What a node's programs were told, and until when it was the last word."""
+    """A quorum decision reported to a node's clients, and the interval during which it was current."""
 
     node_id: int
     begins: float
@@ -31,7 +31,7 @@ class Belief(NamedTuple):
 
 
 def check(beliefs: Sequence[Belief], votes: int) -> Iterator[Violation]:
-    """Every part that has quorum without a majority, and every two at one time without a common node; a node has one vote."""
+    """Report quorate minorities, and disjoint memberships that are quorate simultaneously. Each node has one vote."""
     quorate = [belief for belief in beliefs if belief.quorate]
     for belief in quorate:
         if 2 * len(belief.members) <= votes:
@@ -46,7 +46,7 @@ def check(beliefs: Sequence[Belief], votes: int) -> Iterator[Violation]:
 
 
 def check_decisions(history: History) -> Iterator[Violation]:
-    """Each decision fits the votes, all nodes of a ring name the same members, and their programs are told; linear."""
+    """Check in linear time that decisions match the votes, nodes agree on each ring's members, and clients are notified."""
     journal = history.services
     if journal is None:
         return
@@ -73,7 +73,7 @@ def check_decisions(history: History) -> Iterator[Violation]:
 
 
 def beliefs_of(history: History) -> list[Belief]:
-    """What each node's quorum engine was told, until its next word or the node's end."""
+    """Return every node's quorum decisions, each valid until the next decision or the node's exit."""
     beliefs = []
     for process, events in history.services.nodes.items() if history.services else ():
         ends = next((event.time for event in history.events[process] if isinstance(event, Failed)), float("inf"))
@@ -92,7 +92,7 @@ def _decisions(journal: Journal) -> Iterator[tuple[Process, Decided]]:
 
 
 def _told_last(journal: Journal) -> Iterator[Violation]:
-    """A program that follows quorum and still does was told the last decision of its node."""
+    """Report connected clients that track quorum but did not receive their node's final decision."""
     last = dict(_decisions(journal))
     for client in journal.clients:
         told = [entry for entry in client.entries if isinstance(entry, QuorumTold)]

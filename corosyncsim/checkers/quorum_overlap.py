@@ -2,12 +2,13 @@
 
 Two quorate nodes conflict if the membership of one lacks the other. The bounds follow from the timers (``Timing``):
 
-- After a clean partition of a settled ring, both sides run the same timers, whatever fails on the winning side. They differ by
-  the time that an idle ring holds the token, and by the time to form a ring. A leave or a join starts them early, as in Corosync.
-- Otherwise Totem may need one membership round that fails on old knowledge, and one more. Each fault restarts this clock, and it
-  stops under faults for which Totem promises no progress, such as a one-way cut or a stalled process.
+- After a clean partition of a stable ring, both sides run the same timers, regardless of crashes on the winning side. They differ
+  by the time that an idle ring holds the token, and by the time to form a ring. A leave or a join starts the timers early, as in
+  Corosync.
+- Otherwise Totem may need two membership rounds, because the first can fail on stale information. Each fault restarts this clock,
+  and the clock stops during faults under which Totem guarantees no progress, such as a one-way cut or a stalled process.
 
-The second bound also applies to a quorum that needs a device which no longer votes.
+The second bound also applies to a quorum that depends on a device which no longer votes.
 """
 
 from __future__ import annotations
@@ -27,23 +28,23 @@ PROPERTY = Property(27, "quorum overlap")
 ROUNDS: Final = 2
 PARTITIONS: Final = frozenset((faults.PARTITION, faults.ISOLATE))
 ENDINGS: Final = frozenset((faults.CRASH, faults.HOST_DOWN, faults.GATHER, faults.KILL_ENGINE))
-"""Faults that end a process or a ring abruptly, and leave the rest working."""
+"""Faults that abruptly terminate a process or a ring, but leave everything else working."""
 
 Span = tuple[float, float]
 
 
 def clean_bound(timing: Timing) -> float:
-    """Seconds of overlap after a clean partition."""
+    """Return the maximum overlap after a clean partition, in seconds."""
     return timing.hold + timing.forming
 
 
 def general_bound(timing: Timing) -> float:
-    """Seconds of overlap without a disturbance."""
+    """Return the maximum overlap after the last disturbance, in seconds."""
     return ROUNDS * timing.round + timing.forming + timing.device
 
 
 def check(history: History) -> Iterator[Violation]:
-    """Judge a finished run, whose faults are all on record; quadratic in decisions."""
+    """Report overlaps that exceed their bound in a finished run. Quadratic in the number of decisions."""
     journal, timing, quiet = history.services, history.timing, history.quiet
     if journal is None or timing is None or quiet is None:
         return
@@ -88,7 +89,7 @@ def _disturbances(history: History, journal: Journal, timing: Timing, healed: fl
 
 
 def _deaths(history: History, journal: Journal) -> Iterator[tuple[float, int]]:
-    """When and on which node a daemon or an engine ended."""
+    """Yield the time and node id of every daemon or engine exit."""
     for process, events in history.events.items():
         for event in (*events, *journal.nodes[process]):
             if isinstance(event, Failed | Death):
@@ -96,7 +97,7 @@ def _deaths(history: History, journal: Journal) -> Iterator[tuple[float, int]]:
 
 
 def _votes(polls: list[Poll], timeout: float) -> Iterator[Span]:
-    """While the device's vote may count: from a poll that casts it, until it expires or an accepted poll withdraws it."""
+    """Yield the spans in which the device's vote may count: from a poll that casts it until it expires or is withdrawn."""
     withdrawn = inf
     for poll in reversed(polls):
         if poll.cast:
@@ -106,7 +107,7 @@ def _votes(polls: list[Poll], timeout: float) -> Iterator[Span]:
 
 
 def _overdue(span: Span, excused: Iterable[Span], bound: float) -> float | None:
-    """The first moment in ``span`` that follows ``bound`` seconds outside the sorted ``excused`` spans."""
+    """Return the first time in ``span`` that is ``bound`` seconds clear of the sorted ``excused`` spans, or None."""
     since, end = span
     for begins, ends in excused:
         if begins > since + bound:
@@ -116,7 +117,7 @@ def _overdue(span: Span, excused: Iterable[Span], bound: float) -> float | None:
 
 
 def _parted_cleanly(history: History, timing: Timing, loser: Belief, winner: Belief, healed: float) -> bool:
-    """Whether one partition of a settled ring explains the conflict, with nothing else but endings on the winning side."""
+    """Return whether one partition of a stable ring explains the conflict, with at most ``ENDINGS`` on the winning side."""
     assert history.services is not None
     if not timing.lossless or timing.device or winner.node_id not in loser.members:
         return False

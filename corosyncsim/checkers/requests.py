@@ -1,4 +1,4 @@
-"""Property 19, local programs: every request is answered once and in order, and a program's end is seen once by its group.
+"""Property 19, local clients: every request gets one response, in order, and a group sees each client's departure once.
 
 Source: docs/protocol/ipc.md §4.6, docs/protocol/client-api.md §1.3; cpg_leave(3).
 """
@@ -27,13 +27,13 @@ RESPONSES: Final[dict[str, Mapping[int, int]]] = {
 }
 """The id of the response to each request."""
 PATIENCE: Final = 10.0
-"""Seconds that an answer may take when nothing is wrong any more."""
+"""Seconds allowed for a response once all faults have ended."""
 GENERIC_ERROR: Final = 0
-"""Response id of an error that may come instead of any response."""
+"""Response id of an error that may replace any response."""
 
 
 def check(history: History) -> Iterator[Violation]:
-    """Requests and answers of each connection, reasons of departures, and what engines still hold; linear in entries."""
+    """Check responses, leave reasons and leaked connections. Linear in the size of the journal."""
     journal = history.services
     if journal is None:
         return

@@ -19,11 +19,11 @@ from libvotequorum.messages import Request
 
 PROPERTY = Property(28, "responsiveness")
 BOUND: Final = 0.25
-"""Seconds, not counting those in which a fault keeps one of the node's processes from running. No ring timer is involved."""
+"""Seconds allowed for a response, excluding injected stalls of the node's processes. It depends on no ring timer."""
 
 
 def check(history: History) -> Iterator[Violation]:
-    """Judge a finished run, whose faults are all on record; linear in requests times faults."""
+    """Report late or failed responses in a finished run. Takes O(requests × faults) time."""
     journal, quiet = history.services, history.quiet
     if journal is None or quiet is None:
         return

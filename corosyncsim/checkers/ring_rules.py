@@ -1,13 +1,17 @@
-"""Property 15, inside Totem: the rules of the token and of the receive window, watched at every step.
+"""Property 15: Totem's internal invariants for the token and the receive window, checked at every step.
 
-Token: its sequence number grows with every hop, and a ring has one live token: a number that was used before may leave a node
-only as the repetition of the very frame that this node sent last. Flow control: the token's count of frames in the last rotation
-is exact and never above the window; how the members share it is theirs to choose. Frames: the ring gives each sequence number
-once, in order, to one frame. No ordinary frame leaves before every member is operational. Retransmission lists are bounded, free
-of repeats, and ask for nothing that was never sent. Inside a node: received without gaps ≤ highest received; delivered ≤ received
-without gaps; no frame is freed before every member has it, which is what freeing at the lower of two successive token arus is
-for. Source: Amir et al., ACM TOCS 13(4), 1995, section 4 and the flow control of section 7; that members become operational
-before the first frame is section 6.
+- Token: its sequence number increases with every hop, and a ring has one live token. A node may reuse a number only to retransmit
+  the exact token that it sent last.
+- Flow control: the token's count of frames in the last rotation is exact and never exceeds the window, however the members share
+  it.
+- Frames: sequence numbers are assigned consecutively, each to one frame. No ordinary frame is sent before every member is
+  operational.
+- Retransmit lists are bounded, have no duplicates, and request only frames that were sent.
+- Within a node: delivered ≤ received without gaps ≤ highest received. No frame is freed before every member has it, which is why
+  Totem frees only up to the lower of two successive token arus.
+
+Source: Amir et al., ACM TOCS 13(4), 1995, section 4, section 6 (members become operational before the first frame) and section 7
+(flow control).
 """
 
 from __future__ import annotations
@@ -25,11 +29,11 @@ VIOLATIONS_LIMIT: Final = 20
 
 
 class Progress(NamedTuple):
-    """How far one node is on its ring; sequence numbers of frames."""
+    """A node's progress on its ring, in frame sequence numbers."""
 
     operational: bool
     alone: bool
-    """Whether the ring has no other member: then its token never shows on the wire."""
+    """Whether the node is the ring's only member, in which case the token never appears on the wire."""
     received_without_gaps: int
     highest_received: int
     delivered: int
@@ -48,11 +52,11 @@ class _RingState:
     received: dict[int, int] = field(default_factory=dict)
     freed: int = 0
     ready: set[int] = field(default_factory=set)
-    """Members that have been operational on this ring, or have ended since."""
+    """Members that have become operational on this ring, or have exited."""
 
 
 class RingRules:
-    """Sees every frame that leaves a node and every node's progress after each step; collects ``violations``."""
+    """Observes every outgoing frame and each node's progress after every step, and collects ``violations``."""
 
     def __init__(self, window_size: int) -> None:
         self.violations: list[Violation] = []
@@ -71,11 +75,11 @@ class RingRules:
         return state
 
     def unreadable(self, time: float, node_id: int, what: str) -> None:
-        """A node sent what the tap cannot make sense of."""
+        """Report a frame that could not be parsed."""
         self._broken(node_id, time, f"every frame should be readable: {what}")
 
     def frame_left(self, time: float, node_id: int, ring: Ring, frame: Frame, raw: bytes) -> bool:
-        """A multicast frame left a node; whether it is new, not a retransmission."""
+        """Check an outgoing multicast frame. Return True if it is new, and False if it is a retransmission."""
         state = self._state(ring)
         state.visit[node_id] = state.visit.get(node_id, 0) + 1
         if state.visit[node_id] > self._window_size:
@@ -101,7 +105,7 @@ class RingRules:
         return True
 
     def token_left(self, time: float, node_id: int, ring: Ring, token: Token, raw: bytes) -> None:
-        """A token left a node, new or repeated."""
+        """Check an outgoing token, unless it is a retransmission."""
         state = self._state(ring)
         if state.last_token_of.get(node_id) == raw:
             return
@@ -140,12 +144,12 @@ class RingRules:
             self._broken(node_id, time, "a token should not ask for a frame that nobody sent")
 
     def stepped(self, time: float, node_id: int, ring: Ring, progress: Progress) -> None:
-        """A node has taken a step and stands here now."""
+        """Check a node's progress after a step."""
         p = progress
         state = self._state(ring)
         state.received[node_id] = p.received_without_gaps
         if p.alone:
-            # A token of one's own takes one step a visit.
+            # On a single-node ring, each step is one token visit.
             state.visit[node_id] = 0
         if p.received_without_gaps > p.highest_received:
             self._broken(
@@ -169,10 +173,10 @@ class RingRules:
                     self._broken(node_id, time, f"frame {p.freed} should be kept until node {member} has it")
 
     def ended(self, node_id: int) -> None:
-        """A life ended; the rings that it was to be in may go on without it until they notice."""
+        """Record a node's exit, so that its rings may send frames without waiting for it to become operational."""
         for state in self._rings.values():
             state.ready.add(node_id)
 
     def installed(self, ring: Ring, members: tuple[int, ...]) -> None:
-        """A regular configuration was installed somewhere."""
+        """Record the members of a newly installed regular configuration."""
         self._state(ring).members = members

@@ -1,7 +1,7 @@
-"""Property 12, safe delivery: what one process delivers as safe, every member of its configuration delivers, unless it fails.
+"""Property 12, safe delivery: if one process delivers a message as safe, every member delivers it or fails.
 
-A safe message that is delivered in a transitional configuration is owed only to the members of that one, which property 8
-checks; here it must be marked as such, and alike by all of them. Source: Moser et al., ICDCS 1994, specification 7.
+A safe message delivered in a transitional configuration is guaranteed only to that configuration's members, which property 8
+checks. This checker requires that all of them mark it as transitional. Source: Moser et al., ICDCS 1994, specification 7.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ PROPERTY = Property(12, "safe delivery")
 
 
 def check(history: History) -> Iterator[Violation]:
-    """Every safe delivery that promises too much; linear in deliveries."""
+    """Report safe deliveries that are marked wrongly or missing at another member. Linear in the number of deliveries."""
     safe = {message for message, submitted in history.submitted.items() if submitted.safe}
     by_ring: dict[Ring, list[Epoch]] = {}
     for epochs in history.epochs.values():
@@ -36,7 +36,7 @@ def _wrong_marks(history: History, epoch: Epoch, safe: set[Message]) -> Iterator
 
 
 def _broken_promises(epochs: list[Epoch], safe: set[Message]) -> Iterator[Violation]:
-    """``epochs`` are those of one regular configuration."""
+    """Check the safe deliveries in ``epochs``, which all belong to one regular configuration."""
     delivered = [{delivery.message for delivery in epoch.delivered()} for epoch in epochs]
     transitional = [{delivery.message for delivery in epoch.in_transition} for epoch in epochs]
     for epoch in epochs:

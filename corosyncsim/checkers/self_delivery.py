@@ -1,7 +1,7 @@
-"""Property 7, self-delivery: a process delivers what it sends.
+"""Property 7, self-delivery: a process delivers its own messages.
 
-What a process sends in a configuration it delivers in that configuration or in its transitional one, unless it fails. Source:
-Moser et al., ICDCS 1994, specification 3.
+Unless it fails, it delivers each one in the configuration in which it was sent, or in the transitional configuration that
+follows. Source: Moser et al., ICDCS 1994, specification 3.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ PROPERTY = Property(7, "self-delivery")
 
 
 def check(history: History) -> Iterator[Violation]:
-    """Every message that its living sender left behind; linear in events."""
+    """Report messages that a surviving sender never delivered. Linear in the number of events."""
     for process, epochs in history.epochs.items():
         for epoch in epochs:
             if epoch.failed or (epoch.next_ring is None and not _settled(history, epoch)):
@@ -30,5 +30,5 @@ def check(history: History) -> Iterator[Violation]:
 
 
 def _settled(history: History, epoch: Epoch) -> bool:
-    """Whether the epoch's messages had the time to arrive although no other configuration followed."""
+    """Return whether the run drained, so that the messages of a final epoch had time to arrive."""
     return history.quiet is not None and history.quiet.drained_at is not None

@@ -13,11 +13,11 @@ from corosyncsim.record.history import History
 
 PROPERTY = Property(26, "stale replies")
 GRACE: Final = 0.5
-"""Seconds after the engine has read the executive's last frame."""
+"""Seconds for which an engine may keep replying after it has read the executive's last frame."""
 
 
 def check(history: History) -> Iterator[Violation]:
-    """Each engine's reply after its longest silence."""
+    """Report engines that replied after the executive had been silent for longer than ``GRACE``."""
     silences = history.services.longest_silences if history.services else {}
     for (node, engine), (silence, time) in silences.items():
         if silence > GRACE:

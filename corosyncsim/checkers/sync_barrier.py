@@ -1,6 +1,6 @@
-"""Property 16, sync barrier: on a new ring nobody is told a message before every service is synchronised there.
+"""Property 16, sync barrier: no client receives a message on a new ring until every service has synchronised.
 
-The data of a round is delivered on that round's ring or not at all: an aborted synchronisation leaves no residue. Source:
+A round's sync data is delivered on that round's ring or not at all, so an aborted synchronisation has no effect. Source:
 docs/internals/architecture.md "A round of synchronisation"; docs/protocol/services.md §2.2.
 """
 
@@ -17,7 +17,7 @@ PROPERTY = Property(16, "sync barrier")
 
 
 def check(history: History) -> Iterator[Violation]:
-    """What was told too early, and what came too late; linear in entries and in what rings delivered while rounds were open."""
+    """Report messages delivered before the barrier, and stale sync data. Linear in the size of the journal."""
     journal = history.services
     if journal is None:
         return
@@ -31,7 +31,7 @@ def check(history: History) -> Iterator[Violation]:
             if not isinstance(entry, Heard):
                 continue
             for early in waiting.get((client.node_id, entry.sender, entry.size, entry.digest), ()):
-                # Of two lives of a node only the one that the program talks to counts: earlier ones were over by then.
+                # Only the client's own incarnation of the node matters, because earlier ones had exited by then.
                 due = released.get((early.node_id, early.ring_id))
                 if early.time <= entry.time and (due is None or entry.time < due):
                     expected = f"{client} should hear {entry.digest:08x} only after ring {early.ring_id} is synchronised"
@@ -46,7 +46,7 @@ def _residue(journal: Journal) -> Iterator[Violation]:
 
 
 def _releases(journal: Journal) -> dict[tuple[int, RingId], float]:
-    """When each node was synchronised on each ring, or left it: from then on its messages may be told."""
+    """Return when each node finished synchronising on each ring, or left it. Clients may receive its messages from then on."""
     released: dict[tuple[int, RingId], float] = {}
     for process, events in journal.nodes.items():
         for event in events:

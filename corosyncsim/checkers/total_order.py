@@ -1,7 +1,7 @@
-"""Property 10, total order: there is one order of everything that every process follows.
+"""Property 10, total order: all processes observe events in one common order.
 
-A single logical order can be given to all messages and all configuration changes such that each process sees those that it has
-in this order: the union of all local orders has no cycle. Source: Moser et al., ICDCS 1994, specification 6.
+The union of the processes' local orders of messages and configuration changes has no cycle. Source: Moser et al., ICDCS 1994,
+specification 6.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ PROPERTY = Property(10, "total order")
 
 
 def check(history: History) -> Iterator[Violation]:
-    """One cycle, where there is any; linear in events."""
+    """Report one cycle, if there is any. Linear in the number of events."""
     order: TopologicalSorter[Hashable] = TopologicalSorter()
     for process, events in history.events.items():
         ring, previous = NO_RING, None
@@ -40,21 +40,21 @@ def check(history: History) -> Iterator[Violation]:
 
 
 def _place(process: Process, event: Event, ring: Ring) -> Hashable:
-    """What names the event at every process that has it."""
+    """Return a key that identifies the event across processes, or None if the event is not ordered."""
     match event:
         case Delivered():
             return event.message
         case Installed(kind=ConfigurationKind.REGULAR):
             return event.ring
         case Installed():
-            # A first life has no companions, so its first transition is its own alone.
+            # A process that has just started makes its first transition alone.
             return ("transition", ring, event.ring, process if ring == NO_RING else None)
         case _:
             return None
 
 
 def _last_seen(history: History, cycle: list[Hashable]) -> tuple[int, float]:
-    """Where and when the last event of the cycle was seen: the breach was complete only then."""
+    """Return the node and time of the cycle's last event, which completed the violation."""
     members = set(cycle)
     node_id, last = 0, 0.0
     for process, events in history.events.items():

@@ -1,9 +1,9 @@
-"""Property 6, transitional shape: the transitional configuration has those who make the same step together.
+"""Property 6, transitional shape: a transitional configuration contains the processes that move together.
 
-Between two regular configurations c1 and c2 a process installs one transitional configuration, named after c2. Its members are
-exactly the processes that come directly from c1 and go together into c2; each of them that reaches c2 delivered the same
-transitional configuration before it. The first transition of a life comes from no configuration, so nobody is in it. Source:
-Moser et al., ICDCS 1994, section 2 and specification 2.
+Between two regular configurations c1 and c2, a process installs one transitional configuration with the ring id of c2. Its
+members are exactly the processes that move directly from c1 to c2, and each of them that reaches c2 installs the same
+transitional configuration. An incarnation's first transitional configuration has no predecessor, so it is empty. Source: Moser et
+al., ICDCS 1994, section 2 and specification 2.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ PROPERTY = Property(6, "transitional shape")
 
 
 def check(history: History) -> Iterator[Violation]:
-    """Every step between configurations that its companions do not confirm; linear in steps times members."""
+    """Report transitions on which the participating processes disagree. Takes O(transitions × members) time."""
     came: dict[Ring, dict[int, tuple[Process, Epoch]]] = {}
     for process, epochs in history.epochs.items():
         for epoch in epochs:

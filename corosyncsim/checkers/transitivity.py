@@ -1,9 +1,8 @@
-"""Property 22: over links that are not transitive one ring stands.
+"""Property 22: the ring remains stable when connectivity is not transitive.
 
-Promised where the broken pairs are one, or share one node: those who reach each other keep one configuration, and try at most
-once a back-off whether the pair is whole again. Judged while such a cut lasts and nothing else is wrong, once the nodes had time
-to see it.
-The rule that is judged: ``corosyncd.totem.connectivity``.
+This holds if there is one broken pair, or if all broken pairs share a node. The nodes that can reach each other keep one
+configuration, and retry a broken pair at most once per back-off period. It is checked while such a cut is the only fault, after
+the nodes have had time to detect it. ``corosyncd.totem.connectivity`` implements the rule.
 """
 
 from __future__ import annotations
@@ -19,14 +18,14 @@ from corosyncsim.record.history import History, Installed, Process, Strike
 
 PROPERTY = Property(22, "one ring over links that are not transitive")
 SETTLING: Final = 4.0
-"""Of the bound in which a cluster without faults becomes one: two suspicions in a row, and a ring after each."""
+"""Detection time as a multiple of the merge bound. It allows for two consecutive suspicions, each followed by a new ring."""
 CONFIGURATIONS_A_TRIAL: Final = 2
 FIRST_BACKOFF: Final = 30.0
-"""Seconds, as docs/internals/membership.md promises."""
+"""Seconds, as specified in docs/internals/membership.md."""
 
 
 def check(history: History) -> Iterator[Violation]:
-    """Configurations without need, and nodes that are not where the others are; linear in events."""
+    """Report needless configuration changes, and connected nodes outside the common ring. Linear in the number of events."""
     quiet, cuts = history.quiet, [strike for strike in history.strikes if strike.kind == faults.NOT_TRANSITIVE]
     if quiet is None or not cuts or not _share_a_node(cuts):
         return
@@ -62,13 +61,13 @@ def _share_a_node(cuts: list[Strike]) -> bool:
 
 
 def _excluded(cuts: list[Strike]) -> set[int]:
-    """Of each pair the end that has more of them, then the higher id."""
+    """Return the excluded node of each broken pair: the one that is in more broken pairs, or else the one with the higher id."""
     count = Counter(node for pair in {frozenset(cut.nodes) for cut in cuts} for node in pair)
     return {max(cut.nodes, key=lambda node: (count[node], node)) for cut in cuts}
 
 
 def _trials(seconds: float) -> int:
-    """Back-offs that end within so many seconds: each is twice as long as the one before."""
+    """Return how many back-off periods end within ``seconds``, given that each is twice as long as the last."""
     trials = 0
     while FIRST_BACKOFF * (2 ** (trials + 1) - 1) <= seconds:
         trials += 1

@@ -1,4 +1,4 @@
-"""What a checker reports, and the order in which it may see a history."""
+"""The types shared by all checkers."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from corosyncsim.record.history import History
 
 @dataclass(frozen=True, slots=True)
 class Violation:
-    """A property that did not hold: which, where, when (simulated seconds), and what was expected instead."""
+    """A violation of a property: the node, the simulated time in seconds, and the expected behaviour."""
 
     number: int
     name: str
@@ -24,13 +24,13 @@ class Violation:
 
 @dataclass(frozen=True, slots=True)
 class Property:
-    """A numbered property, its checker, and the one way to name a breach of it."""
+    """The number and name of a property."""
 
     number: int
     name: str
 
     def broken(self, node_id: int, time: float, expected: str) -> Violation:
-        """The violation of this property at a node and a time."""
+        """Return a violation of this property."""
         return Violation(self.number, self.name, node_id, time, expected)
 
 

@@ -12,7 +12,7 @@ from corosyncsim.model.kernel import Kernel
 
 
 class Vote(Enum):
-    """qnetd's answer."""
+    """The vote in a reply from qnetd."""
 
     ACK = auto()
     NACK = auto()
@@ -28,13 +28,13 @@ class Kind(Enum):
     MEMBERSHIP = auto()
     QUORUM = auto()
     VOTE = auto()
-    """From qnetd; the client confirms it if it has a sequence number."""
+    """A vote from qnetd. The client confirms it if it has a sequence number."""
     CONFIRM = auto()
     CLOSE = auto()
 
 
 class Message(NamedTuple):
-    """The fields of all types."""
+    """A message of any type. Unused fields keep their defaults."""
 
     kind: Kind
     ring_id: RingId = NO_RING
@@ -44,7 +44,7 @@ class Message(NamedTuple):
 
 
 class Route:
-    """The path between one node and qnetd. Messages keep their order, and wait while it is cut, as TCP retransmits them."""
+    """The path between one node and qnetd. As with TCP, messages stay in order and are delayed, not lost, while it is cut."""
 
     def __init__(self, kernel: Kernel, delay: float) -> None:
         self._kernel = kernel
@@ -53,7 +53,7 @@ class Route:
         self._waiting: deque[tuple[Connection, Callable[[Message], None], Message]] = deque()
 
     def cut(self) -> None:
-        """Block it until as many ``mend`` calls have come."""
+        """Block the route. Calls nest, so each needs a matching ``mend``."""
         self._cuts += 1
 
     def mend(self) -> None:
@@ -65,7 +65,7 @@ class Route:
                 self.carry(connection, receive, message)
 
     def carry(self, connection: Connection, receive: Callable[[Message], None], message: Message) -> None:
-        """Hand a message to the other end."""
+        """Deliver a message after the route's delay, or queue it while the route is cut."""
         if self._cuts:
             self._waiting.append((connection, receive, message))
         else:
@@ -73,7 +73,7 @@ class Route:
 
 
 class Connection:
-    """One connection of a node's client."""
+    """A connection from one node's corosync-qdevice to qnetd."""
 
     def __init__(
         self,
@@ -84,16 +84,16 @@ class Connection:
     ) -> None:
         self.node_id = node_id
         self.abandoned = False
-        """Whether the client has closed it."""
+        """Whether the client has closed the connection."""
         self._route = route
         self._server = server
         self._client = client
 
     def to_server(self, message: Message) -> None:
-        """Send from the client."""
+        """Send a message from the client to qnetd."""
         self.abandoned |= message.kind is Kind.CLOSE
         self._route.carry(self, lambda arrived: self._server(self, arrived), message)
 
     def to_client(self, message: Message) -> None:
-        """Send from qnetd."""
+        """Send a message from qnetd to the client."""
         self._route.carry(self, lambda arrived: self._client(self, arrived), message)

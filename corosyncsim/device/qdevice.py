@@ -24,13 +24,13 @@ from libvotequorum import messages as votequorum
 
 NAME: Final = "Qdevice"
 HEARTBEAT: Final = 0.8
-"""Of ``quorum.device.timeout``: the heartbeat interval and the connect timeout."""
+"""The heartbeat interval and connect timeout, as a fraction of ``quorum.device.timeout``."""
 POLL: Final = 0.5
-"""Of the same: the interval between polls."""
+"""The poll interval, as a fraction of ``quorum.device.timeout``."""
 DELAY: Final = 0.005
-"""Seconds between a node and qnetd."""
+"""One-way delay between a node and qnetd, in seconds."""
 RESTART: Final = 0.5
-"""Seconds between two checks for a client that has exited."""
+"""Seconds between checks for clients that have exited."""
 
 
 class QuorumDevice:
@@ -51,7 +51,7 @@ class QuorumDevice:
         self._services.kernel.after(RESTART, self._supervise)
 
     def without_vote(self) -> list[str]:
-        """The nodes whose client does not cast its vote, a line each."""
+        """Return one line for each node whose client is not casting its vote."""
         return [f"node {node_id} lacks the device's vote" for node_id, client in self._clients.items() if not client.casts_vote]
 
 
@@ -66,7 +66,7 @@ class Qdevice:
         self._server = server
         self._work: deque[Callable[[], object]] = deque()
         self._due: deque[bool] = deque()
-        """The votes of the polls to make."""
+        """The vote of each pending poll."""
         self._connection: Connection | None = None
         self._established = self._echo_pending = self._quorate = self._accepted = False
         self._vote = Vote.WAIT
@@ -105,7 +105,7 @@ class Qdevice:
         self._accepted = False
         asked = self._kernel.now
         self._polls.append(Poll(asked, cast))
-        with suppress(TryAgain, MessageError):  # The latter means that the ring has changed.
+        with suppress(TryAgain, MessageError):  # MessageError means that the ring has changed.
             yield from call(votequorum.QdevicePollRequest(NAME, cast, *self._membership.ring_id))
             self._polls[-1] = Poll(asked, cast, self._kernel.now)
             self._accepted = cast
@@ -118,7 +118,7 @@ class Qdevice:
     def _after(self, share: float, work: Callable[[], object]) -> None:
         self._kernel.after(share * self._options.device_timeout, self._post, work)
 
-    # votequorum.
+    # Events from votequorum.
 
     def _notified(self, event: votequorum.Event) -> None:
         if isinstance(event, votequorum.NodeListNotification):
@@ -137,7 +137,7 @@ class Qdevice:
         self._report(Message(Kind.QUORUM))
 
     def _report(self, message: Message) -> bool:
-        """Tell qnetd of a change; without a connection, withdraw the vote."""
+        """Report a change to qnetd, or withdraw the vote if disconnected. Return whether the connection is established."""
         if self._connection is not None and self._established:
             self._connection.to_server(message)
         elif self._vote is Vote.ACK:
@@ -158,7 +158,7 @@ class Qdevice:
             self._due.append(self._vote is Vote.ACK)
             self._after(POLL, lambda: self._poll_regularly(timer))
 
-    # qnetd.
+    # The connection to qnetd.
 
     @property
     def _keeps_vote_alone(self) -> bool:
@@ -198,7 +198,7 @@ class Qdevice:
         else:
             if message.ring_id == self._membership.ring_id != NO_RING:
                 self._set_vote(message.vote)
-            if message.sequence:  # Behind the poll, so that the vote is withdrawn before qnetd gives it to others.
+            if message.sequence:  # Confirm after the poll, so that the vote is withdrawn before qnetd reassigns it.
                 self._work.appendleft(lambda: connection.to_server(Message(Kind.CONFIRM, sequence=message.sequence)))
 
     def _disconnect(self, *, refused: bool = False) -> None:

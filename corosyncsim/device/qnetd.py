@@ -22,7 +22,7 @@ RETRY: Final = 0.25
 
 @dataclass(slots=True, eq=False)
 class Client:
-    """What qnetd knows of one connected node."""
+    """The state that qnetd keeps for one connected node."""
 
     connection: Connection
     heard_at: float
@@ -31,7 +31,7 @@ class Client:
     vote: Vote | None = None
     """ffsplit: the vote that the client has yet to confirm. lms: the last result."""
     sequence: int = 0
-    """ffsplit: of the last vote sent. lms: of the retry timer in force."""
+    """ffsplit: the sequence number of the last vote sent. lms: the generation of the active retry timer."""
 
     @property
     def node_id(self) -> int:
@@ -39,7 +39,7 @@ class Client:
 
 
 class Qnetd:
-    """Connections and dead peer detection; subclasses decide."""
+    """Connection handling and dead peer detection. Subclasses implement the voting algorithm."""
 
     def __init__(self, kernel: Kernel, node_ids: Collection[int], heartbeat: float) -> None:
         self._kernel = kernel
@@ -100,7 +100,7 @@ class FiftyFiftySplit(Qnetd):
         self._decide()
 
     def _decide(self) -> bool:
-        """False while the membership is not stable."""
+        """Assign and send the votes. Return False if the membership is not yet stable."""
         self._withdrawing = False
         clients = self._clients
         for client in clients.values():
@@ -133,7 +133,7 @@ class FiftyFiftySplit(Qnetd):
 
 
 class LastManStanding(Qnetd):
-    """Answers each client separately, so a partition that it has voted for is not told when a larger one appears."""
+    """Decides for each client separately, so a partition that holds the vote is not notified when a larger one appears."""
 
     def _handle(self, client: Client, message: Message) -> None:
         if message.kind is Kind.MEMBERSHIP:
@@ -160,7 +160,7 @@ class LastManStanding(Qnetd):
         elif len(sizes) == 1:
             client.vote = Vote.ACK
         elif client.vote is None and any(other.vote is Vote.ACK for other in elsewhere):
-            return Vote.NACK  # A newcomer does not take the vote from an active partition, and stays a newcomer.
+            return Vote.NACK  # A new client cannot take the vote from an active partition, and still counts as new.
         else:
             (largest, size), (_, second_size) = sizes.most_common(2)
             lowest = self._clients[min(self._clients)]

@@ -1,4 +1,4 @@
-"""Puts a simulated run where a cluster is after months: counters about to wrap, and knet sequence numbers reused."""
+"""Simulates months of uptime: counters that are about to wrap, and reused knet sequence numbers."""
 
 from __future__ import annotations
 
@@ -16,16 +16,16 @@ AGED_KNET_SEQUENCE: Final = KNET_CYCLE - 100
 
 
 def first_sequence(seed: int) -> int:
-    """Where each ring of an aged run starts: a little below 2**32, or below 2**31, where Totem's comparison changes."""
+    """Return an aged ring's first sequence number: just below 2**32, or just below 2**31, where Totem's comparison changes."""
     return (1 << (32 if seed % 3 else 31)) - 2 - seed * 7 % 60
 
 
 def reuse_knet_sequences(
     node: SimulatedNode, nodes: Mapping[int, SimulatedNode], networks: Sequence[Network]
 ) -> Callable[[], None] | None:
-    """Give each fragmented message of a node the number of the previous one with as many fragments; returns the undo.
+    """Make a node reuse the sequence number of its previous message with the same fragment count. Return an undo function.
 
-    The receivers see the sequence cycle in between pass in a few large steps, without the time that it would take.
+    Receivers see the intervening sequence numbers pass in a few large steps, which take no simulated time.
     """
     links = node.links
     if links is None:

@@ -1,7 +1,7 @@
-"""Deliberate defects: for each property one way to break it that its checker must catch.
+"""Deliberate defects in the ring, at least one per property, which test that the checkers detect violations.
 
-A checker is worth what it catches. Each defect sits between one node's core and its driver and alters what passes, or changes the
-core itself, as a fault in the core would. Only tests apply them, by name.
+A defect either alters the data that passes between one node's core and its driver, or modifies the core's state. Defects are
+selected by name, and only for testing.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ from corosyncsim.record import wiretap
 Messages = list[tuple[int, Group, bytes]]
 
 PATIENCE: Final = 20
-"""Deliveries that a defect lets pass before it strikes, so that the ring is well under way."""
+"""Number of events that a defect lets through before it acts, so that the ring is fully running."""
 _TOKEN_SEQ_OFFSET: Final = 17
 _BACKLOG_OFFSET: Final = 41
 _ENTRIES_OFFSET: Final = 53
@@ -46,33 +46,33 @@ _REQUESTS_OFFSET: Final = 57
 
 
 class Mutation:
-    """The hooks of a defect; the base class changes nothing."""
+    """Base class for defects. The default hooks change nothing."""
 
     def output(self, output: Output) -> list[Output]:
-        """What the driver gets in place of ``output``."""
+        """Return the outputs that the driver receives instead of ``output``."""
         return [output]
 
     def accepts(self, buffer: bytes) -> bool:
-        """Whether the core gets to see a received buffer."""
+        """Return whether a received buffer reaches the core."""
         return True
 
     def submits(self) -> bool:
-        """Whether the core gets to see a submitted message."""
+        """Return whether a submitted message reaches the core."""
         return True
 
     def notices_pauses(self) -> bool:
-        """Whether the core is told that its driver did not run."""
+        """Return whether the core is notified of pauses."""
         return True
 
     def meddle(self, core: RingCore) -> None:
-        """What happens inside the core before it receives anything."""
+        """Modify the core before it receives a buffer."""
 
     def refused(self, core: RingCore, node_id: int, now: float) -> None:
-        """What happens inside the core before it is told that a node's port is closed."""
+        """Modify the core before it is notified that a node's port is closed."""
 
 
 class Mutated:
-    """A core behind a mutation, with the same interface."""
+    """Wraps a core and applies a mutation to its inputs and outputs."""
 
     def __init__(self, core: RingCore, mutation: Mutation) -> None:
         self.core = core
@@ -104,7 +104,7 @@ class Mutated:
         return self.core.next_timer()
 
     def outputs(self) -> list[Output]:
-        """The core's outputs after the mutation."""
+        """Return the core's outputs, as altered by the mutation."""
         return [distorted for output in self.core.outputs() for distorted in self._mutation.output(output)]
 
     @property
@@ -161,13 +161,13 @@ class Mutated:
             self.core.resume_after_pause(gap, now, drain)
 
     def peer_port_refused(self, node: int, offender: int, now: float) -> None:
-        """Passed on behind what the mutation does."""
+        """Run the mutation's hook, then notify the core."""
         self._mutation.refused(self.core, node, now)
         self.core.peer_port_refused(node, offender, now)
 
 
 class FaultyDelivery(Mutation):
-    """Hands the delivered messages, from one on, to ``spoil``, until that has found what it wants to spoil."""
+    """Corrupts one batch of deliveries after a warm-up. The callback returns None until it finds a suitable batch."""
 
     def __init__(self, spoil: Callable[[Messages], Messages | None]) -> None:
         self._mutate = spoil
@@ -176,7 +176,7 @@ class FaultyDelivery(Mutation):
         self._done = False
 
     def output(self, output: Output) -> list[Output]:
-        """Deliveries run through the defect; what it keeps back comes out before the next configuration."""
+        """Apply the defect to deliveries. A message that it holds back is released before the next configuration."""
         if self._done:
             return [output]
         if isinstance(output, Configuration) and self._kept:
@@ -219,13 +219,12 @@ def _swap(messages: Messages, *, one_sender: bool) -> Messages | None:
 
 
 class OwnMessagesLost(Mutation):
-    """Never delivers what the node itself sent."""
+    """Never delivers the node's own messages."""
 
     def __init__(self, node_id: int) -> None:
         self._node_id = node_id
 
     def output(self, output: Output) -> list[Output]:
-        """Deliveries without the node's own messages."""
         if isinstance(output, Deliver):
             return [Deliver([message for message in output.messages if message[0] != self._node_id])]
         return [output]
@@ -235,64 +234,57 @@ class Forgetful(Mutation):
     """Does not store the ring sequence number, so that ring ids repeat after a restart."""
 
     def output(self, output: Output) -> list[Output]:
-        """Everything but requests to store."""
         return [] if isinstance(output, StoreRingSequence) else [output]
 
 
 class SilentAboutConfigurations(Mutation):
-    """Reports no configuration with other members."""
+    """Does not report configurations with more than one member."""
 
     def output(self, output: Output) -> list[Output]:
-        """Everything but configurations of several nodes."""
         return [] if isinstance(output, Configuration) and len(output.members) > 1 else [output]
 
 
 class WithoutTransition(Mutation):
-    """Goes from one regular configuration to the next directly."""
+    """Omits transitional configurations."""
 
     def output(self, output: Output) -> list[Output]:
-        """Everything but transitional configurations."""
         return [] if isinstance(output, Configuration) and output.kind is ConfigurationKind.TRANSITIONAL else [output]
 
 
 class WithoutItself(Mutation):
-    """Leaves itself out of the members that it reports."""
+    """Omits the node itself from the memberships that it reports."""
 
     def __init__(self, node_id: int) -> None:
         self._node_id = node_id
 
     def output(self, output: Output) -> list[Output]:
-        """Configurations with one member less."""
         if isinstance(output, Configuration):
             return [output._replace(members=tuple(member for member in output.members if member != self._node_id))]
         return [output]
 
 
 class DeafToCommitTokens(Mutation):
-    """Drops commit tokens of other nodes. (Dropping joins alone would not matter: foreign frames show the other nodes.)"""
+    """Drops incoming commit tokens. Dropping joins would not be enough, because foreign frames also reveal other nodes."""
 
     def accepts(self, buffer: bytes) -> bool:
-        """Everything but commit tokens."""
         return len(buffer) <= FRAME_TYPE_OFFSET or buffer[FRAME_TYPE_OFFSET] != wiretap.COMMIT
 
 
 class LosesSubmissions(Mutation):
-    """Loses one message between its program and its queue."""
+    """Drops one submitted message before it is queued."""
 
     def __init__(self) -> None:
         self._left = PATIENCE
 
     def submits(self) -> bool:
-        """False once."""
         self._left -= 1
         return self._left != 0
 
 
 class IgnoresPauses(Mutation):
-    """Ignores its own pauses, and times others out for what it could not receive."""
+    """Ignores its own pauses, and so blames other nodes for the silence."""
 
     def notices_pauses(self) -> bool:
-        """Never."""
         return False
 
 
@@ -304,7 +296,6 @@ class FaultyTokens(Mutation):
         self._left = PATIENCE
 
     def output(self, output: Output) -> list[Output]:
-        """Tokens as the defect leaves them."""
         if not isinstance(output, Unicast) or output.frame[FRAME_TYPE_OFFSET] != wiretap.TOKEN:
             return [output]
         self._left -= 1
@@ -316,18 +307,18 @@ class FaultyTokens(Mutation):
 
 
 def _repeat_token_seq(frame: bytearray) -> None:
-    """The token keeps the number that it had on arrival."""
+    """Undo the increment of the token's sequence number."""
     token_seq = int.from_bytes(frame[_TOKEN_SEQ_OFFSET : _TOKEN_SEQ_OFFSET + 4], "little")
     pack_into("<I", frame, _TOKEN_SEQ_OFFSET, max(0, token_seq - 1))
 
 
 def _forget_backlog(frame: bytearray) -> None:
-    """The flow control sum forgets what everybody sent."""
+    """Reset the token's flow control count to zero."""
     pack_into("<I", frame, _BACKLOG_OFFSET + 4, 0)
 
 
 def _request_twice(frame: bytearray) -> None:
-    """The first request of a retransmit list stands in it twice."""
+    """Duplicate the first entry of the retransmit list."""
     entries = int.from_bytes(frame[_ENTRIES_OFFSET : _ENTRIES_OFFSET + 4], "little")
     if entries:
         frame += frame[_REQUESTS_OFFSET : _REQUESTS_OFFSET + 16]
@@ -335,47 +326,42 @@ def _request_twice(frame: bytearray) -> None:
 
 
 class SendsTooMuch(Mutation):
-    """Sends its frames twice."""
+    """Repeats every multicast frame often enough to exceed the limit for one token visit."""
 
     def output(self, output: Output) -> list[Output]:
-        """Every multicast of data repeated often enough to pass the limit of a visit."""
         if isinstance(output, Multicast) and output.frames[0][FRAME_TYPE_OFFSET] == wiretap.MCAST:
             return [output] * 20
         return [output]
 
 
 class HastyRecovery(Mutation):
-    """Is operational one visit of the token too early."""
+    """Becomes operational one token visit too early."""
 
     def meddle(self, core: RingCore) -> None:
-        """Count one rotation that was not there."""
         if isinstance(core, Ring) and core._state.recovery is not None:
             core._state.recovery._full_rotations = FULL_ROTATIONS - 1
 
 
 class ForgivesBrokenPairs(Mutation):
-    """Brings two nodes that do not reach each other together again and again, as a daemon without the rule does."""
+    """Forgets broken pairs, and so keeps trying to merge two nodes that cannot reach each other."""
 
     def meddle(self, core: RingCore) -> None:
-        """Forget every suspicion."""
         if isinstance(core, Ring):
             core._state.broken_pairs = BrokenPairs(core.node_id, core._state.quarantine)
 
 
 class HastyRelease(Mutation):
-    """Forgets each frame as soon as it is here, whoever else may lack it."""
+    """Frees each frame as soon as it is delivered locally, even if other members lack it."""
 
     def meddle(self, core: RingCore) -> None:
-        """Release everything that was delivered."""
         if isinstance(core, Ring) and core.state is State.OPERATIONAL:
             core._state.queue.release(core._state.queue.high_delivered)
 
 
 class HastySafeDelivery(Mutation):
-    """Takes a frame for stable as soon as this node has it."""
+    """Treats a frame as stable as soon as this node has received it."""
 
     def meddle(self, core: RingCore) -> None:
-        """Deliver everything that has arrived."""
         if isinstance(core, Ring) and core.state is State.OPERATIONAL:
             queue = core._state.queue
             queue.stable = queue.aru
@@ -383,7 +369,7 @@ class HastySafeDelivery(Mutation):
 
 
 class TrustsIcmp(Mutation):
-    """Evicts a node after so many "port unreachable" errors in one state: once, or ``repeatedly``."""
+    """Evicts a node after ``refusals`` "port unreachable" errors in the given state, either once or ``repeatedly``."""
 
     def __init__(self, refusals: int, state: State = State.OPERATIONAL, *, repeatedly: bool = False) -> None:
         self._refusals = refusals
@@ -392,7 +378,6 @@ class TrustsIcmp(Mutation):
         self._refused: Counter[int] = Counter()
 
     def refused(self, core: RingCore, node_id: int, now: float) -> None:
-        """Enough refusals are a suspicion."""
         if isinstance(core, Ring) and core.state is self._state:
             self._refused[node_id] += 1
             excess = self._refused[node_id] - self._refusals
@@ -407,10 +392,10 @@ class Defect:
     name: str
     number: int
     make: Callable[[int], Mutation]
-    """The mutation for a node id."""
+    """Creates the mutation for a node id."""
 
     def adapt(self, struck: int) -> Callable[[MakeCore], MakeCore]:
-        """What puts the defect into node ``struck``, in each of its lives."""
+        """Return a wrapper for core factories that injects the defect into every incarnation of the given node."""
 
         def adapted(make_core: MakeCore) -> MakeCore:
             def make(node_id: int, stored_sequence: int, now: float) -> RingCore:
@@ -453,4 +438,4 @@ DEFECTS: Final[dict[str, Defect]] = {
         Defect("take no notice of a pause", 23, lambda _: IgnoresPauses()),
     )
 }
-"""Every defect by its name."""
+"""The ring's defects by name."""

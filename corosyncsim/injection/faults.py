@@ -1,7 +1,7 @@
-"""The random plan of a run: each seed draws its own cluster, load, and schedule of faults.
+"""The plan of a run: the cluster, load and fault schedule generated from a seed.
 
-Swarm testing: a run does not use every kind of fault a little but some kinds much, so that rare meetings of two kinds happen.
-Everything is drawn before the run begins, so that a run's plan can be read and does not depend on what the core does.
+Plans use swarm testing. Each run uses a few kinds of fault heavily instead of all kinds lightly, which makes rare combinations
+likely. The whole plan is generated in advance, so it can be inspected and does not depend on the core's behaviour.
 """
 
 from __future__ import annotations
@@ -46,17 +46,17 @@ KINDS: Final = (
     PARTITION, ONE_WAY, NOT_TRANSITIVE, ISOLATE, BLACK_HOLE, MUTE, STORM, REJECT,
 )  # fmt: skip
 KNET_CYCLES: Final = "reuse knet sequences"
-"""Only in runs with links."""
+"""A fault that needs knet links."""
 KILL_ENGINE, STALL, PROGRAM_STALL, MACHINE_PAUSE = "kill an engine", "stall an engine", "stall programs", "pause a machine"
-"""Only on whole nodes."""
+"""Faults that need full nodes."""
 DEVICE_CUT: Final = "cut off qnetd"
-"""Only in runs with a quorum device."""
+"""A fault that needs a quorum device."""
 STALLS: Final = frozenset((PAUSE, SLOW, STALL, PROGRAM_STALL, MACHINE_PAUSE))
-"""They keep a process from running."""
+"""Faults that keep a process from running."""
 YOUNG_EVERY: Final = 8
-"""One seed in so many starts its sequence numbers at zero, as a real ring does."""
+"""One seed in this many starts its sequence numbers at zero, as a real ring does."""
 OF_LIVES: Final = frozenset((CRASH, CRASH_IN_STEP, LEAVE, PAUSE, GATHER))
-"""They strike the life of a node: one that is down they do not find."""
+"""Faults that have no effect on a node that is down."""
 
 LEAST_TOKEN: Final = 200
 WORST_LOSS: Final = 0.30
@@ -65,12 +65,12 @@ SMALLEST_SIZE_LIMIT: Final = 200
 ETHERNET_MTU: Final = 1500
 LONGEST_REBUILD: Final = 0.05
 ON_THE_WAY, ONE_DIRECTION = 1, 2
-"""How a firewall that rejects may differ from one on both nodes: it answers in a name of its own, or lets the answers through."""
+"""Variants of the rejecting firewall: a router returns the ICMP errors, or only one direction is blocked."""
 
 
 @dataclass(frozen=True, slots=True)
 class Fault:
-    """One fault: when it begins, how long it lasts (seconds), whom it strikes and how hard."""
+    """A scheduled fault: its start and duration in seconds, the affected nodes, and parameters specific to its kind."""
 
     time: float
     kind: str
@@ -79,7 +79,7 @@ class Fault:
     number: int = 0
     conditions: Conditions | None = None
     link: int | None = None
-    """The only link of knet whose network it strikes; None for all of them."""
+    """The affected knet link, or None for all links."""
 
     def __str__(self) -> str:
         where = "" if self.link is None else f" on link {self.link}"
@@ -91,25 +91,25 @@ class Fault:
 
 @dataclass(frozen=True, slots=True)
 class Load:
-    """What the programs of one node do."""
+    """The message load that each node's clients generate."""
 
     pause: float
-    """Mean time between bursts, seconds."""
+    """Mean time between bursts, in seconds."""
     burst: int
     """Largest number of messages in a burst."""
     large: float
     """Share of messages that are far longer than a frame."""
     largest: int
-    """Their longest, bytes."""
+    """Maximum size of a large message, in bytes."""
     answers: float
-    """Probability that a program answers a message that it gets."""
+    """Probability that a client replies to a message that it receives."""
     safe: float = 0.0
     """Share of messages that ask for safe delivery."""
 
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """Everything that a seed decides."""
+    """The configuration, load and faults of one run."""
 
     seed: int
     node_ids: tuple[int, ...]
@@ -119,39 +119,39 @@ class Plan:
     barrier: bool
     faults: tuple[Fault, ...]
     duration: float
-    """Length of the phase with faults, simulated seconds."""
+    """Length of the fault phase, in simulated seconds."""
     services: Options | None = None
-    """What stands on the rings; None: nothing but messages that name themselves."""
+    """Options for the services above the ring, or None for a bare ring."""
     mistakes: tuple[Mistake, ...] = ()
     """Wrong node lists; see ``corosyncsim.injection.node_lists``."""
     knet: KnetOptions | None = None
-    """The links between nodes; None: one network carries the frames themselves, as with udpu."""
+    """The knet settings, or None to send frames directly over one network, as udpu does."""
     aged: bool = False
-    """Whether sequence numbers start just below their wrap."""
+    """Whether sequence numbers start just before wraparound."""
 
 
 class Distance(NamedTuple):
-    """How far apart nodes are, and what they may send there."""
+    """The network delay between nodes, and the load that a ring can carry at that delay."""
 
     delays: tuple[float, float]
-    """Mean one-way delays to draw from, as powers of ten of seconds."""
+    """Range of the mean one-way delay, as base-10 logarithms of seconds."""
     rate: float
-    """Messages a second of all nodes together."""
+    """Maximum messages per second from all nodes together."""
     largest: int
-    """Bytes."""
+    """Maximum message size in bytes."""
 
 
 DISTANCES: Final = {
     "site": Distance((-3.2, -2.2), inf, 1_000_000),
     "far": Distance((-2.0, -1.5), 50.0, 20_000),
 }
-"""A busy site, 0.6 to 6 ms; and sites 10 to 32 ms apart, where the window lets a ring of seven carry about 100 kB a second."""
+"""One busy site (0.6 to 6 ms), and distant sites (10 to 32 ms), where the window limits seven nodes to about 100 kB/s."""
 
 
 def draw(seed: int, nodes: tuple[int, int], duration: float, distance: str = "site", least_token: int = LEAST_TOKEN) -> Plan:
-    """The plan of ``seed`` for a cluster of ``nodes`` (fewest, most) and so many seconds of faults; see ``DISTANCES``.
+    """Generate the plan for ``seed``, with a node count in the range ``nodes`` and ``duration`` seconds of faults.
 
-    The token timeout has at least ``least_token`` milliseconds.
+    ``distance`` is a key of ``DISTANCES``. The token timeout is at least ``least_token`` milliseconds.
     """
     random = Random(seed * 2_654_435_761 + 1)
     count = random.randint(*nodes)
@@ -192,7 +192,7 @@ def draw(seed: int, nodes: tuple[int, int], duration: float, distance: str = "si
 def _schedule(
     random: Random, kinds: Sequence[str], node_ids: tuple[int, ...], conditions: Conditions, token: float, duration: float
 ) -> tuple[Fault, ...]:
-    """Faults at random distances, some long after one another and some on top of one another."""
+    """Schedule faults at exponentially distributed intervals, so that some are isolated and others overlap."""
     mean = token * random.choice((1.0, 3.0, 8.0))
     faults: list[Fault] = []
     time = random.uniform(0.0, 2.0 * token)
@@ -210,7 +210,7 @@ def _fault(random: Random, kind: str, time: float, node_ids: tuple[int, ...], co
         case "crash in a step":
             return Fault(time, kind, length, one, number=random.randrange(1, 12))
         case "crash and lose storage":
-            # The operator's rule: a node without its disk comes back only after the others have noticed that it was gone.
+            # Operational rule: a node that lost its disk may rejoin only after the others have noticed its absence.
             return Fault(time, kind, 8.0 * token, one)
         case "rolling restart":
             return Fault(time, kind, length, tuple(random.sample(node_ids, len(node_ids))))
@@ -239,7 +239,7 @@ def _fault(random: Random, kind: str, time: float, node_ids: tuple[int, ...], co
 
 
 def _storm(random: Random, conditions: Conditions) -> Conditions:
-    """Bad weather: each kind of misfortune may be at its worst."""
+    """Return degraded network conditions, in which each impairment may be at its worst."""
     return Conditions(
         delay=conditions.delay * random.choice((1.0, 1.0, 5.0)),
         tail_probability=random.choice((0.0, 0.1)),

@@ -1,4 +1,4 @@
-"""Carries out a plan's faults, and takes every one of them back when the quiet phase begins."""
+"""Injects a plan's faults, and reverts all of them when the quiet phase begins."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ from corosyncsim.services import service_faults
 
 Undo = Callable[[], None]
 ROLLING_STEP: Final = 1.2
-"""In a rolling restart the next node stops this many fault lengths after the one before it."""
+"""Interval between the stops of a rolling restart, as a multiple of the fault's duration."""
 
 
 class Injector:
-    """Strikes with each fault at its time and mends it after its duration."""
+    """Injects each fault at its scheduled time and reverts it after its duration."""
 
     def __init__(self, cluster: Cluster) -> None:
         self.injected: Counter[str] = Counter()
@@ -57,18 +57,18 @@ class Injector:
         }
 
     def start(self) -> None:
-        """Put every fault of the plan on the agenda."""
+        """Schedule every fault in the plan."""
         for fault in self._cluster.plan.faults:
             self._cluster.kernel.at(fault.time, self.strike, fault)
 
     def heal(self) -> None:
-        """Take back every fault that lasts."""
+        """Revert all active faults."""
         for undo in list(self._open.values()):
             undo()
         self._open.clear()
 
     def end(self) -> None:
-        """No more faults: mend what is broken, wake who sleeps, start who is down."""
+        """Stop injecting faults, revert the active ones, and resume or restart every node."""
         self._over = True
         self.heal()
         for network in self._cluster.networks:
@@ -80,7 +80,7 @@ class Injector:
             node.start()
 
     def strike(self, fault: Fault) -> None:
-        """The fault happens now, whatever time it names; nothing does after ``end``."""
+        """Inject a fault now, regardless of its scheduled time. Does nothing after ``end``."""
         if self._over:
             return
         self.injected[fault.kind] += self._finds_somebody(fault)
@@ -100,7 +100,7 @@ class Injector:
         if undo is not None:
             undo()
 
-    # Faults of nodes.
+    # Node faults.
 
     def _crash(self, fault: Fault) -> Undo:
         node = self._cluster.nodes[fault.nodes[0]]
@@ -123,7 +123,7 @@ class Injector:
         node.crash()
 
         def come_back() -> None:
-            # Called back early, by the end of all faults, it keeps its disk: see the operator's rule in ``faults``.
+            # A node restarted early by the quiet phase keeps its disk: see the operational rule in ``faults``.
             if node.incarnation == incarnation and self._cluster.kernel.now >= fault.time + fault.duration:
                 node.lose_storage()
             node.start()
@@ -173,10 +173,10 @@ class Injector:
         node.close_socket()
         return node.open_socket
 
-    # Faults of the network.
+    # Network faults.
 
     def _networks(self, fault: Fault) -> list[Network]:
-        """Those of all links, or of the one that the fault strikes."""
+        """Return the networks that the fault affects."""
         networks = self._cluster.networks
         return networks if fault.link is None else [networks[fault.link]]
 
@@ -195,14 +195,14 @@ class Injector:
         return self._cut(fault, [(fault.nodes[0], fault.nodes[1]), (fault.nodes[1], fault.nodes[0])])
 
     def _black_hole(self, fault: Fault) -> Undo:
-        """Of two nodes the way from the first to the second; of one node every way to it and from it."""
+        """Drop large packets from the fault's first node to its second, or on all paths of a single node."""
         one, *other = fault.nodes
         ways = [(one, other[0])] if other else [way for a in self._cluster.nodes if a != one for way in ((one, a), (a, one))]
         limits = [(*way, fault.number) for way in ways]
         return _apply(Network.limit_size, Network.lift_size_limit, self._networks(fault), limits)
 
     def _reject(self, fault: Fault) -> Undo:
-        """A firewall between two live nodes, from the first to the second or in both directions."""
+        """Put a rejecting firewall between two nodes, from the first to the second or in both directions."""
         one, other = fault.nodes
         nobody = fault.number == faults.ON_THE_WAY
         ways = [(one, other, 0 if nobody else other), (other, one, 0 if nobody else one)]
@@ -230,7 +230,7 @@ class Injector:
 def _apply(
     begin: Callable[..., None], end: Callable[..., None], networks: Sequence[Network], ways: Sequence[tuple[int, ...]]
 ) -> Undo:
-    """Do something to each way of these networks; returns what takes it back."""
+    """Call ``begin`` for each path of each network, and return a function that calls ``end`` for the same paths."""
     for network in networks:
         for way in ways:
             begin(network, *way)

@@ -1,4 +1,4 @@
-"""Deliberate defects of knet: for each property of links one way to break it that its checker must catch."""
+"""Deliberate defects in knet, which test that the checkers detect violations of the link properties."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ from corosyncsim.cluster import Cluster
 
 
 def _keep_silent_links(knet: Knet) -> None:
-    """A link that has come up once stays in use, whether it is answered or not."""
+    """Keep using a link once it is up, even if its pings go unanswered."""
 
     def down(host: Host, link: Link, now: float) -> None:
-        """Nothing happens."""
+        """Leave the link up."""
 
     knet._down = down  # type: ignore[method-assign]
     knet._compare_links = lambda now: None  # type: ignore[method-assign]
@@ -24,10 +24,10 @@ def _keep_silent_links(knet: Knet) -> None:
 
 class _KeepsFragments(Assembly):
     def tick(self) -> None:
-        """Nothing ages."""
+        """Never age fragments."""
 
     def _drop_overtaken(self) -> None:
-        """Nothing expires."""
+        """Never discard fragments."""
 
 
 def _keep_stale_fragments(knet: Knet) -> None:
@@ -39,11 +39,11 @@ DEFECTS: Final[dict[str, Callable[[Knet], None]]] = {
     "send on a link that is silent": _keep_silent_links,
     "keep stale fragments": _keep_stale_fragments,
 }
-"""What each does to the knet core of a node that starts. The first breaks property 25, the second corrupts messages."""
+"""Patches applied to a node's knet core at startup. The first violates property 25, and the second corrupts messages."""
 
 
 def spoil(name: str, node_id: int) -> Callable[[Cluster], None]:
-    """What puts the defect into a node of a cluster, in each of its lives."""
+    """Return a function that injects the defect into every incarnation of a node."""
 
     def prepare(cluster: Cluster) -> None:
         cluster.spoilt_links[node_id] = DEFECTS[name]

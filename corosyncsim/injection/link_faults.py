@@ -1,4 +1,4 @@
-"""Chance's part on the links of knet: a run's settings, and which faults of the network strike one link alone."""
+"""Generates a run's knet settings, and chooses which network faults affect only one link."""
 
 from __future__ import annotations
 
@@ -14,26 +14,26 @@ from corosyncsim.injection.faults import Fault, Plan, draw
 from corosyncsim.model.knet import KnetOptions
 
 LEAST_TOKEN: Final = 1000
-"""Milliseconds: knet refuses a heartbeat that is much shorter than a quarter of it."""
+"""Minimum token timeout in milliseconds. The ping interval is a quarter of it, and knet rejects much shorter intervals."""
 OF_NETWORKS: Final = frozenset((*LOSSES, faults.BLACK_HOLE, faults.STORM, faults.REJECT))
-"""Kinds that may strike one link alone."""
+"""Fault kinds that can be confined to one link."""
 ONE_LINK: Final = 0.7
-"""Share of them that do."""
+"""Probability that such a fault is confined to one link."""
 CALM: Final = 0.5
-"""Share of runs with several links in which nothing happens but that one link after another is lost."""
+"""Share of multi-link runs whose only faults are single link failures, one at a time."""
 CYCLES: Final = 0.5
-"""Share of the other runs in which packets are lost while sequence numbers are reused."""
+"""Share of the remaining runs that combine packet loss with reused knet sequence numbers."""
 LONGEST_DELAY: Final = 0.001
-"""Seconds: the margin of the default timeouts is a few hundredths."""
+"""Maximum delay in seconds. The default timeouts leave a margin of only tens of milliseconds."""
 CONSENSUS: Final = 1.2
 SETTLED: Final = 13.0
-"""Seconds before the first of these losses, and between two: links are up, and silence is noticed as soon as configured."""
+"""Seconds before each link failure, so that all links are up and use their configured timeout."""
 
 
 def draw_with_links(
     seed: int, nodes: tuple[int, int], duration: float, distance: str, links: tuple[int, int], *, encrypted: bool
 ) -> Plan:
-    """The plan of ``seed`` for a cluster with so many links (fewest, most)."""
+    """Generate the plan for ``seed``, with a link count in the range ``links``."""
     random = Random(seed * 2_654_435_761 + 4)
     count = random.randint(*links)
     options = KnetOptions(
@@ -66,7 +66,7 @@ def draw_with_links(
 
 
 def _losses(random: Random, plan: Plan, links: int) -> tuple[Fault, ...]:
-    """One link after the other is cut, between some nodes or all."""
+    """Schedule failures of one link at a time, each between some or all of the nodes."""
     losses: list[Fault] = []
     time = SETTLED
     while time < plan.duration:

@@ -1,4 +1,4 @@
-"""Deliberate defects by name, those of the ring, of the links below it and of what is above: what they change in a cluster."""
+"""Looks up deliberate defects by name, whether they are in the ring, in knet or in the services."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ NAMES: Final = (*ring.DEFECTS, *links.DEFECTS, *above.DEFECTS)
 Mutant = tuple[str, int]
 """The name of a defect, and the node that has it."""
 Changes = tuple[Callable[[MakeCore], MakeCore] | None, Callable[[Cluster], None]]
-"""What is done to the cores of a cluster, and to the cluster before anything runs."""
+"""An optional wrapper for the core factory, and a function that modifies the cluster before it starts."""
 
 
 def changes(mutant: Mutant | None) -> Changes:
-    """What the defect changes, nothing without one; raises KeyError for a name that is none of ``NAMES``."""
+    """Return the changes that inject a defect, or no-ops for None. Raises KeyError if the name is not in ``NAMES``."""
     if mutant is None:
         return None, lambda cluster: None
     name, node_id = mutant
@@ -31,10 +31,10 @@ def changes(mutant: Mutant | None) -> Changes:
 
 
 def needs_services(name: str) -> bool:
-    """Whether the defect is in what stands on the ring."""
+    """Return whether the defect is in the executive or an engine."""
     return name in above.DEFECTS
 
 
 def needs_links(name: str) -> bool:
-    """Whether the defect is in knet."""
+    """Return whether the defect is in knet."""
     return name in links.DEFECTS

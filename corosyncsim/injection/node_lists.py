@@ -1,8 +1,8 @@
-"""Mistakes in node lists: what a seed draws, and how a simulated node goes by a list of its own.
+"""Generates plans in which some nodes have a wrong node list.
 
-A node that starts with a mistake that no ring can be formed with stands beside the judged cluster. The cluster is the nodes that
-agree, and every property must hold for them although the odd node is there until the end of the run. Mistakes that make no
-difference, and those that a running node reads, are made by members of the cluster.
+A node that starts with a list that keeps it out of every ring is not part of the checked cluster. It keeps running until the end
+of the run, and every property must still hold for the other nodes. A node whose mistake is harmless, or is introduced by a
+reload, remains part of the cluster.
 """
 
 from __future__ import annotations
@@ -30,25 +30,26 @@ KINDS: Final = (OWN_ID, OTHER_ID, OWN_SWAPPED, OTHERS_SWAPPED, ADDRESS, MISSING,
 HARMLESS: Final = frozenset((EXTRA, ORDER))
 RELOAD: Final = "reload of a wrong node list"
 NOBODY: Final = 60
-"""Above every node id, and every number of a host, that simulated nodes have."""
+"""Higher than every node id and host number in a simulated cluster."""
 STEADY: Final = Load(pause=0.1, burst=1, large=0.0, largest=0, answers=0.0)
-"""Messages come all the time, so that a ring that stands still shows."""
+"""A continuous load, so that a stalled ring shows up as a gap in deliveries."""
 
 
 def true_listing(hosts: Sequence[int]) -> Listing:
-    """What every file should say."""
+    """Return the correct node list."""
     return Listing({host: host for host in hosts})
 
 
 def mistake(random: Random, hosts: Sequence[int], right: Sequence[int], host: int, kind: str) -> Mistake:
-    """A mistake of this kind in the file of ``host``, about nodes whose own lists are ``right``.
+    """Generate a mistake of this kind in the node list of ``host``, concerning nodes in ``right``, whose lists are correct.
 
-    No two hosts make the same one, and none about another odd node: they could agree with each other, or with all.
+    No two hosts make the same mistake, and none concerns another misconfigured node. Otherwise their lists could agree with each
+    other, or with everyone's.
     """
     nobody = NOBODY + host
     one, two = random.sample(right, 2)
     names = {where: where for where in hosts}
-    """Host to node id."""
+    """Node ids by host."""
     if kind == OWN_ID:
         names[host] = nobody
     elif kind == OTHER_ID:
@@ -70,7 +71,7 @@ def mistake(random: Random, hosts: Sequence[int], right: Sequence[int], host: in
 
 
 def with_mistakes(plan: Plan) -> Plan:
-    """The plan without other faults, in which fewer than half of the nodes start with, or read in, a wrong node list."""
+    """Replace the plan's faults with wrong node lists, which fewer than half of the nodes start with or reload."""
     random = Random(plan.seed * 2_654_435_761 + 3)
     hosts = plan.node_ids
     wrong = random.sample(hosts, random.randint(1, (len(hosts) - 1) // 2))

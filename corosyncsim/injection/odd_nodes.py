@@ -1,4 +1,4 @@
-"""The nodes with wrong node lists in one run: those outside the judged cluster, and what the logs say of all of them."""
+"""Runs the nodes that have wrong node lists, and checks whether the logs identify them."""
 
 from __future__ import annotations
 
@@ -16,19 +16,19 @@ from corosyncsim.record.history import NodeLists
 from corosyncsim.record.recorder import Recorder
 
 PAUSE: Final = 0.1
-"""Seconds between two messages that an odd node sends on whatever ring it has."""
+"""Seconds between the messages that a misconfigured node sends on its current ring."""
 SIZE: Final = 100
 LATE: Final = 0.3
-"""Of the run: odd nodes start until then, half of them together with the others."""
+"""Latest start of a misconfigured node, as a fraction of the run. Half of them start with the other nodes."""
 PATIENCE: Final = 2.0
-"""Of a token and a consensus timeout together: the longest pause of the nodes that agree."""
+"""Longest permitted delivery gap on correctly configured nodes, as a multiple of the token plus consensus timeouts."""
 
 
 class OddNodes:
-    """``nodes`` are the hosts that no ring can be formed with from the start. What one with a wrong id does is not judged."""
+    """The nodes whose initial node list keeps them out of the ring. Those with a wrong node id are not checked."""
 
     def __init__(self, cluster: World, make: Callable[[int, Recorder, Callable[[SimulatedNode, RingCore], Bare]], SimulatedNode]):
-        """``make`` puts a node together from its host, its recorder and what uses its ring."""
+        """``make`` builds a node from its host number, its recorder and a factory for its ring user."""
         plan = cluster.plan
         cluster.recorder.suspicions.odd_nodes.update(mistake.host for mistake in plan.mistakes)
         self._cluster = cluster
@@ -37,7 +37,7 @@ class OddNodes:
         self.nodes: dict[int, SimulatedNode] = {}
         for mistake in plan.mistakes:
             if mistake.host not in plan.node_ids:
-                # A node with the right id may be in a ring with others before they find out, and every property holds for it.
+                # A node with the right id may share a ring with others until they notice, so all properties apply to it.
                 rightful = mistake.node_id == mistake.host
                 recorder = cluster.recorder if rightful else Recorder(cluster.kernel, cluster.trace, cluster.parameters)
                 self._recorders[mistake.host] = recorder
@@ -49,11 +49,11 @@ class OddNodes:
         return bare
 
     def own_id(self, host: int) -> int:
-        """The node id that a host has by its own file."""
+        """Return the node id that a host's own node list gives it."""
         return next(mistake.node_id for mistake in self._cluster.plan.mistakes if mistake.host == host)
 
     def start(self) -> None:
-        """Start them, each at a time of its own."""
+        """Start each node at a random time."""
         plan, kernel = self._cluster.plan, self._cluster.kernel
         random = Random(f"odd nodes of seed {plan.seed}")
         for host, node in self.nodes.items():
@@ -65,14 +65,14 @@ class OddNodes:
         self._cluster.kernel.after(PAUSE, self._send, host)
 
     def reload(self, fault: Fault) -> Callable[[], None]:
-        """A node of the cluster reads its wrong list; later the true one."""
+        """Make a member reload its wrong node list. Return a function that restores the correct one."""
         cluster = self._cluster
         node, patience = cluster.nodes[fault.nodes[0]], cluster.parameters.token
         node.reload(cluster.plan.mistakes[fault.number].listing, patience)
         return lambda: node.reload(true_listing(cluster.hosts), patience)
 
     def expectations(self) -> NodeLists | None:
-        """What the checker of node lists goes by; None where no list is wrong."""
+        """Return the input for the node list checker, or None if all lists are correct."""
         cluster, plan = self._cluster, self._cluster.plan
         if not plan.mistakes:
             return None
@@ -91,7 +91,7 @@ class OddNodes:
 
 
 def listing_at_start(cluster: World, host: int) -> Listing:
-    """What a host's file says when it starts."""
+    """Return the node list that a host starts with."""
     plan = cluster.plan
     reloading = {fault.nodes[0] for fault in plan.faults if fault.kind == RELOAD}
     wrong = (mistake.listing for mistake in plan.mistakes if mistake.host == host and host not in reloading)

@@ -1,4 +1,4 @@
-"""Draws a run's quorum options, and faults that last long enough for them to matter."""
+"""Generates a run's quorum options, and faults that last long enough for them to matter."""
 
 from __future__ import annotations
 
@@ -15,19 +15,19 @@ from corosyncsim.services.service_faults import NAMES
 OF_TWO_NODES: Final = ("majority", "weights", "two_node", "two_node", "tie_breaker", "ffsplit", "ffsplit", "lms")
 OF_MORE_NODES: Final = ("majority", "majority", "weights", "tie_breaker", "last_man_standing", "downscale", "ffsplit", "lms")
 DEVICE_TIMEOUTS: Final = (2.0, 2.0, 4.0, 10.0)
-"""Seconds. The default of 10 leaves room for only one decision in a run."""
+"""Device timeouts in seconds. The default of 10 leaves time for only one decision per run."""
 OUTAGES: Final = (0, 1, 1, 2)
 EARLY_GATHERS: Final = (faults.CRASH, faults.LEAVE, faults.KILL_ENGINE)
 
 
 def with_quorum(plan: Plan) -> Plan:
-    """The plan of whole nodes with quorum options, and with a client on each node that polls as sbd does."""
+    """Add quorum options to a plan with services, and a client on each node that polls as sbd does."""
     assert plan.services is not None
     random = Random(f"quorum of seed {plan.seed}")
     options = replace(_options(random, plan, plan.services), pollers=True)
     timeouts = plan.timeouts
     if options.device and random.random() < 0.7:
-        timeouts = {**timeouts, "fast_failover": 0}  # The default with a device.
+        timeouts = {**timeouts, "fast_failover": 0}  # fast_failover is off by default with a quorum device.
     outages = [fault for _ in range(random.choice(OUTAGES)) for fault in _outage(random, plan, options)]
     struck = sorted((fault for fault in (*plan.faults, *outages) if fault.time < plan.duration), key=lambda fault: fault.time)
     return replace(plan, services=options, timeouts=timeouts, faults=tuple(struck))

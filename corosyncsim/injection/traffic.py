@@ -1,4 +1,4 @@
-"""Draws a run's link rate and queue depth, and a load that those links can carry."""
+"""Generates a run's link rate and queue depth, and a load that those links can carry."""
 
 from __future__ import annotations
 
@@ -14,29 +14,29 @@ from corosyncsim.services.population import HUGE
 from corosyncsim.services.service_faults import STREAM
 
 RATES: Final = (0.0, 10e6, 100e6, 1e9, 1e9)
-"""Bits per second; 0 is unlimited."""
+"""Link rates in bits per second, where 0 is unlimited."""
 QUEUES: Final = (100, 1000, 1000, 10_000)
 SHORTEST_SILENT_QUEUE: Final = 1000
-"""Shorter queues push back. One that silently drops most copies of every large frame breaks any Totem ring."""
+"""Shorter queues apply backpressure. One that silently dropped most copies of large frames would break any Totem ring."""
 UTILISATION: Final = 0.3
 """The mean load's share of a link. Bursts saturate it; a constant overload would only leave a backlog for the quiet phase."""
 HUGE_BYTES: Final = 150_000
-"""Bytes per second in huge messages at most, which is about a dozen messages in 30 s. More would dominate the CPU time."""
+"""Maximum bytes per second in huge messages, or about a dozen messages in 30 s. More would dominate the CPU time."""
 MESSAGES: Final = 100
-"""Per second from all clients at most, apart from a stream."""
+"""Maximum messages per second from all clients, excluding a stream."""
 IDLE_ROTATIONS: Final = (30, 6, 3)
 """``seqno_unchanged_const``. With the default of 30, idle rotations take most of the CPU time, and the token is rarely held."""
 OVERHEAD: Final = 400
-"""Bytes of headers for a message."""
+"""Header bytes per message."""
 STREAMING: Final = 0.1
 """The share of runs in which a client sends fast enough for token pacing."""
 STREAM_SECONDS: Final = 0.15
 STREAM_DELAY: Final = 0.0001
-"""Seconds on the wire meanwhile: only a fast ring is paced."""
+"""Network delay in seconds during a stream. Only a fast ring is paced."""
 
 
 def with_traffic(plan: Plan) -> Plan:
-    """The plan on links with a finite rate."""
+    """Add a link rate and queue depth to the plan, and scale its load to fit."""
     random = Random(f"traffic of seed {plan.seed}")
     rate, queue = random.choice(RATES), random.choice(QUEUES)
     count = len(plan.node_ids)

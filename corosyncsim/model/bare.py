@@ -1,4 +1,4 @@
-"""The bare ring's user: messages that name themselves, and one barrier a configuration instead of a synchronisation round."""
+"""The user of a bare ring: it sends self-identifying messages, and replaces synchronisation with a single barrier."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ from corosyncsim.record.history import Message
 from corosyncsim.record.recorder import Recorder
 
 _BARRIER_RING = Struct("<IQ")
-"""A barrier names the ring that it closes the synchronisation of, so that one of an earlier ring is not mistaken for it."""
+"""The ring id in a barrier message, which distinguishes it from the barriers of earlier rings."""
 
 
 class Bare:
-    """The messages that one incarnation of a node sends and receives, without executive and engines."""
+    """Sends and receives messages for one incarnation of a node that has no executive or engines."""
 
     watches_ring = False
     key_change = None
@@ -32,11 +32,11 @@ class Bare:
         *,
         barrier: bool,
     ) -> None:
-        """``barrier``: synchronisation lasts until every member's barrier was delivered; otherwise it takes no time."""
+        """If ``barrier`` is true, synchronisation lasts until every member's barrier is delivered. Otherwise it is instant."""
         self.waiting: dict[Message, None] = {}
-        """Submitted in this life and not yet delivered here, in order of submission."""
+        """Messages submitted by this incarnation and not yet delivered locally, in submission order."""
         self.delivered: set[Message] = set()
-        """Delivered in this life."""
+        """Messages delivered by this incarnation."""
         self.synchronising = True
         self._recorder = recorder
         self._node = node
@@ -49,11 +49,11 @@ class Bare:
 
     @property
     def node_id(self) -> int:
-        """Whose ring it uses."""
+        """The id of the local node."""
         return self._node.node_id
 
     def submit(self, size: int, queue: Queue = Queue.NORMAL) -> Message | None:
-        """A program's message; None while the node cannot take one."""
+        """Submit a message of ``size`` bytes and return its identity, or None if the node is not running."""
         if self._node.power is not Power.UP:
             return None
         message = Message(self._node.process, self._numbers)
@@ -67,14 +67,14 @@ class Bare:
         self.waiting[message] = None
         self._core.submit(group, [body], queue)
 
-    # What the node's driver calls.
+    # Callbacks from the node's driver.
 
     def start(self, now: float) -> None:
-        """The ring starts at once."""
+        """Start the ring immediately."""
         self._node.start_ring()
 
     def deliver(self, messages: Sequence[tuple[int, Group, bytes]], now: float) -> None:
-        """The last barrier completes synchronisation."""
+        """Record deliveries, and complete synchronisation when the last barrier arrives."""
         complete = False
         for originator, group, body in messages:
             message = self._recorder.delivered(self._node.process, originator, bytes(body), marked=group > Group.SYNC)
@@ -94,7 +94,7 @@ class Bare:
         self.synchronising = False
 
     def configuration(self, configuration: Configuration, now: float) -> None:
-        """Synchronisation begins with a regular configuration."""
+        """Begin synchronisation on a regular configuration."""
         if configuration.kind is ConfigurationKind.TRANSITIONAL:
             return
         self.synchronising = True
@@ -115,33 +115,33 @@ class Bare:
         return self.synchronising and self._barriers >= set(configuration.members)
 
     def ring_advanced(self, now: float) -> None:
-        """Programs see what has come."""
+        """Pass newly delivered messages to the workload."""
         news, self._news = self._news, []
         for message in news:
             self._on_delivery(self, message)
 
     def run_actions(self) -> None:
-        """There are none."""
+        """Do nothing, because a bare ring has no actions."""
 
     def next_timer(self) -> float:
-        """There is none."""
+        """Return infinity, because a bare ring has no timers above the core."""
         return inf
 
     def handle_timer(self, now: float) -> None:
-        """There is none."""
+        """Never called, because no timer is set."""
 
     def has_work(self) -> bool:
-        """Never."""
+        """Return False, because no work is ever queued."""
         return False
 
     def work(self, now: float) -> None:
-        """There is none."""
+        """Never called, because no work is ever queued."""
 
     def leave(self, now: float) -> None:
-        """The ring is all that has to be left."""
+        """Leave the ring and stop the node."""
         self._core.leave(now)
         self._node.step()
         self._node.stop("leaves")
 
     def end(self, *, machine: bool) -> None:
-        """The life has ended; what waited is lost."""
+        """Do nothing. Pending messages are lost with the incarnation."""

@@ -1,4 +1,4 @@
-"""Reads from inside a node what the wire does not show: its progress, and the mechanisms at work."""
+"""Reads the node state that is not visible on the wire: its progress, and which mechanisms are active."""
 
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ from corosyncsim.record.wiretap import since
 
 
 class Inspector:
-    """One for each node."""
+    """Inspects one node after each step."""
 
     def __init__(self, recorder: Recorder) -> None:
         self._recorder = recorder
         self._last: tuple[object, ...] = ()
 
     def stepped(self, process: Process, core: RingCore) -> None:
-        """Report the progress after a step, unless the ring's rules have already judged the same."""
+        """Report the node's progress to the recorder, unless it is unchanged since the last step."""
         while type(core) is not Ring:
             wrapped = getattr(core, "core", None)  # A deliberate defect wraps the ring.
             if wrapped is None:
@@ -58,7 +58,7 @@ class Inspector:
             self._recorder.reached(Mechanism.SEND_BUDGET)
 
     def knet_changed(self, knet: Knet) -> None:
-        """Called after a report of packet loss, and whenever the exit notice is sealed again."""
+        """Record knet's active mechanisms. Called after packet loss is reported, and whenever the exit notice is re-encrypted."""
         if knet.key:
             self._recorder.reached(Mechanism.KEY_CHANGE)
         if any(link.path._verify_timeout for link in knet._links):

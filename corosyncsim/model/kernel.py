@@ -1,8 +1,8 @@
-"""Virtual time: one heap of due actions and one seeded source of chance.
+"""Virtual time: a queue of scheduled actions and a seeded random number generator.
 
-Whatever happens in a simulated cluster happens because an action came due here, and every choice is drawn from
-``Kernel.random``; so one seed means one history, on every machine and under every hash seed. Actions due at the same instant
-run in the order in which they were scheduled.
+Every event in a simulated cluster is an action run from this queue, and all randomness derives from the seed. A seed therefore
+yields the same history on every machine and under every hash seed. Actions due at the same instant run in the order in which they
+were scheduled.
 """
 
 from __future__ import annotations
@@ -13,15 +13,15 @@ from random import Random
 from typing import Any
 
 ACTIONS_PER_INSTANT_LIMIT = 200_000
-"""More actions than this without time moving on are an endless loop in what is simulated."""
+"""More actions than this at a single instant are treated as an infinite loop."""
 
 
 class Stuck(RuntimeError):
-    """The simulated world keeps acting but its time stands still."""
+    """The simulation keeps running actions without advancing time."""
 
 
 class Kernel:
-    """The clock and the agenda of one simulated world; times are seconds since its beginning."""
+    """The clock and event queue of one simulation. Times are in seconds since its start."""
 
     __slots__ = ("_agenda", "_scheduled", "actions", "now", "random")
 
@@ -35,7 +35,7 @@ class Kernel:
     def at(self, time: float, action: Callable[..., None], *arguments: Any) -> None:
         """Run ``action(*arguments)`` at ``time``, or now if that has passed.
 
-        There is no cancelling: an action looks whether it still applies.
+        Actions cannot be cancelled, so each must check whether it still applies.
         """
         self._scheduled += 1
         heappush(self._agenda, (time if time > self.now else self.now, self._scheduled, action, arguments))
@@ -46,7 +46,7 @@ class Kernel:
         heappush(self._agenda, (self.now + delay if delay > 0 else self.now, self._scheduled, action, arguments))
 
     def run_until(self, end: float) -> None:
-        """Run everything that is due up to and including ``end``, and leave the clock there; raises Stuck."""
+        """Run all actions due up to and including ``end``, then advance the clock to ``end``. Raises Stuck."""
         agenda = self._agenda
         at_this_instant = 0
         while agenda and agenda[0][0] <= end:

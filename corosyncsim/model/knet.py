@@ -1,7 +1,7 @@
-"""knet below the rings of simulated nodes: the settings of a run, and the links of one node's life.
+"""The knet transport of simulated nodes.
 
-``KnetLinks`` is to a simulated node what ``corosyncd.transport.knet`` is to the daemon: the same core above, and for each link a
-simulated network in place of a socket.
+``KnetLinks`` is the simulator's counterpart of ``corosyncd.transport.knet``. It drives the same core, with a simulated network in
+place of each link's socket.
 """
 
 from __future__ import annotations
@@ -33,16 +33,16 @@ LARGEST_DAMAGED: Final = 2000
 
 @dataclass(frozen=True, slots=True)
 class KnetOptions:
-    """What the configuration of a run says about its links; other settings have their defaults."""
+    """The knet settings of a run. All other settings have their defaults."""
 
     links: int = 1
     mode: LinkMode = LinkMode.PASSIVE
     preferred: int = 0
     """The link with the highest priority."""
     encrypted: bool = False
-    """By aes256 and sha256."""
+    """Whether to use aes256 and sha256."""
     knet_mtu: int = 0
-    """Size of an IP packet; 0 finds it out for each path."""
+    """IP packet size, or 0 for path MTU discovery."""
     interface_mtu: int = 1500
 
     def __str__(self) -> str:
@@ -53,7 +53,7 @@ class KnetOptions:
 
 @cache
 def address(link: int, host: int) -> str:
-    """Of a host on a link."""
+    """Return a host's IP address on a link."""
     return f"10.{link}.0.{host}"
 
 
@@ -63,7 +63,7 @@ def _host(address: str) -> int:
 
 
 def config(options: KnetOptions, node_id: int, hosts: Mapping[int, int], token: float) -> KnetConfig:
-    """A node's configuration. ``hosts``: node ids to hosts; ``token``: the token timeout, which the heartbeat follows."""
+    """Return a node's knet configuration. ``hosts`` maps node ids to hosts, and the token timeout determines the ping timers."""
     milliseconds = int(token * 1000)
     links = range(options.links)
     return KnetConfig(
@@ -85,17 +85,17 @@ def config(options: KnetOptions, node_id: int, hosts: Mapping[int, int], token: 
 
 
 def encryption(seed: int, rotations: int = 0) -> Encryption:
-    """The key file of a run's nodes after so many key rotations."""
+    """Return the cluster's key after the given number of key rotations."""
     return Encryption("aes256", "sha256", shake_256(b"%d %d" % (seed, rotations)).digest(KEY_SIZE))
 
 
 def salts(seed: int, process: str) -> Callable[[int], bytes]:
-    """The random bytes of one process."""
+    """Return a deterministic source of random bytes for one process."""
     return Random(f"salts of {process}, {seed}").randbytes
 
 
 class KnetLinks:
-    """The links of one node during one life."""
+    """The knet links of one incarnation of a node."""
 
     def __init__(
         self,
@@ -106,7 +106,7 @@ class KnetLinks:
         networks: Sequence[Network],
         clock: Callable[[], float],
     ) -> None:
-        """One network for each link; ``clock`` is the node's. Without ``crypto`` packets are in clear."""
+        """``networks`` has one entry per link, and ``clock`` is the node's clock. Without ``crypto``, packets are unencrypted."""
         self.knet = Knet(settings, clock(), crypto)
         self._host = host
         self._largest = interface_mtu - HEADERS
@@ -115,20 +115,21 @@ class KnetLinks:
         self._clock = clock
         self._backlog = SendBacklog()
         self.before_frames: Callable[[bytes], None] | None = None
-        """For faults: called with the first frame of each send."""
+        """A fault injection hook, called with the first frame of each send."""
 
     def send(self, frames: list[bytes], target: int, token: bytes | None) -> None:
-        """Frames for every node, followed by a token for one."""
+        """Multicast ``frames``, then send ``token``, if any, to ``target``."""
         if frames and self.before_frames is not None:
             self.before_frames(frames[0])
-        while len(frames) > 1 and len(frames[0]) > LARGEST_TRAIN // 2:  # As the transport does.
+        # Send very large frames one at a time, as the transport does.
+        while len(frames) > 1 and len(frames[0]) > LARGEST_TRAIN // 2:
             self.knet.send(frames[:1])
             frames = frames[1:]
         self.knet.send(frames, target, token)
         self._send()
 
     def prepare_exit_notice(self, frame: bytes) -> Callable[[], None]:
-        """Seal an exit notice now; returns what sends it on every link, whatever their state."""
+        """Encode an exit notice now, and return a function that sends it on every link, whether up or down."""
         sealed = [self.knet.exit_packets(frame, link) for link in range(len(self._networks))]
 
         def announce() -> None:
@@ -139,7 +140,7 @@ class KnetLinks:
         return announce
 
     def receive(self, link: int, buffer: bytes, segment_size: int, host: int) -> list[tuple[bytes, int]]:
-        """Read a datagram, or a train of them; the frames that they complete, each with the node that sent it."""
+        """Process a datagram or a train of datagrams. Return the frames that they complete, each with its sender's node id."""
         size = len(buffer)
         datagrams = [buffer] if segment_size >= size else [buffer[at : at + segment_size] for at in range(0, size, segment_size)]
         frames = self.knet.receive(datagrams, address(link, host), self._clock())
@@ -154,7 +155,10 @@ class KnetLinks:
         return frames
 
     def refused(self, link: int, host: int, offender: int) -> list[int]:
-        """A datagram for a host was refused by an offender; the nodes that refuse on every link."""
+        """Process an ICMP error from ``offender`` for a datagram to ``host``.
+
+        Return the nodes whose ports are closed on every link.
+        """
         self.knet.port_refused(link, address(link, host), self._clock(), by_host=offender == host)
         self._send()
         nodes, self.knet.refused_hosts = self.knet.refused_hosts, []
@@ -162,7 +166,7 @@ class KnetLinks:
 
     @property
     def next_timer(self) -> float:
-        """When ``handle_timer`` wants to be called."""
+        """When ``handle_timer`` is next due."""
         return min(self.knet.next_timer, self._backlog.next_timer)
 
     def handle_timer(self, now: float) -> None:
@@ -173,20 +177,20 @@ class KnetLinks:
         self._send()
 
     def connected(self) -> frozenset[tuple[int, int]]:
-        """(link, node) of every link that is up."""
+        """Return (link, node) for every link that is up."""
         return frozenset(
             (number, node) for node, host in self.knet.hosts.items() for number, link in host.links.items() if link.connected
         )
 
     def notices(self) -> list[LogEvent]:
-        """What there is to log."""
+        """Return and clear the pending log events."""
         notices, self.knet.notices = self.knet.notices, []
         return notices
 
     def _send(self) -> None:
         datagrams, self.knet.datagrams = self.knet.datagrams, []
         for link, target, packets in datagrams:
-            if len(packets[0]) > self._largest:  # The others of a message are no longer than its first.
+            if len(packets[0]) > self._largest:  # The first fragment of a message is the largest.
                 self.knet.too_large(link, target, self._interface_mtu, self._clock())
                 packets = [packet for packet in packets if len(packet) <= self._largest]
             network = self._networks[link]
@@ -205,7 +209,7 @@ class KnetLinks:
 
 
 def damaged_in_clear(random: Random, packet: bytes) -> bytes:
-    """A packet that everybody can see is damaged: cut within its header, of another version, type or host, or all foreign."""
+    """Corrupt a plaintext packet detectably: truncate its header, change its version, type or host, or replace it with noise."""
     choice = random.randrange(5)
     if choice == 0:
         return packet[: random.randrange(1, 7)]
@@ -219,7 +223,7 @@ def damaged_in_clear(random: Random, packet: bytes) -> bytes:
 
 
 def damaged_when_sealed(random: Random, packet: bytes) -> bytes:
-    """Any damage: the digest shows it."""
+    """Corrupt an encrypted packet arbitrarily. Its digest reveals any change."""
     choice = random.randrange(4)
     at = random.randrange(len(packet))
     if choice == 0:

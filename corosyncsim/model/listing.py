@@ -1,4 +1,4 @@
-"""The node list of one simulated node, which may differ from the true one."""
+"""The node list of one simulated node, which may be wrong."""
 
 from __future__ import annotations
 
@@ -9,12 +9,12 @@ from functools import cached_property
 
 @dataclass(frozen=True)
 class Listing:
-    """A node list: node ids to hosts, which are known by the node ids that they ought to have."""
+    """Maps node ids to hosts. A host's number is the node id that it has in the correct list."""
 
     hosts: Mapping[int, int]
 
     def owner(self, host: int) -> int | None:
-        """The node at a host's address; 0 where several share it, None where the list lacks it."""
+        """Return the node id listed for a host: 0 if several nodes share the host, or None if it is not listed."""
         return self._owners.get(host)
 
     @cached_property
@@ -25,18 +25,18 @@ class Listing:
         return owners
 
     def addresses(self) -> dict[int, str]:
-        """As the ring takes it."""
+        """Return the IP addresses by node id, for ``Ring.set_nodes``."""
         return {node: f"10.0.0.{host}" for node, host in self.hosts.items()}
 
 
 @dataclass(frozen=True, slots=True)
 class Mistake:
-    """What one node has in its file."""
+    """An error in one host's node list."""
 
     host: int
     kind: str
     node_id: int
-    """The node's id by that file."""
+    """The host's node id according to its own list."""
     listing: Listing
 
     def __str__(self) -> str:

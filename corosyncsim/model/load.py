@@ -1,4 +1,4 @@
-"""The programs of the bare ring's nodes: bursts of messages, answers, and patience when the ring is slow."""
+"""The workload of a bare ring: bursts of messages and replies, throttled when the ring is slow."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from corosyncsim.model.world import World
 from corosyncsim.record.history import Message, Process
 
 WAITING_LIMIT: Final = 60
-"""Messages of one node that may wait for their delivery; its programs hold back above it."""
+"""Maximum undelivered messages per node. The workload stops submitting at this limit."""
 USUAL_LARGEST: Final = 200
 FRAGMENTED_LARGEST: Final = 3000
 MEDIUM_SHARE: Final = 0.2
@@ -27,39 +27,38 @@ class Programs:
     """Submits messages at every node until ``stop``."""
 
     def __init__(self, cluster: World) -> None:
-        """Nothing happens before ``start``."""
         self._cluster = cluster
         self._kernel = cluster.kernel
         self._load = cluster.plan.load
         self._random = Random(f"programs of seed {cluster.plan.seed}")
-        """Their own, so that the network's chance does not depend on how the messages came about."""
+        """A separate generator, so that the network's randomness does not depend on how messages were generated."""
         self.handed_over: list[tuple[float, int, int, bool]] = []
-        """Time, node, size and safe delivery of every message that these programs handed to their nodes."""
+        """The time, node, size and safe flag of every submitted message."""
         self._bare: dict[int, Bare] = {}
         self._stopped = True
         self.strikes: dict[str, Callable[[Fault], Callable[[], None] | None]] = {}
-        """There are no faults that strike messages."""
+        """Empty, because a bare ring has no service faults."""
 
     def upper(self, node: SimulatedNode, core: RingCore) -> Bare:
-        """What uses the ring of a node that starts."""
+        """Create the ring user for a node that is starting."""
         cluster = self._cluster
         bare = Bare(cluster.recorder, node, core, self._answer, barrier=cluster.plan.barrier)
         self._bare[node.node_id] = bare
         return bare
 
     def start(self, load: Load | None = None) -> None:
-        """Begin everywhere, each node at a moment of its own; with another ``load`` than the plan's if there is one."""
+        """Start sending on every node after a random delay. ``load`` overrides the plan's load."""
         self._load = load or self._load
         self._stopped = False
         for node_id in self._cluster.nodes:
             self._kernel.after(self._pause(), self._burst, node_id)
 
     def stop(self) -> None:
-        """Submit nothing more."""
+        """Stop submitting messages."""
         self._stopped = True
 
     def submit(self, node_id: int, size: int, *, safe: bool = False) -> Message | None:
-        """A message of so many bytes; None while the node cannot take one."""
+        """Submit a message of ``size`` bytes and return its identity, or None if the node is not running."""
         bare = self._bare.get(node_id)
         message = bare.submit(size, Queue.SAFE if safe else Queue.NORMAL) if bare is not None else None
         if message is not None:
@@ -67,31 +66,34 @@ class Programs:
         return message
 
     def still_apart(self) -> list[str]:
-        """One configuration is all that the bare ring has to come to."""
+        """Return no reasons, because a bare ring has converged as soon as it has one configuration."""
         return []
 
     @property
     def sent(self) -> int:
-        """Messages that have left their senders."""
+        """The number of messages sent."""
         return len(self._cluster.recorder.history.sent)
 
     @property
     def delivered(self) -> int:
-        """Messages delivered, at all nodes together."""
+        """The number of deliveries on all nodes."""
         return self._cluster.recorder.deliveries
 
     def drain(self, wait: Callable[[Callable[[], bool]], float | None]) -> tuple[float | None, list[tuple[Process, Message]]]:
-        """Wait until all that was queued and a last message of each node has arrived: when, and what has not."""
+        """Wait until all queued messages, and a final one from each node, are delivered.
+
+        Return the completion time, or None on timeout, and the missing deliveries.
+        """
         farewells: list[Message] = []
         drained_at = wait(lambda: not any(bare.waiting for bare in self._bare.values()))
         if drained_at is not None:
-            # Only now: what shares a frame with the rest of a message from an earlier ring is not expected of newcomers.
+            # Send these last, because new members need not deliver a message that shares a frame with an earlier ring's fragment.
             farewells = [message for bare in self._bare.values() if (message := bare.submit(FAREWELL_SIZE))]
             drained_at = wait(lambda: not self._missing(farewells))
         return drained_at, self._missing(farewells)
 
     def _missing(self, farewells: list[Message]) -> list[tuple[Process, Message]]:
-        """What has not been delivered: a node's own messages at that node, and everybody's last message everywhere."""
+        """Return the outstanding deliveries: each node's own messages locally, and the final messages on every node."""
         missing = []
         for node in self._cluster.nodes.values():
             bare = self._bare[node.node_id]

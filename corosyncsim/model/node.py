@@ -1,7 +1,6 @@
-"""A simulated node: the daemon's driver on a virtual network, and the disk that survives its crashes.
+"""A simulated node: the daemon's driver on a virtual network, with a disk that survives crashes.
 
-A crash may fall between any two effects of one step. The ring's user is either bare messages and barriers, or the executive with
-its engines.
+A crash can occur between any two outputs of a step. The ring's user is either ``Bare`` or the executive with its engines.
 """
 
 from __future__ import annotations
@@ -49,15 +48,15 @@ class _Crashed(Exception):
 
 
 MakeCore = Callable[[int, int, float], RingCore]
-"""Makes a core from node id, stored ring sequence number and the time."""
+"""Creates a core from the node id, the stored ring sequence number and the current time."""
 MakeRingUser = Callable[["SimulatedNode", RingCore], RingUser]
-"""Makes what uses the ring, at each start of a node."""
+"""Creates the ring user each time a node starts."""
 MakeLinks = Callable[["SimulatedNode"], KnetLinks | None]
-"""Makes the links of a node's life; None where the network carries the frames themselves."""
+"""Creates the knet links each time a node starts, or returns None if the run does not use knet."""
 
 
 class SimulatedNode:
-    """One node of the cluster, over all its lives."""
+    """One node of the cluster. The object persists across restarts."""
 
     def __init__(
         self,
@@ -73,14 +72,14 @@ class SimulatedNode:
         listing: Listing,
     ) -> None:
         self.node_id = node_id
-        """The host's number, and the node id that it ought to have."""
+        """The host number, which is also the node's id in the correct node list."""
         self.listing = listing
-        """The node list in force."""
+        """The active node list."""
         self._file = listing
-        """What was read last."""
+        """The node list most recently read from the file."""
         self.power = Power.DOWN
         self.process = Process(node_id, 0)
-        """The present life, or the last one."""
+        """The current incarnation, or the last one if the node is down."""
         self.storage_losses = 0
         self.stored_sequence = 0
         self.step_cost = 0.0
@@ -102,7 +101,7 @@ class SimulatedNode:
         self._sockets = SocketBuffer()
         self._paused_at = 0.0
         self._fell_asleep = 0.0
-        """The same by the node's own clock."""
+        """The start of the pause on the node's own clock."""
         self._busy_until = 0.0
         self._serving = False
         self._armed: float | None = None
@@ -114,13 +113,13 @@ class SimulatedNode:
 
     @property
     def incarnation(self) -> int:
-        """How often the node has started."""
+        """The number of times that the node has started."""
         return self.process.incarnation
 
     # Faults.
 
     def start(self) -> None:
-        """Begin a new life with whatever is on the disk; nothing happens if one is under way."""
+        """Start a new incarnation from the state on disk. Does nothing unless the node is down."""
         if self.power is not Power.DOWN:
             return
         self.process = Process(self.node_id, self.incarnation + 1)
@@ -137,35 +136,35 @@ class SimulatedNode:
         self.step()
 
     def start_ring(self) -> None:
-        """Begin to look for others; datagrams that came before wait in the socket."""
+        """Start the membership protocol, and process any datagrams already queued in the socket."""
         if self._driver is not None:
             self._driver.start_ring(self.now())
             self.wake()
 
     def crash(self) -> None:
-        """End this life at once: whatever was in memory is gone. The fork server survives to send the exit notice."""
+        """Kill the daemon, losing its memory. The fork server survives to send the exit notice."""
         self.stop("crashes")
 
     def crash_during_step(self, outputs: int | None) -> None:
-        """End this life after ``outputs`` more outputs of the core, perhaps in the middle of a step; None calls it off."""
+        """Crash after ``outputs`` more outputs of the core, possibly in the middle of a step. None cancels the crash."""
         if self.power is not Power.DOWN:
             self._crash_after = outputs
 
     def lose_storage(self) -> None:
-        """The disk of a node that is down comes back empty."""
+        """Erase the stored ring sequence number. Does nothing unless the node is down."""
         if self.power is Power.DOWN:
             self.stored_sequence = 0
             self.storage_losses += 1
             self._recorder.note(self.process, "has lost its stored ring sequence")
 
     def host_down(self) -> None:
-        """The whole machine goes: nobody says any more that a port is closed, until the next life."""
+        """Power off the host, which then sends no ICMP errors until the node restarts."""
         if self.power is not Power.DOWN:
             self._end("goes down with its machine", machine=True)
         self._host_up = False
 
     def close_socket(self) -> None:
-        """The live process rebuilds its socket: for a moment nobody listens."""
+        """Close the running daemon's socket, as happens briefly while it rebinds."""
         self._rebuilding += 1
 
     def open_socket(self) -> None:
@@ -173,13 +172,13 @@ class SimulatedNode:
         self._rebuilding -= 1
 
     def leave(self) -> None:
-        """End this life in order: the others are told."""
+        """Shut down cleanly, notifying the other members."""
         if self.power is Power.UP and self.upper is not None:
             self.upper.leave(self.now())
             self.step()
 
     def stop(self, how: str) -> None:
-        """End this life, after what the core had to say."""
+        """End this incarnation, first sending its exit notice if it has one."""
         if self.core is None:
             return
         if self._announce_exit is not None and self.core.exit_notice():
@@ -187,14 +186,14 @@ class SimulatedNode:
         self._end(how)
 
     def pause(self) -> None:
-        """Stop being scheduled; datagrams wait in the sockets as far as they fit."""
+        """Suspend the process. Datagrams queue in its sockets until they are full."""
         if self.power is Power.UP:
             self.power = Power.PAUSED
             self._paused_at, self._fell_asleep = self._kernel.now, self.now()
             self._recorder.note(self.process, "pauses")
 
     def resume(self) -> None:
-        """Be scheduled again."""
+        """Resume a suspended process."""
         if self.power is not Power.PAUSED or self.core is None:
             return
         self.power = Power.UP
@@ -202,7 +201,7 @@ class SimulatedNode:
         self._missed(self.now() - self._fell_asleep)
 
     def jump_clock(self, seconds: float) -> None:
-        """This node's clock leaps ahead, as a monotonic clock may after its machine was moved or suspended."""
+        """Move this node's clock forward, as can happen to a monotonic clock when a machine is migrated or suspended."""
         self.clock_ahead += seconds
         self._recorder.clock_jumped(self.process, self.clock_ahead)
         self._recorder.note(self.process, f"has a clock that jumps {seconds:.3f} s ahead")
@@ -211,7 +210,7 @@ class SimulatedNode:
             self._missed(seconds)
 
     def _missed(self, gap: float) -> None:
-        """By its own clock the node did not run for ``gap`` seconds."""
+        """Catch up after the node did not run for ``gap`` seconds on its own clock."""
         if gap > self._pause_limit and self._listening:
             self._recorder.caught_up(self.process)
             self._drive(lambda driver, now: driver.resume(gap, now), self.now())
@@ -220,11 +219,11 @@ class SimulatedNode:
             self.refused(*self._refusals.pop(0))
 
     def now(self) -> float:
-        """The time by this node's clock."""
+        """Return the time on this node's clock."""
         return self._kernel.now + self.clock_ahead
 
     def reload(self, listing: Listing, patience: float) -> None:
-        """Read another node list, as the daemon does; members that it lacks stay for ``patience`` seconds."""
+        """Reload the node list as the daemon does. Current members that it omits stay listed for a grace period, in seconds."""
         if self.core is None:
             return
         known = self.listing.addresses()
@@ -236,7 +235,7 @@ class SimulatedNode:
         leaving = {node: self.listing.hosts[node] for node in self.core.members if node in known and node not in listing.hosts}
         self._take_list(self.incarnation, Listing({**listing.hosts, **leaving}))
         if leaving:
-            # Whatever was read last by then.
+            # Apply whichever list is the most recent by then.
             self._kernel.after(patience, lambda incarnation: self._take_list(incarnation, self._file), self.incarnation)
 
     def _take_list(self, incarnation: int, listing: Listing) -> None:
@@ -246,7 +245,7 @@ class SimulatedNode:
             self.step()
 
     def force_gather(self) -> None:
-        """Form the ring anew, as the executive does when an engine of its comes back."""
+        """Re-form the ring, as the executive does after restarting an engine."""
         if self.power is Power.UP and self.core is not None:
             self.core.force_gather(self.now())
             self.step()
@@ -266,7 +265,7 @@ class SimulatedNode:
         self._refusals.clear()
         self._recorder.failed(self.process, how)
 
-    # Scheduling: what the event loop does in a daemon.
+    # Scheduling, which replaces the daemon's event loop.
 
     @property
     def _listening(self) -> bool:
@@ -274,15 +273,15 @@ class SimulatedNode:
 
     @property
     def has_unread_datagrams(self) -> bool:
-        """Whether anything waits in the sockets."""
+        """Whether any datagrams are queued in the sockets."""
         return self._sockets.waiting > 0
 
     def port_closed(self) -> bool:
-        """Whether this node's host answers that nobody listens."""
+        """Return whether this host replies to datagrams with "port unreachable"."""
         return self._host_up and (self.power is Power.DOWN or self._rebuilding > 0)
 
     def refused(self, peer: int, offender: int, link: int = 0) -> None:
-        """The network brings word that a datagram for ``peer`` was refused."""
+        """Handle an ICMP error for a datagram sent to ``peer``."""
         if self.power is Power.PAUSED:
             self._refusals.append((peer, offender, link))
         elif self.core is not None:
@@ -295,7 +294,7 @@ class SimulatedNode:
             self.step()
 
     def arrive(self, buffer: bytes, segment_size: int, sender: int, link: int = 0) -> None:
-        """A datagram, or a train of equal ones, reaches this node's socket from the address of a host."""
+        """Queue a datagram, or a train of equal-sized datagrams, from the host ``sender``."""
         source = self.listing.owner(sender)
         driver, now, with_knet = self._driver, self._kernel.now, self.links is not None
         if driver is None or source is None:
@@ -311,13 +310,13 @@ class SimulatedNode:
                 self.wake()
 
     def wake(self) -> None:
-        """Something waits to be read."""
+        """Schedule the node to process its pending input."""
         if self.power is Power.UP and not self._serving:
             self._serving = True
             self._kernel.at(self._busy_until, self._serve)
 
     def _serve(self) -> None:
-        """Read the sockets: everything else before tokens, tokens before timers, as far as the processor allows."""
+        """Process datagrams, then the ring user's work, then timers, yielding whenever the simulated CPU is busy."""
         self._serving = False
         while self.power is Power.UP and self.upper is not None:
             if self._kernel.now < self._busy_until:
@@ -334,14 +333,14 @@ class SimulatedNode:
                 return
 
     def _expire(self) -> None:
-        """The timer that was armed comes due, or the node has caught up after being late."""
+        """Run the timers that are due, unless input is still pending."""
         if self.power is not Power.UP or self.core is None or self.upper is None:
             return
         now = self._kernel.now
         if now < self._busy_until or (self._sockets.waiting and self._listening) or self.upper.has_work():
             self.wake()
             return
-        # Compared as they were armed: a sum of two times may round to just below what it was made from.
+        # Use the same expression as ``_schedule``, or rounding could leave the timer just short of its deadline.
         if self._other_due - self.clock_ahead <= now:
             self._drive(Driver.timer_expired, max(self._other_due, self.now()))
         elif self._ring_due - self.clock_ahead <= now:
@@ -355,14 +354,14 @@ class SimulatedNode:
             self._expire()
 
     def _schedule(self) -> None:
-        """Look at the timers no later than they want; that they have moved on is noticed when they come due."""
+        """Arm a wake-up for the earliest timer. If a timer is postponed, the old wake-up fires and re-arms."""
         due = (self._ring_due if self._ring_due < self._other_due else self._other_due) - self.clock_ahead
         if due < (inf if self._armed is None else self._armed):
             self._armed = max(due, self._kernel.now)
             self._kernel.at(self._armed, self._timer, self.incarnation, self._armed)
 
     def step(self) -> None:
-        """Do what the core and its user asked for until they ask for nothing more."""
+        """Process the outputs of the core and its user until none remain."""
         self._drive(Driver.step, self.now())
 
     def _drive(self, handle: Callable[[Driver, float], None], now: float) -> None:
@@ -381,7 +380,7 @@ class SimulatedNode:
             self._crash_after -= 1
 
     def _record(self, output: Output) -> None:
-        """Frames count as sent from here on; to the others, a crash before they leave looks like their loss."""
+        """Record an output. Frames count as sent now, because peers cannot tell a crash before transmission from packet loss."""
         if type(output) is Unicast:
             self._recorder.unicast(self.process, output.node_id, output.frame)
         elif isinstance(output, (Multicast, Withheld)) and self.upper is not None:

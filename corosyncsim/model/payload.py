@@ -1,7 +1,7 @@
-"""Message bodies that name themselves, so that what arrives anywhere can be compared with what was sent.
+"""Self-identifying message bodies, which let any delivery be compared with what was sent.
 
-Four bytes say who sent the message and the how manieth it is; whatever follows is a stretch of one long pattern that differs
-from message to message.
+The first four bytes encode the sender and the message number. The rest is a slice of a fixed random pattern, at an offset that
+varies between messages.
 """
 
 from __future__ import annotations
@@ -14,12 +14,12 @@ from corosyncsim.record.history import Message, Process
 
 SMALLEST: Final = 4
 LARGEST: Final = 1_048_576 - 16
-"""A message of 1 MiB with its group header (reference: upstream gives up on more)."""
+"""1 MiB less the group header. Upstream rejects larger messages."""
 
 NODES_LIMIT: Final = 1 << 5
 LIVES_LIMIT: Final = 1 << 10
 EARLY_LIVES: Final = 1 << 7
-"""Lives below this have up to MESSAGES_LIMIT messages, later ones LATE_MESSAGES_LIMIT: such a node sends few."""
+"""Incarnations below this can send MESSAGES_LIMIT messages. Later ones, which are short-lived, get LATE_MESSAGES_LIMIT."""
 MESSAGES_LIMIT: Final = 1 << 20
 LATE_MESSAGES_LIMIT: Final = 1 << 12
 _IDENTITY = Struct("<I")
@@ -28,7 +28,7 @@ _PATTERN = Random(20_240_229).randbytes(LARGEST + 128 * 1024)
 
 
 def body(message: Message, size: int) -> bytes:
-    """The body of ``size`` bytes; raises ValueError where a number passes its limit."""
+    """Return a message's body of ``size`` bytes. Raises ValueError if the identity or the size is out of range."""
     (node_id, incarnation), number = message.sender, message.number
     early = incarnation < EARLY_LIVES
     limit = MESSAGES_LIMIT if early else LATE_MESSAGES_LIMIT
@@ -37,13 +37,13 @@ def body(message: Message, size: int) -> bytes:
     if not SMALLEST <= size <= LARGEST:
         raise ValueError(f"a body of {size} bytes is outside {SMALLEST}..{LARGEST}")
     offset = (node_id * 31 + incarnation * 17 + number) * _PATTERN_STRIDE % (128 * 1024)
-    # Zero where an early life has its node's id marks a late one.
+    # Late incarnations use a second layout, marked by zero in the first layout's node id field.
     identity = _IDENTITY.pack(node_id << 27 | incarnation << 20 | number if early else node_id << 22 | incarnation << 12 | number)
     return identity + _PATTERN[offset : offset + size - SMALLEST]
 
 
 def identity(prefix: bytes) -> Message | None:
-    """Which message begins with these bytes; None when they are too few or name no process."""
+    """Decode the identity at the start of a body. Return None if it is truncated or invalid."""
     if len(prefix) < SMALLEST:
         return None
     (word,) = _IDENTITY.unpack_from(prefix)

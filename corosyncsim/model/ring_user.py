@@ -1,4 +1,4 @@
-"""The two faces of a simulated node: the protocol core that it drives, and what uses the ring."""
+"""The interfaces that a simulated node drives: the protocol core and the ring user above it."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from corosyncd.totem.events import Group, Queue, RingId
 
 
 class RingCore(driver_ports.DrivenRing, Protocol):
-    """The face of ``corosyncd.totem.ring.Ring`` that a driver and an executive use."""
+    """The part of ``corosyncd.totem.ring.Ring`` that the driver and the executive use."""
 
     token_delay: float
 
@@ -36,25 +36,25 @@ class RingCore(driver_ports.DrivenRing, Protocol):
 
 
 class RingUser(driver_ports.RingUser, Protocol):
-    """What uses the ring during one life of the node."""
+    """The layer above the ring in one incarnation of a node."""
 
     @property
     def key_change(self) -> KeyChange | None: ...
 
     def start(self, now: float) -> None:
-        """The life begins. Whenever it is ready, ``SimulatedNode.start_ring`` follows."""
+        """Start up, and call ``SimulatedNode.start_ring`` when ready."""
 
     def run_actions(self) -> None:
-        """Carry out what is pending."""
+        """Perform the pending actions."""
 
     def has_work(self) -> bool:
-        """Whether something waits that comes behind datagrams and before timers."""
+        """Return whether work is queued. It runs after datagrams and before timers."""
 
     def work(self, now: float) -> None:
-        """Take one piece of it."""
+        """Process one item of queued work."""
 
     def leave(self, now: float) -> None:
-        """The node is to stop in order: ``SimulatedNode.stop`` follows when it has."""
+        """Begin a clean shutdown, and call ``SimulatedNode.stop`` when it is complete."""
 
     def end(self, *, machine: bool) -> None:
-        """The life has ended, with its whole machine or without."""
+        """Clean up after the daemon has exited. ``machine`` is true if the whole host went down."""

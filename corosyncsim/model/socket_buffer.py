@@ -1,4 +1,4 @@
-"""What a simulated node's sockets hold while it is busy, paused or not yet listening."""
+"""Buffers a simulated node's incoming datagrams while it is busy, paused or not yet listening."""
 
 from __future__ import annotations
 
@@ -9,23 +9,23 @@ from corosyncsim.network import FRAME_TYPE_OFFSET
 from corosyncsim.record import wiretap
 
 RECEIVE_BUFFER_BYTES: Final = 1 << 20
-"""More is dropped, as by a kernel."""
+"""Datagrams that exceed this limit are dropped, as the kernel would drop them."""
 Datagram = tuple[bytes, int, int, int]
-"""A datagram or a train of them, its segment size, its sender by the node list (with knet, the host), and its link."""
+"""A datagram or train, its segment size, its sender (the listed node id, or the host with knet), and its link."""
 
 
 class SocketBuffer:
-    """Tokens are read behind everything else, as the daemon reads them."""
+    """A receive queue that returns tokens after all other datagrams, in the order that the daemon reads them."""
 
     def __init__(self) -> None:
         self._others: deque[Datagram] = deque()
         self._tokens: deque[Datagram] = deque()
         self._bytes = 0
         self.waiting = 0
-        """The number of datagrams."""
+        """The number of queued datagrams."""
 
     def add(self, datagram: Datagram, *, with_knet: bool) -> bool:
-        """Keep one; False when there is no room. Packets of knet do not show what they carry."""
+        """Queue a datagram, or return False if the buffer is full. Tokens inside knet packets cannot be recognised."""
         buffer = datagram[0]
         size = len(buffer)
         if self._bytes + size > RECEIVE_BUFFER_BYTES:
@@ -37,14 +37,14 @@ class SocketBuffer:
         return True
 
     def take(self) -> Datagram:
-        """The next one."""
+        """Remove and return the next datagram."""
         datagram = (self._others or self._tokens).popleft()
         self._bytes -= len(datagram[0])
         self.waiting -= 1
         return datagram
 
     def clear(self) -> None:
-        """The process has ended, and its sockets with it."""
+        """Discard all queued datagrams."""
         self._others.clear()
         self._tokens.clear()
         self._bytes = self.waiting = 0

@@ -1,4 +1,4 @@
-"""The view of a cluster that its workloads and fault injectors have."""
+"""The cluster interface used by workloads and fault injectors."""
 
 from __future__ import annotations
 

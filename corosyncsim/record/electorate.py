@@ -1,4 +1,4 @@
-"""Who may and who must have quorum, by votequorum(5). It shares no code with the votequorum engine."""
+"""Determines which memberships may or must be quorate under votequorum(5), independently of the votequorum engine."""
 
 from __future__ import annotations
 
@@ -22,12 +22,12 @@ class Electorate:
         return sum(self.votes.get(node_id, 0) for node_id in members)
 
     def has_majority(self, members: Collection[int]) -> bool:
-        """Whether these nodes hold most votes without the device."""
+        """Return whether these nodes hold a majority of the votes without the device."""
         return 2 * self._held(members) > self.total
 
     @property
     def _fixed_tie_breaker(self) -> bool:
-        """``lowest`` and ``highest`` refer to the last quorate membership that a node has seen, so nodes can disagree."""
+        """Whether one fixed node breaks ties. ``lowest`` and ``highest`` depend on each node's last quorate membership."""
         return self.options.tie_breaker.isdecimal() and self.total % 2 == 0
 
     def _may_win_tie(self, members: Collection[int]) -> bool:
@@ -35,7 +35,7 @@ class Electorate:
         return bool(named) and self._held(members) == self.total // 2 and (not named.isdecimal() or int(named) in members)
 
     def may_be_quorate(self, members: Collection[int]) -> bool:
-        """Whether any history can give these nodes quorum."""
+        """Return whether these nodes can be quorate after some sequence of events."""
         options, held = self.options, self._held(members)
         if options.last_man_standing:
             return held >= (1 if options.tie_breaker else 2)
@@ -43,7 +43,7 @@ class Electorate:
         return options.two_node or 2 * (held + self.device_votes) > expected or self._may_win_tie(members)
 
     def must_be_quorate(self, members: Collection[int]) -> bool:
-        """Whether every history does."""
+        """Return whether these nodes are quorate regardless of earlier events."""
         options = self.options
         if options.wait_for_all or options.two_node or options.allow_downscale:
             return False
@@ -58,7 +58,10 @@ class Electorate:
         return options.two_node or options.device == "lms" or moving_tie_breaker or shrinks
 
     def deciding_option(self, members: Collection[int], *, quorate: bool, most_seen: int) -> Mechanism | None:
-        """The option that explains a decision which differs from a head count. ``most_seen``: the node's largest membership."""
+        """Return the option that explains why a decision differs from a simple majority of nodes, or None.
+
+        ``most_seen`` is the size of the largest membership that the node has seen.
+        """
         options = self.options
         if quorate == (2 * len(members) > len(self.votes)):
             return None

@@ -1,9 +1,9 @@
-"""The events of each group member, split into views of the group and messages, and into incarnations where messages are missing.
+"""Splits each group member's events into views and messages, and into incarnations wherever messages are missing.
 
-A view begins with a ring, or with a change of the group on it. Where a program was delivered a message although it lacks an
-earlier one of the same ring that others have, it had lost the others already: that is allowed in the transitional configuration,
-which nobody announces to it. Events from there to the next ring are not compared; afterwards the program is treated as a new
-process, as after a failure. A hole in a ring that it does not leave is no such thing.
+A view begins with a new ring, or with a change of the group's membership. A client may receive a message while lacking an earlier
+one from the same ring only in a transitional configuration, which cpg does not announce. Its events from such a hole up to the
+next ring are not compared, and it is then treated as a new process, as after a failure. A hole in a ring that the client never
+leaves is not excused.
 """
 
 from __future__ import annotations
@@ -16,14 +16,14 @@ from corosyncd.totem.events import RingId
 
 
 class Address(NamedTuple):
-    """A program as cpg names it."""
+    """The identity of a client in cpg."""
 
     node_id: int
     pid: int
 
 
 class DeliveredMessage(NamedTuple):
-    """A message was delivered; its bytes were those that its number stands for."""
+    """The delivery of a message whose content was verified against its number."""
 
     time: float
     sender: Address
@@ -39,11 +39,11 @@ class Changed(NamedTuple):
     left: frozenset[Address]
     joined: frozenset[Address]
     of_a_round: bool = False
-    """The reasons say that a synchronisation may have told it: nodes that went or came, processes that ended."""
+    """Whether the reasons suggest that synchronisation caused it: nodes left or joined, or processes exited."""
 
 
 class RingChange(NamedTuple):
-    """The node came to another ring. Programs that asked are told the present ring at their join, before or after it."""
+    """A notification of a new ring. Clients that opt in also get the current ring just before or after their own join."""
 
     time: float
     ring_id: RingId
@@ -55,7 +55,7 @@ GroupEvent = DeliveredMessage | Changed | RingChange
 
 @dataclass(slots=True)
 class Program:
-    """One program's life. ``sizes``: the messages that it was asked to send, by number, with their sizes."""
+    """The history of one client. ``sizes`` maps the number of each message that it was asked to send to its size."""
 
     address: Address
     told: list[GroupEvent] = field(default_factory=list)
@@ -64,12 +64,12 @@ class Program:
 
 
 class ViewKey(NamedTuple):
-    """The common name of a view: its ring, and the change that made it (None for the ring's first view)."""
+    """Identifies a view across clients: its ring, and the change that created it (None for the ring's first view)."""
 
     ring_id: RingId
     change: tuple[frozenset[Address], frozenset[Address]] | None = None
     apart: frozenset[Address] = frozenset()
-    """Who was on a ring of their own on the way to this one, which programs are not told of."""
+    """The members of an intermediate ring that preceded this one and was not reported to clients."""
 
 
 class View(NamedTuple):
@@ -81,16 +81,16 @@ class View(NamedTuple):
 
 
 class _Incarnation:
-    """Cuts what a program was told into views and messages. Changes that a round told right before a ring are the step to it."""
+    """Splits a client's events into views and messages. Changes from synchronisation just before a ring form its transition."""
 
     def __init__(self) -> None:
         self._ring_id: RingId | None = None
         self._members: frozenset[Address] = frozenset()
         self._waiting: list[Changed] = []
-        """Changes without a view yet: no ring is known, or they may be the beginning of a step."""
+        """Changes not yet assigned to a view, because the ring is unknown or they may belong to a transition."""
 
     def steps(self, program: Program) -> Iterator[View | DeliveredMessage]:
-        """In the order in which it was told them."""
+        """Yield the client's views and messages in the order received."""
         for told in program.told:
             match told:
                 case Changed():
@@ -108,7 +108,7 @@ class _Incarnation:
         yield from self._settle()
 
     def _settle(self) -> Iterator[View]:
-        """What waits was ordinary: views on the present ring."""
+        """Turn the pending changes into ordinary views on the current ring."""
         if self._ring_id is None:
             return
         for change in self._waiting:
@@ -118,7 +118,10 @@ class _Incarnation:
         self._waiting.clear()
 
     def _step(self, told: RingChange) -> Iterator[View]:
-        """What waits came with the ring. Who left and is back was on another ring meanwhile, and so were we."""
+        """Turn the pending changes into the transition to a new ring.
+
+        A member that left and rejoined implies an intermediate ring.
+        """
         companions, left = self._members, frozenset[Address]()
         for change in self._waiting:
             companions -= change.left
@@ -136,7 +139,7 @@ _Item = ViewKey | tuple[Address, int]
 
 
 def incarnations(programs: Sequence[Program]) -> list[list[list[Step]]]:
-    """Each program's incarnations: one, and one more behind each run of deliveries after a hole."""
+    """Return each client's steps, split into incarnations. A new one starts at the first ring after each hole."""
     steps = [list(_Incarnation().steps(program)) for program in programs]
     predecessors, had = _orders(steps)
     spoke = {(ring_id, item[0]) for (_, ring_id), items in had.items() for item in items if not isinstance(item, ViewKey)}
@@ -146,7 +149,7 @@ def incarnations(programs: Sequence[Program]) -> list[list[list[Step]]]:
 
 
 def _share_holes(nodes: Sequence[int], steps: Sequence[Sequence[Step]], holes: Sequence[dict[RingId, int]]) -> None:
-    """Who joins behind a hole that another program of its node has seen lacks nothing, and yet nothing of its own counts."""
+    """Extend each hole to the clients on the same node that joined after it, although they missed no message themselves."""
     for node_id, sequence, behind in list(zip(nodes, steps, [dict(each) for each in holes], strict=True)):
         for ring_id, start in behind.items():
             late = {item for index, ring, item in _items(sequence) if ring == ring_id and index >= start and item is not None}
@@ -157,7 +160,7 @@ def _share_holes(nodes: Sequence[int], steps: Sequence[Sequence[Step]], holes: S
 
 
 def _items(sequence: Sequence[Step]) -> Iterator[tuple[int, RingId, _Item | None]]:
-    """Index, ring and name of each step; None for a ring's own view, before which nothing happened on it."""
+    """Yield the index, ring and key of each step. The key is None for a ring's first view, which has no predecessor."""
     ring_id: RingId | None = None
     for index, step in enumerate(sequence):
         if isinstance(step, View):
@@ -172,7 +175,7 @@ _Had = Mapping[tuple[int, RingId], set[_Item]]
 
 
 def _orders(steps: Sequence[Sequence[Step]]) -> tuple[_Predecessors, _Had]:
-    """What came right before each item of a ring at anybody, and what each program had on each ring."""
+    """Return the immediate predecessors of each item across all clients, and the items that each client saw on each ring."""
     predecessors: dict[tuple[RingId, _Item], set[_Item]] = {}
     had: dict[tuple[int, RingId], set[_Item]] = {}
     for number, sequence in enumerate(steps):
@@ -189,9 +192,10 @@ def _orders(steps: Sequence[Sequence[Step]]) -> tuple[_Predecessors, _Had]:
 def _holes(
     number: int, sequence: Sequence[Step], predecessors: _Predecessors, had: _Had, spoke: Container[tuple[RingId | None, Address]]
 ) -> dict[RingId, int]:
-    """The index of the first step behind a hole, by ring. A program's first item on a ring that it joined is not behind one.
+    """Return, by ring, the index of the first step after a hole.
 
-    Nor is what follows the first messages of a sender that came from elsewhere, which may have begun before (see ``groups``).
+    Items that precede a client's join are not holes. Nor are the first messages of a sender that came from another ring, because
+    they may have begun there (see ``groups``).
     """
     found: dict[RingId, int] = {}
     strangers: frozenset[Address] = frozenset()
@@ -200,8 +204,8 @@ def _holes(
     for index, ring_id, item in _items(sequence):
         step = sequence[index]
         if isinstance(step, View) and (step.by_ring or not joined):
-            # Whoever joins knows nothing of where its node came from. A sender without earlier messages on the ring begins where
-            # its node joined.
+            # A joining client does not know its node's previous ring, so it treats all members as new senders. A sender that was
+            # silent on the previous ring remains new.
             silent = {each for each in strangers & step.members if (previous, each) not in spoke}
             strangers = step.members - step.companions | silent if step.by_ring else step.members
         elif item is not None and joined and ring_id not in found:
@@ -215,7 +219,7 @@ def _holes(
 
 
 def _cut(sequence: Sequence[Step], holes: Mapping[RingId, int], ended: bool) -> list[list[Step]]:
-    """Leave out what came behind holes, until the next ring."""
+    """Drop the steps between each hole and the next ring, and split the sequence there."""
     found: list[list[Step]] = [[]]
     ends = {index: ring_id for ring_id, index in holes.items()}
     skipping = False

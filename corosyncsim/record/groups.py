@@ -1,17 +1,17 @@
-"""What the programs of a process group were told, as a history for the property checkers.
+"""Converts the events of a process group's clients into a history for the property checkers.
 
-A program sees views of its group: ``cpg`` tells it the members, who left and who joined, and each ring. Here each program is a
-process of its own, and each view is a configuration, so that extended virtual synchrony is judged where applications rely on it:
-companions from one view to the next were delivered the same messages, in one order, without holes.
+Each client becomes a process and each view of the group becomes a configuration. Extended virtual synchrony is thus checked at
+the interface that applications rely on: clients that move together from one view to the next receive the same messages, in the
+same order, without holes.
 
-Three things are not said to programs, and are completed so that no promise is asked for that was not given:
+cpg hides three facts from clients. They are inferred conservatively, so that the checkers demand no more than cpg guarantees:
 
-- Where the transitional configuration begins. Where a ring ended a view, it is put at the view's beginning.
-- When a frame left. A message counts as sent in the view in which its sender was delivered it (or, where its sender was not,
-  another program), at its place in the order that all programs agree on.
-- Which messages had begun on an earlier ring (see ``corosyncsim.record.history``). The first messages of a sender on a new ring
-  may be missing at programs that did not come along with it: a run of first ones, never one in between. Rings on which the sender
-  was not delivered to anybody count as none: their synchronisation was aborted before the rest of its message could leave.
+- The start of the transitional configuration. If a new ring ended a view, it is placed at the start of that view.
+- The time at which a frame was sent. A message counts as sent in the view in which its sender received it (or, failing that,
+  another client), at its position in the agreed order.
+- Which messages began on an earlier ring (see ``corosyncsim.record.history``). Clients that came from a different ring may lack a
+  prefix of a sender's messages on the new ring, but none after that. Rings on which nothing from the sender was delivered are
+  skipped, because their synchronisation was aborted before the rest of its message could be sent.
 
 Source: cpg_overview(3), cpg_model_initialize(3); docs/protocol/services.md §3.3, docs/protocol/totem.md §2.4.
 """
@@ -43,23 +43,23 @@ from corosyncsim.record.history import (
 T = TypeVar("T")
 
 VIEWS_LIMIT: Final = 1 << 16
-"""Views of a group on one ring."""
+"""Maximum number of views of a group on one ring."""
 _STEPS: Final = 4
-"""Places in the order for the events at one place: sending, delivery, what follows."""
+"""Order numbers reserved for each message or view: for its send, its delivery and any event that follows."""
 
 
 def read(programs: Sequence[Program], quiet: Quiet | None = None) -> History:
-    """The history of a group; program number i (from 1) has the node id i. Raises ValueError above VIEWS_LIMIT."""
+    """Return a group's history, in which client i (from 1) has node id i. Raises ValueError if VIEWS_LIMIT is exceeded."""
     return _Reader(programs).history(quiet)
 
 
 def processes(programs: Sequence[Program]) -> dict[Address, Process]:
-    """How the history names each program's first life."""
+    """Map each client's address to its first incarnation in the history."""
     return {program.address: Process(index, 1) for index, program in enumerate(programs, 1)}
 
 
 class _Reader:
-    """The passes from what was told to a history, in their order."""
+    """Builds a history from the clients' events in several passes."""
 
     def __init__(self, programs: Sequence[Program]) -> None:
         self._programs = programs
@@ -72,7 +72,7 @@ class _Reader:
         self._sent: dict[Message, Sent] = {}
 
     def history(self, quiet: Quiet | None) -> History:
-        for own in (True, False):  # The sender's own delivery decides where a message belongs, then anybody's.
+        for own in (True, False):  # A message's view is that of its sender's delivery, or else that of any delivery.
             for process in self._incarnations:
                 self._place_sendings(process, own=own)
         self._find_late_beginnings()
@@ -92,7 +92,7 @@ class _Reader:
         return self._programs[sender.node_id - 1].sizes if sender.node_id <= len(self._programs) else {}
 
     def _name_messages(self) -> dict[tuple[Address, int], Message]:
-        """A message belongs to the life of its sender that was on the ring where it came out."""
+        """Attribute each message to the incarnation of its sender that was on the ring where it was delivered."""
         life_on: dict[tuple[int, RingId], Process] = {}
         rings: dict[tuple[Address, int], RingId] = {}
         for process, steps in self._incarnations.items():
@@ -116,11 +116,11 @@ class _Reader:
         return name or Message(Process(self._node_id(step.sender), 1), step.number)
 
     def _node_id(self, address: Address) -> int:
-        """A number even for an address that no simulated program has: it will belong to no view."""
+        """Return the node id for an address. An unknown address gets a new id that belongs to no view."""
         return self._node_ids.setdefault(address, len(self._node_ids) + 1)
 
     def _view_names(self) -> dict[ViewKey, Ring]:
-        """Views of one ring are numbered in the order in which its programs saw them."""
+        """Name the views of each ring, numbering them in the order in which the clients saw them."""
         rings: dict[RingId, TopologicalSorter[ViewKey]] = {}
         for steps in self._incarnations.values():
             previous: ViewKey | None = None
@@ -135,7 +135,7 @@ class _Reader:
             keys = _sorted(order, (view.key for view in self._views() if view.key.ring_id == ring_id))
             if len(keys) > VIEWS_LIMIT:
                 raise ValueError(f"more than {VIEWS_LIMIT} views of a group on ring {ring_id}")
-            # Rings on the way come first, then the ring's own view, also where nobody saw both it and another.
+            # Intermediate rings come first and the ring's first view next, even if no client observed their order.
             for index, key in enumerate(sorted(keys, key=lambda key: (not key.apart, key.change is not None))):
                 names[key] = Ring(ring_id.representative, ring_id.sequence * VIEWS_LIMIT + index)
         return names
@@ -149,7 +149,7 @@ class _Reader:
         return self._message(step)
 
     def _order(self) -> dict[Ring | Message, int]:
-        """Everybody's order, as one; by time where there is none, which is for the checker of total order to say."""
+        """Rank all views and messages in one order. On a cycle, use time order and let the total order checker report it."""
         order: TopologicalSorter[Ring | Message] = TopologicalSorter()
         first: dict[Ring | Message, float] = {}
         for steps in self._incarnations.values():
@@ -162,7 +162,7 @@ class _Reader:
         return {place: rank for rank, place in enumerate(_sorted(order, sorted(first, key=lambda place: first[place])), 1)}
 
     def _place_sendings(self, process: Process, *, own: bool) -> None:
-        """What was delivered to a process, its own messages or any, and has no place yet was sent in its view."""
+        """Record each unassigned message that a process received (only its ``own``, if set) as sent in the current view."""
         ring = NO_RING
         for step in self._incarnations[process]:
             if isinstance(step, View):
@@ -174,9 +174,9 @@ class _Reader:
                 self._sent.setdefault(message, Sent(rank * _STEPS, step.time, message, ring, ring, (rank, 0)))
 
     def _find_late_beginnings(self) -> None:
-        """First messages of a sender on a ring that are missing at those who came from elsewhere: they began before it."""
+        """Mark a sender's first messages on a ring as begun on an earlier ring if clients from a different ring lack them."""
         arrivals: dict[RingId, dict[Process, tuple[int, int]]] = {}
-        """How many views each process had before a ring, and the place in the order from which it was in the group there."""
+        """By ring and process: the number of earlier views, and the rank from which the process was a member on that ring."""
         views: dict[Process, list[Ring]] = {}
         delivered: dict[Process, set[Message]] = {}
         for process, steps in self._incarnations.items():
@@ -207,12 +207,12 @@ class _Reader:
                     self._sent[message] = self._sent[message]._replace(begun_on=origin)
 
     def _missing_first(self, stream: Sequence[Message], begin: int, has: set[Message]) -> Iterator[Message]:
-        """The messages from a place in the order on, up to the first that a process has."""
+        """Yield the messages ranked after ``begin``, stopping at the first one that is in ``has``."""
         mine = (message for message in stream if self._sent[message].position[0] > begin)
         return takewhile(lambda message: message not in has, mine)
 
     def _events(self, process: Process, *, failed: bool) -> list[Event]:
-        """One life, as the checkers want it."""
+        """Return the events of one incarnation in the checkers' format."""
         steps = self._incarnations[process]
         own: dict[Ring, list[Sent]] = {}
         for sent in self._sent.values():
@@ -231,7 +231,7 @@ class _Reader:
             if isinstance(following, View) and following.by_ring:
                 events.append(self._transition(following, following.companions, self._ranks[ring] * _STEPS + 2))
             elif following is None and failed:
-                # It may have died on the way to a ring that nobody told it, without companions.
+                # It may have failed while moving alone to a ring that was never reported to it.
                 nowhere = Ring(0, process.node_id)
                 events.append(
                     Installed(events[-1].order + 1, view.time, ConfigurationKind.TRANSITIONAL, nowhere, (process.node_id,))
@@ -255,7 +255,7 @@ class _Reader:
     def _between(
         self, steps: Sequence[View | DeliveredMessage], own: Sequence[Sent], following: View | DeliveredMessage | None
     ) -> Iterator[Event]:
-        """Deliveries in one view, and the process's own sendings among them: in their places, or before the next view."""
+        """Yield one view's deliveries, interleaved with the process's own sends. Remaining sends precede the next view."""
         waiting = sorted(own, reverse=True)
         end = self._ranks[self._place(following)] * _STEPS if following is not None else None
         for step in steps:
@@ -271,7 +271,10 @@ class _Reader:
 
 
 def _parting(mine: Sequence[Ring], its: Sequence[Ring], spoke: Container[RingId]) -> Ring | None:
-    """The view from which a sender came another way than a process, back to the ring where it spoke last; None without one."""
+    """Return the sender's latest view that a process did not share, or None.
+
+    The search goes back only to the last ring on which the sender sent a message.
+    """
     for view, origin in zip_longest(reversed(mine), reversed(its), fillvalue=NO_RING):
         if view != origin:
             return origin
@@ -285,7 +288,7 @@ def _ring_id(view: Ring) -> RingId:
 
 
 def _sorted(order: TopologicalSorter[T], fallback: Iterable[T]) -> list[T]:
-    """A linear order, or the fallback where the constraints have a cycle."""
+    """Return a topological order, or ``fallback`` if the graph has a cycle."""
     try:
         return list(order.static_order())
     except CycleError:

@@ -1,14 +1,13 @@
-"""What each process sent, delivered and installed: the material that the property checkers judge.
+"""The history that the property checkers examine: what each process sent, delivered and installed.
 
 The events are those of the extended virtual synchrony specification (Moser et al., ICDCS 1994): send, deliver, configuration
-change, failure. A *process* is one life of a node: after a crash and a restart it is another process. A message is *sent* when
-the frame that completes it leaves its originator for the first time, on the ring that this frame names; until then it waits in
-a queue and belongs to no configuration.
+change and failure. A *process* is one incarnation of a node, so a restart creates a new process. A message is *sent* when its
+originator first transmits the frame that completes it, on the ring named in that frame. Until then it is queued and belongs to no
+configuration.
 
-One thing is not in the specification. Packing cuts long messages into fragments, and a configuration change may fall between
-two of them. The rest is sent on the next ring, where a process that was not there for the beginning has to throw it away. Such a
-message has a ``begun_on`` that differs from the ring on which it is sent, and
-``History.had_no_beginning`` says which processes could not have it.
+Fragmentation is not covered by the specification. A configuration change may fall between two fragments of a long message. The
+remainder is sent on the next ring, where a process that missed the beginning must discard it. Such a message's ``begun_on``
+differs from the ring on which it is sent, and ``History.had_no_beginning`` identifies the processes that cannot deliver it.
 """
 
 from __future__ import annotations
@@ -25,7 +24,7 @@ from corosyncsim.record.process import Process as Process
 
 
 class Message(NamedTuple):
-    """Names a message: who sent it, and the number that the sender gave it."""
+    """Identifies a message by its sender and the sender's message number."""
 
     sender: Process
     number: int
@@ -35,10 +34,10 @@ class Message(NamedTuple):
 
 
 class Ring(NamedTuple):
-    """Names a configuration: the ring id, and how often its representative had lost its stored sequence when it was formed.
+    """Identifies a configuration by its ring id and the number of times that its representative had lost its storage.
 
-    A node that lost its disk counts from the beginning again and may reuse an id of its former life. That is the operator's
-    loss and no fault of the protocol, so such a configuration gets a name of its own.
+    A node that loses its disk restarts its ring sequence numbers and may reuse an old ring id. That is not a protocol error, so
+    the new configuration is given a distinct identity.
     """
 
     representative: int
@@ -54,7 +53,7 @@ NO_RING = Ring(0, 0)
 
 
 class Submitted(NamedTuple):
-    """A program handed over a message."""
+    """A client submitted a message."""
 
     order: int
     time: float
@@ -65,7 +64,7 @@ class Submitted(NamedTuple):
 
 
 class Sent(NamedTuple):
-    """The frame that completes a message left its originator for the first time."""
+    """The originator transmitted a message's final frame for the first time."""
 
     order: int
     time: float
@@ -73,11 +72,11 @@ class Sent(NamedTuple):
     ring: Ring
     begun_on: Ring
     position: tuple[int, int]
-    """Frame sequence number on the ring, and place in the frame."""
+    """The frame's sequence number on the ring, and the message's index in the frame."""
 
 
 class Delivered(NamedTuple):
-    """A message came out. ``message`` is None where the bytes name none."""
+    """A message was delivered. ``message`` is None if its body has no valid identity."""
 
     order: int
     time: float
@@ -90,7 +89,7 @@ class Delivered(NamedTuple):
 
 
 class Installed(NamedTuple):
-    """A configuration came out."""
+    """A configuration was installed."""
 
     order: int
     time: float
@@ -100,7 +99,7 @@ class Installed(NamedTuple):
 
 
 class Failed(NamedTuple):
-    """The process ended: a crash, or an orderly leave."""
+    """The process crashed or shut down cleanly."""
 
     order: int
     time: float
@@ -108,7 +107,7 @@ class Failed(NamedTuple):
 
 
 class Strike(NamedTuple):
-    """A fault struck; ``until`` is when it is mended, the same time for one that has no length."""
+    """An injected fault. ``until`` is the time at which it is reverted, and equals ``time`` if it has no duration."""
 
     time: float
     until: float
@@ -116,22 +115,22 @@ class Strike(NamedTuple):
     nodes: tuple[int, ...]
     text: str
     link: int | None = None
-    """The link of knet that it strikes alone."""
+    """The affected knet link, or None for all links."""
 
 
 class LinkChange(NamedTuple):
-    """A link of knet came up or went down, as one end sees it."""
+    """A knet link came up or went down, as seen from one end."""
 
     time: float
     process: Process
     link: int
     node: int
-    """The other end."""
+    """The node at the other end of the link."""
     up: bool
 
 
 class Note(NamedTuple):
-    """Something worth telling that no property is about; ``who`` is a process, or what else spoke."""
+    """An informational event, such as a log message. ``who`` names the process or component that produced it."""
 
     time: float
     who: str
@@ -143,7 +142,7 @@ Event = Sent | Delivered | Installed | Failed
 
 @dataclass(slots=True)
 class Epoch:
-    """What one process did between installing a regular configuration and leaving it."""
+    """The events of one process from installing a regular configuration until installing the next."""
 
     process: Process
     ring: Ring
@@ -156,28 +155,28 @@ class Epoch:
     failed: bool = False
 
     def delivered(self) -> Iterator[Delivered]:
-        """Everything delivered in the configuration and its transitional one, in order."""
+        """Yield the deliveries of the regular and the transitional configuration, in order."""
         yield from self.regular
         yield from self.in_transition
 
 
 @dataclass
 class NodeLists:
-    """Who has a true node list all the time, and what the others owe them."""
+    """The expectations for a run with wrong node lists. ``agreeing`` holds the nodes whose list is always correct."""
 
     agreeing: frozenset[int]
     until: float
-    """The end of the phase that is judged, seconds."""
+    """The end of the checked phase, in seconds."""
     patience: float
-    """The longest pause between two messages, seconds."""
+    """The longest permitted gap between deliveries, in seconds."""
     unnamed: dict[int, str] = field(default_factory=dict)
-    """Hosts that no ring could be formed with and that no log has named, with what was wrong there."""
+    """The misconfigured hosts that no log identifies, with their mistakes."""
     longest: float = 0.0
-    """The longest pause that was seen."""
+    """The longest observed gap between deliveries."""
 
 
 class Quiet(NamedTuple):
-    """How the phase without faults went; times in seconds, None where it did not happen."""
+    """The outcome of the fault-free phase that ends a run. Times are in seconds, or None if the event did not occur."""
 
     began: float
     one_configuration_by: float
@@ -187,20 +186,20 @@ class Quiet(NamedTuple):
     undelivered: tuple[tuple[Process, Message], ...]
     still_apart: tuple[str, ...]
     leaving: frozenset[Process] = frozenset()
-    """Who was on the way from its last configuration to another when the run ended."""
+    """The processes that were between two configurations when the run ended."""
 
 
 class Timing(NamedTuple):
-    """What a run's settings and network allow the protocol, in seconds."""
+    """Time bounds in seconds, derived from a run's settings and network."""
 
     round: float
     """The token timeout plus the consensus timeout."""
     hold: float
-    """For which an idle ring holds the token."""
+    """How long an idle ring holds the token."""
     forming: float
-    """From agreement on a membership until its quorum decision, if nothing is lost."""
+    """The time from consensus on a membership to its quorum decision, without packet loss."""
     device: float
-    """For which a quorum device can hold up a synchronisation; 0 without one."""
+    """How long a quorum device can delay synchronisation, or 0 without a device."""
     lossless: bool
     """Whether datagrams are lost only to faults."""
     links: int
@@ -208,39 +207,39 @@ class Timing(NamedTuple):
 
 @dataclass
 class History:
-    """Everything that the checkers of the specification need; complete when the run has ended."""
+    """The record of a run that the checkers examine. It is complete once the run has ended."""
 
     events: dict[Process, list[Event]] = field(default_factory=dict)
     submitted: dict[Message, Submitted] = field(default_factory=dict)
     sent: dict[Message, Sent] = field(default_factory=dict)
     storage_losses: dict[Process, int] = field(default_factory=dict)
-    """How often the node had lost its stored ring sequence when this process started."""
+    """How many times the node had lost its stored ring sequence number when each process started."""
     started: dict[Process, float] = field(default_factory=dict)
     pauses: list[tuple[Process, float, float]] = field(default_factory=list)
-    """Who was not scheduled, from when, until when."""
+    """The process, start and end of each pause."""
     strikes: list[Strike] = field(default_factory=list)
     notes: list[Note] = field(default_factory=list)
     links: list[LinkChange] = field(default_factory=list)
     reliable_links: int = 0
-    """How many links of knet the nodes have, on which chance loses nothing; 0 where it does."""
+    """The number of knet links, or 0 if they are subject to random loss."""
     timing: Timing | None = None
     mechanisms: set[Mechanism] = field(default_factory=set)
-    """Those that the run has reached."""
+    """The mechanisms that the run exercised."""
     services: Journal | None = None
-    """What happened above the rings; None on bare ones."""
+    """The journal of the services and their clients, or None on a bare ring."""
     node_lists: NodeLists | None = None
-    """What is expected of nodes with different node lists; None where all have the same."""
+    """The expectations for wrong node lists, or None if all lists are correct."""
     quiet: Quiet | None = None
-    """None while faults still act: then nothing may be expected to have arrived yet."""
+    """None until the quiet phase has run. Liveness cannot be checked before then."""
 
     @cached_property
     def epochs(self) -> dict[Process, list[Epoch]]:
-        """Each process's life cut at its regular configurations; the first epoch, before any of them, has NO_RING."""
+        """Each process's events, split at regular configurations. The first epoch precedes them all and has NO_RING."""
         return {process: _epochs(process, events) for process, events in self.events.items()}
 
     @cached_property
     def order_on_ring(self) -> dict[Ring, list[Sent]]:
-        """What was sent on each ring, in the order that the ring gave it."""
+        """The messages sent on each ring, in the ring's total order."""
         rings: dict[Ring, list[Sent]] = {}
         for sent in self.sent.values():
             rings.setdefault(sent.ring, []).append(sent)
@@ -253,7 +252,7 @@ class History:
         return {process: [epoch.ring for epoch in epochs] for process, epochs in self.epochs.items()}
 
     def formed(self) -> set[Ring]:
-        """The regular configurations that anybody has installed."""
+        """Return the regular configurations that any process installed."""
         return {
             event.ring
             for events in self.events.values()
@@ -262,7 +261,7 @@ class History:
         }
 
     def ring_named(self, process: Process, ring_id: RingId, time: float) -> Ring:
-        """The configuration that this id meant to the process at that time, as its installations tell."""
+        """Return the configuration that ``ring_id`` denoted for a process at the given time."""
         name = Ring(ring_id.representative, ring_id.sequence)
         for event in self.events.get(process, ()):
             if isinstance(event, Installed) and event.time <= time and (event.ring[:2] == ring_id):
@@ -270,7 +269,7 @@ class History:
         return name
 
     def had_no_beginning(self, process: Process, sent: Sent) -> bool:
-        """Whether the message's first fragment went out on a ring from which ``process`` did not come along with its sender."""
+        """Return whether ``process`` missed the start of a message because it was not on all the sender's rings since then."""
         if sent.begun_on == sent.ring or process == sent.message.sender:
             return False
         others, own = self._path[sent.message.sender], self._path.get(process, [])
@@ -281,10 +280,10 @@ class History:
         return own[start : start + len(common)] != common
 
     def parted(self, ring: Ring, process: Process, other: Process, until: float) -> bool:
-        """Whether two that were on a ring left it, or one to which they came together from it, on different ways.
+        """Return whether two members of ``ring`` later installed different sequences of rings.
 
-        Of the way of ``process`` counts what it had installed at the time ``until``, and one ring more: what it delivered last
-        may have been of a ring that it was about to leave. One that ended first went nowhere.
+        The sequence for ``process`` extends one ring past the time ``until``, because its last deliveries may belong to a ring
+        that it was about to leave. A process that fails before then counts as separated.
         """
         others = self._path.get(other, [])
         way: list[Ring] = []
@@ -301,7 +300,7 @@ class History:
         return others[start : start + len(way)] != way
 
     def incarnations(self) -> Iterator[Process]:
-        """The processes that had not ended when the run ended."""
+        """Yield the processes that were still running at the end of the run."""
         for process, events in self.events.items():
             if not events or not isinstance(events[-1], Failed):
                 yield process
@@ -328,13 +327,13 @@ def _epochs(process: Process, events: list[Event]) -> list[Epoch]:
 
 
 class RingNames:
-    """Gives configurations their names: it knows which ids a representative may have used before it lost its disk."""
+    """Maps ring ids to ``Ring`` identities, distinguishing ids that a representative reuses after losing its disk."""
 
     def __init__(self) -> None:
         self._names: dict[RingId, Ring] = {}
 
     def name(self, ring_id: RingId, seen_at: int, losses: int) -> Ring:
-        """The configuration that ``ring_id`` means at node ``seen_at``, which has lost its stored sequence ``losses`` times."""
+        """Return the configuration that ``ring_id`` denotes on node ``seen_at``, which has lost its storage ``losses`` times."""
         name = self._names.get(ring_id)
         if name is None or (seen_at == ring_id.representative and name.losses != losses):
             name = Ring(ring_id.representative, ring_id.sequence, losses if seen_at == ring_id.representative else 0)

@@ -1,6 +1,6 @@
-"""What the programs of a run asked, were answered and were told: the material of the properties above the ring.
+"""The journal of clients' requests, responses and events, against which the properties above the ring are checked.
 
-A program is one connection of one process. Message bodies are kept as length and checksum. Times are seconds of the kernel's.
+A client is one connection of one process. Message bodies are stored as a length and a checksum. Times are in simulated seconds.
 """
 
 from __future__ import annotations
@@ -21,22 +21,22 @@ from libcpg.messages import ConfigurationChange, Deliver, TotemConfiguration
 from libquorum.messages import NodeListNotification, QuorumNotification
 
 Place = tuple[int, int]
-"""Node id and pid: how a group knows its members."""
+"""The node id and pid that identify a group member."""
 
 NOBODY: Final = Process(0, 0)
 
 
 class Asked(NamedTuple):
-    """A request was committed."""
+    """The client sent a request."""
 
     time: float
     request: int
     answered: bool
-    """Whether a response belongs to it."""
+    """Whether the request expects a response."""
 
 
 class Answered(NamedTuple):
-    """A response was read."""
+    """The client read a response."""
 
     time: float
     response: int
@@ -44,7 +44,7 @@ class Answered(NamedTuple):
 
 
 class Heard(NamedTuple):
-    """A message of the group."""
+    """A group message was delivered."""
 
     time: float
     sender: Place
@@ -53,7 +53,7 @@ class Heard(NamedTuple):
 
 
 class Changed(NamedTuple):
-    """The group changed; the lists as they came, (node, pid, reason)."""
+    """The group's membership changed. ``left`` and ``joined`` hold (node, pid, reason) in the order received."""
 
     time: float
     members: tuple[Place, ...]
@@ -62,7 +62,7 @@ class Changed(NamedTuple):
 
 
 class RingTold(NamedTuple):
-    """The ring that later events are ordered in."""
+    """A notification of the ring on which subsequent events are ordered."""
 
     time: float
     ring_id: RingId
@@ -70,7 +70,7 @@ class RingTold(NamedTuple):
 
 
 class QuorumTold(NamedTuple):
-    """The decision about quorum."""
+    """A quorum notification."""
 
     time: float
     quorate: bool
@@ -79,7 +79,7 @@ class QuorumTold(NamedTuple):
 
 
 class NodesTold(NamedTuple):
-    """The members of a ring, before quorum is decided."""
+    """A notification of a ring's members, which precedes its quorum decision."""
 
     time: float
     ring_id: RingId
@@ -87,7 +87,7 @@ class NodesTold(NamedTuple):
 
 
 class KeyTold(NamedTuple):
-    """A key of the map changed: values as the library gives them, None for none."""
+    """A key change notification. Values are as the library decodes them, or None if absent."""
 
     time: float
     key: str
@@ -97,7 +97,7 @@ class KeyTold(NamedTuple):
 
 
 class Lost(NamedTuple):
-    """The other side has ended the connection."""
+    """The server closed the connection."""
 
     time: float
     reason: str
@@ -107,7 +107,7 @@ Entry = Asked | Answered | Heard | Changed | RingTold | QuorumTold | NodesTold |
 
 
 class Sent(NamedTuple):
-    """A group message that a program has committed."""
+    """A group message that a client has sent."""
 
     time: float
     size: int
@@ -117,7 +117,7 @@ class Sent(NamedTuple):
 
 @dataclass(slots=True)
 class ClientJournal:
-    """One program's part."""
+    """The journal of one client."""
 
     kernel: Kernel
     trace: Trace
@@ -126,13 +126,13 @@ class ClientJournal:
     pid: int
     service: str
     process: Process = NOBODY
-    """The life of the node that it last tried to connect to."""
+    """The incarnation of the node that it last tried to connect to."""
     group: bytes | None = None
     connected_at: float | None = None
     ended_at: float | None = None
     lost_at: float | None = None
     left_at: float | None = None
-    """When it has asked to leave its group."""
+    """When it asked to leave its group."""
     entries: list[Entry] = field(default_factory=list)
     sent: list[Sent] = field(default_factory=list)
     began_at: float = field(init=False)
@@ -145,27 +145,27 @@ class ClientJournal:
 
     @property
     def left_group(self) -> bool:
-        """Whether it has asked to leave its group."""
+        """Whether the client has asked to leave its group."""
         return self.left_at is not None
 
     def write(self, what: str) -> None:
-        """A line of the trace."""
+        """Write a line to the trace."""
         self.trace.write(str(self), what)
 
     def connected(self) -> None:
-        """The engine has accepted it."""
+        """Record that the engine accepted the connection."""
         self.connected_at = self.kernel.now
         self.write(f"pid {self.pid} connects")
 
     def asked(self, request: bytes, *, answered: bool) -> None:
-        """A request was committed."""
+        """Record a request."""
         number = int.from_bytes(request[:4], "little", signed=True)
         self.entries.append(Asked(self.kernel.now, number, answered))
         if self.trace.wanted:
             self.write(f"asks {number} ({len(request)} B)")
 
     def answered(self, response: bytes) -> None:
-        """A response was read."""
+        """Record a response."""
         number = int.from_bytes(response[:4], "little", signed=True)
         status = status_of(response)
         self.entries.append(Answered(self.kernel.now, number, status))
@@ -173,7 +173,7 @@ class ClientJournal:
             self.write(f"is answered {number} with status {status}")
 
     def told(self, event: Any, visible_at: float) -> None:
-        """An event was read; it could have been since ``visible_at``."""
+        """Record an event that became readable at ``visible_at``."""
         entry = _entry(visible_at, event)
         if entry is not None:
             self.entries.append(entry)
@@ -181,26 +181,26 @@ class ClientJournal:
                 self.write(f"is told {_describe(entry)}")
 
     def lost(self, reason: str) -> None:
-        """The connection has ended at the other side."""
+        """Record that the server closed the connection."""
         self.lost_at = self.kernel.now
         self.entries.append(Lost(self.kernel.now, reason))
         self.write(f"loses its connection: {reason}")
 
     def ended(self, how: str) -> None:
-        """The program has ended."""
+        """Record the client's exit."""
         self.ended_at = self.kernel.now
         self.write(how)
 
     def leaves(self) -> None:
-        """It asks to leave its group."""
+        """Record the client's request to leave its group."""
         self.left_at = self.kernel.now
 
     def sends(self, data: bytes, *, safe: bool = False) -> None:
-        """A message of the group is handed to the library."""
+        """Record a group message passed to the library."""
         self.sent.append(Sent(self.kernel.now, len(data), crc32(data), safe))
 
     def not_sent(self) -> None:
-        """The library has refused the last one."""
+        """Remove the last message, which the library rejected."""
         self.sent.pop()
 
 
@@ -245,21 +245,21 @@ def _places(places: tuple[tuple[int, ...], ...]) -> str:
 
 
 class Synchronised(NamedTuple):
-    """All services of a node are synchronised on a ring: from here on programs may be told what is ordered on it."""
+    """All of a node's services have synchronised on a ring, so its clients may now receive that ring's messages."""
 
     time: float
     ring_id: RingId
 
 
 class Departed(NamedTuple):
-    """A node has left its ring: what was ordered there belongs to its past."""
+    """A node has left its ring."""
 
     time: float
     ring_id: RingId
 
 
 class Death(NamedTuple):
-    """An engine's process has ended, other than with its node."""
+    """An engine's process exited while its node kept running."""
 
     time: float
     engine: str
@@ -267,7 +267,7 @@ class Death(NamedTuple):
 
 
 class GivenUp(NamedTuple):
-    """An executive ends an engine that it finds silent; ``silent_since`` is when the engine's process ran last."""
+    """An executive killed an unresponsive engine. ``silent_since`` is when the engine last ran."""
 
     time: float
     engine: str
@@ -276,7 +276,7 @@ class GivenUp(NamedTuple):
 
 
 class Decided(NamedTuple):
-    """votequorum's decision as the quorum engine was told it."""
+    """The quorum engine was notified of a decision by votequorum."""
 
     time: float
     quorate: bool
@@ -285,7 +285,7 @@ class Decided(NamedTuple):
 
 
 class Keyed(NamedTuple):
-    """A key of the node's map changed; values as bytes with their types, None for none."""
+    """A key in the node's map changed. Values are (type, bytes), or None if absent."""
 
     time: float
     key: str
@@ -294,7 +294,7 @@ class Keyed(NamedTuple):
 
 
 class Reloaded(NamedTuple):
-    """The configuration file was read again; ``keys`` are those of its changing part that the map has now, with their values."""
+    """The configuration was reloaded. ``keys`` holds the resulting values of the keys that vary between reloads."""
 
     time: float
     keys: tuple[tuple[str, object], ...]
@@ -312,7 +312,7 @@ class Poll(NamedTuple):
 
 
 class Early(NamedTuple):
-    """A message of a group that the ring delivered while the node's round was open."""
+    """A group message that the ring delivered while the node was still synchronising."""
 
     time: float
     node_id: int
@@ -323,7 +323,7 @@ class Early(NamedTuple):
 
 
 class Stale(NamedTuple):
-    """Sync data that was delivered on another ring than the one whose round it was made for."""
+    """Sync data that was delivered on a different ring from the one that it was created for."""
 
     time: float
     node_id: int
@@ -334,26 +334,26 @@ class Stale(NamedTuple):
 
 @dataclass(slots=True)
 class Journal:
-    """Everything above the ring, of one run."""
+    """The record of all services and clients in one run."""
 
     clients: list[ClientJournal] = field(default_factory=list)
     nodes: dict[Process, list[NodeEvent]] = field(default_factory=dict)
     early: list[Early] = field(default_factory=list)
     cut: set[tuple[Place, int, int]] = field(default_factory=set)
-    """Messages (sender, size, checksum) of which a part left on one ring and the rest on another."""
+    """The (sender, size, checksum) of each message whose fragments were sent on more than one ring."""
     stale: list[Stale] = field(default_factory=list)
     longest_silences: dict[tuple[int, str], tuple[float, float]] = field(default_factory=dict)
     """By node and engine: the longest time from the executive's last frame to a reply, and when that reply was sent."""
     electorate: Electorate = field(default_factory=lambda: Electorate((), Options()))
     polls: dict[int, list[Poll]] = field(default_factory=dict)
-    """Of the quorum device, by node."""
+    """The quorum device's polls, by node."""
     stops: list[tuple[float, int]] = field(default_factory=list)
-    """Nodes that began an orderly stop: (when, node)."""
+    """The (time, node) of each clean shutdown."""
     exits: list[tuple[float, int, str]] = field(default_factory=list)
-    """Nodes that have ended themselves: (when, node, reason)."""
+    """The (time, node, reason) of each exit that a daemon initiated itself."""
     unsettled: list[str] = field(default_factory=list)
-    """What had not come to rest when the run ended."""
+    """Descriptions of whatever had not converged by the end of the run."""
     examined: dict[str, dict[int, object]] = field(default_factory=dict)
-    """At the end of a run that came to rest: each question with every node's answer to it."""
+    """Each node's reply to each of the queries made after the run converged."""
     leftover: list[tuple[int, str]] = field(default_factory=list)
-    """Connections that an engine still held for programs that had ended: (node, which)."""
+    """The (node, description) of each connection that an engine still held after its client had exited."""

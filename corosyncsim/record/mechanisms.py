@@ -1,4 +1,4 @@
-"""What a campaign must exercise: the mechanisms that Corosync lacks, and each quorum option deciding a vote."""
+"""The mechanisms that a campaign must exercise: those that Corosync lacks, and every quorum option."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import Final
 
 
 class Mechanism(Enum):
-    """A run reaches a mechanism when it takes effect on some node."""
+    """A mechanism that counts as reached once it takes effect on any node."""
 
     EXIT_NOTICE = "exit notice"
     EARLY_GATHER_WAIT = "early-gather wait"
@@ -49,4 +49,4 @@ LOGGED: Final = {
     "link_mtu": Mechanism.MTU_DISCOVERY,
     "link_mtu_low": Mechanism.MTU_DISCOVERY,
 }
-"""The log events that show one."""
+"""The mechanism that each log event indicates."""

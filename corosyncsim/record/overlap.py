@@ -1,4 +1,4 @@
-"""How long two sides of a cluster both believed in their quorum, for the summary. Property 27 sets the bounds."""
+"""Measures how long two sides of a cluster were both quorate, for the summary. Property 27 sets the bounds."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from corosyncsim.record.history import Failed, History, Installed
 
 
 def longest_overlap(beliefs: Sequence[Belief]) -> float:
-    """Seconds, at a stretch, for which some two nodes believed in quorum on rings of which one lacks the other."""
+    """Return the longest continuous time, in seconds, for which two nodes were quorate while one excluded the other."""
     quorate = [belief for belief in beliefs if belief.quorate]
     changes = [(time, belief) for belief in quorate for time in (belief.begins, belief.ends)]
     standing: list[Belief] = []
@@ -34,16 +34,16 @@ def _apart(first: Belief, second: Belief) -> bool:
 
 
 def quorum_overlap(history: History, nodes: int, end: float) -> float:
-    """The same of a run until ``end``, but for time in which a node was not scheduled: it could not act.
+    """Return a run's longest quorum overlap up to ``end``, excluding time during which a node was paused and could not act.
 
-    On bare rings, where nobody decides, more than half of the ``nodes`` are a quorum.
+    A bare ring has no quorum service, so any majority of the ``nodes`` counts as quorate.
     """
     beliefs = beliefs_of(history) if history.services else _majorities(history, nodes)
     return longest_overlap([part for belief in beliefs for part in _scheduled(belief, history, end)])
 
 
 def _majorities(history: History, nodes: int) -> Iterator[Belief]:
-    """Each process's configurations as the decisions that would follow from them."""
+    """Yield the quorum decision that a simple majority rule gives for each installed configuration."""
     for process, events in history.events.items():
         ends = next((event.time for event in events if isinstance(event, Failed)), float("inf"))
         for event in reversed(events):
@@ -55,7 +55,7 @@ def _majorities(history: History, nodes: int) -> Iterator[Belief]:
 
 
 def _scheduled(belief: Belief, history: History, end: float) -> Iterator[Belief]:
-    """What is left of a belief without the node's pauses and what comes after ``end``."""
+    """Yield the parts of a decision's interval before ``end`` during which the node was not paused."""
     begins, ends = belief.begins, min(belief.ends, end)
     for who, at, until in history.pauses:
         if who.node_id == belief.node_id and begins < until and at < ends:

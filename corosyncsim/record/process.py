@@ -4,7 +4,7 @@ from typing import NamedTuple
 
 
 class Process(NamedTuple):
-    """One life of a node; lives count from 1."""
+    """One incarnation of a node. Incarnations are numbered from 1."""
 
     node_id: int
     incarnation: int

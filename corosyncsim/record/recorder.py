@@ -1,4 +1,4 @@
-"""Writes down what the nodes do: the history for the checkers, the wire for the ring's rules, and the trace for people."""
+"""Records what the nodes do: it builds the history, feeds the online checkers and writes the trace."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ _JOIN = bytes((wiretap.JOIN,))
 
 
 class _Sender:
-    """What the wire shows of one process: its two streams of packed frames, ordinary and while it synchronises."""
+    """Reassembly state for a process's two streams of packed frames: ordinary and synchronisation."""
 
     __slots__ = ("begun_on", "streams")
 
@@ -50,10 +50,10 @@ class _Sender:
 
 
 class Recorder:
-    """One for a run; nodes call it at each thing they do."""
+    """Receives every event from the nodes of one run."""
 
     def __init__(self, kernel: Kernel, trace: Trace, parameters: TotemConfig, *, names_messages: bool = True) -> None:
-        """``names_messages``: bodies name themselves; otherwise frames are followed, but not the messages in them."""
+        """If ``names_messages`` is true, bodies are self-identifying and messages are tracked. Otherwise only frames are."""
         self.history = History()
         self.rules = RingRules(parameters.window_size)
         self.suspicions = EarlySuspicions(parameters)
@@ -76,11 +76,11 @@ class Recorder:
         self.history.events[process].append(event)
 
     def ring(self, process: Process, ring_id: RingId) -> Ring:
-        """The configuration that this ring id means at this process."""
+        """Return the configuration that a ring id denotes for this process."""
         return self._names.name(ring_id, process.node_id, self.history.storage_losses[process])
 
     def started(self, process: Process, storage_losses: int) -> None:
-        """A life of a node begins."""
+        """Record the start of an incarnation."""
         self.history.events[process] = []
         self.history.started[process] = self._kernel.now
         self.history.storage_losses[process] = storage_losses
@@ -89,18 +89,18 @@ class Recorder:
         self.trace.write(str(process), "starts")
 
     def failed(self, process: Process, how: str) -> None:
-        """A life of a node ends."""
+        """Record the end of an incarnation."""
         self._add(process, Failed(self._next(), self._kernel.now, how))
         self.rules.ended(process.node_id)
         self.trace.write(str(process), how)
 
     def note(self, process: Process | str, what: str) -> None:
-        """Something for people alone."""
+        """Record an informational event."""
         self.history.notes.append(Note(self._kernel.now, str(process), what))
         self.trace.write(str(process), what)
 
     def logged(self, process: Process, event: LogEvent) -> None:
-        """The ring or knet writes to the log."""
+        """Record a log event from the ring or from knet."""
         self.note(process, f"{event.level}: {event.text}")
         if event.name in ("node_quarantined", "member_accused", "outsider_excluded"):
             self.suspicions.evicts(process.node_id, cast(int, event.fields["node"]))
@@ -108,11 +108,11 @@ class Recorder:
             self.reached(LOGGED[event.name])
 
     def reached(self, mechanism: Mechanism) -> None:
-        """A mechanism takes effect."""
+        """Record that a mechanism took effect."""
         self.history.mechanisms.add(mechanism)
 
     def links_changed(self, process: Process, links: KnetLinks) -> None:
-        """knet has something for the log, and perhaps other links than before."""
+        """Record knet's pending log events, and any links that came up or went down."""
         for notice in links.notices():
             self.logged(process, notice)
         connected = links.connected()
@@ -123,28 +123,28 @@ class Recorder:
         self._connected[process] = connected
 
     def resumed(self, process: Process, paused_at: float) -> None:
-        """A process that was not scheduled since ``paused_at`` runs again."""
+        """Record the end of a pause that began at ``paused_at``."""
         self.history.pauses.append((process, paused_at, self._kernel.now))
         self.note(process, f"resumes after {self._kernel.now - paused_at:.3f} s")
 
     def caught_up(self, process: Process) -> None:
-        """A process has to find out by itself that it did not run for long: it does so now."""
+        """Record that a process is detecting a long pause of its own."""
         self.suspicions.awoken(process.node_id, self._clock(process))
 
     def struck(self, kind: str, nodes: tuple[int, ...], duration: float, text: str, link: int | None = None) -> None:
-        """A fault begins."""
+        """Record the start of a fault."""
         self.history.strikes.append(Strike(self._kernel.now, self._kernel.now + duration, kind, nodes, text, link))
         self.trace.write("fault", text)
 
     def clock_jumped(self, process: Process, ahead: float) -> None:
-        """The node's clock is so many seconds ahead of the simulator's."""
+        """Record that a node's clock is now ``ahead`` seconds ahead of simulated time."""
         self._ahead[process.node_id] = ahead
 
     def _clock(self, process: Process) -> float:
         return self._kernel.now + self._ahead.get(process.node_id, 0.0)
 
     def read(self, process: Process, buffer: bytes, segment_size: int) -> None:
-        """A process reads a train of datagrams, or one."""
+        """Record that a process read a datagram or a train of datagrams."""
         if len(buffer) >= wiretap.SMALLEST and buffer.startswith(wiretap.HEADER_MAGIC):
             self.suspicions.heard(process.node_id, wiretap.sender(buffer))
         if len(buffer) > wiretap.TYPE_OFFSET and segment_size >= len(buffer) and buffer[wiretap.TYPE_OFFSET] != wiretap.JOIN:
@@ -155,19 +155,19 @@ class Recorder:
                     self.suspicions.join_read(process.node_id, wiretap.join(buffer[start : start + segment_size]))
 
     def refused(self, process: Process, peer: int, offender: int) -> None:
-        """Word came to a process that what it sent to a peer was refused, by the peer's own host or by another (0)."""
+        """Record an ICMP error for a datagram to ``peer``. ``offender`` is the peer's host, or 0 for a router."""
         self.suspicions.refused(process.node_id, peer, offender, self._clock(process))
         if self.trace.wanted:
             self.trace.frame(str(process), f"hears from {offender or 'the way'} that {peer}'s port is closed")
 
     def submitted(self, message: Message, body: bytes, *, safe: bool = False) -> None:
-        """A program at the message's sender handed it over."""
+        """Record that a client submitted a message."""
         self.history.submitted[message] = Submitted(self._next(), self._kernel.now, message, len(body), crc32(body), safe)
         if self.trace.wanted:
             self.trace.write(str(message.sender), f"submits {message} {len(body)} B")
 
     def delivered(self, process: Process, originator: int, body: bytes, *, marked: bool = False) -> Message | None:
-        """A message came out; who it is."""
+        """Record a delivery, and return the message's identity, or None if it has none."""
         message = payload.identity(body[: payload.SMALLEST])
         self._add(process, Delivered(self._next(), self._kernel.now, message, originator, len(body), crc32(body), marked))
         self.deliveries += 1
@@ -176,7 +176,7 @@ class Recorder:
         return message
 
     def installed(self, process: Process, configuration: Configuration) -> None:
-        """A configuration came out."""
+        """Record the installation of a configuration."""
         ring = self.ring(process, configuration.ring_id)
         self._add(process, Installed(self._next(), self._kernel.now, configuration.kind, ring, configuration.members))
         if configuration.kind is ConfigurationKind.REGULAR:
@@ -188,7 +188,7 @@ class Recorder:
             self.trace.write(str(process), what)
 
     def multicast(self, process: Process, frames: Sequence[bytes], synchronising: bool) -> None:
-        """Frames leave a process for everybody."""
+        """Record outgoing multicast frames."""
         for raw in frames:
             if self.trace.wanted:
                 self.trace.frame(str(process), f"sends {wiretap.describe(raw)}")
@@ -230,7 +230,7 @@ class Recorder:
             self._add(process, sent)
 
     def unicast(self, process: Process, node_id: int, raw: bytes) -> None:
-        """A token or a commit token leaves a process."""
+        """Record an outgoing token or commit token."""
         if self.trace.wanted:
             self.trace.frame(str(process), f"to {node_id}: {wiretap.describe(raw)}")
         try:
@@ -244,5 +244,5 @@ class Recorder:
             self.rules.unreadable(self._kernel.now, process.node_id, str(error))
 
     def stepped(self, process: Process, ring_id: RingId, progress: Progress) -> None:
-        """A process has taken a step."""
+        """Pass a process's progress after a step to the ring rules checker."""
         self.rules.stepped(self._kernel.now, process.node_id, self.ring(process, ring_id), progress)

@@ -1,6 +1,6 @@
-"""A run drawn as one self-contained HTML file: nodes as rows, configurations as blocks, faults, messages, violations.
+"""Renders a run as a self-contained HTML timeline of each node's configurations, faults, messages and violations.
 
-Everything that the page shows is in the file as JSON; drawing, zooming and moving are its own script (``timeline.html``).
+The data is embedded as JSON. The script in ``timeline.html`` handles drawing, zooming and panning.
 """
 
 from __future__ import annotations
@@ -18,13 +18,13 @@ from corosyncsim.record.journal import Death, Decided, Heard, Journal
 
 _PLACE: Final = "@DATA@"
 _PLACES: Final = 6
-"""Decimal places of a time: microseconds."""
+"""Times are rounded to microseconds."""
 
 Json = dict[str, Any]
 
 
 def draw(title: str, facts: str, history: History, violations: Sequence[Violation], end: float) -> str:
-    """The page of a run that ended after ``end`` simulated seconds; ``facts`` is a line about it under the title."""
+    """Return the page for a run that lasted ``end`` simulated seconds. ``facts`` is its subtitle."""
     node_ids = sorted({process.node_id for process in history.events})
     data = {
         "title": title,
@@ -71,7 +71,7 @@ def _node(history: History, node_id: int, end: float) -> Json:
 
 
 def _blocks(history: History, process: Process, end: float) -> Iterator[Json]:
-    """What the process was in, configuration by configuration; the first transitional one, of nobody, is left out."""
+    """Yield a block for each configuration of a process, omitting the empty initial transitional one."""
     events = [event for event in history.events[process] if isinstance(event, Installed | Failed)]
     for event, following in zip_longest(events, events[1:]):
         until = following.time if following else end
@@ -86,7 +86,7 @@ def _blocks(history: History, process: Process, end: float) -> Iterator[Json]:
 
 
 def _downs(history: History, incarnations: Sequence[Process], end: float) -> Iterator[tuple[float, float, str]]:
-    """When the node did not run: from, until, and how its life had ended."""
+    """Yield the start, end and cause of each period in which the node was down."""
     since, how = 0.0, ""
     for process in incarnations:
         yield round(since, _PLACES), round(history.started[process], _PLACES), how
@@ -99,7 +99,7 @@ def _downs(history: History, incarnations: Sequence[Process], end: float) -> Ite
 
 
 def _quorate(history: History, incarnations: Sequence[Process], end: float) -> Iterator[tuple[float, float]]:
-    """When the node had quorum, as its quorum engine was told; nothing on a bare ring."""
+    """Yield the intervals in which the node was quorate. A bare ring has none."""
     if history.services is None:
         return
     for process in incarnations:
@@ -112,7 +112,7 @@ def _quorate(history: History, incarnations: Sequence[Process], end: float) -> I
 
 
 def _silent_links(history: History, node_id: int, end: float) -> Iterator[tuple[float, float, int, int]]:
-    """When a link of the node was down after it had been up: from, until, its number, the other end."""
+    """Yield the start, end, link number and peer of each outage of a link that had been up."""
     since: dict[tuple[Process, int, int], float] = {}
     for change in history.links:
         if change.process.node_id == node_id:
@@ -128,7 +128,7 @@ def _silent_links(history: History, node_id: int, end: float) -> Iterator[tuple[
 
 
 def _group_messages(journal: Journal) -> list[Json]:
-    """What members of groups said, and who heard it when; bodies are told apart by their senders and checksums."""
+    """Return each group message with its deliveries. Messages are matched by sender and checksum."""
     messages: dict[tuple[int, int, int], Json] = {}
     for client in journal.clients:
         for number, sent in enumerate(client.sent):
@@ -148,7 +148,7 @@ def _group_messages(journal: Journal) -> list[Json]:
 
 
 def _messages(history: History) -> list[Json]:
-    """What was sent, and who delivered it when."""
+    """Return each sent message with its deliveries."""
     if history.services is not None:
         return _group_messages(history.services)
     delivered: dict[object, list[tuple[int, float]]] = {}

@@ -1,4 +1,4 @@
-"""The readable story of a run: one line an event, its digest, and nothing at all when nobody reads it."""
+"""The human-readable trace of a run, with one line per event, and its digest."""
 
 from __future__ import annotations
 
@@ -9,9 +9,10 @@ from corosyncsim.model.kernel import Kernel
 
 
 class Trace:
-    """Writes ``time who what`` lines to ``sink``; ``wanted`` is False without one, so that callers need not format.
+    """Writes ``time who what`` lines to ``sink``. Without a sink, ``wanted`` is False and callers can skip formatting.
 
-    Frames on the wire are most of a trace: they are part of its digest always and reach the sink only where ``frames`` asks.
+    Lines about frames make up most of a trace. They are always included in the digest, but reach the sink only if ``frames`` is
+    true.
     """
 
     __slots__ = ("_digest", "_frames", "_kernel", "_sink", "lines", "wanted")
@@ -25,13 +26,13 @@ class Trace:
         self._digest = sha256()
 
     def write(self, who: str, what: str) -> None:
-        """One line; times in seconds to the microsecond."""
+        """Write one line, timestamped to the microsecond."""
         line = self._add(who, what)
         if self._sink is not None:
             self._sink(line)
 
     def frame(self, who: str, what: str) -> None:
-        """One line about a frame that leaves ``who``."""
+        """Write one line about network traffic."""
         line = self._add(who, what)
         if self._frames and self._sink is not None:
             self._sink(line)
@@ -46,5 +47,5 @@ class Trace:
         return line
 
     def digest(self) -> str:
-        """SHA-256 of all lines so far, in hexadecimal."""
+        """Return the SHA-256 of all lines so far, in hexadecimal."""
         return self._digest.hexdigest()

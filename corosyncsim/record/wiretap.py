@@ -1,8 +1,8 @@
-"""Reads the frames that leave the simulated nodes: a second, independent reading of the layouts.
+"""An independent parser for the frames that simulated nodes send.
 
-The checkers must not believe the core about what it sent, so nothing here comes from ``corosyncd.totem``. Layouts: Totem's
-frames as upstream 3.1 sends them, little endian (reference: common header 13 bytes, token 57 + 16 n, multicast 45 + payload,
-packed payload 8 + 2 n + data).
+The checkers must not trust the core's account of what it sent, so this module does not use the core's codec. It parses
+little-endian Totem frames as upstream 3.1 sends them. Sizes in bytes: common header 13, token 57 + 16 n, multicast 45 + payload,
+packed payload 8 + 2 n + data.
 """
 
 from __future__ import annotations
@@ -17,11 +17,11 @@ from corosyncsim.record.history import Message
 TOKEN, MCAST, MERGE_DETECT, JOIN, COMMIT, HOLD_CANCEL = range(6)
 TYPE_NAMES: Final = ("token", "mcast", "merge", "join", "commit", "cancel")
 NEVER: Final = 0xFFFFFFFF
-"""The aru of a ring's first token: below every sequence number."""
+"""The aru of a ring's first token, which precedes every sequence number."""
 
 SMALLEST: Final = 25
 HEADER_MAGIC: Final = b"\x70\xc0\x03"
-"""How a frame begins that is not damaged."""
+"""The first bytes of every valid frame."""
 TYPE_OFFSET: Final = 3
 _SENDER_OFFSET: Final = 5
 _HEADER = Struct("<HBBBII")
@@ -39,7 +39,7 @@ _PREFIX_LIMIT: Final = 48
 
 
 class BadFrame(ValueError):
-    """A node sent what no receiver could read."""
+    """A node sent a malformed frame."""
 
 
 class Token(NamedTuple):
@@ -66,17 +66,17 @@ class Frame(NamedTuple):
 
 
 def since(first: int, number: int) -> int:
-    """A 32-bit sequence number counted from ``first``, so that checkers need not handle the wrap."""
+    """Return a 32-bit sequence number relative to ``first``, so that checkers need not handle wraparound."""
     return (number - first) & 0xFFFFFFFF
 
 
 def sender(frame: bytes) -> int:
-    """The node id in the header of a frame, whatever its type; ``frame`` has at least ``SMALLEST`` bytes."""
+    """Return the node id in the header of a frame of any type. ``frame`` must have at least ``SMALLEST`` bytes."""
     return int.from_bytes(frame[_SENDER_OFFSET : _SENDER_OFFSET + 4], "little")
 
 
 def frame_type(frame: bytes) -> int:
-    """The frame's type; raises BadFrame for anything but a complete header of upstream's format."""
+    """Return the frame's type. Raises BadFrame if the header is incomplete or invalid."""
     if len(frame) < _HEADER.size:
         raise BadFrame(f"{len(frame)} bytes are no frame")
     if not frame.startswith(HEADER_MAGIC) or frame[TYPE_OFFSET] > HOLD_CANCEL:
@@ -86,7 +86,7 @@ def frame_type(frame: bytes) -> int:
 
 
 def token(frame: bytes, first: int = 0) -> Token:
-    """The ORF token in ``frame``, its numbers counted from the ring's ``first``; raises BadFrame."""
+    """Parse an ORF token, with sequence numbers relative to ``first``. Raises BadFrame."""
     try:
         seq, token_seq, aru, aru_addr, rep, ring_seq, backlog, fcc, retrans_flg, entries = _TOKEN.unpack_from(frame, _HEADER.size)
         start = _HEADER.size + _TOKEN.size
@@ -101,7 +101,7 @@ def token(frame: bytes, first: int = 0) -> Token:
 
 
 def mcast(frame: bytes, first: int = 0) -> Frame:
-    """The fixed fields of the multicast in ``frame``; raises BadFrame."""
+    """Parse the fixed fields of a multicast frame. Raises BadFrame."""
     if len(frame) < _HEADER.size + _MCAST.size:
         raise BadFrame(f"multicast of {len(frame)} bytes")
     system_from, seq, _, rep, ring_seq, _, _ = _MCAST.unpack_from(frame, _HEADER.size)
@@ -109,7 +109,7 @@ def mcast(frame: bytes, first: int = 0) -> Frame:
 
 
 def commit_ring_id(frame: bytes) -> RingId:
-    """The ring that the commit token in ``frame`` forms; raises BadFrame."""
+    """Return the id of the ring that a commit token forms. Raises BadFrame."""
     if len(frame) < _HEADER.size + _COMMIT.size:
         raise BadFrame(f"commit token of {len(frame)} bytes")
     _, rep, ring_seq, *_ = _COMMIT.unpack_from(frame, _HEADER.size)
@@ -117,7 +117,7 @@ def commit_ring_id(frame: bytes) -> RingId:
 
 
 class Join(NamedTuple):
-    """The fields of a join that tell who suspects whom; ``leaves`` for a farewell."""
+    """The membership fields of a join. ``leaves`` is true for a leave message."""
 
     sender: int
     leaves: bool
@@ -125,11 +125,11 @@ class Join(NamedTuple):
     failed: tuple[int, ...]
     ring_seq: int
     exited: bool = False
-    """Whether it is an exit notice."""
+    """Whether the join is an exit notice."""
 
 
 def join(frame: bytes) -> Join:
-    """The join in ``frame``; raises BadFrame."""
+    """Parse a join. Raises BadFrame."""
     try:
         sender, procs, failures, ring_seq = _JOIN.unpack_from(frame, _HEADER.size)
         ids = Struct(f"<{procs + failures}I").unpack_from(frame, _HEADER.size + _JOIN.size)
@@ -139,7 +139,7 @@ def join(frame: bytes) -> Join:
 
 
 class Assembly:
-    """Follows one sender's stream of packed frames and names the messages that it completes."""
+    """Reassembles one sender's stream of packed frames, and identifies the messages in it."""
 
     __slots__ = ("_open", "_prefix")
 
@@ -148,7 +148,7 @@ class Assembly:
         self._prefix = b""
 
     def completed(self, frame: bytes) -> tuple[bool, list[Message | None]]:
-        """Whether the frame continues an earlier one, and the messages that end in it; raises BadFrame."""
+        """Return whether the frame continues an earlier one, and the messages that it completes. Raises BadFrame."""
         start = _HEADER.size + _MCAST.size
         try:
             _, _, fragmented, continuation, count = _PACKED.unpack_from(frame, start)
@@ -175,14 +175,14 @@ class Assembly:
 
 
 def _name(prefix: bytes) -> Message | None:
-    """The message whose first bytes, group header included, are ``prefix``."""
+    """Identify a message from its first bytes, which include the group header."""
     groups = int.from_bytes(prefix[:2], "little")
     names = sum(int.from_bytes(prefix[2 + 2 * i : 4 + 2 * i], "little") for i in range(min(groups, _PREFIX_LIMIT)))
     return identity(prefix[2 + 2 * groups + names :])
 
 
 def describe(frame: bytes) -> str:
-    """One line for the trace: the frame's type and the fields that matter."""
+    """Return the frame's type and main fields as one line for the trace."""
     kind = frame_type(frame)
     if kind == TOKEN:
         t = token(frame)

@@ -1,11 +1,11 @@
-"""Scenarios as text: commands, ``----``, and what they show; the manner is that of etcd raft's datadriven tests.
+"""The text format of scenarios, modelled on the datadriven tests of etcd's raft library.
 
-A file is blocks with an empty line between them. A block is comment lines (``#``), command lines, and, behind ``----``, the
-expected trace. A command is a verb, words and ``option=value`` pairs; ``@800ms`` in front of it first lets time come to that
-moment. Times carry their unit, ``ms`` or ``s``.
+A file consists of blocks separated by blank lines. A block has comment lines (``#``), command lines and, after ``----``, the
+expected output. A command is a verb followed by words and ``option=value`` pairs. A prefix such as ``@800ms`` first advances the
+clock to that time. Times need a unit, ``ms`` or ``s``.
 
-Every kind of fault in ``corosyncsim.injection.faults`` is a verb: its name with dashes, the nodes that it strikes, ``for=`` how
-long (until ``heal`` where it is missing) and what else the kind wants. ``corosyncsim.scenarios.scenario_runner`` knows the other
+Every fault kind in ``corosyncsim.injection.faults`` is a verb, with hyphens for spaces. It takes the affected nodes, a duration
+``for=`` (default: until ``heal``) and options specific to the kind. ``corosyncsim.scenarios.scenario_runner`` defines the other
 verbs.
 """
 
@@ -46,23 +46,23 @@ _NUMBERS: Final = {
     faults.MUTE: "frames",
     faults.REJECT: "on_the_way",
 }
-"""What the number of a fault is called, by its kind."""
+"""The option that sets ``Fault.number``, by fault kind."""
 _TIMES: Final = frozenset({"delay", "pause", "wake_delay", "start_delay", "restart_delay", "last_man_standing", "device_timeout"})
 _TIMEOUTS: Final = ("token", "join", "consensus", "merge")
 _COUNTS: Final = ("fail_recv_const", "window_size", "max_messages", "seqno_unchanged_const", "fast_failover")
-"""Keys of the configuration's totem section that a cluster command takes, too."""
+"""Additional keys of the totem section that the ``cluster`` command accepts."""
 _USUAL: Final = {"token": 1.0, "join": 0.05, "merge": 0.2}
 CONSENSUS_FACTOR: Final = 1.2
 IDLE: Final = Load(pause=1.0, burst=1, large=0.0, largest=20_000, answers=0.0)
 
 
 class BadScenario(ValueError):
-    """A scenario that says what cannot be done: which line, what is wrong, what is allowed."""
+    """An invalid scenario. The message gives the line, the problem and the valid alternatives."""
 
 
 @dataclass(frozen=True, slots=True)
 class Command:
-    """One line: ``at`` is the moment to wait for, in seconds, if any."""
+    """One command line. ``at`` is its scheduled time in seconds, if it has one."""
 
     verb: str
     words: tuple[str, ...] = ()
@@ -75,14 +75,14 @@ class Command:
         return " ".join([*moment, self.verb, *map(shlex.quote, self.words), *options])
 
     def nodes(self) -> tuple[int, ...]:
-        """The words as node ids; raises BadScenario."""
+        """Parse the words as node ids. Raises BadScenario."""
         try:
             return tuple(int(word) for word in self.words)
         except ValueError as error:
             raise BadScenario(f"{self}: the words after {self.verb} are node ids") from error
 
     def option(self, name: str, read: Callable[[str], Any], usual: Any) -> Any:
-        """The value of an option; raises BadScenario."""
+        """Parse an option with ``read``, or return the default if it is absent. Raises BadScenario."""
         if name not in self.options:
             return usual
         try:
@@ -91,7 +91,7 @@ class Command:
             raise BadScenario(f"{self}: {name} cannot be {self.options[name]!r}") from error
 
     def allow(self, allowed: Iterable[str]) -> None:
-        """Raises BadScenario for an option outside of these."""
+        """Raise BadScenario if the command has an option that is not in ``allowed``."""
         known = sorted(allowed)
         for name in self.options:
             if name not in known:
@@ -99,7 +99,7 @@ class Command:
 
 
 def command(line: str) -> Command:
-    """Read one line; raises BadScenario."""
+    """Parse one command line. Raises BadScenario."""
     try:
         words = shlex.split(line)
     except ValueError as error:
@@ -118,7 +118,7 @@ def command(line: str) -> Command:
 
 
 def seconds(text: str) -> float:
-    """``800ms`` or ``0.8s`` in seconds; raises ValueError."""
+    """Convert a time such as ``800ms`` or ``0.8s`` to seconds. Raises ValueError."""
     if text.endswith("ms"):
         return float(text[:-2]) / 1000
     if text.endswith("s"):
@@ -127,7 +127,7 @@ def seconds(text: str) -> float:
 
 
 def duration(time: float) -> str:
-    """The text of so many seconds; ``seconds`` of it is the same number again."""
+    """Format a time in seconds so that ``seconds`` parses it back exactly."""
     milliseconds = round(time * 1000)
     if milliseconds / 1000 == time and milliseconds < 10_000:
         return f"{milliseconds}ms"
@@ -147,7 +147,7 @@ def _numbers(text: str) -> tuple[int, ...]:
 _READERS: Final[Mapping[type, Callable[[str], Any]]] = {bool: _yes, tuple: _numbers}
 
 
-# Layouts as options: every field of a dataclass is one, written only where it differs from the usual value.
+# Each dataclass field is an option, which is written only if it differs from the default.
 
 
 def _options_of(values: Any, usual: Any) -> dict[str, str]:
@@ -170,7 +170,7 @@ def _text(name: str, value: Any) -> str:
 
 
 def _values(given: Command, usual: Any) -> Any:
-    """A dataclass like ``usual`` with what the command's options say otherwise."""
+    """Return a copy of a dataclass with the command's options applied."""
     values = {}
     for each in fields(usual):
         value = getattr(usual, each.name)
@@ -186,11 +186,11 @@ def _names(layout: Any) -> list[str]:
     return [each.name for each in fields(layout)]
 
 
-# The commands that lead to the simulator's own values, and back.
+# Conversions between commands and the simulator's types.
 
 
 def cluster_of(plan: Plan, defect: tuple[str, int] | None = None) -> Command:
-    """The command that makes the cluster of a plan; its load and faults are commands of their own."""
+    """Return the ``cluster`` command for a plan. Its load and faults need separate commands."""
     timeouts = {
         name: duration(value / 1000) if name in _TIMEOUTS else str(value)
         for name, value in plan.timeouts.items()
@@ -212,7 +212,7 @@ def cluster_of(plan: Plan, defect: tuple[str, int] | None = None) -> Command:
 
 
 def plan_of(given: Command) -> tuple[Plan, tuple[str, int] | None]:
-    """The plan of a ``cluster`` command, without load and faults, and its deliberate defect; raises BadScenario."""
+    """Parse a ``cluster`` command into a plan without load or faults, and an optional defect. Raises BadScenario."""
     services = given.option("services", _yes, False)
     optional = [*(_names(Options) if services else []), *(_names(KnetOptions) if "links" in given.options else ["links"])]
     given.allow(
@@ -255,14 +255,14 @@ def _knet(given: Command) -> KnetOptions | None:
 
 
 def load(given: Command) -> Load:
-    """What a ``load`` command asks for; raises BadScenario."""
+    """Parse a ``load`` command. Raises BadScenario."""
     given.allow(_names(Load))
     made: Load = _values(given, IDLE)
     return made
 
 
 def strike_of(fault: Fault, usual: Conditions) -> Command:
-    """The command that lets a fault strike, in a network whose ordinary conditions are ``usual``."""
+    """Return the command that injects a fault, omitting network conditions that equal the plan's."""
     options = {} if math.isinf(fault.duration) else {"for": duration(fault.duration)}
     if fault.kind in _NUMBERS:
         options[_NUMBERS[fault.kind]] = TYPE_NAMES[fault.number] if fault.kind == faults.MUTE else str(fault.number)
@@ -278,7 +278,7 @@ def strike_of(fault: Fault, usual: Conditions) -> Command:
 
 
 def fault_of(given: Command, time: float, plan: Plan) -> Fault:
-    """The fault that a command asks for, striking at ``time``; raises BadScenario."""
+    """Parse a fault command into a fault that starts at ``time``. Raises BadScenario."""
     kind = KIND_OF_VERB[given.verb]
     nodes = given.nodes() or plan.node_ids
     stranger = set(nodes) - set(plan.node_ids)
@@ -313,13 +313,13 @@ def fault_of(given: Command, time: float, plan: Plan) -> Fault:
 
 @dataclass(slots=True)
 class Block:
-    """Comments, commands, and what they are expected to show."""
+    """One block of a scenario: its comments and commands, and their expected output."""
 
     lines: list[str]
     expected: list[str]
 
     def commands(self) -> list[Command]:
-        """The commands of the block; raises BadScenario."""
+        """Parse the block's commands. Raises BadScenario."""
         return [command(line) for line in self.lines if not line.startswith("#")]
 
     def __str__(self) -> str:
@@ -329,7 +329,7 @@ class Block:
 
 
 def blocks(text: str) -> list[Block]:
-    """Cut a file at its empty lines."""
+    """Split a scenario into blocks at blank lines."""
     found: list[Block] = []
     for part in text.strip().split("\n\n"):
         lines = part.strip("\n").splitlines()
@@ -339,5 +339,5 @@ def blocks(text: str) -> list[Block]:
 
 
 def text_of(parts: Sequence[Block]) -> str:
-    """The file of these blocks."""
+    """Join blocks into the text of a scenario."""
     return "\n\n".join(map(str, parts)) + "\n"

@@ -1,13 +1,13 @@
-"""The programs that a scenario names: members of closed process groups, and what they were told.
+"""Scenario commands for named cpg clients.
 
-| command | what it does |
+| command | effect |
 |---|---|
-| ``program 1 a`` | a program called ``a`` starts on node 1 |
-| ``join a red`` | it joins the group ``red`` |
-| ``say a hello`` | it sends a message to its group |
-| ``say-safe a hello`` | the same with safe delivery |
-| ``quit a`` | it leaves its group |
-| ``die a`` | it ends without a word |
+| ``program 1 a`` | starts a client named ``a`` on node 1 |
+| ``join a red`` | joins the group ``red`` |
+| ``say a hello`` | sends a message to the client's group |
+| ``say-safe a hello`` | sends a message with safe delivery |
+| ``quit a`` | leaves the group |
+| ``die a`` | kills the client |
 """
 
 from __future__ import annotations
@@ -23,11 +23,11 @@ from libcpg.messages import Address, ConfigurationChange, Deliver, Guarantee
 from libcpg.session import Event
 
 OF_A_PROGRAM: Final = frozenset({"join", "say", "say-safe", "quit", "die"})
-"""Commands whose first word is a program's name."""
+"""Commands whose first argument is a client's name."""
 
 
 def steps_of(clients: Iterable[ClientJournal]) -> Iterator[Command]:
-    """What members of groups have done, as commands; what they said has other words, and fewer."""
+    """Yield commands that replay the actions of group members, with short labels in place of their messages."""
     for client in clients:
         if client.group is None:
             continue
@@ -43,7 +43,7 @@ def steps_of(clients: Iterable[ClientJournal]) -> Iterator[Command]:
 
 
 def of_their_programs(steps: Iterable[Command]) -> Iterator[Command]:
-    """The steps without those of programs that none of them starts."""
+    """Filter out the steps of clients that no earlier step starts."""
     started: set[str] = set()
     for step in steps:
         if step.verb == "program":
@@ -53,7 +53,7 @@ def of_their_programs(steps: Iterable[Command]) -> Iterator[Command]:
 
 
 class NamedPrograms:
-    """Programs by the names that a scenario gives them."""
+    """The clients of a scenario, by name."""
 
     def __init__(self) -> None:
         self._members: dict[str, Member] = {}
@@ -102,7 +102,7 @@ class NamedPrograms:
         return self._members[name]
 
     def news(self) -> Iterator[tuple[str, tuple[str, ...]]]:
-        """Who was told what since the last time."""
+        """Yield each client's name and the events that it has received since the last call."""
         for name, member in self._members.items():
             lines = list(self._lines(member.events[self._told.get(name, 0) :]))
             self._told[name] = len(member.events)
@@ -113,7 +113,7 @@ class NamedPrograms:
                 yield name, tuple(lines)
 
     def _lines(self, events: Sequence[Event]) -> Iterator[str]:
-        """What named programs did; the run's own are left out."""
+        """Format the events that involve named clients, ignoring the randomly generated ones."""
         names = {member.place: name for name, member in self._members.items()}
 
         def told(addresses: Sequence[Address]) -> str:

@@ -1,23 +1,23 @@
-"""Plays scenarios: carries out their commands on a simulated cluster and tells what every node saw.
+"""Runs scenarios on a simulated cluster, and reports what every node observed.
 
-What is told are the events of extended virtual synchrony, each process's in its own order: configurations, deliveries, starts and
-ends. Processes that saw the same share their lines. Times and frames are left out: they change with every constant and prove
-nothing about the protocol.
+The output lists each process's extended virtual synchrony events in order: configurations, deliveries, starts and exits.
+Processes with identical events are grouped. Times and frames are omitted, because they depend on every constant and say nothing
+about correctness.
 
-| command | what it does |
+| command | effect |
 |---|---|
-| ``cluster`` | the cluster, before anything else: ``nodes=1,2,3``, timeouts, the network's conditions |
-| ``start 1 2`` | starts these nodes, all of them without a word |
-| ``form`` | starts all nodes and settles, without telling how they came together |
-| ``send 1 a`` | a message from node 1, called ``a`` in what is told; ``size=`` bytes, ``times=`` for several (``a1``, ``a2`` …) |
-| ``send-safe 1 a`` | the same with safe delivery |
-| ``load`` | programs at every node send by chance until ``check`` |
-| ``run 2s`` | lets time pass |
-| ``settle`` | lets time pass until the live nodes are one configuration, or the bound of property 14 is over |
-| ``heal`` | takes every fault back |
-| ``check`` | heals, lets the cluster become one and quiet, and judges every property |
+| ``cluster`` | defines the cluster, and must come first: ``nodes=1,2,3``, timeouts, network conditions |
+| ``start 1 2`` | starts the given nodes (default: all) |
+| ``form`` | starts all nodes and settles, reporting only the resulting configuration |
+| ``send 1 a`` | sends a message labelled ``a`` from node 1; ``size=`` in bytes, ``times=`` for several (``a1``, ``a2`` …) |
+| ``send-safe 1 a`` | sends a message with safe delivery |
+| ``load`` | starts a random load on every node, until ``check`` |
+| ``run 2s`` | advances time |
+| ``settle`` | advances time until the running nodes share one configuration, or the bound of property 14 expires |
+| ``heal`` | reverts all faults |
+| ``check`` | heals, waits for the cluster to merge and drain, and checks every property |
 
-``corosyncsim.scenarios.scenario_programs`` has the commands for programs, in a cluster with ``services=yes``.
+``corosyncsim.scenarios.scenario_programs`` defines the client commands, which need a cluster with ``services=yes``.
 """
 
 from __future__ import annotations
@@ -51,14 +51,14 @@ NOTHING = "nothing"
 USUAL_SIZE = 16
 SETTLE_STEP = 0.02
 VIOLATIONS_LIMIT = 5
-"""Violations that are told; the report has them all."""
+"""Maximum number of violations printed. The report contains all of them."""
 
 
 class ScenarioRunner:
-    """One scenario; ``report`` is there once it was checked."""
+    """Runs one scenario. ``report`` is set by the ``check`` command."""
 
     def __init__(self, sink: Callable[[str], object] | None = None, *, frames: bool = False) -> None:
-        """``sink`` gets the full trace, see ``corosyncsim.record.trace``."""
+        """``sink`` receives the full trace (see ``corosyncsim.record.trace``)."""
         self.report: Report | None = None
         self.cluster: Cluster | None = None
         self._injector: Injector | None = None
@@ -81,7 +81,7 @@ class ScenarioRunner:
         }
 
     def play(self, commands: Sequence[Command]) -> list[str]:
-        """Carry out commands; what the nodes saw since the last time, then what the commands have to say. Raises BadScenario."""
+        """Run commands, and return the nodes' new events followed by the commands' output. Raises BadScenario."""
         said: list[str] = []
         try:
             for command in commands:
@@ -160,7 +160,7 @@ class ScenarioRunner:
         if not SMALLEST <= size <= LARGEST:
             raise BadScenario(f"{command}: a message has {SMALLEST} to {LARGEST} bytes")
         for count in range(1, times + 1):
-            cluster.kernel.run_until(cluster.kernel.now)  # as between two commands: what is due goes first
+            cluster.kernel.run_until(cluster.kernel.now)  # Run due actions first, as between two commands.
             message = cluster.programs.submit(int(node_id), size, safe=command.verb == "send-safe")
             if message is None:
                 return [f"node {node_id} is not there to send"]
@@ -172,7 +172,7 @@ class ScenarioRunner:
         if isinstance(cluster.programs, Programs):
             cluster.programs.start(load(command))
         else:
-            cluster.programs.start()  # what they do was drawn with the cluster
+            cluster.programs.start()  # The cluster's options define the load.
         return []
 
     def _run(self, cluster: Cluster, command: Command) -> list[str]:
@@ -191,7 +191,7 @@ class ScenarioRunner:
         end = cluster.kernel.now + merge_bound(cluster)
         while cluster.still_apart() and cluster.kernel.now < end:
             cluster.kernel.run_until(cluster.kernel.now + SETTLE_STEP)
-        # The representative is operational a rotation before the last node, and messages on the way should arrive as well.
+        # The representative becomes operational one rotation before the last node, and messages in flight need time too.
         cluster.kernel.run_until(cluster.kernel.now + cluster.parameters.token_retransmit)
         return [f"still apart: {reason}" for reason in cluster.still_apart()]
 
@@ -212,10 +212,10 @@ class ScenarioRunner:
         self.report = judge(self._made(), self._struck(), raised)
         return told(self.report.violations) or ["no violation"]
 
-    # What the nodes saw.
+    # Output.
 
     def _news(self) -> Iterator[str]:
-        """What each process saw since the last time, those that saw the same together."""
+        """Yield each process's events since the last call, grouping processes whose events are identical."""
         if self.cluster is None:
             return
         seen: dict[tuple[str, ...], list[str]] = {}
@@ -252,7 +252,7 @@ class ScenarioRunner:
 
 
 def told(violations: Sequence[Violation]) -> list[str]:
-    """The first few violations, a line each, and how many more there are."""
+    """Format the first few violations, one per line, followed by a count of the rest."""
     lines = [str(violation) for violation in violations[:VIOLATIONS_LIMIT]]
     more = len(violations) - VIOLATIONS_LIMIT
     return [*lines, f"and {more} more violations"] if more > 0 else lines
@@ -268,7 +268,7 @@ def _configuration_or_end(event: Event) -> str:
 
 
 def perform(text: str, sink: Callable[[str], object] | None = None, *, frames: bool = False) -> tuple[str, ScenarioRunner]:
-    """Play a whole scenario: the same text with what really happened behind its commands. Raises BadScenario."""
+    """Run a scenario, and return its text with the actual output filled in, and the runner. Raises BadScenario."""
     runner = ScenarioRunner(sink, frames=frames)
     played = []
     for block in blocks(text):

@@ -1,9 +1,9 @@
-"""Shrinks a run that violated a property to a short scenario that still violates it.
+"""Shrinks a failing run to a short scenario that violates the same property.
 
-The run becomes a scenario of explicit steps: every start, every fault, and every message with its time; of whole nodes what the
-members of groups did. Then whatever can go goes: the time after the violation, nodes, steps (by delta debugging, Zeller and
-Hildebrandt 2002), the network's misfortunes, what is odd about processes, sizes and times. A candidate is taken when the same
-property still fails in it; so what comes out need not be the same fault, but it is one.
+The run is first converted to explicit timed steps: every start, fault and message, or with full nodes every action of a group
+member. The search then removes the time after the violation, nodes, steps (by delta debugging, Zeller and Hildebrandt 2002),
+network impairments and non-default options, and simplifies sizes and times. It accepts any candidate that violates the same
+property, so the result may expose a different bug from the original run.
 """
 
 from __future__ import annotations
@@ -27,16 +27,16 @@ from corosyncsim.scenarios.scenario_runner import USUAL_SIZE, ScenarioRunner
 from corosyncsim.services.options import Options
 
 RUNS_LIMIT: Final = 400
-"""Candidates that are tried before the smallest so far is good enough."""
+"""Maximum number of candidates to try."""
 ACTIONS_LIMIT: Final = 20_000_000
-"""The same in actions of the simulated worlds, all candidates together: some minutes."""
+"""Maximum number of simulated actions across all candidates, which amounts to a few minutes."""
 CALM_CONDITIONS: Final = Conditions()
 USUAL_OPTIONS: Final = Options()
 LONG_WAIT: Final = 0.1
-"""Seconds between two steps that are worth shortening."""
+"""Gaps between steps are shortened only if they exceed this many seconds."""
 _OF_MANY: Final = (faults.PARTITION, faults.ROLLING)
 _ROUND_TO: Final = (1, 2, 3)
-"""Decimal places of seconds that a time may be rounded to, the roundest first."""
+"""Numbers of decimal places to try when rounding a time, coarsest first."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,11 +49,11 @@ class Script:
     end: float
 
     def commands(self) -> list[Command]:
-        """All of it, in order."""
+        """Return the complete list of commands."""
         return [cluster_of(self.plan, self.defect), *self.steps, Command("check", at=self.end)]
 
     def without(self, node_id: int) -> Script:
-        """The same in a cluster that lacks one node, and what is said about it."""
+        """Return a copy without the given node and the steps that depend on it."""
         plan = replace(self.plan, node_ids=tuple(other for other in self.plan.node_ids if other != node_id))
         if (options := plan.services) is not None:
             votes = tuple(count for other, count in zip(self.plan.node_ids, options.votes, strict=False) if other != node_id)
@@ -63,11 +63,11 @@ class Script:
         return replace(self, plan=plan).of(step for step in steps if step)
 
     def of(self, steps: Iterable[Command]) -> Script:
-        """The same with other steps: those of programs that start in it, if they are a program's."""
+        """Return a copy with these steps, dropping those of clients that are never started."""
         return replace(self, steps=tuple(of_their_programs(steps)))
 
     def together(self) -> list[Command]:
-        """The commands with messages of one node at one moment in one line."""
+        """Return the commands, merging identical consecutive sends into one with ``times=``."""
         commands = []
         for command, alike in groupby(self.commands()):
             times = len(list(alike))
@@ -79,7 +79,7 @@ class Script:
 
 
 def _without(step: Command, node_id: str) -> Command | None:
-    """The step in a cluster without the node, if it has a sense there."""
+    """Remove a node from a step. Return None if the step is meaningless without it."""
     if node_id not in step.words:
         return step
     words = tuple(word for word in step.words if word != node_id)
@@ -87,10 +87,10 @@ def _without(step: Command, node_id: str) -> Command | None:
 
 
 def shrink(plan: Plan, number: int, defect: Mutant | None = None, runs_limit: int = RUNS_LIMIT) -> str | None:
-    """The text of a short scenario that violates property ``number`` as the run of ``plan`` did.
+    """Return the text of a short scenario that violates property ``number``, as the run of ``plan`` did.
 
-    None where the run's explicit form does not violate it (chance that the steps do not carry). ``defect`` is the deliberate
-    one and the node that has it.
+    Return None if the explicit steps do not reproduce the violation, because it depends on randomness that they do not capture.
+    ``defect`` names a deliberate defect and its node.
     """
     search = _Search(number, runs_limit)
     for script in _explicit(plan, defect):
@@ -107,10 +107,9 @@ def shrink(plan: Plan, number: int, defect: Mutant | None = None, runs_limit: in
 
 
 def _explicit(plan: Plan, defect: Mutant | None) -> Iterator[Script]:
-    """The plan's run, once more, with everything that its programs did written down.
+    """Rerun the plan, and yield scripts that spell out its starts, faults and messages.
 
-    Of whole nodes: with what members of groups did written down, and without any other program; then with all programs, whose
-    deeds are left to chance.
+    With full nodes there are two: one replays only the group members' actions, and the other keeps the random workload.
     """
     adapt, prepare = changes(defect)
     cluster = Cluster(plan, adapt=adapt)
@@ -124,7 +123,7 @@ def _explicit(plan: Plan, defect: Mutant | None) -> Iterator[Script]:
     try:
         cluster.kernel.run_until(plan.duration)
     except Exception:
-        end = cluster.kernel.now  # what it raises is what is looked for: everything up to it is needed
+        end = cluster.kernel.now  # The exception is the violation, so keep every step up to it.
     else:
         end = plan.duration
     steps = [Command("start", (str(node_id),), at=time) for node_id, time in began.items()]
@@ -147,7 +146,7 @@ def _moment(step: Command) -> float:
 
 
 class _Search:
-    """Tries candidates and counts them."""
+    """Searches for a minimal script within a limited number of runs."""
 
     def __init__(self, number: int, runs_limit: int) -> None:
         self.runs = 0
@@ -159,7 +158,7 @@ class _Search:
         return self.runs >= self._limit or self._actions >= ACTIONS_LIMIT
 
     def violated_at(self, script: Script) -> float | None:
-        """When the property is violated first; None if it is not, or if no more runs are allowed."""
+        """Run a script and return the time of the first violation, or None if there is none or the budget is spent."""
         if self._over():
             return None
         self.runs += 1
@@ -170,7 +169,7 @@ class _Search:
         return min((violation.time for violation in violations if violation.number == self._number), default=None)
 
     def smallest(self, script: Script, violated_at: float) -> Script:
-        """The smallest script found."""
+        """Return the smallest violating script that the search finds."""
         early = script.of(step for step in script.steps if _moment(step) <= violated_at)
         script = self._first([replace(early, end=min(script.end, violated_at))], script)
         script = self._fewer_nodes(script)
@@ -196,7 +195,7 @@ class _Search:
         return script
 
     def _sooner(self, script: Script) -> Script:
-        """Takes out time in which nothing is done, step by step and then before the check."""
+        """Shorten the idle gaps between steps, and before the final check."""
         moments = sorted({_moment(step) for step in script.steps} | {script.end})
         for before, moment in reversed(list(pairwise([0.0, *moments]))):
             wait = moment - before
@@ -205,11 +204,11 @@ class _Search:
         return script
 
     def _first(self, candidates: Iterator[Script] | Sequence[Script], otherwise: Script) -> Script:
-        """The first candidate that still violates the property."""
+        """Return the first candidate that still violates the property, or ``otherwise``."""
         return next((candidate for candidate in candidates if self.violated_at(candidate) is not None), otherwise)
 
     def _fewest(self, script: Script) -> Script:
-        """Delta debugging: leaves out ever smaller parts of the steps."""
+        """Remove ever smaller chunks of steps, by delta debugging."""
         parts = 2
         while len(script.steps) > 1:
             steps = script.steps
@@ -227,13 +226,13 @@ class _Search:
 
 
 def _shifted(script: Script, since: float, by: float) -> Script:
-    """Everything from ``since`` on ``by`` seconds sooner."""
+    """Move all steps from ``since`` onwards, and the final check, ``by`` seconds earlier."""
     steps = tuple(replace(step, at=_moment(step) - by) if _moment(step) >= since else step for step in script.steps)
     return replace(script, steps=steps, end=script.end - by)
 
 
 def _calmer(script: Script) -> Iterator[Callable[[Plan], Plan]]:
-    """Each way to make the plan's world a little simpler."""
+    """Yield functions that each simplify one setting of the plan."""
     yield lambda plan: replace(plan, barrier=False)
     for each in fields(Conditions):
         usual = getattr(CALM_CONDITIONS, each.name)
@@ -250,7 +249,7 @@ def _calmer(script: Script) -> Iterator[Callable[[Plan], Plan]]:
 
 
 def _plainer(script: Script, index: int) -> Iterator[Script]:
-    """The script with one step's numbers rounded: all of them, or its moment alone."""
+    """Yield variants with one step simplified: its times rounded and its size dropped, or only its start time rounded."""
     step = script.steps[index]
 
     def with_step(other: Command) -> Script:

@@ -1,1 +1,1 @@
-"""What stands on a simulated ring: the real executive, its engines behind real link frames, and programs that use them."""
+"""The layers above a simulated ring: the real executive and engines, connected by real link frames, and their clients."""

@@ -1,7 +1,7 @@
-"""One engine's client connections on virtual time: what the IPC server and the engine host's process do in a daemon.
+"""One engine's client connections on virtual time, replacing the daemon's IPC server.
 
-Requests that cannot be served yet are kept in order, and nothing more is read from their client; events are gathered for a turn
-and become visible together. Source: docs/protocol/ipc.md §4.6 to §4.9, docs/internals/architecture.md "Limits".
+Requests that cannot be served yet are queued in order, and nothing more is read from their client. The events of one turn become
+visible together. Source: docs/protocol/ipc.md §4.6 to §4.9, docs/internals/architecture.md "Limits".
 """
 
 from __future__ import annotations
@@ -16,53 +16,53 @@ from corosyncd.engines.engine import Client
 from corosyncd.engines.host import EngineHost
 
 BATCH: Final = 64
-"""Requests taken from one client before others have their turn."""
+"""Maximum requests read from one client per turn."""
 REQUEST_RING_BYTES: Final = 1_048_576 + 4096
-"""What a client may have committed and the engine has not read; it is told to try again above it."""
+"""Maximum bytes of unread requests. Above this limit, the client gets TryAgain."""
 
 
 class Peer(Protocol):
-    """The program at the other end of a connection."""
+    """The client end of a connection."""
 
     pid: int
 
     def connected(self, connection: Connection) -> None:
-        """The engine has accepted it."""
+        """Handle the engine's acceptance of the connection."""
 
     def refused(self) -> None:
-        """The engine serves nobody yet: try again."""
+        """Handle a refusal by an engine that is not accepting clients yet."""
 
     def receive(self, kind: str, message: bytes) -> None:
-        """A "response" or an "event" is visible to it."""
+        """Receive a message whose ``kind`` is "response" or "event"."""
 
     def lost(self, reason: str) -> None:
-        """The connection has ended at the engine's side."""
+        """Handle a disconnection by the engine."""
 
 
 class Connection:
-    """One connection; both ends use it, as both use the shared memory of a real one."""
+    """The state that a client and an engine share, in place of a real connection's shared memory."""
 
     __slots__ = ("_wake", "admission_flow", "client", "closed", "engine_flow", "events", "left", "peer", "unread", "waiting")
 
     def __init__(self, client: Client, peer: Peer, wake: Callable[[], None]) -> None:
-        """``wake`` makes the engine look at the requests."""
+        """``wake`` schedules the engine to read requests."""
         self.client = client
         self.peer = peer
         self.closed = False
         self.left = False
-        """The program has gone; what it had committed is still served."""
+        """Whether the client has disconnected. Its queued requests are still served."""
         self.unread: deque[bytes] = deque()
         self.waiting: deque[bytes] = deque()
         self.events: list[bytes] = []
-        # A connection made while admission is closed starts open, as in the daemon: what needs no ring is served at once.
+        # As in the daemon, a new connection ignores closed admission, so requests that need no ring are served immediately.
         self.admission_flow = 0
         self.engine_flow = 0
         self._wake = wake
 
-    # The program's end.
+    # Client side.
 
     def put(self, request: bytes, flow_limit: int) -> None:
-        """Commit a request. Raises LibraryError, TryAgain."""
+        """Queue a request. Raises LibraryError or TryAgain."""
         if self.closed:
             raise LibraryError("the engine has gone")
         if 0 < max(self.admission_flow, self.engine_flow) <= flow_limit or sum(map(len, self.unread)) > REQUEST_RING_BYTES:
@@ -71,16 +71,16 @@ class Connection:
         self._wake()
 
     def leave(self) -> None:
-        """The program closes the connection, or has died."""
+        """Close the connection from the client side."""
         if not (self.left or self.closed):
             self.left = True
             self._wake()
 
-    # The engine's end.
+    # Engine side.
 
     @property
     def held(self) -> bool:
-        """Whether nothing may be read from it now."""
+        """Whether reading is suspended by flow control or by waiting requests."""
         return bool(self.waiting or self.admission_flow or self.engine_flow == 1)
 
 
@@ -96,7 +96,7 @@ class Connections(Clients):
         *,
         serves_later: bool,
     ) -> None:
-        """``identifier_base`` is unique among all engine processes; ``serves_later``: see SpawnEngine."""
+        """``identifier_base`` must be unique among engine processes. See SpawnEngine for ``serves_later``."""
         self.open: dict[int, Connection] = {}
         self.host: EngineHost
         self._backlog = backlog
@@ -109,10 +109,10 @@ class Connections(Clients):
         self._resuming = False
         self._closed_all: list[Client] | None = None
 
-    # What the engine's process does in a turn.
+    # Called by the engine's process in each turn.
 
     def serve(self) -> bool:
-        """Accept, read and serve a batch of each client; whether more is there."""
+        """Accept new connections and serve a batch of requests from each client. Return whether more are ready."""
         self._accept()
         more = False
         for connection in list(self.open.values()):
@@ -137,7 +137,7 @@ class Connections(Clients):
         self._with_events.clear()
 
     def die(self, reason: str) -> None:
-        """The process has ended: every program finds its connection broken."""
+        """Disconnect every client, because the engine's process has exited."""
         for connection in self.open.values():
             connection.closed = True
             connection.peer.lost(reason)
@@ -174,10 +174,10 @@ class Connections(Clients):
         for event in events:
             connection.peer.receive("event", event)
 
-    # What the engine's host says: see corosyncd.engines.clients.
+    # Called by the engine's host: see corosyncd.engines.clients.
 
     def respond(self, client: Client, response: bytes) -> None:
-        """Events that the engine sent before its answer are visible before it."""
+        """Send a response, after flushing the events queued before it."""
         connection = self.open.get(client.identifier)
         if connection is not None and not connection.closed:
             self._write_events(connection)
@@ -185,7 +185,7 @@ class Connections(Clients):
             connection.peer.receive("response", response)
 
     def notify(self, client: Client, event: bytes) -> None:
-        """Visible at the turn's end."""
+        """Queue an event, which becomes visible at the end of the turn."""
         connection = self.open.get(client.identifier)
         if connection is not None and not connection.closed:
             if not connection.events:
@@ -193,7 +193,7 @@ class Connections(Clients):
             connection.events.append(event)
 
     def disconnect(self, client: Client, reason: str) -> None:
-        """The engine is told at the end of the next look at the connections."""
+        """Close a connection. The engine is notified at the end of the next ``serve``."""
         connection = self.open.get(client.identifier)
         if connection is not None and not connection.closed:
             connection.closed = True
@@ -203,32 +203,32 @@ class Connections(Clients):
             self._wake()
 
     def set_flow_control(self, client: Client, value: int) -> None:
-        """The engine's own wish."""
+        """Set the flow control value that the engine requests for one client."""
         connection = self.open.get(client.identifier)
         if connection is not None:
             connection.engine_flow = value
             self.resume()
 
     def set_admission(self, flow: int) -> None:
-        """All connections alike; requests that waited are looked at again."""
+        """Set admission flow control on all connections, and retry waiting requests if it is lifted."""
         for connection in self.open.values():
             connection.admission_flow = flow
         if not flow:
             self.resume()
 
     def resume(self) -> None:
-        """Requests and connections that waited are looked at again."""
+        """Retry waiting requests and connections."""
         self._resuming = True
         self._wake()
 
     def accept(self, accepting: bool) -> None:
-        """Programs that queue are served from now on, or told to try again."""
+        """Start or stop accepting connections. Refused clients try again later."""
         self.accepting = accepting
         self._started = self._started or accepting
         self._wake()
 
     def close_all(self) -> list[Client]:
-        """The service ends."""
+        """Close all connections at shutdown, and return their clients."""
         self._closed_all = [connection.client for connection in self.open.values() if not connection.closed]
         self.die("the service ends")
         return self._closed_all

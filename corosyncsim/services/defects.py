@@ -1,7 +1,6 @@
-"""Deliberate defects above the ring: for each property there one way to break it that its checker must catch.
+"""Deliberate defects above the ring, at least one per property, which test that the checkers detect violations.
 
-Each puts something in the place of one engine of the struck node, or meddles with its executive, as a fault in either would. Only
-tests apply them, by name.
+A defect either replaces one of a node's engines or patches its executive. Defects are selected by name, and only for testing.
 """
 
 from __future__ import annotations
@@ -31,11 +30,11 @@ from corosyncsim.services.stack import SETTINGS_PREFIX, Port, Stack
 from libvotequorum.messages import QdevicePollRequest, Request
 
 PATIENCE: Final = 5
-"""Occasions that a defect lets pass before it strikes, and then again between two strikes."""
+"""A recurring defect acts on one call in this many."""
 
 
 class _Occasions:
-    """True at every so manieth call."""
+    """A callable that returns True on every n-th call."""
 
     def __init__(self, patience: int = PATIENCE) -> None:
         self._patience = patience
@@ -47,7 +46,7 @@ class _Occasions:
 
 
 class _Behind:
-    """An engine's host, but for what a defect changes."""
+    """A proxy for an engine's host. Subclasses override the methods that a defect changes."""
 
     def __init__(self, host: Any) -> None:
         self._host = host
@@ -56,7 +55,7 @@ class _Behind:
         return getattr(self._host, name)
 
 
-# Engines with a fault.
+# Defective engines.
 
 
 class _ForgetsLeaves(CpgEngine):
@@ -120,7 +119,7 @@ class _Stutters(CmapEngine):
 
 class _Silent(_Behind):
     def respond(self, client: Client, response: bytes) -> None:
-        """Nothing is said."""
+        """Drop the response."""
 
 
 class _NeverAnswers(QuorumEngine):
@@ -139,14 +138,14 @@ class _MissesChanges(CmapEngine):
             super().keys_changed(changes)
 
 
-# Executives with a fault.
+# Defective executives.
 
 
 class _Hasty(Router):
     __slots__ = ()
 
     def hold(self) -> None:
-        """What is ordered behind the last barrier goes to the engines while some have still to activate."""
+        """Pass on messages that follow the last barrier, even though some engines have not activated yet."""
 
 
 def _hasty(stack: Stack) -> None:
@@ -154,7 +153,7 @@ def _hasty(stack: Stack) -> None:
 
 
 class _KeepsEverything(Port):
-    """Queues sync data as if it belonged to no round."""
+    """Queues sync data without its round's tag, so that it cannot be withdrawn."""
 
     def submit(self, group: Group, messages: Sequence[bytes], queue: Queue = Queue.NORMAL, tag: int = 0) -> None:
         super().submit(group, messages, queue, 0 if queue is Queue.SYNC else tag)
@@ -162,7 +161,7 @@ class _KeepsEverything(Port):
 
 class _NeverForms(Port):
     def force_gather(self, now: float) -> None:
-        """The ring stays as it is."""
+        """Ignore the request to re-form the ring."""
 
 
 def _half_a_reload(stack: Stack) -> None:
@@ -178,7 +177,7 @@ def _half_a_reload(stack: Stack) -> None:
 
 
 def _shared_fate(stack: Stack) -> None:
-    """Whenever an engine dies, the cpg engine's programs lose their connections, too."""
+    """Disconnect the cpg engine's clients whenever any engine dies."""
     died = stack.executive.engine_died
 
     def engine_died(name: str, reason: str, now: float, by_client: bool = False) -> None:
@@ -236,7 +235,7 @@ class _IgnoresOwnPause(Supervision):
     __slots__ = ()
 
     def handle_timer(self, now: float) -> None:
-        """It never sees that it is late itself."""
+        """Run the timer without detecting that it fired late."""
         self._next_check = max(self._next_check, now)
         super().handle_timer(now)
 
@@ -254,16 +253,16 @@ def _port(make: Callable[[Stack, Any], Port]) -> Callable[[Stack], None]:
 
 @dataclass(frozen=True, slots=True)
 class Defect:
-    """A named defect, the property whose checker must catch it, and what it puts into the struck node."""
+    """A named defect, the property whose checker must catch it, and the changes that inject it."""
 
     name: str
     number: int
     engines: tuple[type[Engine], ...] = ()
-    """Each takes the place of the engine that it is made from."""
+    """Replacement engines. Each replaces the engine that it subclasses."""
     meddle: Callable[[Stack], None] | None = None
 
     def spoil(self, struck: int) -> Callable[[Cluster], None]:
-        """What puts the defect into node ``struck`` of a cluster with services, in each of its lives."""
+        """Return a function that injects the defect into every incarnation of a node. The cluster must have services."""
 
         def engine(node_id: int, right: type[Engine]) -> type[Engine]:
             return next((wrong for wrong in self.engines if issubclass(wrong, right)), right) if node_id == struck else right
@@ -299,4 +298,4 @@ DEFECTS: Final[dict[str, Defect]] = {
         Defect("withhold replies while the ring re-forms", 28, meddle=_answer_only_on_a_ring),
     )
 }
-"""Every defect above the ring by its name."""
+"""The defects above the ring, by name."""

@@ -1,8 +1,8 @@
-"""One engine's process on virtual time: the real engine and its host, the link's two queues, and death at any step.
+"""One engine's process on virtual time, running the real engine and engine host.
 
-Frames are real: what either side says is packed, cut and parsed as on a daemon's link. When the process runs is up to chance: it
-wakes some time after something has come, takes a few frames, and may be stalled or killed between any two words of a frame, or
-between telling its programs and telling the executive.
+Link frames are encoded, split and parsed as in the daemon. Scheduling is random: the process wakes some time after input arrives
+and reads a few frames. It can be stalled, or killed between any two messages of a frame, or between notifying its clients and
+notifying the executive.
 """
 
 from __future__ import annotations
@@ -22,29 +22,29 @@ from corosyncsim.services.connections import Connections, Peer
 
 
 class Executive(Protocol):
-    """The other end of the link."""
+    """The executive's end of an engine's link."""
 
     def hear(self, process: EngineProcess, chunk: bytes) -> None:
-        """A frame was written."""
+        """Receive a frame from the engine."""
 
     def clock(self) -> float:
-        """The time by this node's clock."""
+        """Return the time on this node's clock."""
 
     def clock_ahead(self) -> float:
-        """How far that is ahead of the kernel's."""
+        """Return how far this node's clock is ahead of simulated time."""
 
     def replied(self, engine: str, silence: float) -> None:
-        """A client was answered so many seconds after the executive's last frame was read."""
+        """Record a reply to a client, sent ``silence`` seconds after the executive's last frame was read."""
 
     def withheld(self) -> None:
-        """A client waits for a sign of life from the executive."""
+        """Record that a reply is withheld until the executive shows that it is running."""
 
     def note(self, who: str, what: str) -> None:
-        """Something for the trace."""
+        """Write a line to the trace."""
 
 
 class EngineProcess:
-    """One process, from its start to its end."""
+    """A simulated engine process."""
 
     def __init__(
         self,
@@ -61,16 +61,16 @@ class EngineProcess:
         *,
         serves_later: bool,
     ) -> None:
-        """``serial`` is unique in the node; ``delay`` draws the time until the process runs."""
+        """``serial`` must be unique within the node. ``delay`` returns a random scheduling delay."""
         self.name = engine.description.name
         self.alive = True
         self.ran_at = kernel.now
-        """When it last had the processor."""
+        """When the process last ran."""
         self.stalled_until = 0.0
         self.dies_after: int | None = None
-        """Messages of the executive that it still works off before it dies."""
+        """If set, the process dies after handling this many more messages from the executive."""
         self.dies_between = False
-        """Whether it dies in its next turn, between telling its programs and telling the executive."""
+        """Whether it dies in its next turn, between notifying its clients and notifying the executive."""
         self.writer = FrameWriter(TO_EXECUTIVE)
         self.connections = Connections(backlog, serial << 32, self.wake, self._replied, serves_later=serves_later)
         self._kernel = kernel
@@ -89,27 +89,27 @@ class EngineProcess:
         self._finish()
 
     def hear(self, chunk: bytes) -> None:
-        """The executive has written a frame."""
+        """Queue a frame from the executive."""
         self._inbox.append(chunk)
         self.wake()
 
     def wake(self) -> None:
-        """Something waits; the process runs before long."""
+        """Schedule a turn after a random delay, unless one is already due."""
         if self.alive and not self._turn_due:
             self._turn_due = True
             self._kernel.after(self._delay(), self._turn)
 
     def stall(self, until: float) -> None:
-        """The process does not run before ``until`` (kernel time)."""
+        """Suspend the process until the simulated time ``until``."""
         self.stalled_until = max(self.stalled_until, until)
 
     def resume(self) -> None:
-        """The process runs again."""
+        """End a stall."""
         self.stalled_until = self._kernel.now
         self._kernel.after(0.0, self._turn)
 
     def die(self, reason: str) -> None:
-        """The process ends at once: what it had not written, and what it had not read, is gone."""
+        """Kill the process, discarding its unread input and unsent output."""
         if self.alive:
             self.alive = False
             self._inbox.clear()
@@ -125,7 +125,7 @@ class EngineProcess:
 
     def _turn(self) -> None:
         if not self.alive or self._kernel.now < self.stalled_until:
-            return  # ``resume`` follows the stall.
+            return  # ``resume`` schedules the next turn.
         self._turn_due = False
         self.ran_at = self._kernel.now
         self.host.at(self._executive.clock())
@@ -144,7 +144,7 @@ class EngineProcess:
             self.wake()
 
     def _take(self, frame: Frame) -> bool:
-        """False where the process died over the frame."""
+        """Process a frame. Return False if the process died partway through it."""
         self._heard_at = self._kernel.now
         if self.dies_after is None or self.dies_after >= len(frame.messages):
             if self.dies_after is not None:
@@ -156,7 +156,7 @@ class EngineProcess:
         return False
 
     def _finish(self) -> None:
-        """Events, then the link: what the executive is told has happened, the programs can see."""
+        """Flush client events before link frames, so that clients can see everything that the executive learns of."""
         self.connections.flush()
         if self.dies_between:
             self.die("killed before it could tell the executive")

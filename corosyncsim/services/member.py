@@ -1,6 +1,6 @@
-"""A program in a closed process group, as a test or an application's replica sees it: join, send, hear, leave.
+"""A simulated member of a closed process group, for tests and application replicas.
 
-It is libcpg's own session on virtual time. What is asked for is done in order; where libcpg would say TRY_AGAIN, it is repeated.
+It runs libcpg's own session on virtual time. Operations run in order, and are retried on TRY_AGAIN.
 """
 
 from __future__ import annotations
@@ -16,20 +16,20 @@ from libcpg.messages import ConfigurationChange, Deliver, Guarantee
 from libcpg.session import Event, Session
 
 AGAIN: Final = 0.01
-"""Seconds before a call that was told to try again is repeated."""
+"""Seconds before a call that failed with TRY_AGAIN is retried."""
 
 
 class Member:
-    """One program with one cpg connection on one node.
+    """A client with one cpg connection on one node.
 
-    ``events`` has everything it was told, in order; ``on_event`` is called with each event as it comes, and may call any method.
+    ``events`` lists the events received, in order. ``on_event`` is called for each event as it arrives, and may call any method.
     """
 
     def __init__(self, services: Services, node_id: int, on_event: Callable[[Event], None] | None = None) -> None:
-        """It connects at once, or as soon as the node's daemon serves programs."""
+        """Connect as soon as the node's daemon accepts clients."""
         self.events: list[Event] = []
         self.members: tuple[Place, ...] = ()
-        """(node id, pid) of the group's members, as it was told last."""
+        """The (node id, pid) of each group member, as last reported."""
         self._on_event = on_event
         self._session: Session
         self._operations: deque[Callable[[], Script]] = deque()
@@ -37,57 +37,57 @@ class Member:
 
     @property
     def node_id(self) -> int:
-        """Where it runs."""
+        """The id of the node that it runs on."""
         return self._program.node_id
 
     @property
     def place(self) -> Place:
-        """(node id, pid): how the others know it."""
+        """The (node id, pid) that identifies it in the group."""
         return self._program.node_id, self._program.pid
 
     @property
     def joined(self) -> bool:
-        """Whether it is in its own last view of the group."""
+        """Whether its latest view of the group includes itself."""
         return self.place in self.members
 
     @property
     def lost(self) -> bool:
-        """Whether its connection has broken: its daemon or the cpg engine has gone. A new member may be started."""
+        """Whether the daemon or the cpg engine has closed the connection. To reconnect, create a new member."""
         return self._program.broken
 
     @property
     def deliveries(self) -> list[bytes]:
-        """The messages that it has heard, in order."""
+        """The messages delivered to it, in order."""
         return [event.data for event in self.events if isinstance(event, Deliver)]
 
     @property
     def group(self) -> bytes | None:
-        """The group that it was told to join."""
+        """The group passed to ``join``, or None."""
         return self._program.journal.group
 
     @property
     def last_word(self) -> int:
-        """Checksum of the message that it has sent last, 0 before the first."""
+        """The checksum of the last message that it sent, or 0 if it has sent none."""
         sent = self._program.journal.sent
         return sent[-1].digest if sent else 0
 
     def join(self, group: str | bytes) -> None:
-        """Join; the effect is the first ConfigurationChange."""
+        """Join a group. The first ConfigurationChange confirms the join."""
         self._program.journal.group = group.encode() if isinstance(group, str) else group
         self._do(lambda: self._session.join(group))
 
     def mcast(self, data: bytes, guarantee: int = Guarantee.AGREED) -> None:
-        """Send to the group."""
+        """Multicast a message to the group."""
         self._program.journal.sends(data, safe=guarantee == Guarantee.SAFE)
         self._do(lambda: self._session.mcast(data, guarantee))
 
     def leave(self) -> None:
-        """Leave the group; the effect is the ConfigurationChange that lists this member as left."""
+        """Leave the group. A ConfigurationChange that lists this member as left confirms it."""
         self._program.journal.leaves()
         self._do(lambda: self._session.leave(self._program.journal.group or b""))
 
     def die(self) -> None:
-        """End without a word."""
+        """Terminate abruptly, without leaving the group."""
         self._program.die()
 
     def _do(self, steps: Callable[[], Script]) -> None:

@@ -1,4 +1,4 @@
-"""How the processes above the ring behave in one run: delays, batches, programs and their fates."""
+"""The options for the layers above the ring: scheduling delays, the client workload and quorum settings."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import Final
 
 BATCHES: Final = (1, 1, 5)
-"""How many messages a program sends at once, one as likely as another."""
+"""Numbers of messages that a client sends in one batch. Each entry is equally likely."""
 DEVICES: Final = ("ffsplit", "lms")
 SYNC_TIMEOUT: Final = 3
 """``quorum.device.sync_timeout`` as a multiple of ``timeout``, as with the defaults."""
@@ -14,32 +14,32 @@ SYNC_TIMEOUT: Final = 3
 
 @dataclass(frozen=True, slots=True)
 class Options:
-    """Times in seconds. The defaults are a calm, quick machine without programs of chance."""
+    """Options for a run with services. Times are in seconds. The defaults model a fast, idle machine without random clients."""
 
     wake_delay: float = 50e-6
-    """Mean time until a process that has something to read runs."""
+    """Mean scheduling delay of a process that has input."""
     frames_at_once: int = 4
-    """Most link frames that an engine takes in one turn."""
+    """Maximum number of link frames that an engine reads per turn."""
     start_delay: float = 0.02
-    """Mean time from the wish for an engine to its first word."""
+    """Mean time from spawning an engine to its first message."""
     restart_delay: float = 0.5
-    """From the end of a node's daemon until its init system starts it again."""
+    """Delay before the init system restarts a daemon that has exited."""
     members: int = 0
-    """Programs of each node that come and go as members of a group."""
+    """Number of clients per node that randomly join and leave groups."""
     groups: int = 2
-    """Groups that they choose from."""
+    """Number of groups that those clients choose from."""
     pause: float = 0.2
-    """Mean time between two things that a program does."""
+    """Mean time between a client's actions."""
     largest: int = 200
-    """Bytes of the longest ordinary message."""
+    """Maximum size of an ordinary message, in bytes."""
     huge: float = 0.0
-    """Share of messages that are longer than a link frame or a client's ring would like."""
+    """Share of messages that are large enough to need fragmentation."""
     watchers: bool = False
-    """Whether each node has programs that follow quorum, votes and the map."""
+    """Whether each node has clients that track quorum, and clients that track and change keys in the map."""
     pollers: bool = False
-    """Whether each node has a program that calls ``votequorum_getinfo`` every second, as sbd does."""
+    """Whether each node has a client that calls ``votequorum_getinfo`` every second, as sbd does."""
     wait_for_all: bool = False
-    """``quorum.wait_for_all``: no quorum before all nodes were seen together once."""
+    """``quorum.wait_for_all``: there is no quorum until all nodes have been members at the same time."""
     votes: tuple[int, ...] = ()
     """``quorum_votes`` in the order of the node list; nodes beyond its end have one vote."""
     two_node: bool = False
@@ -49,7 +49,7 @@ class Options:
     """``last_man_standing_window``; 0 turns the option off."""
     allow_downscale: bool = False
     expected_votes: int = 0
-    """0 leaves them to the node list."""
+    """``quorum.expected_votes``, or 0 to derive it from the node list."""
     device: str = ""
     """The algorithm of the quorum device, if there is one."""
     device_timeout: float = 10.0

@@ -1,7 +1,7 @@
-"""The programs of a run that come and go by chance: members of groups, watchers of quorum, users of the map.
+"""The random client workload of a run with services: group members, quorum trackers and cmap clients.
 
-When the faults are over everybody stays and is silent; then one witness more on every node joins each group and says a last word,
-which every member has to hear.
+In the quiet phase, existing clients stay connected but idle. An extra client on every node then joins each group and sends a
+final message, which every member must receive.
 """
 
 from __future__ import annotations
@@ -38,25 +38,24 @@ GROUPS: Final = (b"red", b"green", b"blue", b"yellow")
 QUESTIONS: Final = ("quorum_getquorate", "votequorum_getinfo")
 KEYS: Final = ("sim.one", "sim.two", "sim.three")
 HUGE: Final = (3_000, 70_000, 300_000, 1_100_000)
-"""Bytes of messages that are longer than a frame, a link frame, a program's ring."""
+"""Message sizes in bytes, chosen to exceed a ring frame, a link frame and a client's ring buffer."""
 _IDENTITY = Struct("<HHI")
-"""node, number of the program, number of the message: bodies name themselves, so that no two are alike."""
+"""The header that makes each body unique: node id, client number and message number."""
 _PATTERN: Final = Random(0).randbytes(2 << 20)
-"""Each message takes its own stretch, so that bytes of another message change its checksum."""
+"""Each message uses a different slice, so that mixing in another message's bytes changes its checksum."""
 TEND_PERIOD: Final = 0.3
-"""Mean seconds between two looks at a node's programs: those that have ended are replaced."""
+"""Mean seconds between checks that replace a node's exited clients."""
 POLL_PERIOD: Final = 1.0
 
 
 class Population:
-    """Fills every node with programs until ``stop``; the full stack's counterpart of ``corosyncsim.model.load.Programs``."""
+    """Runs random clients on every node until ``stop``. The counterpart of ``corosyncsim.model.load`` for full nodes."""
 
     def __init__(self, cluster: World, options: Options) -> None:
-        """Nothing happens before ``start``."""
         self.services = Services(cluster, options)
         self._device = QuorumDevice(self.services) if options.device else None
         self.strikes = ServiceFaultInjector(self.services, self._device).by_kind
-        """What the faults above the ring do."""
+        """The handlers of service faults, by kind."""
         self._cluster = cluster
         self._kernel = cluster.kernel
         self._options = options
@@ -65,24 +64,27 @@ class Population:
         self._watchers: dict[tuple[int, str], Program] = {}
 
     def upper(self, node: SimulatedNode, core: RingCore) -> Stack:
-        """What uses the ring of a node that starts."""
+        """Create the ring user for a node that is starting."""
         return self.services.upper(node, core)
 
     def _guarantee(self, data: bytes) -> int:
-        """Safe for the plan's share of messages; chosen by length, so that it draws no random number."""
+        """Choose safe delivery for the plan's share of messages.
+
+        The choice uses the length, to avoid consuming a random number.
+        """
         return cpg.Guarantee.SAFE if len(data) % 10 < 10 * self._cluster.plan.load.safe else cpg.Guarantee.AGREED
 
     def start(self) -> None:
-        """Begin on every node."""
+        """Start the workload on every node."""
         self._stopped = False
         for node_id in self._cluster.nodes:
             self._kernel.after(self._kernel.random.uniform(0.0, TEND_PERIOD), self._tend, node_id)
 
     def stop(self) -> None:
-        """Nobody comes, goes or says anything any more."""
+        """Stop clients from joining, leaving and sending."""
         self._stopped = True
 
-    # Coming and going.
+    # Starting and killing clients.
 
     def _tend(self, node_id: int) -> None:
         if self._stopped:
@@ -113,7 +115,7 @@ class Population:
             if wanted and (program is None or program.over):
                 self._watchers[node_id, role] = self.services.program(node_id, service, script)
 
-    # Lives.
+    # Client scripts.
 
     def _pause(self) -> Sleep:
         return Sleep(self._kernel.random.expovariate(1.0 / self._options.pause))
@@ -124,7 +126,7 @@ class Population:
         return session.event, self._membership(journal, session, journal.group)
 
     def _membership(self, journal: ClientJournal, session: GroupSession, group: bytes) -> Script:
-        """Join, say things, and go in one of three ways, or stay."""
+        """Join a group and send messages. Then stay, or depart by leaving, finalising or closing the connection."""
         random = self._kernel.random
         yield from patiently(lambda: session.join(group), AGAIN)
         fate = random.choice(("leave", "close", "finalize", "stay", "stay"))
@@ -210,23 +212,23 @@ class Population:
     # The end of the run.
 
     def still_apart(self) -> list[str]:
-        """Why the nodes have not all synchronised."""
+        """Return the reasons why the nodes have not all synchronised."""
         return self.services.still_apart()
 
     @property
     def sent(self) -> int:
-        """Messages that members have sent."""
+        """The number of messages sent by group members."""
         return sum(len(journal.sent) for journal in self.services.journal.clients)
 
     @property
     def delivered(self) -> int:
-        """Messages that members have heard, all together."""
+        """The number of deliveries to all group members."""
         return sum(isinstance(entry, Heard) for journal in self.services.journal.clients for entry in journal.entries)
 
     def drain(self, wait: Callable[[Callable[[], bool]], float | None]) -> tuple[float | None, list[tuple[Process, Message]]]:
-        """Wait until every group agrees and has heard the final messages of a witness on every node: when, if it came to that.
+        """Wait until every group agrees on its membership and has received a final message from every node.
 
-        What was missing at the end is in the journal.
+        Return the completion time, or None on timeout. Anything still outstanding is recorded in the journal.
         """
         journal = self.services.journal
         groups = self._groups()
@@ -263,7 +265,7 @@ class Population:
         return self._device.without_vote() if self._device else []
 
     def _examine(self, node_id: int, groups: tuple[bytes, ...]) -> None:
-        """Ask a node what all nodes should answer alike."""
+        """Send a node the queries to which all nodes must give the same replies."""
 
         def program(service: str, questions: dict[str, tuple[tuple[Any, ...], type[Any]]]) -> None:
             def incarnation() -> Script:
@@ -283,13 +285,13 @@ class Population:
         program("votequorum", {"votequorum_getinfo": (votequorum.GetinfoRequest(0), votequorum.Info)})
 
     def _groups(self) -> tuple[bytes, ...]:
-        """Those that programs of chance may choose, and those that others were told to join."""
+        """Return the random workload's groups, followed by any others that clients joined."""
         usual = GROUPS[: self._options.groups]
         others = {client.group for client in self.services.journal.clients if client.group is not None}
         return (*usual, *sorted(others.difference(usual)))
 
     def _present(self, group: bytes) -> list[ClientJournal]:
-        """Programs that have joined a group, live, and were not cut off from their engine."""
+        """Return the group's members that are still running and connected."""
         return [
             journal
             for journal in self.services.journal.clients
@@ -297,7 +299,7 @@ class Population:
         ]
 
     def _disagreements(self) -> list[str]:
-        """Members of a group that do not see exactly the programs that live."""
+        """Describe each member whose view of its group differs from the actual membership."""
         reasons = []
         for group in self._groups():
             present = self._present(group)
@@ -309,7 +311,7 @@ class Population:
         return reasons
 
     def _unheard(self, words: dict[bytes, set[int]]) -> list[str]:
-        """Members that lack a last word of their group; ``words`` are checksums."""
+        """Describe each member that lacks one of its group's final messages, which are given as checksums."""
         reasons = []
         for group, expected in words.items():
             for journal in self._present(group):
@@ -320,7 +322,7 @@ class Population:
 
 
 def _comparable(answer: object) -> object:
-    """What nodes must agree on in an answer: one to getinfo is about the node that was asked."""
+    """Return the part of a reply that must match across nodes. A getinfo reply also has node-specific fields."""
     if isinstance(answer, votequorum.Info):
         return answer.highest_expected, answer.total_votes, answer.quorum, answer.flags
     return answer

@@ -1,8 +1,7 @@
-"""A program on virtual time: the client library's own steps, run over a simulated connection to one service.
+"""A client on virtual time, which runs the client library's steps over a simulated connection to one service.
 
-A *script* is a generator of the library's steps (``coroipc.library``), so the sessions of libcpg, libquorum and libcmap work here
-unchanged; a response, or the error that a step meets, comes back to where it was yielded. Events go to a handler, as to a second
-thread of the program.
+A *script* is a generator of library steps (``coroipc.library``), so the sessions of libcpg, libquorum and libcmap work unchanged.
+Each step's response or error is sent back into the generator. Events go to a handler, as if on a second thread.
 """
 
 from __future__ import annotations
@@ -19,29 +18,29 @@ from corosyncsim.record.journal import ClientJournal
 from corosyncsim.services.connections import Connection, Peer
 
 CONNECT_AGAIN: Final = 0.1
-"""Seconds between two attempts to connect while the daemon serves nobody yet, or is not there."""
+"""Seconds between connection attempts while the daemon is down or not accepting clients."""
 
 
 class Park(NamedTuple):
-    """Come back when ``Program.prod`` is called. Raises LibraryError when the connection breaks meanwhile."""
+    """A step that suspends the script until the client is woken. Raises LibraryError if the connection breaks first."""
 
 
 Script = Generator[Step | Park, bytes, None]
 
 
 ReadEvent = Callable[[bytes], Any]
-"""What an event message means to the program; None for one that it does not see."""
+"""Decodes an event message, returning None for events that the client ignores."""
 
 
 class Port(Protocol):
-    """The machine that a program runs on."""
+    """The host that a client runs on."""
 
     def backlog(self, node_id: int, service: str) -> tuple[Process, deque[Peer], Callable[[], None]] | None:
-        """The node's present life, the queue of a service's listening socket and how to wake its engine; None without one."""
+        """Return the node's incarnation, a service's listen backlog and a function that wakes its engine (None if down)."""
 
 
 class Program:
-    """One program with one connection; it ends with its script, by ``die``, or with its machine."""
+    """A client with one connection. It exits when its script ends, ``die`` is called, or its host goes down."""
 
     def __init__(
         self,
@@ -54,13 +53,13 @@ class Program:
         script: Script,
         on_event: Callable[[Any], None],
     ) -> None:
-        """Nothing happens before ``start``. ``delay`` draws the time until the program runs."""
+        """``delay`` returns a random scheduling delay. The client does not run until ``start`` is called."""
         self.pid = journal.pid
         self.node_id = node_id
         self.journal = journal
         self.over = False
         self.broken = False
-        """The connection has ended at the other side."""
+        """Whether the server has closed the connection."""
         self.stalled_until = 0.0
         self._kernel = kernel
         self._port = port
@@ -79,34 +78,34 @@ class Program:
         self._connect()
 
     def prod(self) -> None:
-        """End a ``Park``; nothing happens if the script is not parked."""
+        """Resume the script if it is waiting in a ``Park`` step."""
         if self._parked and not self.over:
             self._parked = False
             self._kernel.after(0.0, self._go, lambda: self._script.send(b""))
 
     def die(self) -> None:
-        """End without a word, as by a signal."""
+        """Terminate abruptly, as if killed by a signal."""
         if not self.over:
             self._end("dies")
 
     def stall(self, until: float) -> None:
-        """Read nothing before ``until``."""
+        """Stop reading input until the time ``until``."""
         self.stalled_until = max(self.stalled_until, until)
 
     def resume(self) -> None:
-        """It runs again."""
+        """End a stall."""
         self.stalled_until = 0.0
         self._kernel.after(0.0, self._turn)
 
     @property
     def asking(self) -> bool:
-        """Whether it waits for an answer."""
+        """Whether it is waiting for a response."""
         return self._asked and not self.over
 
-    # What the connection says (connections.Peer).
+    # Callbacks from the connection (connections.Peer).
 
     def connected(self, connection: Connection) -> None:
-        """The engine has accepted this program."""
+        """Start the script on the accepted connection."""
         if self.over:
             connection.leave()
             return
@@ -115,21 +114,21 @@ class Program:
         self._kernel.after(self._delay(), self._go, lambda: next(self._script))
 
     def refused(self) -> None:
-        """Nobody is served yet."""
+        """Retry the connection after a delay."""
         if not self.over:
             self._kernel.after(CONNECT_AGAIN, self._connect)
 
     def receive(self, kind: str, message: bytes) -> None:
-        """A response or an event lies in shared memory."""
+        """Queue a response or an event."""
         self._inbox.append((kind, message, self._kernel.now))
         self._wake()
 
     def lost(self, reason: str) -> None:
-        """What was written before is still read."""
+        """Queue the disconnection, so that earlier messages are read first."""
         self._inbox.append(("lost", reason.encode(), self._kernel.now))
         self._wake()
 
-    # The program's own life.
+    # Running the script.
 
     def _connect(self) -> None:
         if self.over:
@@ -149,7 +148,7 @@ class Program:
 
     def _turn(self) -> None:
         if self.over or self._kernel.now < self.stalled_until:
-            return  # ``resume`` follows the stall.
+            return  # ``resume`` schedules the next turn.
         self._turn_due = False
         while self._inbox and not self.over:
             kind, message, visible_at = self._inbox.popleft()
@@ -194,7 +193,7 @@ class Program:
             self._end("closes" if isinstance(end, StopIteration) else f"gives up: {type(end).__name__}")
 
     def _perform(self, step: Call | OneWay | Park) -> bool:
-        """Whether the script has to wait."""
+        """Perform a step, and return whether the script has to wait."""
         if self.broken or self._connection is None:
             raise LibraryError("the daemon has gone")
         if isinstance(step, Park):
@@ -215,7 +214,7 @@ class Program:
 
 
 def patiently(steps: Callable[[], Generator[Any, bytes, None]], pause: float) -> Script:
-    """Repeat steps as long as they end with TryAgain."""
+    """Run ``steps``, retrying after ``pause`` seconds whenever they raise TryAgain."""
     while True:
         try:
             yield from steps()

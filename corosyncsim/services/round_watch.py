@@ -1,7 +1,7 @@
-"""Notes what the ring delivers to a node while it synchronises, for property 16.
+"""Records what the ring delivers to a node during synchronisation, for property 16.
 
-A second reading of cpg's ring messages, apart from the engine's: a header of 16 bytes (service << 16 | function), group name,
-length, pid. Source: docs/protocol/services.md §3.1.
+It parses cpg's ring messages independently of the engine: a 16-byte header (service << 16 | function), then the group name,
+length and pid. Source: docs/protocol/services.md §3.1.
 """
 
 from __future__ import annotations
@@ -17,31 +17,33 @@ from corosyncsim.record.journal import Early, Journal, Place, Stale
 CPG: Final = 2
 MCAST: Final = CPG << 16 | 3
 SYNC_DATA: Final = frozenset((CPG << 16 | 2, CPG << 16 | 5))
-"""Join lists and down lists."""
+"""The message ids of join lists and down lists."""
 _IDENTIFIER = Struct("<i")
 _MCAST = Struct("<16xI132xI4xI")
 _MCAST_DATA: Final = 184
 
 
 class RoundWatch:
-    """For one run; ``sent`` and ``delivered`` are called by every node's stack."""
+    """Observes the sends and deliveries of every node in a run, and records early messages and stale sync data in the journal."""
 
     def __init__(self, journal: Journal) -> None:
-        """What it finds goes to the journal."""
         self._journal = journal
         self._rounds: dict[tuple[int, bytes], set[RingId]] = {}
-        """(node, sync data) to the rings in whose rounds it was handed to the ring."""
+        """Maps (node, sync data) to the rings on which that data was submitted."""
 
     def sent(self, node_id: int, ring_id: RingId, queue: Queue, messages: Sequence[bytes]) -> None:
-        """An executive has handed messages to its ring."""
+        """Record the sync data that an executive submits to its ring."""
         if queue is Queue.SYNC:
             for message in messages:
                 if _kind(message) in SYNC_DATA:
                     self._rounds.setdefault((node_id, bytes(message)), set()).add(ring_id)
 
     def departed(self, node_id: int, unfinished: Sequence[bytes]) -> None:
-        """A node leaves a ring with these messages partly sent. Who comes to the next one has missed their beginning; and sync
-        data that has begun to leave cannot be withdrawn: what the next round says comes behind it and replaces it."""
+        """Record the partly sent messages of a node that is leaving a ring.
+
+        New members of the next ring will have missed their first fragments. Partly sent sync data cannot be withdrawn, but the
+        next round's data follows and supersedes it.
+        """
         for message in unfinished:
             kind = _kind(message)
             if kind == MCAST:
@@ -53,7 +55,7 @@ class RoundWatch:
     def delivered(
         self, time: float, node_id: int, ring_id: RingId, messages: Sequence[tuple[int, Group, bytes]], *, in_process: bool
     ) -> None:
-        """The ring has delivered messages to a node on ``ring_id``; ``in_process``: its round is not complete."""
+        """Check messages delivered on ``ring_id``. ``in_process`` is true while the node is synchronising."""
         for source, group, body in messages:
             if group is not Group.ENGINES:
                 continue

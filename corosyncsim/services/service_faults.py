@@ -1,7 +1,7 @@
-"""Chance's part above the ring: what a seed adds to a plan when whole nodes run, and how those faults strike.
+"""Generates and injects the faults above the ring, which occur alongside the ring's own faults.
 
-The faults of the ring go on beside them. Engines are killed between two turns, between two words of a frame, or between telling
-their programs and telling the executive; engines, programs and whole machines stand still; configurations are read again.
+An engine can be killed between turns, between two messages of a frame, or between notifying its clients and notifying the
+executive. Engines, clients and whole hosts can stall, and the configuration can be reloaded.
 """
 
 from __future__ import annotations
@@ -24,23 +24,23 @@ from corosyncsim.services.stack import ENGINES, SETTINGS_PREFIX
 KILL_IN_FRAME, KILL_BETWEEN, RELOAD = "kill an engine in a frame", "kill an engine after its events", "reload"
 KINDS: Final = (KILL_ENGINE, KILL_IN_FRAME, KILL_BETWEEN, STALL, PROGRAM_STALL, MACHINE_PAUSE, RELOAD)
 ROTATE_KEY: Final = "rotate the key"
-"""Only in runs with encrypted links."""
+"""A fault that needs encrypted links."""
 STREAM: Final = "stream"
-"""A new client sends small messages at ``STREAM_RATE`` per second."""
+"""A fault in which a new client sends ``STREAM_RATE`` small messages per second."""
 STREAM_RATE: Final = 10_000
 STREAM_BATCH: Final = 5
 OF_LIVES: Final = frozenset(KINDS) - {RELOAD}
-"""See ``corosyncsim.injection.faults``."""
+"""Faults that have no effect on a node that is down."""
 NAMES: Final = tuple(engine.description.name for engine in ENGINES)
 WORDS: Final = 12
-"""An engine that is killed in a frame works off fewer words than this before."""
+"""An engine that is killed within a frame first handles fewer than this many messages."""
 SETTINGS: Final = tuple(SETTINGS_PREFIX + name for name in ("one", "two", "three"))
 
 
 def with_services(plan: Plan, distance: str = "site") -> Plan:
-    """The plan with whole nodes: fewer faults of the ring, so that rounds are completed between them, and faults of their own.
+    """Add services and their faults to a plan, and thin out the ring's faults so that synchronisation can complete.
 
-    All programs together send no more than nodes at this distance may (``corosyncsim.injection.faults.DISTANCES``).
+    The clients' total load stays within the limit for ``distance`` (``corosyncsim.injection.faults.DISTANCES``).
     """
     random = Random(plan.seed * 2_654_435_761 + 2)
     token = plan.timeouts["token"] / 1000
@@ -78,17 +78,16 @@ def with_services(plan: Plan, distance: str = "site") -> Plan:
 
 
 def _draw(random: Random, kind: str, time: float, node_ids: tuple[int, ...]) -> Fault:
-    """``number``: which engine, and for a death in a frame also after how many words."""
+    """Generate a fault whose ``number`` encodes the engine and, for a kill within a frame, the messages handled first."""
     engine = random.randrange(len(NAMES))
     length = 10 ** random.uniform(-2.5, 1.1 if kind == STALL else 0.5)  # Some stalls exceed the progress limit.
     return Fault(time, kind, length, (random.choice(node_ids),), engine + len(NAMES) * random.randrange(WORDS))
 
 
 class ServiceFaultInjector:
-    """What the faults of these kinds do to a run's services."""
+    """Injects service faults. ``by_kind`` gives the handlers to ``corosyncsim.injection.injector``."""
 
     def __init__(self, services: Services, device: QuorumDevice | None) -> None:
-        """``by_kind`` is for ``corosyncsim.injection.injector``."""
         self._routes = device.routes if device else {}
         self._services = services
         self._reloads = 0
@@ -172,7 +171,7 @@ class ServiceFaultInjector:
         return resume
 
     def _pause_machine(self, fault: Fault) -> Callable[[], None]:
-        """Everything on it stands still: daemon, engines, programs."""
+        """Suspend a host's daemon, engines and clients."""
         services = self._services
         stack = services.stacks.get(fault.nodes[0])
         if stack is None or stack.node.power is not Power.UP:
@@ -191,7 +190,7 @@ class ServiceFaultInjector:
         return resume
 
     def _reload(self, fault: Fault) -> None:
-        """The file has other values now, and every second time lacks one of the keys."""
+        """Change the values in the configuration file and reload it. Every second version omits one key."""
         self._reloads += 1
         settings = self._services.settings
         settings.clear()

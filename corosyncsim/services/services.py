@@ -1,7 +1,7 @@
-"""Whole nodes on the simulated rings: their executives, engines and programs, and what is known of them.
+"""The services of a simulated cluster: every node's executive, engines and clients.
 
-One object for a run. It makes what uses a node's ring at each start of the node, starts programs, and keeps the journal that the
-properties above the ring are judged from.
+A run has one ``Services`` object. It builds a node's stack at each start, launches clients, and keeps the journal against which
+the properties above the ring are checked.
 """
 
 from __future__ import annotations
@@ -29,14 +29,13 @@ from corosyncsim.services.stack import Stack
 
 FIRST_PID: Final = 1000
 PIDS: Final = 40
-"""Process ids of one machine are handed out again after so many, where they are free."""
+"""Size of each host's pid range. Free pids are reused when it wraps."""
 
 
 class Services:
-    """The stacks of the nodes that are up, and every program of the run."""
+    """The stacks of all running nodes, and all clients of a run."""
 
     def __init__(self, cluster: World, options: Options) -> None:
-        """Nothing happens before a node starts."""
         self.kernel = cluster.kernel
         self.trace = cluster.trace
         self.parameters = cluster.parameters
@@ -48,18 +47,18 @@ class Services:
         self.rounds = RoundWatch(self.journal)
         self.stacks: dict[int, Stack] = {}
         self.programs: dict[int, list[Program]] = {node_id: [] for node_id in cluster.plan.node_ids}
-        """Programs that have not ended, by node."""
+        """Running clients, by node."""
         self.addresses: Mapping[int, str] = {node_id: f"10.0.0.{node_id}" for node_id in cluster.plan.node_ids}
         self.settings: dict[str, Value] = {}
-        """Keys that the configuration file has beyond those of every run; a reload applies them."""
+        """Extra keys in the configuration file, which take effect on reload."""
         self.engine: Callable[[int, type[Engine]], type[Engine]] = lambda node_id, engine: engine
-        """What is started as an engine of a node: tests of the checkers put something else in its place."""
+        """Chooses the engine class that a node starts. Tests of the checkers use it to substitute defective engines."""
         self.on_stack: Callable[[Stack], None] = lambda stack: None
-        """Called with each stack before it starts, for the same tests."""
+        """Called with each stack before it starts, so that tests can inject defects."""
         self._next_pid = dict.fromkeys(cluster.plan.node_ids, 0)
 
     def upper(self, node: SimulatedNode, core: RingCore) -> Stack:
-        """What uses the ring of a node that starts."""
+        """Create the stack for a node that is starting."""
         stack = Stack(self, node, core)
         self.on_stack(stack)
         self.stacks[node.node_id] = stack
@@ -67,7 +66,7 @@ class Services:
         return stack
 
     def keys(self, node_id: int) -> list[tuple[str, Value]]:
-        """The map as the configuration file fills it."""
+        """Return the keys that the configuration file puts into a node's map."""
         keys = {"totem.cluster_name": text("simulated"), "quorum.provider": text("corosync_votequorum")}
         # allow_downscale never goes below the votes of a nodelist, so it takes effect only without one.
         listed = {} if self.options.allow_downscale and self.options.expected_votes else self.addresses
@@ -107,11 +106,11 @@ class Services:
         return section
 
     def key_file(self) -> Encryption | None:
-        """The key that a node reads now; None in a run without encryption."""
+        """Return the current key, or None if the run is unencrypted."""
         return self._cluster.key_file
 
     def rotate_key(self) -> None:
-        """Replace the key file on every node, and reload as an operator would until all have read it."""
+        """Replace the key file on every node, and request reloads until all nodes have read it."""
         self._rotations += 1
         self._cluster.key_file = encryption(self._cluster.plan.seed, self._rotations)
         self._reload_until_read(self._rotations)
@@ -125,7 +124,7 @@ class Services:
                 stack.node.step()
             self.kernel.after(self.parameters.token / 2, self._reload_until_read, rotation)
 
-    # Programs.
+    # Clients.
 
     def program(
         self,
@@ -134,7 +133,7 @@ class Services:
         script: Callable[[ClientJournal], tuple[ReadEvent, Script]],
         on_event: Callable[[Any], None] = lambda event: None,
     ) -> Program:
-        """Start a program on a node's machine, whether its daemon runs or not; ``script`` makes its session and its life."""
+        """Start a client on a host, even if its daemon is down. ``script`` returns the client's event decoder and script."""
         journal = ClientJournal(self.kernel, self.trace, node_id, len(self.journal.clients) + 1, self._free_pid(node_id), service)
         self.journal.clients.append(journal)
         session, incarnation = script(journal)
@@ -163,43 +162,43 @@ class Services:
         self._next_pid[node_id] = pid + 1
         return FIRST_PID + pid % PIDS
 
-    # Chance.
+    # Random delays.
 
     def delay(self) -> float:
-        """Until a process that has something to read runs."""
+        """Return a random scheduling delay for a process that has input."""
         return self.kernel.random.expovariate(1.0 / self.options.wake_delay)
 
     def start_delay(self) -> float:
-        """Until an engine that was asked for says its first word."""
+        """Return a random delay from spawning an engine to its first message."""
         return self.options.start_delay * self.kernel.random.uniform(0.5, 2.0)
 
-    # What stacks report.
+    # Callbacks from the stacks.
 
     def happened(self, process: Process, event: NodeEvent) -> None:
-        """For the journal."""
+        """Record a node event in the journal."""
         self.journal.nodes[process].append(event)
 
     def exits(self, stack: Stack, status: int, reason: str) -> None:
-        """A node ends itself; its init system starts it again."""
+        """Record that a daemon exited by itself, and schedule its restart by the init system."""
         self.journal.exits.append((self.kernel.now, stack.node.node_id, f"status {status}: {reason}"))
         self.kernel.after(self.options.restart_delay, stack.node.start)
 
     def ended(self, stack: Stack, *, machine: bool) -> None:
-        """A life of a node has ended; with its machine its programs are gone, too."""
+        """Remove a stopped node's stack. If the whole host went down, kill its clients too."""
         if self.stacks.get(stack.node.node_id) is stack:
             del self.stacks[stack.node.node_id]
         if machine:
             for program in self.programs[stack.node.node_id]:
                 program.die()
 
-    # What a run waits for.
+    # Conditions that a run waits for.
 
     def asking(self) -> bool:
-        """Whether a live program waits for an answer."""
+        """Return whether any running client is waiting for a response."""
         return any(program.asking for programs in self.programs.values() for program in programs)
 
     def still_apart(self) -> list[str]:
-        """Why the live nodes have not all synchronised: one line each."""
+        """Return the reasons why the running nodes have not all synchronised."""
         reasons = []
         for node_id, stack in self.stacks.items():
             executive = stack.executive

@@ -1,6 +1,6 @@
-"""One life of a node above its ring: the executive, its engines behind links.
+"""The layers above the ring in one incarnation of a node: the executive and its engines.
 
-What the executive says to an engine goes out as frames, and an engine's death is reported once its link has been read dry.
+They exchange real link frames. An engine's death is reported only after all of its frames have been read.
 """
 
 from __future__ import annotations
@@ -57,12 +57,12 @@ from corosyncsim.services.options import Options
 from corosyncsim.services.round_watch import RoundWatch
 
 ENGINES: Final[tuple[type[Engine], ...]] = (CmapEngine, CfgEngine, CpgEngine, VoteQuorumEngine, QuorumEngine)
-"""In the order of loading."""
+"""The engines, in load order."""
 STATUS_OK: Final = 1
 PROGRAM_KEYS: Final = "sim."
-"""What the keys of simulated programs begin with."""
+"""The prefix of the keys that simulated clients set."""
 SETTINGS_PREFIX: Final = "nodelist.sim."
-"""What those keys of the configuration file begin with that change between two readings: one that a reload may delete."""
+"""The prefix of the configuration keys that vary between reloads. It is in a section whose keys a reload may delete."""
 
 
 class _Link:
@@ -76,13 +76,13 @@ class _Link:
 
 
 def _unfinished(core: RingCore) -> list[bytes]:
-    """The messages of engines that a ring has sent a part of, at most one a queue, without their group header."""
+    """Return the engine messages that the ring has partly sent, at most one per queue, without their group header."""
     queues = core._state.packer._queues if isinstance(core, Ring) else ()
     return [queue.partial[len(GROUP_HEADERS[Group.ENGINES]) :] for queue in queues if queue.fragment]
 
 
 class Port:
-    """The ring as the executive sees it, watched."""
+    """The executive's interface to the ring, instrumented to record submissions."""
 
     __slots__ = ("_core", "_stack")
 
@@ -138,7 +138,7 @@ class Port:
 
 
 class StackOwner(Protocol):
-    """What a stack needs from ``corosyncsim.services.services.Services``, which documents these members."""
+    """The part of ``corosyncsim.services.services.Services`` that a stack uses. The members are documented there."""
 
     kernel: Kernel
     trace: Trace
@@ -160,10 +160,9 @@ class StackOwner(Protocol):
 
 
 class Stack:
-    """What uses the ring in one life of a node (``corosyncsim.model.node.RingUser``)."""
+    """The executive and engines of one incarnation of a node. Implements ``corosyncsim.model.ring_user.RingUser``."""
 
     def __init__(self, services: StackOwner, node: SimulatedNode, core: RingCore) -> None:
-        """Nothing runs before ``start``."""
         self.node = node
         self.process: Process = node.process
         self.backlogs: dict[str, deque[Peer]] = {engine.description.name: deque() for engine in ENGINES}
@@ -173,7 +172,7 @@ class Stack:
         self.core = core
         self._most_seen = 0
         self._heard: deque[tuple[EngineProcess, bytes | None]] = deque()
-        """Frames that engines have written, in order; None: the process has ended and this was its last."""
+        """Unread frames from the engines, in order. None marks an engine's exit."""
         self._serials = 0
         parameters = services.parameters
         space = ConfigMap(VOTEQUORUM_READ_ONLY_KEYS)
@@ -183,7 +182,7 @@ class Stack:
             space.set(name, value, client=False)
         self._synchronised = NO_RING
         self._open: list[bytes] = []
-        """What was partly sent when the last step ended: the ring may come to a configuration and send the rest in one step."""
+        """Messages partly sent at the end of the last step. Saved because one step can both change the ring and send the rest."""
         self.executive = Executive(
             node.node_id,
             Port(self, core),
@@ -195,17 +194,17 @@ class Stack:
             parameters.token,
         )
         self.key_file = services.key_file()
-        """As this node has last read it."""
+        """The key that this node read last."""
         self.key_change: KeyChange | None = None
         if self.key_file is not None and node.links is not None and isinstance(core, Ring):
             random = salts(0, f"{node.process} after a rotation")
             self.key_change = KeyChange(node.now, random, core, node.links.knet, self.key_file, self.executive.state.logger)
             self.executive.router.watchers["cfg"] = self.key_change.delivered
 
-    # What the driver calls: see RingUser.
+    # Called by the driver: see RingUser.
 
     def start(self, now: float) -> None:
-        """Ask for every engine; the ring starts when all are ready."""
+        """Spawn the engines. The ring starts when all of them are ready."""
         self.executive.start(now)
 
     @property
@@ -217,7 +216,7 @@ class Stack:
         return self.executive.watches_ring
 
     def deliver(self, messages: Sequence[tuple[int, Group, bytes]], now: float) -> None:
-        """The executive itself says when the round is over."""
+        """Record deliveries for property 16, and pass them to the executive."""
         executive = self.executive
         in_process = executive.sync.in_process and executive.sync.ring_id != NO_RING
         self.services.rounds.delivered(
@@ -226,14 +225,14 @@ class Stack:
         executive.deliver(messages, now)
 
     def configuration(self, configuration: Configuration, now: float) -> None:
-        """A round begins with a regular configuration."""
+        """Pass a configuration to the executive. A transitional one is also recorded as the node's departure from its ring."""
         if configuration.kind is ConfigurationKind.TRANSITIONAL:
             self.services.rounds.departed(self.node.node_id, self._open)
             self.services.happened(self.process, Departed(self.services.kernel.now, self.executive.ring_id))
         self.executive.configuration(configuration, now)
 
     def ring_advanced(self, now: float) -> None:
-        """Also records a synchronisation that has completed."""
+        """Notify the executive, and record a completed synchronisation."""
         executive = self.executive
         self._open = _unfinished(self.core)
         executive.ring_advanced(now)
@@ -242,23 +241,23 @@ class Stack:
             self.services.happened(self.process, Synchronised(self.services.kernel.now, executive.ring_id))
 
     def run_actions(self) -> None:
-        """Carry out what the executive wants, and write what it says."""
+        """Perform the executive's pending actions, and send its messages to the engines."""
         dispatch(self.executive, self._carry_out, self._send)
 
     def next_timer(self) -> float:
-        """The executive's."""
+        """Return when the executive's next timer is due."""
         return self.executive.next_timer()
 
     def handle_timer(self, now: float) -> None:
-        """The executive's."""
+        """Run the executive's due timers."""
         self.executive.handle_timer(now)
 
     def has_work(self) -> bool:
-        """Whether an engine has written something."""
+        """Return whether any input from an engine is unread."""
         return bool(self._heard)
 
     def work(self, now: float) -> None:
-        """Read one frame, or learn that an engine has ended."""
+        """Process one frame from an engine, or an engine's exit."""
         process, chunk = self._heard.popleft()
         if chunk is None:
             del self.links[process.name]
@@ -267,7 +266,7 @@ class Stack:
         self.executive.receive(process.name, decode(chunk, TO_EXECUTIVE), now)
 
     def end(self, *, machine: bool) -> None:
-        """The daemon has ended, and its engines with it; programs find their connections broken, or went with the machine."""
+        """Stop the engines and disconnect their clients after the daemon has exited."""
         self.alive = False
         for link in self.links.values():
             link.process.alive = False
@@ -279,23 +278,23 @@ class Stack:
         self.services.ended(self, machine=machine)
 
     def leave(self, now: float) -> None:
-        """Stop in order: the engines, their final messages, the ring."""
+        """Shut down cleanly: stop the engines, send their final messages, then leave the ring."""
         self.executive.shutdown("SIGTERM", now)
 
-    # What engines' processes call: see engine_process.Executive.
+    # Called by engine processes: see engine_process.Executive.
 
     def hear(self, process: EngineProcess, chunk: bytes | None) -> None:
-        """It lies in shared memory at once; the executive looks when it wakes."""
+        """Queue a frame from an engine, and wake the executive after a scheduling delay."""
         if self.alive:
             self._heard.append((process, chunk))
             self.services.kernel.after(self.services.delay(), self._wake)
 
     def clock(self) -> float:
-        """The node's."""
+        """Return the time on the node's clock."""
         return self.node.now()
 
     def clock_ahead(self) -> float:
-        """The node's."""
+        """Return how far the node's clock is ahead of simulated time."""
         return self.node.clock_ahead
 
     def replied(self, engine: str, silence: float) -> None:
@@ -304,34 +303,34 @@ class Stack:
         longest[key] = max(longest.get(key, (0.0, 0.0)), (silence, self.services.kernel.now))
 
     def withheld(self) -> None:
-        """An engine makes a client wait for a sign of life from the executive."""
+        """Record that an engine is withholding a reply because the executive is paused."""
         if self.node.power is Power.PAUSED:
             self.services.mechanisms.add(Mechanism.EXECUTIVE_LIVENESS)
 
     def note(self, who: str, what: str) -> None:
-        """A line of the trace."""
+        """Write a line to the trace."""
         self.services.trace.write(f"{self.process}/{who}", what)
 
     # Faults.
 
     def kill(self, name: str, reason: str) -> None:
-        """End an engine's process at once; the executive learns of it when the process was reaped."""
+        """Kill an engine's process. The executive notices once the process has been reaped."""
         link = self.links.get(name)
         if link is not None and link.process.alive:
             link.process.die(reason)
 
     def reload(self) -> None:
-        """The configuration file is read again, as after a request of cfg's."""
+        """Reload the configuration file, as a cfg request would."""
         self.services.kernel.after(self.services.start_delay(), self._apply_settings)
 
-    # The driver.
+    # Executive actions.
 
     def _wake(self) -> None:
         if self.alive:
             self.node.wake()
 
     def _send(self, name: str, messages: Sequence[tuple[RingId, ToEngine]]) -> None:
-        """Nobody reads what is sent to a dead engine."""
+        """Send messages to an engine. They are discarded if it is dead."""
         link = self.links.get(name)
         if link is None:
             return
@@ -347,7 +346,7 @@ class Stack:
                 link.process.hear(b"".join(pieces))
 
     def _record(self, engine: str, ring_id: RingId, message: ToEngine) -> None:
-        """Decisions as the quorum engine is told them, and changes of the programs' keys as the cmap engine is."""
+        """Record the decisions sent to the quorum engine, and the changes of client keys sent to the cmap engine."""
         services = self.services
         now = services.kernel.now
         match message:
@@ -417,7 +416,7 @@ class Stack:
         self.links[action.name] = _Link(process)
 
     def _reap(self, process: EngineProcess) -> None:
-        """Its end is seen behind its last frame."""
+        """Record an engine's death, and report it to the executive after the engine's last frame."""
         services = self.services
         services.happened(self.process, Death(services.kernel.now, process.name, "killed"))
         services.kernel.after(services.start_delay() / 4, self.hear, process, None)
@@ -439,7 +438,7 @@ class Stack:
             self.node.step()
 
     def _exit(self, status: int, reason: str) -> None:
-        """What the ring still had to say (the leave) was sent by the step that led here, or is sent now."""
+        """Flush the ring's remaining output, including the leave message, and stop the node."""
         if self.alive:
             self.node.step()
             self.services.exits(self, status, reason)
