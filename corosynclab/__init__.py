@@ -1,4 +1,4 @@
-"""Clusters of real daemons on one machine, for tests, trials and people: ``python -m corosynclab`` keeps three nodes running.
+"""Clusters of real daemons on one machine, for tests and experiments. ``python -m corosynclab`` runs three nodes.
 
 ::
 
@@ -9,7 +9,7 @@
         lab.cut(3)
         lab.heal()
 
-docs/howto/testing.md is the guide.
+See docs/howto/testing.md for a guide.
 """
 
 from importlib import import_module
@@ -25,7 +25,7 @@ _HOMES: Final = {"DEADLINE": "waiting", "Lab": "lab", "LabError": "waiting", "No
 
 
 def __getattr__(name: str) -> object:
-    """Load a name's module on its first use: pytest loads this package, for its plugin, in projects that have no use for it."""
+    """Import on first use, because pytest loads this package for its plugin even in projects that do not use it."""
     if name not in _HOMES:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     return getattr(import_module(f"{__name__}.{_HOMES[name]}"), name)

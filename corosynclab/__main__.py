@@ -1,7 +1,7 @@
-"""``python -m corosynclab``: a cluster of corosyncd on this machine for your own programs.
+"""``python -m corosynclab``: an interactive local corosyncd cluster for trying out applications.
 
-It runs until the command ``stop``, Ctrl-C or the end of input.
-Exit status: 0 after an orderly end, 1 where the lab could not start or left something, 128 and the number after a signal.
+It runs until the ``stop`` command, Ctrl-C or end of input. Exit status: 0 after a clean shutdown, 1 if the lab could not start or
+clean up, or 128 plus the signal number if interrupted.
 """
 
 from __future__ import annotations
@@ -22,9 +22,9 @@ with needs("daemon"):
     from corosynclab.waiting import LabError
 
 LARGEST: Final = 9
-"""Nodes: each is a dozen processes."""
+"""Maximum number of nodes. Each runs about a dozen processes."""
 TOTEM: Final = {"token": 1000, "token_coefficient": 0}
-"""Milliseconds: the death of a node is seen sooner than by the default of 3000."""
+"""A token timeout below the default of 3000 ms, so that a failed node is detected sooner."""
 HELP: Final = """\
 kill N ...    kill nodes as a power failure would
 stop N ...    shut nodes down cleanly
@@ -37,19 +37,18 @@ help          this list"""
 
 
 class WrongCommand(Exception):
-    """The text says what is wrong, and what is possible."""
+    """An invalid command. The message gives the problem and the valid alternatives."""
 
 
 class Keeper:
-    """Carries out a person's commands on a lab."""
+    """Executes interactive commands on a running lab."""
 
     def __init__(self, lab: Lab) -> None:
-        """``lab`` runs."""
         self._lab = lab
         self._cut: set[int] = set()
 
     def obey(self, line: str) -> bool:
-        """Carry out one line; False where it ends the lab. Raises WrongCommand, LabError."""
+        """Execute one command line. Return False if it stops the lab. Raises WrongCommand or LabError."""
         match line.split():
             case []:
                 pass
@@ -84,7 +83,7 @@ class Keeper:
         return [known[word] for word in dict.fromkeys(words)]
 
     def _each(self, nodes: Sequence[Node], action: Callable[[Node], object], *, runs: bool) -> None:
-        """Do it to all, or to none where one is not as it has to be."""
+        """Apply ``action`` to the nodes, after checking that all are running (or all stopped, if ``runs`` is false)."""
         for node in nodes:
             if (node.process is not None) != runs:
                 raise WrongCommand(f"node {node.number} {'is not running' if runs else 'is already running'}")
@@ -92,7 +91,7 @@ class Keeper:
             action(node)
 
     def _settle(self) -> None:
-        """Wait until all that can reach each other are one cluster, and show it."""
+        """Wait until each partition has formed its ring, then print the status."""
         running = {node.number for node in self._lab if node.process is not None}
         for group in (running - self._cut, *({number} for number in running & self._cut)):
             self._lab.wait_ring(group)
@@ -111,14 +110,14 @@ class Keeper:
 
 
 def serve_page(node: Node) -> str:
-    """Start ``corosyncctl serve`` for a node, on a free port. Return the page's URL, or why there is none."""
+    """Start ``corosyncctl serve`` for a node on a free port. Return the page's URL, or the error message."""
     server = node.popen(sys.executable, "-m", "corosyncctl", "serve", "--listen", "127.0.0.1:0", "--config", node.file)
     assert server.stdout is not None
     return server.stdout.readline().strip().removeprefix("page: ")
 
 
 def introduce(lab: Lab) -> None:
-    """Say how to reach each node."""
+    """Print how to connect to each node."""
     for node in lab:
         print(f"node {node.number}: instance {node.instance}")
         print(f"  try            COROSYNC_INSTANCE={node.instance} {PROGRAM}")
@@ -132,7 +131,7 @@ PROGRAM: Final = "python -c 'import libquorum; print(libquorum.Quorum().getquora
 
 
 def keep(lab: Lab) -> None:
-    """Obey standard input until it ends or says so."""
+    """Execute commands from standard input until ``stop`` or end of input."""
     keeper = Keeper(lab)
     while True:
         try:
@@ -147,7 +146,7 @@ def keep(lab: Lab) -> None:
 
 
 def main() -> int:
-    """Start, obey, clean up."""
+    """Start a lab, execute commands, clean up, and return the exit status."""
     parser = argparse.ArgumentParser(prog="corosynclab", description="Run a local corosyncd cluster for testing applications.")
     parser.add_argument(
         "--nodes", type=int, default=3, choices=range(1, LARGEST + 1), metavar="N", help=f"number of nodes: 1 to {LARGEST} (3)"
@@ -156,7 +155,8 @@ def main() -> int:
     options = parser.parse_args()
     with suppress(ImportError):
         import readline  # noqa: F401  # Gives input() its history.
-    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):  # SIGINT, too: a shell's background jobs start with it ignored
+    # A shell starts background jobs with SIGINT ignored, so install a handler for it too.
+    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, _interrupted)
     try:
         with Lab(options.nodes, name=options.name, totem=TOTEM) as lab:
@@ -167,7 +167,7 @@ def main() -> int:
                 keep(lab)
             finally:
                 for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-                    signal.signal(number, signal.SIG_IGN)  # Nothing interrupts the end, which leaves nothing behind.
+                    signal.signal(number, signal.SIG_IGN)  # Do not let a signal interrupt the cleanup.
     except LabError as error:
         print(f"corosynclab: {error}", file=sys.stderr)
         return 1

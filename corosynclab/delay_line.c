@@ -1,4 +1,4 @@
-/* Copies Ethernet frames between two new tap devices, late and with losses. It needs no netem in the kernel.
+/* Copies Ethernet frames between two new tap devices, adding delay and loss. It does not need netem in the kernel.
  *
  *     delay_line TAP TAP DELAY_MS JITTER_MS LOSS_PERCENT SEED
  *

@@ -1,4 +1,4 @@
-"""What can be wrong with the network of one node in a namespace, beside the partitions of a ``Lab``."""
+"""Network faults for a single node in a namespace. ``Lab`` provides partitions."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from corosynclab.namespaces import Namespaces
 
 
 class FaultTarget(Protocol):
-    """What faults need from a ``Node``."""
+    """The part of ``Node`` that ``Faults`` uses."""
 
     number: int
 
@@ -16,19 +16,19 @@ class FaultTarget(Protocol):
 
 
 class Faults:
-    """Rules of the node's own firewall, until ``clear``; and its cable. Used as ``node.faults``."""
+    """Controls a node's firewall and cable, as ``node.faults``. Rules last until ``clear`` is called."""
 
     def __init__(self, node: FaultTarget, network: Namespaces) -> None:
         self._node = node
         self._network = network
 
     def drop(self, permille: float, link: int | None = None) -> None:
-        """Lose that many of 1000 datagrams of the ring (UDP ports 5404 to 5412), at random; on one link, or on all."""
+        """Randomly drop ``permille`` of every 1000 incoming ring datagrams (UDP ports 5404 to 5412), on one link or on all."""
         source = "" if link is None else f"ip saddr {self._network.subnet(link)} "
         self._rule(f"{source}udp dport 5404-5412 numgen random mod 100000 <= {round(permille * 100) - 1} drop")
 
     def block(self, *sources: int, reject: bool = False) -> None:
-        """Refuse everything from these nodes silently or, with ``reject``, their datagrams as a firewall that answers."""
+        """Silently drop all packets from these nodes. With ``reject``, refuse their UDP datagrams with ICMP errors instead."""
         what = "meta l4proto udp reject" if reject else "drop"
         if addresses := [address for source in sources for address in self._network.addresses(source)]:
             self._rule(f"ip saddr {{ {', '.join(addresses)} }} {what}")
@@ -46,9 +46,9 @@ class Faults:
         self._node.run("nft", f"{chain}; add rule inet lab {hook} {rule}")
 
     def unplug(self) -> None:
-        """Take the node's cable out of the switch: its interface has no carrier."""
+        """Disconnect the node's cable from the switch, so that its interface loses carrier."""
         self._network.plug(self._node.number, into_switch=False)
 
     def plug(self) -> None:
-        """Put the cable in again."""
+        """Reconnect the node's cable."""
         self._network.plug(self._node.number, into_switch=True)

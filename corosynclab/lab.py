@@ -1,4 +1,4 @@
-"""A lab: nodes that form one cluster, with one configuration, as a context manager that leaves nothing behind."""
+"""A lab: a cluster of local nodes with a shared configuration, as a context manager that cleans up after itself."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ class Lab:
     """Several nodes on this machine: ``with Lab(3) as lab: lab.start(); lab[2].kill()``."""
 
     existing: ClassVar[list[Lab]] = []
-    """Whoever reports a failure can show the logs of these."""
+    """All open labs, so that a failure report can include their logs."""
 
     def __init__(
         self,
@@ -41,15 +41,16 @@ class Lab:
         packages: Path = PACKAGES,
         **sections: Mapping[str, Any] | list[Any],
     ) -> None:
-        """Make so many nodes, numbered from 1; no daemon runs before ``start``. Raises LabError.
+        """Create ``nodes`` nodes, numbered from 1. No daemon runs until ``start`` is called. Raises LabError.
 
-        ``name`` begins the nodes' instance names (default: one that no other lab has). ``namespaces``: each node has a network
-        of its own, instead of a loopback address; the ``upstream`` ones, which need that, run the distribution's corosync, and
-        several ``links`` (for the transport knet) need it too.
-        ``packages``: the folder of another corosyncd than this one, which the nodes shall run.
-        ``sections`` of the configuration are merged into the lab's own, a level deep: ``totem={"token": 1000}``.
-        Unless they set ``totem.quarantine_hold``, a node rejoins at once however often it fails.
-        Unless they set ``totem.transport``, the nodes use encrypted knet, or udpu if the ``knet`` extra is not installed.
+        ``name`` is the prefix of the nodes' instance names, and is unique by default. With ``namespaces``, each node gets its own
+        network namespace instead of a loopback address. Namespaces are required for multiple knet ``links``, and for the nodes
+        listed in ``upstream``, which run the distribution's corosync. ``packages`` is the directory of another corosyncd version
+        for the nodes to run.
+
+        ``sections`` are merged one level deep into the lab's configuration, as in ``totem={"token": 1000}``. Unless they set
+        ``totem.quarantine_hold``, a node rejoins immediately however often it fails. Unless they set ``totem.transport``, the
+        nodes use encrypted knet, or udpu if the ``knet`` extra is not installed.
         """
         self.sections = sections
         self.packages = packages
@@ -73,34 +74,34 @@ class Lab:
             | {"name": f"node{node.number}", "nodeid": node.number}
             for node in self
         ]
-        """What every configuration says of the nodes; ``configure`` writes it after a change."""
+        """The node list in every node's configuration. After changing it, call ``configure`` to rewrite the files."""
         self.write_key(os.urandom(256))
         for node in self:
             self.configure(node)
         Lab.existing.append(self)
 
     def __enter__(self) -> Self:
-        """The lab itself."""
+        """Return the lab."""
         return self
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
-        """End everything. Raises LabError when a daemon does not stop in order, has logged an exception, or leaves something."""
+        """Close the lab. Raises LabError if a daemon did not stop cleanly, logged an exception or leaked shared memory."""
         complaints = self.close()
         if complaints and error is None:
             raise LabError("\n".join(complaints))
 
     def __getitem__(self, number: int) -> Node:
-        """A node."""
+        """Return the node with this number."""
         return self.nodes[number]
 
     def __iter__(self) -> Iterator[Node]:
-        """The nodes, by number."""
+        """Iterate over the nodes in numerical order."""
         return iter(self.nodes.values())
 
     # Configuration
 
     def configuration(self, node: Node, **changes: Mapping[str, Any] | list[Any]) -> dict[str, Any]:
-        """One node's configuration, as its file has it, with ``changes`` merged in a level deep."""
+        """Return a node's configuration, with ``changes`` merged in one level deep."""
         usual = {
             "totem": {"version": 2, "cluster_name": "lab", "quarantine_hold": 0},
             "nodelist": {"node": self.nodelist},
@@ -115,13 +116,13 @@ class Lab:
         return sections
 
     def configure(self, node: Node, **changes: Mapping[str, Any] | list[Any]) -> None:
-        """Write a node's file, with ``changes`` merged in a level deep; the daemon reads it at its start and at a reload."""
+        """Write a node's configuration, with ``changes`` merged in one level deep. It applies at the next start or reload."""
         configuration = self.configuration(node, **changes)
         text = corosync_conf(configuration) if node.upstream else yaml.safe_dump(configuration, sort_keys=False)
         node.file.write_text(text)
 
     def write_key(self, content: bytes) -> None:
-        """Give all nodes another key: for the transport knet with encryption, from the next start or reload on."""
+        """Write a new knet encryption key for all nodes. It applies at their next start or reload."""
         for node in self:
             node.key_file.unlink(missing_ok=True)
             node.key_file.touch(0o400)
@@ -131,7 +132,7 @@ class Lab:
     # The cluster
 
     def start(self, *numbers: int) -> None:
-        """Start these nodes, or all that do not run, and wait until all that run are one cluster. Raises LabError."""
+        """Start the given nodes (default: all stopped ones), and wait until the running nodes form one ring. Raises LabError."""
         starting = [self[number] for number in numbers] or [node for node in self if node.process is None]
         for node in starting:
             node.start()
@@ -141,29 +142,29 @@ class Lab:
         self.wait_ring([node.number for node in self if node.process is not None])
 
     def wait_ring(self, members: Collection[int]) -> None:
-        """Until each of these nodes sees exactly these members. Raises LabError."""
+        """Wait until each of these nodes reports exactly this membership. Raises LabError."""
         for number in members:
             self[number].wait_members(members)
 
     def partition(self, *groups: Collection[int]) -> None:
-        """Only nodes of one group can reach each other; nodes that are named in no group belong to the first."""
+        """Partition the network into ``groups``. Unlisted nodes belong to the first group."""
         unnamed = set(self.nodes).difference(*groups)
         self.network.partition([unnamed.union(*groups[:1]), *groups[1:]])
 
     def cut(self, *numbers: int) -> None:
-        """Each of these nodes reaches nobody, and the others reach each other."""
+        """Isolate each of these nodes. The remaining nodes can all reach each other."""
         self.partition([], *([number] for number in numbers))
 
     def heal(self) -> None:
-        """Everybody can reach everybody again."""
+        """Restore connectivity between all nodes."""
         self.partition()
 
     def logs(self) -> str:
-        """The ends of all logs."""
+        """Return the last lines of every node's log."""
         return "\n".join(node.log() for node in self)
 
     def close(self) -> list[str]:
-        """Stop in order what runs, remove what is left; returns what was not as it should be."""
+        """Stop the running nodes cleanly and remove the lab's resources. Return a description of each problem found."""
         with self._resources:
             Lab.existing.remove(self)
             complaints = list(self._stop())
@@ -171,13 +172,13 @@ class Lab:
                 node.discard()
                 if not node.upstream and node.logged("Traceback"):
                     complaints.append(f"an exception in the log of node {node.number}\n{node.log(300)}")
-            sweep_leftovers()  # What killed nodes left is removed by the next start of any daemon, which this stands for.
+            sweep_leftovers()  # Remove the files of killed nodes, as the next daemon start would.
             if left := shared_files_of(set().union(*(node.pids for node in self))):
                 complaints.append(f"left in /dev/shm: {left}")
         return complaints
 
     def _stop(self) -> Iterator[str]:
-        """Let corosyncd's daemons end in order; yields what they do wrong."""
+        """Shut down the corosyncd daemons, and yield a description of each failure."""
         stopping = [node for node in self if node.process is not None and not node.upstream]
         try:
             for node in self:
@@ -187,7 +188,7 @@ class Lab:
                 node.signal(signal.SIGTERM)
             for node in stopping:
                 status = node.wait_end()
-                # Before it listens to signals, the signal ends it, and it has done nothing yet.
+                # SIGTERM kills a daemon that has not installed its handler yet, which is harmless so early.
                 if status != 0 and (status != -signal.SIGTERM or node.has_synchronised()):
                     yield f"node {node.number} exited with status {status}\n{node.log()}"
         except LabError as error:
@@ -195,7 +196,7 @@ class Lab:
 
 
 def corosync_conf(sections: Mapping[str, Any], indent: str = "") -> str:
-    """The same configuration in the syntax of corosync.conf(5); a list is a section that is there several times."""
+    """Format a configuration in corosync.conf(5) syntax. A list becomes a repeated section."""
     text = ""
     for name, value in sections.items():
         for each in value if isinstance(value, list) else [value]:
@@ -205,7 +206,7 @@ def corosync_conf(sections: Mapping[str, Any], indent: str = "") -> str:
 
 
 def merged(sections: Mapping[str, Any], changes: Mapping[str, Any]) -> dict[str, Any]:
-    """Sections of a configuration with others merged in, a level deep; lists replace what was there."""
+    """Merge ``changes`` into ``sections``, one level deep. Lists are replaced rather than merged."""
     return {**sections} | {
         name: {**sections.get(name, {}), **change} if isinstance(change, Mapping) else change for name, change in changes.items()
     }

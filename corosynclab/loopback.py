@@ -1,4 +1,4 @@
-"""Nodes on this machine's loopback addresses: no rights are needed, and every program of the machine can reach them."""
+"""Runs nodes on loopback addresses. This needs no privileges, and any local client can reach them."""
 
 from __future__ import annotations
 
@@ -14,51 +14,51 @@ from corosynclab import socket_filter
 from corosynclab.waiting import LabError, wait_until
 
 PORTS: Final = range(12_000, 30_000)
-"""Below the range from which the kernel takes ports for others."""
+"""Candidate UDP ports, below the kernel's ephemeral range."""
 
 
 class Loopback:
-    """Node N has the address 127.0.0.N and an instance name of its own; the UDP port is the whole lab's."""
+    """A network in which node N has the address 127.0.0.N and its own instance name. All nodes use the same UDP port."""
 
     def __init__(self, name: str, numbers: Iterable[int]) -> None:
-        """``name`` is nobody else's on this machine."""
+        """``name`` must be unique on this machine."""
         self._name = name
         self._processes: dict[int, subprocess.Popen[Any]] = {}
         self._unreachable: dict[int, list[str]] = {number: [] for number in numbers}
-        """By node: the addresses whose datagrams it does not receive."""
+        """The blocked source addresses, by node."""
         self.port, self._claim = free_port(address for number in self._unreachable for address in self.addresses(number))
 
     def addresses(self, number: int) -> list[str]:
-        """The node's addresses in the nodelist: one."""
+        """Return the node's only address, as a list."""
         return [f"127.0.0.{number}"]
 
     def instance(self, number: int) -> str | None:
-        """By which programs name the node's daemon."""
+        """Return the instance name by which clients select the node's daemon."""
         return f"{self._name}-{number}"
 
     def sections(self, number: int, key_file: Path) -> dict[str, Any]:
-        """What the node's configuration needs here."""
+        """Return the configuration sections that a node needs on loopback."""
         return {
             "totem": {"interface": [{"linknumber": 0, "mcastport": self.port}], "keyfile": str(key_file)},
             "system": {"instance": self.instance(number), "local_node": str(number), "sched_rr": "no"},
         }
 
     def enter(self, number: int, command: Sequence[str], folder: Path) -> list[str]:
-        """The command line that runs a command on the node, with ``folder`` as its working directory."""
+        """Return ``command`` unchanged, because there is no namespace to enter."""
         return list(command)
 
     def inside(self, number: int) -> AbstractContextManager[None]:
-        """Sockets made inside the block belong to the node's network."""
+        """Return a no-op context, because all nodes share the host's network."""
         return nullcontext()
 
     def started(self, number: int, process: subprocess.Popen[Any]) -> None:
-        """Take note of a node's new daemon. One that is to be cut off is waited for until it has its sockets."""
+        """Register a node's new daemon. If the node is partitioned, wait for its sockets and filter them."""
         self._processes[number] = process
         if self._unreachable[number]:
             wait_until(lambda: process.poll() is not None or self._filter(number), f"node {number} to open its sockets")
 
     def partition(self, groups: Sequence[Collection[int]]) -> None:
-        """Only nodes of one group can reach each other."""
+        """Allow traffic only between nodes of the same group."""
         for group in groups:
             for number in group:
                 self._unreachable[number] = [
@@ -73,12 +73,15 @@ class Loopback:
         return socket_filter.drop_from(process.pid, self._unreachable[number])
 
     def close(self) -> None:
-        """Let others have the port."""
+        """Release the UDP port for other labs."""
         self._claim.close()
 
 
 def free_port(addresses: Iterable[str]) -> tuple[int, socket.socket]:
-    """A UDP port that is free on all these addresses, and what keeps other labs from it until it is closed. Raises LabError."""
+    """Return a UDP port that is free on all these addresses, and a socket that reserves it against other labs until closed.
+
+    Raises LabError if none is found.
+    """
     addresses = list(addresses)
     for port in random.sample(PORTS, 100):
         claim = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)

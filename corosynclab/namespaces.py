@@ -1,8 +1,8 @@
-"""Nodes in network namespaces on one switch: for faults of the network, and for the distribution's Corosync. Needs root.
+"""Runs nodes in network namespaces on one switch, for network faults and for the distribution's Corosync. Needs root.
 
-Each node has its own network, its own /run, and its own /etc/corosync, /var/lib/corosync and /var/log/corosync. The switch is a
-namespace too, so that the host's own network and firewall see nothing of a lab. Addresses are 10.82.LAB.NODE
-on link 0, 10.83.LAB.NODE on link 1, and so on; all links of a node go through one cable.
+Each node has its own network, /run, /etc/corosync, /var/lib/corosync and /var/log/corosync. The switch is also a namespace, which
+isolates the lab from the host's network and firewall. Addresses are 10.82.LAB.NODE on link 0, 10.83.LAB.NODE on link 1, and so
+on. All of a node's links share one cable.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ _LIBC: Final = ctypes.CDLL(None, use_errno=True)
 
 
 def missing_requirements() -> list[str]:
-    """What this machine lacks for a lab in namespaces, in words; empty when nothing."""
+    """Return descriptions of the missing prerequisites for a lab in namespaces, if any."""
     missing = [] if os.geteuid() == 0 else ["root"]
     programs = [name for name in PROGRAMS if shutil.which(name) is None]
     if programs:
@@ -39,15 +39,15 @@ def missing_requirements() -> list[str]:
 
 
 class Namespaces:
-    """A switch, and for each node a network namespace and a process that keeps its private mounts.
+    """A switch, plus a network namespace for each node and a process that keeps its mount namespace alive.
 
-    Several labs can exist at once, also in several test runs: each holds a lock on its number.
+    Each lab locks its number, so several can coexist, even across test runs.
     """
 
     port = PORT
 
     def __init__(self, numbers: Iterable[int], folder: Path, links: int = 1) -> None:
-        """Build everything for these nodes, whose files are in ``folder``/nodeNUMBER. Raises LabError."""
+        """Create the switch and the namespaces. Each node's files are in ``folder``/nodeNUMBER. Raises LabError."""
         if missing := missing_requirements():
             raise LabError(f"a lab in network namespaces needs {'; '.join(missing)}")
         self._lock, self.number = _take_number()
@@ -60,9 +60,9 @@ class Namespaces:
         self.ports = {number: self.cable(number) for number in self._numbers}
         """The device through which each node's traffic enters the switch: its cable, or the end of a delay line."""
         try:
-            self._remove()  # Of a test run that was killed: the lock on the number says that nobody uses it.
+            self._remove()  # Clean up after a killed test run. Holding the lock proves that these namespaces are unused.
             execute("ip", "netns", "add", self.switch)
-            for bridge in range(len(self._numbers)):  # Bridge 0 is everybody's; the others are for partitions.
+            for bridge in range(len(self._numbers)):  # All nodes start on bridge 0. The others are for partitions.
                 execute("ip", "-n", self.switch, "link", "add", f"br{bridge}", "type", "bridge")
                 execute("ip", "-n", self.switch, "link", "set", f"br{bridge}", "up")
             for number in self._numbers:
@@ -72,11 +72,11 @@ class Namespaces:
             raise
 
     def namespace(self, number: int) -> str:
-        """The name of a node's network namespace."""
+        """Return the name of a node's network namespace."""
         return f"{self._prefix}n{number}"
 
     def cable(self, number: int) -> str:
-        """The name of a node's port at the ``switch``, which is a namespace too."""
+        """Return the name of a node's interface in the ``switch`` namespace."""
         return f"{self._prefix}v{number}"
 
     def _build(self, number: int, folder: Path) -> None:
@@ -95,7 +95,7 @@ class Namespaces:
         binds = {"etc": "/etc/corosync", "lib": "/var/lib/corosync", "log": "/var/log/corosync"}
         script = "mount -t tmpfs tmpfs /run && "
         script += "".join(f"mkdir -p {to} && mount --bind {folder / name} {to} && " for name, to in binds.items())
-        # No name server can be reached in here: without this the upstream daemon waits for one 6 s and more at start and reload.
+        # DNS is unreachable here, and upstream's daemon would wait 6 s or more for it at each start and reload.
         script += "echo 'hosts: files' >/run/nsswitch.conf && mount --bind /run/nsswitch.conf /etc/nsswitch.conf && "
         unshare = ("unshare", "--mount", "--propagation", "private")
         holder = subprocess.Popen(
@@ -110,7 +110,7 @@ class Namespaces:
             raise LabError(f"node {number}: the mount namespace could not be made")
 
     def run_at_switch(self, *command: str | Path) -> None:
-        """Start a program in the switch's namespace, and wait until it prints "ready". It ends with the lab. Raises LabError."""
+        """Start a program in the switch's namespace, and wait until it prints "ready". ``close`` kills it. Raises LabError."""
         words = ["ip", "netns", "exec", self.switch, "setsid", *map(str, command)]
         program = subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
         self._switch_programs.append(program)
@@ -119,7 +119,7 @@ class Namespaces:
             raise LabError(f"{command[0]} did not start: {line.strip()}")
 
     def close(self) -> None:
-        """End every process in the namespaces, and delete them."""
+        """Kill every process in the namespaces, and delete them."""
         for process in (*self._holders.values(), *self._switch_programs):
             process.kill()
             process.communicate()
@@ -136,31 +136,31 @@ class Namespaces:
                     remove_shared_files(pid)
                 execute("ip", "netns", "delete", name, check=False)
 
-    # What a node is here
+    # Per-node settings
 
     def addresses(self, number: int) -> list[str]:
-        """The node's addresses in the nodelist, by link."""
+        """Return the node's addresses, by link."""
         return [f"10.{82 + link}.{self.number}.{number}" for link in self._links]
 
     def subnet(self, link: int) -> str:
-        """The addresses of all nodes on a link."""
+        """Return the subnet of a link."""
         return f"10.{82 + link}.{self.number}.0/24"
 
     def instance(self, number: int) -> str | None:
-        """None: each daemon is the only one of its network, and has the name that C programs use."""
+        """Return None. Each daemon is alone in its namespace, so it uses the default name that C clients expect."""
         return None
 
     def sections(self, number: int, key_file: Path) -> dict[str, Any]:
-        """Nothing: each node has a host's own folders, ports and names."""
+        """Return no extra configuration, because each node has private copies of the default paths, ports and names."""
         return {}
 
     def enter(self, number: int, command: Sequence[str], folder: Path) -> list[str]:
-        """The command line that runs a command on the node, with ``folder`` as its working directory."""
+        """Return a command line that runs ``command`` in the node's namespaces, with ``folder`` as its working directory."""
         return ["nsenter", f"--target={self._holders[number].pid}", "--mount", "--net", f"--wd={folder}", "--", *command]
 
     @contextlib.contextmanager
     def inside(self, number: int) -> Iterator[None]:
-        """Sockets that this thread makes inside the block belong to the node's network, and stay there afterwards."""
+        """Switch this thread to the node's network. Sockets created in the block remain in that network afterwards."""
         with open("/proc/thread-self/ns/net") as home, open(f"/run/netns/{self.namespace(number)}") as away:
             _enter_network(away)
             try:
@@ -169,18 +169,18 @@ class Namespaces:
                 _enter_network(home)
 
     def started(self, number: int, process: subprocess.Popen[Any]) -> None:
-        """Nothing has to be done for a new daemon."""
+        """Do nothing, because partitions are applied at the switch."""
 
     # Faults
 
     def partition(self, groups: Sequence[Collection[int]]) -> None:
-        """Only nodes of one group can reach each other."""
+        """Allow traffic only between nodes of the same group."""
         for bridge, group in enumerate(groups):
             for number in group:
                 execute("ip", "-n", self.switch, "link", "set", self.ports[number], "master", f"br{bridge}")
 
     def plug(self, number: int, *, into_switch: bool) -> None:
-        """Plug a node's cable in or out."""
+        """Connect or disconnect a node's cable."""
         execute("ip", "-n", self.switch, "link", "set", self.cable(number), "up" if into_switch else "down")
 
 
@@ -190,7 +190,10 @@ def _enter_network(namespace: IO[str]) -> None:
 
 
 def _take_number() -> tuple[socket.socket, int]:
-    """A lab number that no other run holds; the bound name is the lock, and ends with the process."""
+    """Lock an unused lab number, and return the lock and the number.
+
+    The lock is an abstract socket, so it is released on exit.
+    """
     for number in LABS:
         lock = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
         try:

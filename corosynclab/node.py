@@ -1,4 +1,4 @@
-"""One node of a lab: its files, its daemon's life, and what its services tell."""
+"""One node of a lab: its files, its daemon and its clients."""
 
 from __future__ import annotations
 
@@ -29,12 +29,12 @@ from libquorum import Quorum, QuorumNotification, Track
 T = TypeVar("T")
 
 PACKAGES: Final = Path(corosyncd.__path__[0]).resolve().parent
-"""Where the packages of this corosyncd are; programs on a node find them before all others, unless the lab has another place."""
+"""The directory of this corosyncd's packages. It comes first on a node's PYTHONPATH unless the lab overrides it."""
 LOG_LINES: Final = 60
 
 
 class NodeOwner(Protocol):
-    """What a node needs from its ``Lab``."""
+    """The part of ``Lab`` that a node uses."""
 
     name: str
     folder: Path
@@ -45,28 +45,28 @@ class NodeOwner(Protocol):
 
 
 class Node:
-    """Made by a ``Lab``, as ``lab[NUMBER]``; the number is the node id too. Nothing runs before ``start``."""
+    """A node of a ``Lab``, available as ``lab[NUMBER]``. The number is also its node id. It does not run until ``start``."""
 
     def __init__(self, lab: NodeOwner, number: int, *, upstream: bool) -> None:
-        """``upstream``: it runs the distribution's corosync."""
+        """If ``upstream`` is true, the node runs the distribution's corosync."""
         self.lab = lab
         self.number = number
         self.upstream = upstream
         self.address = lab.network.addresses(number)[0]
         self.instance = lab.network.instance(number)
-        """The name by which programs choose this daemon among several; ``connect`` and ``popen`` pass it on."""
+        """The name by which clients select this daemon. ``connect`` and ``popen`` pass it automatically."""
         self.folder = lab.folder / f"node{number}"
         self.file = self.folder / "etc" / ("corosync.conf" if upstream else "corosync.yaml")
-        """The configuration."""
+        """The path of the configuration file."""
         self.key_file = self.folder / "etc" / "authkey"
         self.output = self.folder / "log" / "output"
-        """Everything that the daemon writes."""
+        """The file that captures the daemon's standard output and standard error."""
         self.state = self.folder / "lib"
         self.run_dir = self.folder / "run"
         self.process: subprocess.Popen[bytes] | None = None
-        """The daemon's first process, the executive; None while none runs."""
+        """The daemon's main process (the executive), or None while it is stopped."""
         self.pids: set[int] = set()
-        """Every process of this node that was ever seen."""
+        """The pids of all processes ever seen on this node."""
         for folder in (self.file.parent, self.output.parent, self.state, self.run_dir):
             folder.mkdir(parents=True, exist_ok=True)
         self._programs: list[subprocess.Popen[str]] = []
@@ -80,28 +80,28 @@ class Node:
             raise LabError(f"a lab with the name {lab.name!r} already exists") from error
         self._synchronised = False
 
-    # The daemon's life
+    # Daemon lifecycle
 
     def command(self, *options: str) -> list[str]:
-        """The command line of this node's daemon."""
+        """Return the command line of this node's daemon."""
         if self.upstream:
             return ["corosync", *options]
         return [sys.executable, "-m", "corosyncd.daemon", "-c", str(self.file), *options]
 
     def environment(self) -> dict[str, str]:
-        """What programs run with, so that they find the packages and this node's daemon."""
+        """Return the environment in which clients find the packages and this node's daemon."""
         paths = [str(self.lab.packages), *filter(None, [os.environ.get("PYTHONPATH")])]
         own = {"PYTHONPATH": os.pathsep.join(paths)} | ({"COROSYNC_INSTANCE": self.instance} if self.instance else {})
         return os.environ | own
 
     def start(self) -> None:
-        """Start the daemon; does not wait for it. Raises LabError where it runs already."""
+        """Start the daemon without waiting for it to become ready. Raises LabError if it is already running."""
         if self.process is not None:
             raise LabError(f"node {self.number} is already running")
         self.forget_readiness()
         self._synchronised = False
-        # Upstream's daemon would stand still where nobody reads its notices.
-        # A file that cannot be parsed names no state directory, and the refused start must not be recorded in the host's.
+        # Upstream's daemon gets no NOTIFY_SOCKET, because it blocks if its notifications are not read. STATE_DIRECTORY keeps a
+        # start that fails on an unparsable file from being recorded in the host's state directory.
         own = {} if self.upstream else {"NOTIFY_SOCKET": f"@{self._notice_address}", "STATE_DIRECTORY": str(self.state)}
         with self.output.open("ab") as output:
             self.process = subprocess.Popen(
@@ -111,17 +111,17 @@ class Node:
                 stdin=subprocess.DEVNULL,
                 stdout=output,
                 stderr=output,
-                start_new_session=True,  # A terminal's Ctrl-C is for whoever keeps the lab.
+                start_new_session=True,  # Keep the terminal's Ctrl-C from reaching the daemon.
             )
         self.pids.add(self.process.pid)
         self.lab.network.started(self.number, self.process)
 
     def signal(self, number: int) -> None:
-        """Send a signal to the executive. Raises LabError where none runs."""
+        """Send a signal to the executive. Raises LabError if it is not running."""
         self._running().send_signal(number)
 
     def wait_end(self) -> int:
-        """Until the daemon has ended with all its processes: its exit status, or minus the signal's number."""
+        """Wait until all of the daemon's processes have exited. Return its exit status, or the negated signal number."""
         process = self._running()
         self.processes()
         try:
@@ -135,17 +135,17 @@ class Node:
         return status
 
     def stop(self) -> int:
-        """An orderly stop, as the init system asks for it; the exit status."""
+        """Shut the daemon down cleanly with SIGTERM, and return its exit status."""
         self.signal(signal.SIGTERM)
         return self.wait_end()
 
     def kill(self) -> int:
-        """SIGKILL to the executive, and the others exit with it; the fork server sends the exit notice."""
+        """Kill the executive with SIGKILL, and wait for its other processes to exit. The fork server sends the exit notice."""
         self.signal(signal.SIGKILL)
         return self.wait_end()
 
     def check_alive(self) -> None:
-        """Raises LabError with the log where the daemon has ended by itself."""
+        """Raise LabError, including the log, if the daemon has exited."""
         if (status := self._running().poll()) is not None:
             raise LabError(f"node {self.number}: the daemon exited with status {status}\n{self.log()}")
 
@@ -155,15 +155,15 @@ class Node:
         return self.process
 
     def processes(self) -> dict[int, str]:
-        """The daemon's processes: pid and role, such as ``cpg`` for the engine of that name."""
+        """Map the pid of each of the daemon's processes to its role, such as ``cpg`` for the cpg engine."""
         found = processes.working_in(self.folder)
         if self.upstream and self.process is not None:
-            found[self.process.pid] = "corosync"  # The only one, and it works elsewhere.
+            found[self.process.pid] = "corosync"  # Upstream is one process, and changes its working directory.
         self.pids |= found.keys()
         return found
 
     def pid_of(self, role: str) -> int:
-        """The pid of the process with that role. Waits for it."""
+        """Wait for the process with this role to exist, and return its pid."""
 
         def probe() -> list[int]:
             self.check_alive()
@@ -171,30 +171,30 @@ class Node:
 
         return wait_until(probe, f"process {role} of node {self.number}", self.log)[0]
 
-    # What it writes
+    # Log output
 
     def written(self) -> str:
-        """Everything that the daemon has written."""
+        """Return all of the daemon's output."""
         return self.output.read_text(errors="replace") if self.output.exists() else ""
 
     def logged(self, text: str) -> int:
-        """How often a text stands in the log now. Another process writes it, a little late: see ``wait_logged``."""
+        """Count the occurrences of ``text`` in the log. Logging is asynchronous, so see also ``wait_logged``."""
         return self.written().count(text)
 
     def wait_logged(self, text: str, count: int = 1) -> None:
-        """Until a text stands in the log so often."""
+        """Wait until ``text`` occurs at least ``count`` times in the log."""
         wait_until(lambda: self.logged(text) >= count, f"{text!r} in the log of node {self.number}", self.log)
 
     def log(self, lines: int = LOG_LINES) -> str:
-        """The end of what the daemon has written, for error texts."""
+        """Return the last lines of the daemon's output, for error messages."""
         return "\n".join([f"--- node {self.number} ({self.processes() or 'not running'})", *self.written().splitlines()[-lines:]])
 
-    # Programs
+    # Clients
 
     def popen(
         self, *command: str | Path, stdout: int | IO[str] = subprocess.PIPE, stderr: int | IO[str] = subprocess.STDOUT
     ) -> subprocess.Popen[str]:
-        """Start a program, whose libraries reach this node's daemon by themselves; it is killed with the lab at the latest."""
+        """Start a program whose client libraries connect to this node's daemon. It is killed when the lab closes."""
         program = subprocess.Popen(
             self.lab.network.enter(self.number, list(map(str, command)), Path.cwd()),
             env=self.environment(),
@@ -208,18 +208,21 @@ class Node:
         return program
 
     def network(self) -> AbstractContextManager[None]:
-        """Sockets that this thread makes inside the block belong to the node's network, and stay there afterwards."""
+        """Return a context in which this thread's new sockets belong to the node's network. They remain there afterwards."""
         return self.lab.network.inside(self.number)
 
     def run(self, *command: str | Path, check: bool = True, timeout: float = DEADLINE) -> subprocess.CompletedProcess[str]:
-        """Run a program as ``popen`` does, to its end; LabError where it fails and ``check`` is true."""
+        """Run a program in the same environment as ``popen``, and wait for it.
+
+        Raises LabError if it fails and ``check`` is true.
+        """
         words = list(map(str, command))
         return execute(
             *self.lab.network.enter(self.number, words, Path.cwd()), env=self.environment(), check=check, timeout=timeout
         )
 
     def poll(self, command: Sequence[str], accept: Callable[[str], T], what: str) -> T:
-        """Run a program until ``accept`` likes its output, and return what that said."""
+        """Run a command repeatedly until ``accept(output)`` returns a true value, and return that value."""
 
         def probe() -> T:
             self.check_alive()
@@ -228,7 +231,7 @@ class Node:
         return wait_until(probe, f"node {self.number}: {what}", self.log)
 
     def connect(self, library: Callable[..., T], *arguments: Any, **named: Any) -> T:
-        """A connection of this process: ``node.connect(Cpg)``. While the daemon starts or synchronises it is asked again."""
+        """Connect a client library to this node, as in ``node.connect(Cpg)``. Retries while the daemon starts or synchronises."""
 
         def probe() -> T | None:
             self.check_alive()
@@ -240,7 +243,7 @@ class Node:
                 except LibraryError:
                     if self.has_synchronised():
                         raise
-                    return None  # It does not listen yet.
+                    return None  # The daemon is not listening yet.
 
         connection = wait_until(probe, f"a connection to node {self.number}", self.lab.logs)
         assert connection is not None
@@ -249,12 +252,12 @@ class Node:
     # Events
 
     def forget_readiness(self) -> None:
-        """What was completed until now does not count in ``wait_ready``."""
+        """Discard past readiness notifications, so that ``wait_ready`` waits for a new one."""
         while self._next_notice() is not None:
             pass
 
     def wait_ready(self) -> None:
-        """Until a synchronisation is completed: one since the start, since ``forget_readiness``, or since the last call."""
+        """Wait for a synchronisation to complete. Only those since ``start``, ``forget_readiness`` or the last call count."""
         deadline = time.monotonic() + DEADLINE
         end = pidfd_open(self._running().pid)
         try:
@@ -268,7 +271,7 @@ class Node:
             os.close(end)
 
     def _next_notice(self) -> bytes | None:
-        """What the daemon has told the init system, or None."""
+        """Return the daemon's next sd_notify message, or None."""
         try:
             notice = self._notices.recv(4096)
         except BlockingIOError:
@@ -277,32 +280,32 @@ class Node:
         return notice
 
     def has_synchronised(self) -> bool:
-        """Whether the daemon has ever let programs in; does not consume what ``wait_ready`` waits for."""
+        """Return whether the daemon has been ready since it started, without consuming the notification for ``wait_ready``."""
         with contextlib.suppress(BlockingIOError):
             return self._synchronised or self._notices.recv(4096, socket.MSG_PEEK) == b"READY=1"
         return False
 
     @contextlib.contextmanager
     def quorum(self) -> Iterator[Quorum]:
-        """A quorum connection that tracks changes, beginning with the present state."""
+        """Open a quorum connection that reports the current state and all later changes."""
         with self.connect(Quorum) as quorum:
             quorum.trackstart(Track.CURRENT | Track.CHANGES)
             yield quorum
 
     def membership(self) -> QuorumNotification | None:
-        """What the quorum service says now; None where it does not answer."""
+        """Return the current quorum state, or None if the service does not respond."""
         with contextlib.suppress(CorosyncError), self.network(), Quorum(instance=self.instance, timeout=DEADLINE) as quorum:
             quorum.trackstart(Track.CURRENT)
             return next((event for event in quorum.events(DEADLINE) if isinstance(event, QuorumNotification)), None)
         return None
 
     def wait_members(self, members: Collection[int], *, quorate: bool | None = None) -> QuorumNotification:
-        """Until the quorum service tells its programs of exactly these members (and of quorum, or of none)."""
+        """Wait until the quorum service reports exactly these members and, if given, this ``quorate`` state."""
         with self.quorum() as quorum:
             return self.next_membership(quorum, members, quorate=quorate)
 
     def next_membership(self, quorum: Quorum, members: Collection[int], *, quorate: bool | None = None) -> QuorumNotification:
-        """As ``wait_members``, on a connection that tracks already."""
+        """Wait like ``wait_members``, but on a connection that is already tracking changes."""
         deadline = time.monotonic() + DEADLINE
         last = None
         try:
@@ -318,21 +321,21 @@ class Node:
 
     @property
     def faults(self) -> Faults:
-        """What can be wrong with its network. Raises LabError on loopback, which is everybody's."""
+        """The controls for this node's network faults. Raises LabError on loopback, which all nodes share."""
         if isinstance(self.lab.network, Namespaces):
             return Faults(self, self.lab.network)
         raise LabError("only a node with its own network namespace can have these faults: Lab(namespaces=True)")
 
-    # Its end
+    # Cleanup
 
     def end_programs(self) -> None:
-        """Kill what ``popen`` has started."""
+        """Kill the programs started by ``popen``."""
         for program in self._programs:
             program.kill()
             program.communicate()
 
     def discard(self) -> None:
-        """End whatever is left of the daemon, without manners."""
+        """Kill any remaining daemon processes, and release the node's resources."""
         for pid in self.processes():
             with contextlib.suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGKILL)

@@ -1,4 +1,4 @@
-"""Which processes belong to a node, and what processes have in /dev/shm."""
+"""Finds a node's processes, and their files in /dev/shm."""
 
 from __future__ import annotations
 
@@ -12,29 +12,29 @@ from typing import Final, NamedTuple
 
 SHARED_MEMORY: Final = Path("/dev/shm")
 _TITLE: Final = re.compile(r"^corosyncd?: ")
-"""The executive has the shorter prefix, except in version 0.1.0."""
+"""The prefix of a process title. The executive uses the shorter form, except in version 0.1.0."""
 _CONNECTION: Final = re.compile(r"qb-(\d+)-(\d+)-\d+-.{6}")
 _OWN: Final = re.compile(r"(?:(?:sem\.)?corosyncd|qb-corosync)-(\d+)-.*")
 
 
 def working_in(folder: Path) -> dict[int, str]:
-    """Every process that works inside a folder: its pid, and its role, which corosyncd's processes have in their title."""
+    """Map the pid of each process whose working directory is within ``folder`` to the role in its process title."""
     found = {}
     for entry in os.listdir("/proc"):
         if not entry.isdecimal():
             continue
-        with contextlib.suppress(OSError):  # It may end while we look.
+        with contextlib.suppress(OSError):  # The process may exit at any time.
             where = os.readlink(f"/proc/{entry}/cwd")
             if where != str(folder) and not where.startswith(f"{folder}/"):
                 continue
             title = Path(f"/proc/{entry}/cmdline").read_bytes().replace(b"\0", b" ").decode(errors="replace").strip()
-            if title:  # A zombie has none.
+            if title:  # A zombie has no title.
                 found[int(entry)] = _TITLE.sub("", title)
     return found
 
 
 class SharedFile(NamedTuple):
-    """A name in /dev/shm: a program's connection to a daemon, or what is a daemon's own: an engine's link, a flight recorder."""
+    """An entry in /dev/shm: a client connection, or a daemon's own file, such as an engine link or a flight recorder."""
 
     name: str
     server: int
@@ -42,7 +42,7 @@ class SharedFile(NamedTuple):
 
 
 def shared_files() -> Iterator[SharedFile]:
-    """What daemons and their programs have in /dev/shm now."""
+    """Yield the entries in /dev/shm that belong to daemons and their clients."""
     for name in os.listdir(SHARED_MEMORY):
         if match := _CONNECTION.fullmatch(name):
             yield SharedFile(name, int(match[1]), int(match[2]))
@@ -51,12 +51,12 @@ def shared_files() -> Iterator[SharedFile]:
 
 
 def shared_files_of(pids: Collection[int]) -> list[str]:
-    """The names in /dev/shm that these processes use, as servers or as clients."""
+    """Return the names in /dev/shm that these processes use, as servers or as clients."""
     return sorted(file.name for file in shared_files() if file.server in pids or file.client in pids)
 
 
 def remove_shared_files(pid: int) -> None:
-    """Delete what a killed C daemon has left in /dev/shm: its connections and its flight recorder."""
+    """Delete the connection and flight recorder files that a killed upstream daemon left in /dev/shm."""
     for pattern in (f"qb-{pid}-*", f"qb-*-{pid}-*"):
         for path in SHARED_MEMORY.glob(pattern):
             if path.is_dir():

@@ -1,4 +1,4 @@
-"""For users: pytest's fixture ``local_cluster``, clusters of real daemons to test a program against."""
+"""The pytest fixture ``local_cluster``, for testing an application against real daemons."""
 
 from __future__ import annotations
 
@@ -16,17 +16,17 @@ if TYPE_CHECKING:
 
 
 class MakeLab(Protocol):
-    """What the fixture gives."""
+    """The factory that the ``local_cluster`` fixture provides."""
 
     def __call__(self, nodes: int = 3, **sections: Any) -> Lab:
-        """A ``Lab`` whose nodes run and are one cluster; the arguments are the lab's. Raises LabError."""
+        """Return a running ``Lab`` whose nodes have formed a ring. The arguments are those of ``Lab``. Raises LabError."""
         ...
 
 
 @pytest.fixture
 def local_cluster() -> Iterator[MakeLab]:
-    """Makes clusters that end with the test. A daemon that misbehaves fails the test: that is a fault of corosyncd."""
-    # Imported here, so that pytest starts as quickly in projects that have the plugin and do not use it.
+    """Provide a factory for labs that close at teardown. A misbehaving daemon fails the test, and is a bug in corosyncd."""
+    # Import lazily, so that the plugin does not slow down pytest's startup in projects that do not use it.
     try:
         with needs("daemon"):
             from corosynclab.lab import Lab
@@ -45,7 +45,7 @@ def local_cluster() -> Iterator[MakeLab]:
 
 @pytest.hookimpl(hookwrapper=True)  # pluggy before 1.1 rejects wrapper=True, and this module is loaded by every pytest run.
 def pytest_runtest_makereport() -> Generator[None, Any, None]:
-    """Add what the daemons wrote to the report of a test that failed."""
+    """Add the daemons' logs to the report of a failed test."""
     outcome = yield
     lab_class = getattr(sys.modules.get("corosynclab.lab"), "Lab", None)
     if lab_class is not None and outcome.excinfo is None and (report := outcome.get_result()).failed:

@@ -15,12 +15,12 @@ _ETHERNET_HEADER: Final = 14
 _BURST_SECONDS: Final = 0.002
 """The token bucket holds this much traffic, or two frames if that is more."""
 _TAP_QUEUE: Final = "20000"
-"""Frames. The delay line must not lose a burst while it waits for a CPU."""
+"""Queue length in frames. The delay line must not lose a burst while it waits for a CPU."""
 
 
 @dataclass(frozen=True, slots=True)
 class Cable:
-    """The rate and the queue limit what the node sends. Delay, jitter and loss apply to each direction."""
+    """The properties of a cable. The rate and queue limit outgoing traffic, while delay, jitter and loss apply both ways."""
 
     mbit: float = 1000
     queue_packets: int = 1000
@@ -48,7 +48,10 @@ def compile_program(source: Path, folder: Path, *libraries: str) -> Path:
 
 
 def shape(network: Namespaces, number: int, cable: Cable, delay_line: Path) -> None:
-    """Give a node this cable, once and before any partition. ``delay_line`` is DELAY_LINE, compiled. Raises LabError."""
+    """Apply a cable's properties to a node. Raises LabError.
+
+    Call this once, before any partition. ``delay_line`` is the program compiled from DELAY_LINE.
+    """
     host, switch, mtu = network.namespace(number), network.switch, str(cable.mtu)
     frame = cable.mtu + _ETHERNET_HEADER
     burst = max(2 * frame, round(cable.mbit * 1e6 / 8 * _BURST_SECONDS))

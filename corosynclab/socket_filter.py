@@ -1,7 +1,7 @@
-"""Cut a process off from addresses, without a firewall and without rights: the kernel filters what its UDP sockets receive.
+"""Blocks a process's incoming UDP traffic by source address, without a firewall or privileges.
 
-The lab takes a duplicate of the process's sockets (pidfd_getfd(2)) and attaches a classic BPF program to them (socket(7),
-SO_ATTACH_FILTER). Both are permitted for one's own child processes.
+The lab duplicates the process's sockets (pidfd_getfd(2)) and attaches a classic BPF program to them (socket(7),
+SO_ATTACH_FILTER). A process may do both to its own children.
 """
 
 from __future__ import annotations
@@ -21,16 +21,16 @@ _PIDFD_GETFD: Final = 438
 _SO_ATTACH_FILTER, _SO_DETACH_FILTER = 26, 27
 _LOAD_WORD, _JUMP_IF_EQUAL, _RETURN = 0x20, 0x15, 0x06
 _SOURCE_ADDRESS: Final = 0xFFF00000 + 12
-"""SKF_NET_OFF and the source's place in an IPv4 header."""
+"""SKF_NET_OFF plus the offset of the source address in an IPv4 header."""
 _INSTRUCTION: Final = struct.Struct("=HBBI")
 _PROGRAM: Final = struct.Struct("@HP")
 _LIBC: Final = ctypes.CDLL(None, use_errno=True)
 
 
 def drop_from(pid: int, addresses: Collection[str]) -> int:
-    """Let a process receive no datagram from these IPv4 addresses, and all from others; returns how many sockets it has.
+    """Make a process's UDP sockets drop datagrams from exactly these IPv4 addresses. Return the number of sockets.
 
-    It holds for the sockets that are open now, until the next call. Raises LabError where the kernel refuses.
+    The filter applies to the sockets that are open now, until the next call. Raises LabError if the kernel denies access.
     """
     count = 0
     for sock in _udp_sockets(pid):
@@ -45,12 +45,12 @@ def drop_from(pid: int, addresses: Collection[str]) -> int:
                 try:
                     sock.setsockopt(socket.SOL_SOCKET, _SO_DETACH_FILTER, 0)
                 except FileNotFoundError:
-                    pass  # It had none.
+                    pass  # No filter was attached.
     return count
 
 
 def _program(addresses: Collection[str]) -> bytes:
-    """Load the source; for each address, drop if it is that; accept."""
+    """Return a BPF program that drops packets from these addresses and accepts all others."""
     instructions = [(_LOAD_WORD, 0, 0, _SOURCE_ADDRESS)]
     for address in addresses:
         number = int.from_bytes(socket.inet_aton(address), "big")
@@ -60,7 +60,7 @@ def _program(addresses: Collection[str]) -> bytes:
 
 
 def _udp_sockets(pid: int) -> Iterator[socket.socket]:
-    """Duplicates of a process's UDP sockets; the caller closes them."""
+    """Yield duplicates of a process's UDP sockets. The caller must close them."""
     process = pidfd_open(pid)
     try:
         for name in os.listdir(f"/proc/{pid}/fd"):
@@ -68,7 +68,7 @@ def _udp_sockets(pid: int) -> Iterator[socket.socket]:
                 if not os.readlink(f"/proc/{pid}/fd/{name}").startswith("socket:"):
                     continue
             except FileNotFoundError:
-                continue  # Closed since it was listed.
+                continue  # The descriptor was closed after it was listed.
             descriptor = _LIBC.syscall(_PIDFD_GETFD, process, int(name), 0)
             if descriptor < 0:
                 reason = os.strerror(ctypes.get_errno())

@@ -1,4 +1,4 @@
-"""Waiting for what has no event and for commands, always with a limit, and the error of everything that does not happen."""
+"""Polling and running commands with a timeout, and the lab's exception type."""
 
 from __future__ import annotations
 
@@ -11,18 +11,18 @@ from typing import Final, TypeVar
 T = TypeVar("T")
 
 DEADLINE: Final = 90.0
-"""Seconds for anything to happen: far more than an idle machine needs, so that a busy one is slow and not wrong."""
+"""Default timeout in seconds. It is generous, so that a busy machine makes tests slow rather than flaky."""
 POLL_SECONDS: Final = 0.02
 
 
 class LabError(Exception):
-    """A lab could not be built, or what was waited for did not happen; the text has the logs that tell why."""
+    """A lab operation failed or timed out. The message includes the relevant logs."""
 
 
 def execute(
     *command: str | Path, check: bool = True, timeout: float = DEADLINE, env: Mapping[str, str] | None = None
 ) -> subprocess.CompletedProcess[str]:
-    """Run a command to its end; LabError with its output where it fails and ``check`` is true."""
+    """Run a command and wait for it. Raises LabError, including its output, if it fails and ``check`` is true."""
     words = [str(word) for word in command]
     done = subprocess.run(words, capture_output=True, text=True, timeout=timeout, check=False, env=env)
     if check and done.returncode != 0:
@@ -31,7 +31,7 @@ def execute(
 
 
 def wait_until(probe: Callable[[], T], what: str, explain: Callable[[], str] = str, timeout: float = DEADLINE) -> T:
-    """Call ``probe`` until its answer is true, and return that; LabError with ``explain()`` after ``timeout`` seconds."""
+    """Poll until ``probe`` returns a true value, and return it. Raises LabError with ``explain()`` after ``timeout`` seconds."""
     deadline = time.monotonic() + timeout
     while True:
         answer = probe()
