@@ -1,4 +1,4 @@
-"""Three daemons and three programs on this machine show what the cluster engine promises, and check it: ``python -m demo``.
+"""Demonstrates and checks the cluster engine's guarantees with three local daemons and clients: ``python -m demo``.
 
-``program`` is what a user of the cluster would write; the rest starts daemons, watches them, and judges.
+``program`` is an example client application. The other modules start the daemons, observe them and check the results.
 """

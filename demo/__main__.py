@@ -1,4 +1,4 @@
-"""``python -m demo``. Exit status: 0, every claim held; 1, one did not; 128 and the signal's number, interrupted."""
+"""The demo's entry point. Exit status: 0 if all checks passed, 1 if one failed, or 128 plus the signal number if interrupted."""
 
 from __future__ import annotations
 
@@ -15,22 +15,22 @@ from demo.story import ClaimFailed, Story
 from demo.waiting import Changes
 
 LIMIT = 55.0
-"""Seconds that the whole may take."""
+"""Time limit for the whole demo, in seconds."""
 LOG_LINES = 15
-"""Of each node's log, when something went wrong."""
+"""Number of lines shown from each node's log after a failure."""
 FAILED = 1
 TOTEM = {
     "transport": "knet",
     "crypto_cipher": "aes256",
     "crypto_hash": "sha256",
-    "token": 1000,  # Shorter than the default of 3000, so that a node's death is seen soon,
-    "token_coefficient": 0,  # and with nothing added for the third node.
+    "token": 1000,  # Shorter than the default of 3000, so that a failed node is detected sooner.
+    "token_coefficient": 0,  # Do not extend the timeout for the third node.
 }
 VERDICTS = {0: "all checks passed", FAILED: "some checks failed"}
 
 
 async def main(screen: Screen) -> int:
-    """Show everything; the exit status."""
+    """Run the demo and return the exit status."""
     changes = Changes()
     lab = Lab(3, totem=TOTEM)
     nodes = [Node(daemon, changes) for daemon in lab]
@@ -51,10 +51,10 @@ async def main(screen: Screen) -> int:
         status = 128 + interrupted[0]
     finally:
         logs = [] if status == 0 else [line for daemon in lab for line in daemon.log(LOG_LINES).splitlines()]
-        on_signals(lambda _number: None)  # Nothing interrupts this, not even a terminal that is no more: no output before it.
+        on_signals(lambda _number: None)  # Ignore signals, and print nothing until cleanup is done: the terminal may be gone.
         for node in nodes:
             await node.program.end()
-        # A cancelled kill or stop continues in its thread, and would end a node while the lab is closing it.
+        # A cancelled kill or stop keeps running in its thread, and would race with closing the lab.
         await asyncio.get_running_loop().shutdown_default_executor()
         traces = lab.close()
     if interrupted:
@@ -66,7 +66,7 @@ async def main(screen: Screen) -> int:
 
 
 async def perform(lab: Lab, nodes: Sequence[Node], changes: Changes, screen: Screen) -> bool:
-    """The story, with what observes the nodes beside it; whether every claim held."""
+    """Run the story alongside the tasks that observe the nodes. Return whether all checks passed."""
     held = False
     try:
         async with asyncio.TaskGroup() as background:
@@ -75,16 +75,16 @@ async def perform(lab: Lab, nodes: Sequence[Node], changes: Changes, screen: Scr
     except* StoryEnded:
         held = True
     except* ClaimFailed:
-        pass  # The viewer has seen it.
+        pass  # The failure has already been displayed.
     return held
 
 
 class StoryEnded(Exception):
-    """Ends the tasks that observe the nodes: a task group knows no other way."""
+    """Raised to cancel the observer tasks, because a task group has no cancel method."""
 
 
 def cancelled_by_signals() -> list[int]:
-    """Let a signal cancel the present task, once; the list gets its number."""
+    """Make the first signal cancel the current task. Return a list to which that signal's number is appended."""
     task = asyncio.current_task()
     assert task is not None
     received: list[int] = []
@@ -99,7 +99,7 @@ def cancelled_by_signals() -> list[int]:
 
 
 def on_signals(handler: Callable[[int], None]) -> None:
-    """What Ctrl-C, a lost terminal, or the system's wish that we end shall do."""
+    """Install ``handler`` for SIGINT, SIGTERM and SIGHUP."""
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         asyncio.get_running_loop().add_signal_handler(number, handler, number)
 

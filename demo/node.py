@@ -1,4 +1,4 @@
-"""One node as the demo follows it: what its quorum service says, and what its program reports."""
+"""Tracks the state of one demo node, as reported by its quorum service and its client."""
 
 from __future__ import annotations
 
@@ -15,10 +15,10 @@ RECONNECT_SECONDS = 0.05
 
 
 class Node:
-    """A daemon, its program, and the last that is known of both."""
+    """A daemon and its client, with their last observed state."""
 
     def __init__(self, daemon: corosynclab.Node, changes: Changes) -> None:
-        """Nothing runs yet; ``changes`` is notified of everything that is observed."""
+        """``changes`` is notified of every observation. The daemon is not started yet."""
         self.daemon = daemon
         self.node_id = daemon.number
         self.program = Participant(daemon, changes)
@@ -28,50 +28,50 @@ class Node:
 
     def _forget(self) -> None:
         self.ring: tuple[int, int] | None = None
-        """Node id of the representative and sequence number; None while the quorum service cannot be reached."""
+        """The representative's node id and the sequence number, or None while the quorum service is unreachable."""
         self.ring_seen_at = 0.0
-        """When the quorum service told of it; a time of time.monotonic."""
+        """When the quorum service reported the ring, on the ``time.monotonic`` clock."""
         self.members: set[int] = set()
         self.left: list[int] = []
-        """Nodes that the quorum service reported as gone."""
+        """The nodes that the quorum service reported as having left."""
         self.decisions: list[tuple[tuple[int, int], bool]] = []
-        """Every decision that the quorum service told of: ring and whether it is quorate."""
+        """The ring id and quorate flag of every quorum notification."""
 
     @property
     def quorate(self) -> bool:
-        """The last decision, if it is about the present ring."""
+        """Whether the latest notification reported the current ring as quorate."""
         return self.ring is not None and self.decisions[-1:] == [(self.ring, True)]
 
     def kept_quorum(self, since: int) -> bool:
-        """Whether every decision after the first ``since`` was that the ring is quorate."""
+        """Return whether every notification from index ``since`` onwards reported quorum."""
         return all(quorate for _ring, quorate in self.decisions[since:])
 
     @property
     def pid(self) -> int:
-        """Of the executive, while it runs."""
+        """The pid of the running executive."""
         assert self.daemon.process is not None
         return self.daemon.process.pid
 
     def start(self) -> None:
-        """Start the daemon. It is not ready yet."""
+        """Start the daemon without waiting for it to become ready."""
         self._forget()
         self.state = "starting"
         self.daemon.start()
 
     async def kill(self) -> None:
-        """Kill the executive as a power failure would, and wait until all its processes have ended."""
+        """Kill the executive with SIGKILL, and wait until all of the daemon's processes have exited."""
         self.state = "killed"
         await asyncio.to_thread(self.daemon.kill)
 
     async def stop(self) -> int:
-        """Ask the daemon to stop, as init would, and wait for its end; the exit status."""
+        """Shut the daemon down cleanly, and return its exit status."""
         self.state = "stopping"
         status = await asyncio.to_thread(self.daemon.stop)
         self.state = "stopped"
         return status
 
     async def observe(self) -> None:
-        """Follow the quorum service for as long as this task runs, over one connection after the other."""
+        """Track the quorum service until cancelled, reconnecting as needed."""
         while True:
             try:
                 async with AsyncQuorum(instance=self.daemon.instance) as quorum:
@@ -83,7 +83,7 @@ class Node:
                             self.decisions.append(((event.ring_nodeid, event.ring_sequence), event.quorate))
                         self._changes.notify()
             except (LibraryError, TryAgain):
-                self.ring = None  # No daemon, or one that is not in a ring yet.
+                self.ring = None  # The daemon is down, or has not joined a ring yet.
                 self._changes.notify()
                 await asyncio.sleep(RECONNECT_SECONDS)
 

@@ -1,4 +1,4 @@
-"""The demo's side of a program: its process, the commands to it, and what it reports."""
+"""Controls one ``demo.program`` client process, and collects its reports."""
 
 from __future__ import annotations
 
@@ -15,52 +15,52 @@ from libcpg import Address
 
 @dataclass(frozen=True, slots=True)
 class Round:
-    """A program's account of one round; hashes are SHA-256 in hexadecimal."""
+    """A client's report on one round. Hashes are SHA-256 in hexadecimal."""
 
     count: int
     """Messages delivered."""
     gaps: int
-    """Places where a sender's counter did not follow on its last one."""
+    """Number of discontinuities in the senders' counters."""
     counters: dict[int, int]
     """Each node's last counter."""
     sequence: str
-    """Of everything delivered, in its order."""
+    """Hash of all deliveries, in order."""
     streams: dict[int, str]
-    """Of each node's messages."""
+    """Hash of each node's messages."""
     sent: str
-    """Of what the program itself multicast."""
+    """Hash of the messages that the client itself sent."""
 
 
 class Participant:
-    """One program and the last that is known of it."""
+    """A client process and its last reported state."""
 
     def __init__(self, daemon: corosynclab.Node, changes: Changes) -> None:
-        """What the program has to complain of goes to the daemon's log."""
+        """The client's standard error is appended to the daemon's log."""
         self._daemon = daemon
         self._changes = changes
         self._process: asyncio.subprocess.Process | None = None
         self.members: set[int] = set()
-        """Nodes with a program in the group, as this program sees it."""
+        """The nodes that have a client in the group, as this client sees it."""
         self.joined: list[Address] = []
         self.left: list[Address] = []
-        """All joins and leaves that this program was told of; the reasons are those of cpg_join(3)."""
+        """All leaves reported to this client, with the reasons defined in cpg_join(3)."""
         self.delivered = 0
         self.rounds: dict[int, Round] = {}
         self.disconnected = 0
-        """How often it has lost its daemon."""
+        """Number of times that the client lost its connection to the daemon."""
 
     @property
     def pid(self) -> int:
-        """Of its process; raises RuntimeError before ``start``."""
+        """The client's pid. Raises RuntimeError before ``start``."""
         return self._running().pid
 
     @property
     def exit_status(self) -> int | None:
-        """None while it runs."""
+        """The client's exit status, or None while it is running."""
         return self._running().returncode
 
     async def start(self) -> None:
-        """Start the process, in a session of its own."""
+        """Start the process in a new session."""
         with self._daemon.output.open("ab") as log:
             self._process = await asyncio.create_subprocess_exec(
                 *(sys.executable, "-m", "demo.program"),
@@ -73,7 +73,7 @@ class Participant:
         self._daemon.pids.add(self._process.pid)
 
     async def follow(self) -> None:
-        """Take in reports until the program ends."""
+        """Read reports until the client exits."""
         process = self._running()
         assert process.stdout is not None
         async for line in process.stdout:
@@ -83,15 +83,15 @@ class Participant:
         self._changes.notify()
 
     def multicast(self, round_number: int, count: int) -> None:
-        """Let it multicast ``count`` messages."""
+        """Tell the client to multicast ``count`` messages."""
         self._input().write(b"%d %d\n" % (round_number, count))
 
     def leave(self) -> None:
-        """Let it leave the group and end."""
+        """Tell the client to leave the group and exit."""
         self._input().close()
 
     async def end(self) -> None:
-        """Kill the process if it still runs."""
+        """Kill the process if it is still running."""
         if self._process is not None:
             if self._process.returncode is None:
                 self._process.kill()
@@ -106,7 +106,7 @@ class Participant:
             case "progress":
                 self.delivered = report["delivered"]
             case "round":
-                for name in ("counters", "streams"):  # JSON's keys are text.
+                for name in ("counters", "streams"):  # JSON object keys are strings.
                     report[name] = {int(nodeid): value for nodeid, value in report[name].items()}
                 number = report.pop("round")
                 self.rounds[number] = Round(**report)

@@ -1,8 +1,8 @@
-"""A program of the cluster, as a user would write it: it joins a group, multicasts, and keeps account of what is delivered.
+"""An example client application: it joins a group, multicasts, and keeps a record of deliveries.
 
-``python -m demo.program`` reads commands from standard input, ``ROUND COUNT`` a line: multicast COUNT messages. It
-writes reports to standard output, one JSON object a line. The end of its input makes it leave the group and end. When its
-daemon dies it connects again until there is a daemon, and joins again.
+``python -m demo.program`` reads lines of the form ``ROUND COUNT`` from standard input, and multicasts COUNT messages for each. It
+writes reports to standard output as JSON lines. At end of input it leaves the group and exits. If its daemon dies, it keeps
+trying to reconnect, and then rejoins.
 """
 
 from __future__ import annotations
@@ -22,31 +22,31 @@ from libcpg import AsyncCpg, ConfigurationChange, Deliver
 
 GROUP = "demo"
 SIZES = (64, 2000)
-"""Bytes of a message, least and most."""
+"""Minimum and maximum message size, in bytes."""
 RECONNECT_SECONDS = 0.05
 FLOW_CONTROL_SECONDS = 0.002
-"""After TryAgain: the cluster has as much to order as it can take."""
+"""Delay before retrying a send that flow control rejected with TryAgain."""
 REPORT_EVERY = 100
-"""Deliveries from one report of progress to the next."""
+"""Number of deliveries between progress reports."""
 
 _HEADER = struct.Struct("!II?")
-"""Of each message: round, the sender's counter in the round from 1 on, whether it is its last. Random bytes follow."""
+"""Message header: the round, the sender's counter (from 1) and a last-message flag. Random bytes follow."""
 _RECORD = struct.Struct("!IIIII")
-"""Of each delivery, for the hash: nodeid, pid, round, counter, length of the message. The message follows."""
+"""Hashed before each delivered message: node id, pid, round, counter and message length."""
 
 
 def report(kind: str, **content: Any) -> None:
-    """One line for whoever started us."""
+    """Write one JSON report to standard output."""
     print(json.dumps({"kind": kind, **content}), flush=True)
 
 
 @dataclass
 class Account:
-    """What one round delivered here. Virtual synchrony promises that it is equal at all programs that go on together."""
+    """The deliveries of one round. Virtual synchrony makes them identical for all clients that stay together."""
 
     round: int
     sequence: Any = field(default_factory=hashlib.sha256)
-    """Hash of all messages and membership changes, in the order of their delivery."""
+    """Hash of all messages and membership changes, in delivery order."""
     streams: dict[int, Any] = field(default_factory=dict)
     """Hash of each node's messages alone."""
     counters: dict[int, int] = field(default_factory=dict)
@@ -56,7 +56,7 @@ class Account:
     """The nodes whose last message of the round was delivered."""
 
     def message(self, event: Deliver) -> None:
-        """Enter a message of this round."""
+        """Record a message of this round."""
         round_number, counter, last = _HEADER.unpack_from(event.data)
         self.sequence.update(_RECORD.pack(event.nodeid, event.pid, round_number, counter, len(event.data)))
         self.sequence.update(event.data)
@@ -69,11 +69,11 @@ class Account:
             self.finished.add(event.nodeid)
 
     def membership(self, members: set[int]) -> None:
-        """Enter a membership change: it has its place among the messages, the same place at every program."""
+        """Record a membership change. Every client sees it at the same position among the messages."""
         self.sequence.update(b"members %r" % sorted(members))
 
     def report(self, sent: str) -> None:
-        """``sent`` is the hash of what this program multicast itself."""
+        """Report the round. ``sent`` is the hash of the messages that this client sent."""
         report(
             "round",
             round=self.round,
@@ -87,17 +87,16 @@ class Account:
 
 
 class Program:
-    """One member of the group, over one connection after the other."""
+    """A group member that reconnects to the daemon named in its environment whenever the connection is lost."""
 
     def __init__(self) -> None:
-        """Its daemon is the one that the environment names."""
         self._delivered = 0
         self._members: set[int] = set()
         self._account: Account | None = None
         self._sent = hashlib.sha256()
 
     async def run(self, commands: asyncio.StreamReader) -> None:
-        """Take part until the commands end."""
+        """Execute commands until end of input."""
         while not commands.at_eof():
             try:
                 async with AsyncCpg() as cpg:
@@ -110,7 +109,7 @@ class Program:
                 await asyncio.sleep(RECONNECT_SECONDS)
 
     def _lost(self, reason: str) -> None:
-        """The daemon has gone, or is not there yet. What was delivered so far stays true; the open round does not count."""
+        """Handle a lost or failed connection. Earlier deliveries remain valid, but the unfinished round is discarded."""
         if self._members:
             report("disconnected", reason=reason)
         self._members = set()
@@ -128,7 +127,7 @@ class Program:
         for counter in range(1, count + 1):
             content = chance.randbytes(chance.randint(*SIZES) - _HEADER.size)
             message = _HEADER.pack(round_number, counter, counter == count) + content
-            # Before it is sent: its own delivery may end the round.
+            # Hash the message before sending it, because its delivery may end the round.
             self._sent.update(message)
             while True:
                 try:
@@ -136,10 +135,10 @@ class Program:
                     break
                 except TryAgain:
                     await asyncio.sleep(FLOW_CONTROL_SECONDS)
-            await asyncio.sleep(0)  # Sending does not wait for anything: let the listener have its turn.
+            await asyncio.sleep(0)  # mcast does not suspend, so yield to the listener.
 
     async def _listen(self, cpg: AsyncCpg, own_nodeid: int) -> None:
-        """Take events until our own leave is delivered."""
+        """Handle events until this client's own leave is delivered."""
         async for event in cpg:
             if isinstance(event, Deliver):
                 self._on_message(event)
@@ -166,7 +165,7 @@ class Program:
             self._end_round_if_complete()
 
     def _end_round_if_complete(self) -> None:
-        """A round ends when everyone who is still a member has finished it: the same place in the sequence everywhere."""
+        """End the round once all remaining members have finished it. This happens at the same point for every client."""
         account = self._account
         if account is not None and account.finished >= self._members:
             report("progress", delivered=self._delivered)
@@ -175,7 +174,7 @@ class Program:
 
 
 async def main() -> None:
-    """Run until the input ends."""
+    """Run the client until end of input."""
     commands = asyncio.StreamReader()
     await asyncio.get_running_loop().connect_read_pipe(lambda: asyncio.StreamReaderProtocol(commands), sys.stdin)
     await Program().run(commands)

@@ -1,6 +1,6 @@
-"""What the viewer sees: a log that scrolls, and below it one row a node that is always up to date.
+"""The demo's display: a scrolling log above a live table with one row per node.
 
-Where standard output is not a terminal, the same lines, and the rows once a chapter.
+If standard output is not a terminal, the log is printed as plain lines, and the table once per chapter.
 """
 
 from __future__ import annotations
@@ -21,18 +21,18 @@ from demo.node import Node
 
 REFRESHES_A_SECOND = 8
 MARGIN = 4
-"""Columns that stay free beside the rows, for the terminal's echo of Ctrl-C."""
+"""Columns left free beside the table for the terminal's echo of Ctrl-C."""
 _STATE_STYLES = {"in the ring": "green", "starting": "yellow", "stopping": "yellow", "killed": "bold red"}
 COLUMNS = ("node", "address", "state", "ring id", "members", "quorate", "delivered")
 
 
 def ring_name(ring: tuple[int, int] | None) -> str:
-    """As the daemon's log writes it: representative, dot, sequence number in hexadecimal."""
+    """Format a ring id as the daemon's log does: the representative, a dot and the sequence number in hexadecimal."""
     return "-" if ring is None else f"{ring[0]}.{ring[1]:x}"
 
 
 def cells(node: Node) -> tuple[str, ...]:
-    """One node's row."""
+    """Return the cells of a node's table row."""
     reachable = node.ring is not None
     return (
         str(node.node_id),
@@ -46,32 +46,31 @@ def cells(node: Node) -> tuple[str, ...]:
 
 
 class Screen:
-    """A context: inside it, the rows are shown."""
+    """Writes the log to standard output. As a context manager, it also shows the live table."""
 
     def __init__(self) -> None:
-        """Standard output, whatever it is."""
         self._console = Console(highlight=False)
         self._nodes: Sequence[Node] = ()
         self._began = time.monotonic()
         self._live = Live(console=self._console, get_renderable=self._rows, refresh_per_second=REFRESHES_A_SECOND)
 
     def show(self, nodes: Sequence[Node]) -> None:
-        """The nodes of the rows."""
+        """Set the nodes that the table shows."""
         self._nodes = nodes
 
     def __enter__(self) -> Self:
-        """Begin to show rows."""
+        """Start the live table if the output is a terminal."""
         if self._console.is_terminal:
             self._live.start()
         return self
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
-        """The rows stay as they were last."""
+        """Stop updating the table, leaving its final state on screen."""
         if self._console.is_terminal:
             self._live.stop()
 
     def chapter(self, title: str) -> None:
-        """What is shown next."""
+        """Print a chapter heading."""
         if self._console.is_terminal:
             self._console.print()
             self._console.print(Rule(Text(title, style="bold"), align="left", style="dim"))
@@ -79,27 +78,27 @@ class Screen:
             self._console.print(f"\n{title}", soft_wrap=True, markup=False)
 
     def note(self, text: str) -> None:
-        """Something happens."""
+        """Print an informational line."""
         self._line("·", "dim", text)
 
     def claim(self, text: str, held: bool) -> None:
-        """Something was checked."""
+        """Print the result of a check."""
         self._line("✓" if held else "✗", "bold green" if held else "bold red", text)
 
     def rows(self) -> None:
-        """The rows as lines, where they are not shown all the time."""
+        """Print the table as plain lines if there is no live table."""
         if not self._console.is_terminal:
             for node in self._nodes:
                 row = ", ".join(f"{name} {cell}" for name, cell in zip(COLUMNS, cells(node), strict=True))
                 self._line(" ", "", row)
 
     def verdict(self, text: str, good: bool) -> None:
-        """How it ended."""
+        """Print the overall result."""
         self._console.print()
         self._console.print(Text(text, style="bold green" if good else "bold red"), soft_wrap=True)
 
     def raw(self, lines: Sequence[str]) -> None:
-        """Somebody else's words, as they are."""
+        """Print lines verbatim, such as a log or a traceback."""
         for line in lines:
             self._console.print(Text(line, style="dim"), soft_wrap=True)
 
@@ -111,7 +110,7 @@ class Screen:
         line = Table.grid(padding=(0, 1), expand=True)
         line.add_column(no_wrap=True, style="dim")
         line.add_column(no_wrap=True)
-        line.add_column(ratio=1)  # Long text goes on below itself, not below the time.
+        line.add_column(ratio=1)  # Wrap long text within its own column.
         line.add_row(seconds, Text(mark, style=style), Text(text, style="dim" if mark == "·" else ""))
         self._console.print(line)
 

@@ -1,4 +1,4 @@
-"""What happens, and what must hold: five chapters, each a few events and the claims about them."""
+"""The demo's script: five chapters, each with a few events and the checks that must then pass."""
 
 from __future__ import annotations
 
@@ -18,24 +18,24 @@ from libcpg import Reason
 from libvotequorum import AsyncVotequorum
 
 MESSAGES = 2000
-"""That each program multicasts in a round."""
+"""Number of messages that each client multicasts in a round."""
 TALKER_MESSAGES = 100_000
-"""For the program whose daemon is killed meanwhile: more than it can get rid of before that."""
+"""Number of messages for the client whose daemon is killed, chosen so that it is still sending at the time."""
 KILL_AFTER = 1000
-"""Messages of a round that a survivor has delivered when the daemon is killed."""
+"""The daemon is killed once a survivor has delivered this many messages of the round."""
 ORDER, KILL, RETURN = 1, 2, 3
-"""The rounds."""
+"""The round numbers."""
 
 
 class ClaimFailed(Exception):
-    """Something that should hold does not; the viewer has been told what."""
+    """A check failed. The details have already been displayed."""
 
 
 class Story:
-    """Five chapters; the first claim that fails ends it with ClaimFailed."""
+    """Runs the five chapters, raising ClaimFailed at the first failed check."""
 
     def __init__(self, lab: Lab, nodes: Sequence[Node], changes: Changes, screen: Screen, background: asyncio.TaskGroup) -> None:
-        """``background`` runs what observes the nodes."""
+        """``background`` runs the tasks that observe the nodes."""
         self._lab = lab
         self._nodes = nodes
         self._changes = changes
@@ -45,7 +45,7 @@ class Story:
         self._idle: Cmap | None = None
 
     async def tell(self) -> None:
-        """From nothing to nothing."""
+        """Run all chapters, from startup to shutdown."""
         await self._ring_forms()
         await self._messages_are_ordered()
         await self._node_dies()
@@ -55,14 +55,14 @@ class Story:
     async def _claim(
         self, text: str, holds: Callable[[], bool], measured: Callable[[], str] = str, *, limit: float = STEP_LIMIT
     ) -> None:
-        """Wait until ``holds``, and tell; what was ``measured`` on the way is added to the text. Raises ClaimFailed."""
+        """Wait until ``holds()`` is true, then display ``text`` followed by ``measured()``. Raises ClaimFailed on timeout."""
         held = await self._changes.until(holds, limit)
         failure = f" (waited {limit:.0f} s)" if limit else ""
         self._screen.claim(text + (measured() if held else failure), held)
         if not held:
             raise ClaimFailed
 
-    # 1
+    # Chapter 1.
 
     async def _ring_forms(self) -> None:
         self._screen.chapter("1  Three daemons form a ring")
@@ -83,7 +83,7 @@ class Story:
         self._end_chapter()
 
     async def _show_votes(self, node: Node) -> None:
-        """Ask as any program may: votequorum for the votes, the configuration map for the timeouts."""
+        """Query the votes from votequorum and the timeouts from cmap, as any client can."""
         async with AsyncVotequorum(instance=node.daemon.instance) as votequorum:
             votes = await votequorum.getinfo()
         async with AsyncCmap(instance=node.daemon.instance) as cmap:
@@ -91,7 +91,7 @@ class Story:
         self._screen.note(f"{votes.total_votes} of {votes.expected_votes} votes, {votes.quorum} needed")
         self._timeouts = f"token timeout {token!r} ms, then consensus {consensus!r} ms"
 
-    # 2
+    # Chapter 2.
 
     async def _messages_are_ordered(self) -> None:
         self._screen.chapter("2  Three clients multicast concurrently, and all deliver the same sequence")
@@ -131,19 +131,19 @@ class Story:
         )
 
     async def _same_sequence(self, rounds: Sequence[Round]) -> None:
-        """The hash covers node id, pid, counter and content of every message in its order, and the membership changes."""
+        """Check that the clients' hashes match. They cover each message's sender, counter and content, and membership changes."""
         hashes = [account.sequence for account in rounds]
         who = "all three nodes" if len(rounds) == 3 else "both"
         shown = " ".join(sorted({f"{digest[:16]}…" for digest in hashes}))
         await self._claim(f"the same sequence on {who}: SHA-256 {shown}", lambda: len(set(hashes)) == 1, limit=0)
 
-    # 3
+    # Chapter 3.
 
     async def _node_dies(self) -> None:
         self._screen.chapter("3  A daemon is killed while all three clients multicast")
         *survivors, target = self._nodes
         ring = target.ring
-        # A client that does nothing notices nothing: its connection's files stay, unless its engine finds the time.
+        # An idle client does not notice the kill, so its files stay in /dev/shm unless the engine removes them in time.
         self._idle = Cmap(instance=target.daemon.instance)
         await self._multicast_until_busy(survivors, target)
         family = target.daemon.processes()
@@ -206,7 +206,7 @@ class Story:
     def _finished(account: Round, survivors: Sequence[Node]) -> bool:
         return account.gaps == 0 and all(account.counters.get(node.node_id) == MESSAGES for node in survivors)
 
-    # 4
+    # Chapter 4.
 
     async def _node_returns(self) -> None:
         self._screen.chapter("4  The node rejoins")
@@ -237,7 +237,7 @@ class Story:
         await self._round_of_all(RETURN)
         self._end_chapter()
 
-    # 5
+    # Chapter 5.
 
     async def _all_stop(self) -> None:
         self._screen.chapter("5  Everything stops")
@@ -257,7 +257,7 @@ class Story:
         shared = shared_files_of(set().union(*(node.daemon.pids for node in self._nodes)))
         await self._claim(f"they left nothing in /dev/shm{self._list(shared)}", lambda: not shared, limit=0)
 
-    # What several chapters need.
+    # Helpers shared by the chapters.
 
     @property
     def _programs(self) -> list[Participant]:

@@ -1,4 +1,4 @@
-"""Waiting for what others observe: no polling, no fixed sleeps, always a deadline."""
+"""Event-driven waits with a timeout, in place of polling or fixed sleeps."""
 
 from __future__ import annotations
 
@@ -6,22 +6,24 @@ import asyncio
 from collections.abc import Callable
 
 STEP_LIMIT = 20.0
-"""Seconds that any single step may take, also on a busy machine."""
+"""Time limit for one step, in seconds. It allows for a busy machine."""
 
 
 class Changes:
-    """Those who observe call ``notify``; those who wait look again at every change."""
+    """A condition that observers signal with ``notify``, so that a waiter re-evaluates its predicate."""
 
     def __init__(self) -> None:
-        """Nobody waits."""
         self._changed = asyncio.Event()
 
     def notify(self) -> None:
-        """Something was observed."""
+        """Wake the waiting task."""
         self._changed.set()
 
     async def until(self, holds: Callable[[], bool], limit: float = STEP_LIMIT) -> bool:
-        """Wait until ``holds`` is true; False where it is not within ``limit`` seconds. For one task at a time."""
+        """Wait up to ``limit`` seconds for ``holds()`` to become true, and return whether it did.
+
+        Supports one waiter at a time.
+        """
         try:
             async with asyncio.timeout(limit):
                 while not holds():
