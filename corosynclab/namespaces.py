@@ -107,7 +107,7 @@ class Namespaces:
         self._holders[number] = holder
         assert holder.stdout is not None
         if holder.stdout.readline() != "ready\n":
-            raise LabError(f"node {number}: the mount namespace could not be made")
+            raise LabError(f"node {number}: cannot create the mount namespace")
 
     def run_at_switch(self, *command: str | Path) -> None:
         """Start a program in the switch's namespace, and wait until it prints "ready". ``close`` kills it. Raises LabError."""

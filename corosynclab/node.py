@@ -131,7 +131,7 @@ class Node:
         self.process = None
         if self.upstream:
             remove_shared_files(process.pid)
-        wait_until(lambda: not self.processes(), f"the end of node {self.number}'s processes", self.log)
+        wait_until(lambda: not self.processes(), f"node {self.number}'s processes to exit", self.log)
         return status
 
     def stop(self) -> int:

@@ -73,7 +73,7 @@ def _udp_sockets(pid: int) -> Iterator[socket.socket]:
             if descriptor < 0:
                 reason = os.strerror(ctypes.get_errno())
                 raise LabError(
-                    f"a node on loopback can be cut off only where its sockets can be reached (pidfd_getfd: {reason}), "
+                    f"partitioning a node on loopback needs access to its sockets (pidfd_getfd: {reason}), "
                     "which some containers forbid; use network namespaces instead"
                 )
             sock = socket.socket(fileno=descriptor)

@@ -55,7 +55,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parser = _parser()
     options = parser.parse_args(arguments)
     if not options.links and (options.encrypted or (options.defect and needs_links(options.defect))):
-        parser.error("--encrypted, and a defect of the links, need --links")
+        parser.error("--encrypted and knet defects require --links")
     if options.links and options.node_lists:
         parser.error("--node-lists cannot be combined with --links")
     try:
@@ -69,7 +69,7 @@ def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(prog="corosyncsim", description="The real protocol core under simulated faults.")
     commands = parser.add_subparsers(dest="command", required=True)
     run = commands.add_parser("run", help="run seeds and check their properties")
-    campaign = commands.add_parser("campaign", help=f"run {' '.join(CAMPAIGN)}, and fail if no seed reaches a mechanism")
+    campaign = commands.add_parser("campaign", help=f"run {' '.join(CAMPAIGN)}, and fail if any mechanism is never exercised")
     for command, seeds in ((run, (1, 100)), (campaign, CAMPAIGN_SEEDS)):
         command.add_argument("--seeds", type=_range(1, SEEDS_LIMIT), default=seeds, metavar="FIRST-LAST")
         command.add_argument("--jobs", type=_jobs, default=1, metavar="N", help="number of worker processes")
@@ -77,7 +77,7 @@ def _parser() -> argparse.ArgumentParser:
     run.add_argument("--digest", action="store_true", help="trace every run and print a digest, to compare builds (slower)")
     replay = commands.add_parser("replay", help="print the trace of one seed, or play a scenario")
     replay.add_argument("seed", metavar="SEED|FILE", help="a seed, or a file with a scenario")
-    replay.add_argument("--frames", action="store_true", help="show every frame on the wire, too")
+    replay.add_argument("--frames", action="store_true", help="also show every frame on the wire")
     replay.add_argument("--html", type=Path, metavar="FILE", help="draw the history as one HTML file instead of printing it")
     for command in (run, replay):
         command.add_argument("--defect", choices=NAMES, metavar="NAME", help="inject a defect into one node: " + "; ".join(NAMES))
@@ -91,13 +91,13 @@ def _parser() -> argparse.ArgumentParser:
         command.add_argument(
             "--node-lists",
             action="store_true",
-            help="instead of other faults, fewer than half of the nodes start with, or reload, a wrong node list",
+            help="instead of other faults, give a minority of the nodes a wrong node list at startup or on reload",
         )
         command.add_argument(
             "--level",
             choices=("ring", "cluster"),
             default="ring",
-            help="simulate the ring only (fast), or whole nodes with executive, engines and clients",
+            help="simulate the ring only (fast), or full nodes with executive, engines and clients",
         )
     campaign.set_defaults(**{**vars(run.parse_args(CAMPAIGN)), "seeds": CAMPAIGN_SEEDS})
     return parser
@@ -163,7 +163,7 @@ def _run(options: argparse.Namespace) -> int:
         print(line)
     failed = [str(run.of) for run in runs if run.result is None]
     if failed:
-        print(f"NOT JUDGED: seed {', '.join(failed)}")
+        print(f"NOT CHECKED: seed {', '.join(failed)}")
     if interrupted:
         return EXIT_INTERRUPTED
     missed = unreached(reports) if campaign else []
@@ -171,7 +171,7 @@ def _run(options: argparse.Namespace) -> int:
         print(f"NOT REACHED: {', '.join(mechanism.value for mechanism in missed)}")
     violated = [report.seed for report in reports if report.violations]
     if campaign and violated:
-        print(f"to see the first: corosyncsim replay {violated[0]} {' '.join(CAMPAIGN)}")
+        print(f"to replay the first failure: corosyncsim replay {violated[0]} {' '.join(CAMPAIGN)}")
     return 1 if failed or missed or violated else 0
 
 
@@ -199,7 +199,7 @@ def _print_shrunk(options: argparse.Namespace, reports: Sequence[Report]) -> Non
     def shrunk(report: Report) -> str:
         plan, first = _plan(options, report.seed), report.violations[0].number
         text = shrink(plan, first, _mutant(plan, options.defect))
-        return text or f"seed {plan.seed}: written down step by step the run does not violate property {first}; replay the seed"
+        return text or f"seed {plan.seed}: the scripted run does not violate property {first}; replay the seed instead"
 
     bad = [report for report in reports if report.violations]
     for done in each(shrunk, bad[:SHRUNK_LIMIT], options.jobs):

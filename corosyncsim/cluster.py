@@ -111,7 +111,7 @@ class Cluster:
     def program(self, node_id: int, on_event: Callable[[Event], None] | None = None) -> Member:
         """Start a client with a libcpg-like interface on a node. Raises ValueError if the cluster has no services."""
         if not isinstance(self.programs, Population):
-            raise ValueError("the nodes of a bare ring serve no programs: give the plan services")
+            raise ValueError("a bare ring has no clients; use a plan with services")
         return Member(self.programs.services, node_id, on_event)
 
     def partition(self, *sides: Collection[int]) -> None:
@@ -196,7 +196,7 @@ class Cluster:
                 reasons.append(f"node {node.node_id} is in {node.configuration.ring_id} with {list(node.configuration.members)}")
         rings = {node.configuration.ring_id for node in live if node.configuration}
         if not reasons and len(rings) > 1:
-            reasons.append(f"all members, but in {sorted(rings)}")
+            reasons.append(f"the nodes have the same members in different rings: {sorted(rings)}")
         return reasons or self.programs.still_apart()
 
 

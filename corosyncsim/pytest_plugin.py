@@ -72,7 +72,7 @@ def simulated_cluster() -> Iterator[MakeCluster]:
         made.append(cluster)
         cluster.start()
         if not cluster.run_until(lambda: not cluster.still_apart(), 60.0):
-            raise RuntimeError(f"the nodes did not find each other: {'; '.join(cluster.still_apart())}")
+            raise RuntimeError(f"the nodes did not form a ring: {'; '.join(cluster.still_apart())}")
         return cluster
 
     yield make

@@ -173,7 +173,7 @@ def quiet_phase(cluster: Cluster) -> Quiet:
         united_at = wait(cluster, united_by, lambda: not cluster.still_apart())
         drained_by = cluster.kernel.now + DRAIN_BOUND
         if united_at is None or united_at > united_by:
-            apart = cluster.still_apart() or [f"one configuration only at {united_at} s"]
+            apart = cluster.still_apart() or [f"the nodes merged only at {united_at} s"]
             return Quiet(began, united_by, None, drained_by, None, (), tuple(apart), cluster.leaving())
         ring_ids = cluster.ring_ids()
         drained_at, missing = cluster.programs.drain(_until(cluster, drained_by, ring_ids))

@@ -120,5 +120,5 @@ def _end(connection: Connection, ended: _Running[A]) -> Done[A, R]:
     connection.close()
     ended.process.join()
     if done.result is None and not done.failure:
-        return Done(ended.thing, None, f"its process ended with status {ended.process.exitcode}", 0.0)
+        return Done(ended.thing, None, f"its process exited with status {ended.process.exitcode}", 0.0)
     return done

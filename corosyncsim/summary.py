@@ -32,9 +32,9 @@ def summary(reports: Sequence[Report], spent: Spent, *, digest: bool = False) ->
     if not reports:
         return
     yield f"one core: {_speed(actions, simulated, spent.processor)}"
-    yield f"in all: {_speed(actions, simulated, spent.elapsed)} with {spent.jobs} process{'es' if spent.jobs > 1 else ''}"
+    yield f"overall: {_speed(actions, simulated, spent.elapsed)} with {spent.jobs} process{'es' if spent.jobs > 1 else ''}"
     yield (
-        f"{sum(r.messages for r in reports):,} messages sent and {sum(r.deliveries for r in reports):,} times delivered, "
+        f"{sum(r.messages for r in reports):,} messages sent, {sum(r.deliveries for r in reports):,} deliveries, "
         f"{sum(r.configurations for r in reports):,} configurations formed, {sum(r.tokens for r in reports):,} tokens"
     )
     lost = {name: sum(getattr(report.datagrams, name) for report in reports) for name in _DATAGRAMS}
@@ -76,7 +76,7 @@ def _longest(reports: Sequence[Report]) -> Iterator[str]:
     longest = max(reports, key=lambda report: report.quorum_overlap)
     yield (
         f"{sum(report.early_suspicions for report in reports):,} early suspicions; "
-        f"two sides believed in their quorum for {longest.quorum_overlap:.3f} s at most (seed {longest.seed})"
+        f"longest quorum overlap {longest.quorum_overlap:.3f} s (seed {longest.seed})"
     )
 
 

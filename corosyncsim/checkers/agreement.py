@@ -30,7 +30,7 @@ def check(history: History) -> Iterator[Violation]:
         last = history.epochs[process][-1]
         if last.transitional is not None:
             yield PROPERTY.broken(
-                process.node_id, end, f"the transitional configuration after ring {last.ring} should be followed"
+                process.node_id, end, f"the transitional configuration after ring {last.ring} should be followed by a regular one"
             )
         for member in last.members:
             if member not in installed[last.ring]:

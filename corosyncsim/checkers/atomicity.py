@@ -32,5 +32,7 @@ def check(history: History) -> Iterator[Violation]:
                     continue
                 holder = next(other.process for other, theirs in zip(group, sets, strict=True) if message in theirs)
                 time = epoch.transitional.time if epoch.transitional else 0.0
-                expected = f"message {message} should be delivered in {ring}, as by {holder}, who also went on to {next_ring}"
+                expected = (
+                    f"message {message} should be delivered in {ring}, as it was by {holder}, which also moved to {next_ring}"
+                )
                 yield PROPERTY.broken(epoch.process.node_id, time, expected)

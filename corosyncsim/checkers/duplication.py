@@ -25,11 +25,9 @@ def check(history: History) -> Iterator[Violation]:
                 if message is None:
                     continue
                 if message in seen:
-                    yield PROPERTY.broken(
-                        process.node_id, delivery.time, f"message {message} should be delivered once, not again"
-                    )
+                    yield PROPERTY.broken(process.node_id, delivery.time, f"message {message} should be delivered only once")
                 seen.add(message)
                 ring, first = ring_of.setdefault(message, (epoch.ring, process))
                 if ring != epoch.ring:
-                    expected = f"message {message} should be delivered in ring {ring}, as by {first}, not in {epoch.ring}"
+                    expected = f"message {message} should be delivered in ring {ring}, as it was by {first}, not in {epoch.ring}"
                     yield PROPERTY.broken(process.node_id, delivery.time, expected)

@@ -141,7 +141,7 @@ class EarlySuspicions:
 
     def _judge_gathering(self, incarnation: _Incarnation, node_id: int, suspected: int, now: float, clock: float) -> None:
         if clock < incarnation.patient_until - INSTANT and suspected not in incarnation.reporters:
-            expected = f"node {suspected} should have {self._patience:.3f} s to be heard: this node was away until just now"
+            expected = f"node {suspected} should get {self._patience:.3f} s to respond, because this node was just paused"
             self.violations.append(PROPERTY.broken(node_id, now, expected))
         waited = clock - incarnation.changed
         if (

@@ -39,7 +39,9 @@ def check(history: History) -> Iterator[Violation]:
             causes += [event.time for event in history.events[client.process] if isinstance(event, Failed)]
             causes += [time for time, node_id in journal.stops if node_id == client.node_id]
             if not any(cause <= entry.time for cause in causes):
-                expected = f"{client} should keep its connection while its engine and its node live; it ended: {entry.reason}"
+                expected = (
+                    f"{client} should keep its connection while its engine and node are running, but lost it: {entry.reason}"
+                )
                 yield PROPERTY.broken(client.node_id, entry.time, expected)
     yield from _given_up(history, journal)
     yield from _successions(history, journal)
@@ -47,7 +49,7 @@ def check(history: History) -> Iterator[Violation]:
     for question, answers in journal.examined.items():
         if len(set(map(str, answers.values()))) > 1:
             told = "; ".join(f"node {node_id}: {answer}" for node_id, answer in sorted(answers.items()))
-            yield PROPERTY.broken(0, at, f"all nodes should answer {question} alike: {told}")
+            yield PROPERTY.broken(0, at, f"all nodes should give the same reply to {question}: {told}")
 
 
 def _given_up(history: History, journal: Journal) -> Iterator[Violation]:
@@ -59,7 +61,7 @@ def _given_up(history: History, journal: Journal) -> Iterator[Violation]:
                 silence = event.time - event.silent_since
                 waited = silence - sum(max(0.0, min(until, event.time) - max(at, event.silent_since)) for at, until in away)
                 if waited < PATIENCE:
-                    expected = f"engine {event.engine} should be waited for; its executive was away for most of {silence:.3f} s"
+                    expected = f"engine {event.engine} should not time out: its executive was paused for most of {silence:.3f} s"
                     yield PROPERTY.broken(process.node_id, event.time, expected)
 
 
@@ -75,5 +77,5 @@ def _successions(history: History, journal: Journal) -> Iterator[Violation]:
         for event in events:
             late = synchronised < event.time < end - SUCCESSION
             if late and isinstance(event, Death) and event.engine not in WITHOUT_SYNC_STATE:
-                expected = f"a new ring should have taken in the restarted engine of {event.engine}"
+                expected = f"a new ring should have formed after the {event.engine} engine restarted"
                 yield PROPERTY.broken(process.node_id, event.time, expected)

@@ -45,7 +45,7 @@ def _change(own: Address, before: frozenset[Address] | None, told: Changed) -> I
     """Yield the errors in a membership change. ``before`` is the previous membership, or None if the client was not a member."""
     if before is None:
         if own not in told.joined:
-            yield f"{_named(own)} should be told of its own join first"
+            yield f"{_named(own)} should receive its own join first"
         before = told.members - told.joined | told.left
     for what, said, meant in (
         ("joined", told.joined, told.members - before),

@@ -44,12 +44,10 @@ def _holes(history: History, epoch: Epoch, places: Places) -> Iterator[tuple[flo
         if sent.message in delivered or history.had_no_beginning(epoch.process, sent):
             continue
         if place < last_regular:
-            yield time, f"message {sent.message} should not be left out before {order[last_regular].message} in ring {epoch.ring}"
+            yield time, f"message {sent.message} should not be skipped before {order[last_regular].message} in ring {epoch.ring}"
         elif sent.message.sender.node_id in companions:
-            expected = (
-                f"message {sent.message} of a companion should not be left out before {order[last].message} in the transition"
-            )
-            yield time, f"{expected} from ring {epoch.ring}"
+            expected = f"message {sent.message} of a companion should not be left out before {order[last].message}"
+            yield time, f"{expected} in the transition from ring {epoch.ring}"
 
 
 def _furthest(epoch: Epoch, deliveries: list[Delivered], places: Places) -> int:

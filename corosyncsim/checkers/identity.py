@@ -29,10 +29,10 @@ def check(history: History) -> Iterator[Violation]:
                 ring, members = installed.ring, tuple(sorted(installed.members))
                 known = meaning.setdefault(ring, members)
                 if known != members:
-                    expected = f"ring {ring} should mean {known} everywhere, not {members}"
+                    expected = f"ring {ring} should mean {known} on every node, not {members}"
                     yield PROPERTY.broken(process.node_id, installed.time, expected)
                 if ring.sequence <= newest:
-                    expected = f"ring {ring} should have a sequence number above {newest:x}, which the node had before"
+                    expected = f"ring {ring} should have a sequence number above the node's previous {newest:x}"
                     yield PROPERTY.broken(process.node_id, installed.time, expected)
                 newest = max(newest, ring.sequence)
 

@@ -24,7 +24,7 @@ def check(history: History) -> Iterator[Violation]:
         failed = False
         for event in events:
             if failed:
-                yield PROPERTY.broken(node_id, event.time, f"{process} has failed and should do nothing before it recovers")
+                yield PROPERTY.broken(node_id, event.time, f"{process} should have no events after its failure")
             match event:
                 case Installed():
                     if node_id not in event.members and (ring != NO_RING or event.kind is ConfigurationKind.REGULAR):
@@ -35,7 +35,7 @@ def check(history: History) -> Iterator[Violation]:
                     if event.kind is ConfigurationKind.REGULAR:
                         ring = event.ring
                 case Sent() if event.ring != ring:
-                    expected = f"message {event.message} should be sent on ring {ring}, installed last, not on {event.ring}"
+                    expected = f"message {event.message} should be sent on the current ring {ring}, not on {event.ring}"
                     yield PROPERTY.broken(node_id, event.time, expected)
                 case Delivered() if ring == NO_RING:
                     yield PROPERTY.broken(node_id, event.time, f"message {event.message} should wait for the first configuration")

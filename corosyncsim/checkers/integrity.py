@@ -29,11 +29,11 @@ def _fault(history: History, epoch: Epoch, delivery: Delivered) -> str | None:
     message = delivery.message
     submitted = history.submitted.get(message) if message else None
     if message is None or submitted is None:
-        return f"{delivery.size} bytes said to be from node {delivery.originator} are no message that any process submitted"
+        return f"{delivery.size} bytes attributed to node {delivery.originator} match no submitted message"
     if delivery.originator != message.sender.node_id:
-        return f"message {message} should be delivered as from its sender, not from node {delivery.originator}"
+        return f"message {message} should be attributed to its sender, not to node {delivery.originator}"
     if (delivery.size, delivery.digest) != (submitted.size, submitted.digest):
-        return f"message {message} should have the {submitted.size} bytes that were submitted; {delivery.size} others came out"
+        return f"message {message} should match the {submitted.size} bytes submitted, but its {delivery.size} bytes differ"
     sent = history.sent.get(message)
     if sent is None or sent.order > delivery.order:
         return f"message {message} should have been sent before it is delivered"

@@ -32,11 +32,11 @@ def check(history: History) -> Iterator[Violation]:
         real = [(change.key, _plain(change.new), _plain(change.old)) for change in since]
         end = _place(real, seen)
         if end is None:
-            expected = f"{client} should be told {len(seen)} changes of the map as they were made, each once"
+            expected = f"{client} should receive its {len(seen)} key changes in order, each once"
             yield PROPERTY.broken(client.node_id, told[0].time, expected)
         elif history.quiet and history.quiet.drained_at and client.lost_at is None and client.ended_at is None:
             for change in since[end:]:
-                yield PROPERTY.broken(client.node_id, change.time, f"{client} should be told of a change of {change.key}")
+                yield PROPERTY.broken(client.node_id, change.time, f"{client} should be notified of the change to {change.key}")
 
 
 def _place(real: Sequence[tuple[str, object, object]], seen: Sequence[tuple[str, object, object]]) -> int | None:
@@ -57,5 +57,5 @@ def _reloads(process: Process, events: Sequence[NodeEvent]) -> Iterator[Violatio
         if isinstance(event, Reloaded):
             readings = sorted({str(value) for _, value in event.keys})
             if len(readings) > 1:
-                expected = f"keys of a reload should come from one reading, not from {readings}: {event.keys}"
+                expected = f"reloaded keys should come from one version of the file, not from {readings}: {event.keys}"
                 yield PROPERTY.broken(process.node_id, event.time, expected)

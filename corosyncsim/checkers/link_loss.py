@@ -45,7 +45,7 @@ def check(history: History) -> Iterator[Violation]:
         for process, events in history.events.items():
             for event in events:
                 if isinstance(event, Installed) and loss.time < event.time < until and event.kind is ConfigurationKind.REGULAR:
-                    expected = f"no configuration was due: since {loss.time:.3f} s there was nothing but a {loss.text}"
+                    expected = f"the configuration should not change: the only fault since {loss.time:.3f} s is {loss.text}"
                     yield PROPERTY.broken(process.node_id, event.time, expected)
 
 

@@ -27,9 +27,9 @@ def check_delivery(history: History) -> Iterator[Violation]:
     if quiet is None or quiet.one_configuration_at is None:
         return
     for reason in history.services.unsettled[:VIOLATIONS_LIMIT] if history.services else ():
-        yield DELIVERY.broken(0, quiet.drained_by, f"this should have come to rest: {reason}")
+        yield DELIVERY.broken(0, quiet.drained_by, f"the cluster should have converged, but {reason}")
     for process, message in quiet.undelivered[:VIOLATIONS_LIMIT]:
-        expected = f"{process} should have delivered message {message}; {len(quiet.undelivered)} in all are missing"
+        expected = f"{process} should have delivered message {message}; {len(quiet.undelivered)} deliveries are missing"
         yield DELIVERY.broken(process.node_id, quiet.drained_by, expected)
     if quiet.drained_at is None:
         return
@@ -47,5 +47,5 @@ def check_merge(history: History) -> Iterator[Violation]:
     quiet = history.quiet
     if quiet is None or quiet.one_configuration_at is not None:
         return
-    expected = f"one configuration was due {quiet.one_configuration_by - quiet.began:.1f} s after the last fault; instead: "
+    expected = f"the nodes should merge within {quiet.one_configuration_by - quiet.began:.1f} s of the last fault, but "
     yield MERGE.broken(0, quiet.one_configuration_by, expected + "; ".join(quiet.still_apart))

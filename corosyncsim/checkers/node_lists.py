@@ -32,8 +32,8 @@ def check(history: History) -> Iterator[Violation]:
             lists.longest = max(lists.longest, after - before)
             if after - before > lists.patience:
                 expected = (
-                    f"nothing came from the nodes that agree with it for {after - before:.3f} s ({lists.patience:.3f} allowed)"
+                    f"no message from a correctly configured node for {after - before:.3f} s ({lists.patience:.3f} allowed)"
                 )
                 yield PROPERTY.broken(process.node_id, before, expected)
     for host, mistake in lists.unnamed.items():
-        yield PROPERTY.broken(host, lists.until, f"some log should name the difference: {mistake}")
+        yield PROPERTY.broken(host, lists.until, f"a log should report the node list mismatch: {mistake}")

@@ -96,7 +96,7 @@ def _follow(member: ClientJournal, sent: _Sent) -> Iterator[Violation]:
         yield PROPERTY.broken(member.node_id, time, f"{member}: {expected}")
     for told in program.told:
         if isinstance(told, DeliveredMessage) and told.number == UNKNOWN:
-            expected = f"{member}: {told.size} bytes of {told.sender} should be a message that it has sent"
+            expected = f"{member}: {told.size} bytes from {told.sender} should match a message that it sent"
             yield PROPERTY.broken(member.node_id, told.time, expected)
 
 
@@ -173,7 +173,7 @@ def _divergence(one: Stretch, other: Stretch, history: History, ring: Ring) -> s
         remainders = (first[index:], other.member), (second[index:], one.member)
         told = all(_may_have_been_told(*each) for each in remainders)
         if not told and not (_cut_off(one, other, history, ring) or _cut_off(other, one, history, ring)):
-            return f"{one.member} and {other.member} should be told the same, not {_name(mine)} and {_name(theirs)}"
+            return f"{one.member} and {other.member} should receive the same event, not {_name(mine)} and {_name(theirs)}"
         return _order(first[index:], second[index:], one, other)
     return None
 
@@ -219,7 +219,7 @@ def _order(first: Sequence[Step], second: Sequence[Step], one: Stretch, other: S
     theirs = [step[1:] for step in second if isinstance(step, Heard) and step[1:] in common]
     if [step for step in mine if step in common] == theirs:
         return None
-    return f"{one.member} and {other.member} should hear what both heard in one order"
+    return f"{one.member} and {other.member} should receive their common messages in the same order"
 
 
 def _name(step: Step) -> str:
@@ -236,5 +236,5 @@ def _own_messages(members: Sequence[ClientJournal]) -> Iterator[Violation]:
         heard = {(step.size, step.digest) for step in member.entries if isinstance(step, Heard) and step.sender == place(member)}
         missing: list[Sent] = [sent for sent in member.sent if (sent.size, sent.digest) not in heard]
         if missing:
-            expected = f"{member} should have heard its own {len(missing)} messages from {missing[0].time:.6f} s on"
+            expected = f"{member} should have received its own {len(missing)} messages sent since {missing[0].time:.6f} s"
             yield PROPERTY.broken(member.node_id, missing[0].time, expected)

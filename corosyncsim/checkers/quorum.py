@@ -38,7 +38,9 @@ def check(beliefs: Sequence[Belief], votes: int) -> Iterator[Violation]:
             expected = f"{sorted(belief.members)} on ring {belief.ring_id} should not have quorum with {votes} votes"
             yield PROPERTY.broken(belief.node_id, belief.begins, expected)
         if belief.node_id not in belief.members:
-            yield PROPERTY.broken(belief.node_id, belief.begins, f"it should be among the members {sorted(belief.members)}")
+            yield PROPERTY.broken(
+                belief.node_id, belief.begins, f"a quorate node should be among the members {sorted(belief.members)}"
+            )
     for first, second in combinations(quorate, 2):
         if not first.members & second.members and _overlap(first, second) > 0:
             expected = f"{sorted(first.members)} and {sorted(second.members)} should not both have quorum"
@@ -59,7 +61,9 @@ def check_decisions(history: History) -> Iterator[Violation]:
             expected = f"{list(decided.members)} on ring {decided.ring_id} {should} have quorum with {electorate.total} votes"
             yield PROPERTY.broken(process.node_id, decided.time, expected)
         if decided.quorate and process.node_id not in decided.members:
-            yield PROPERTY.broken(process.node_id, decided.time, f"it should be among the members {list(decided.members)}")
+            yield PROPERTY.broken(
+                process.node_id, decided.time, f"a quorate node should be among the members {list(decided.members)}"
+            )
         known = members.setdefault(history.ring_named(process, decided.ring_id, decided.time), frozenset(decided.members))
         if known != frozenset(decided.members):
             expected = f"ring {decided.ring_id} should have the members {sorted(known)}, not {list(decided.members)}"

@@ -62,7 +62,9 @@ def check(history: History) -> Iterator[Violation]:
         conflict = f"{sorted(older.members)} and node {newer.node_id}'s {sorted(newer.members)} should not both have quorum"
         clean = clean_bound(timing)
         if ends - begins > clean and _parted_cleanly(history, timing, older, newer, quiet.began):
-            yield PROPERTY.broken(older.node_id, begins + clean, f"{conflict} for {ends - begins:.3f} s; {clean:.3f} s are due")
+            yield PROPERTY.broken(
+                older.node_id, begins + clean, f"{conflict} for {ends - begins:.3f} s; the limit is {clean:.3f} s"
+            )
         elif (due := _overdue((begins, ends), disturbances, bound)) is not None:
             yield PROPERTY.broken(older.node_id, due, f"{conflict} after {bound:.3f} s without a fault")
     for belief in quorate if journal.electorate.device_votes else ():

@@ -46,7 +46,7 @@ def check(history: History) -> Iterator[Violation]:
         for entry in client.entries:
             for node_id, pid, reason in entry.left if isinstance(entry, Changed) else ():
                 if reason == cpg.Reason.LEAVE and (client.group, node_id, pid) not in leavers:
-                    expected = f"{client} should not be told that {node_id}:{pid} has asked to leave"
+                    expected = f"{client} should not see a voluntary leave of {node_id}:{pid}, which requested none"
                     yield PROPERTY.broken(client.node_id, entry.time, expected)
     for node_id, connection in journal.leftover:
         yield PROPERTY.broken(node_id, 0.0, f"the connection of {connection} should have been freed")
@@ -58,12 +58,12 @@ def _answers(client: ClientJournal, answered_by: float) -> Iterator[Violation]:
     responses = RESPONSES[client.service]
     for request, response in zip_longest(asked, answered):
         if request is None:
-            yield PROPERTY.broken(client.node_id, response.time, f"{client} should get one response a request, not one more")
+            yield PROPERTY.broken(client.node_id, response.time, f"{client} should get only one response per request")
             return
         if response is None:
             if request.time < answered_by and client.ended_at is None and client.lost_at is None:
                 yield PROPERTY.broken(client.node_id, request.time, f"request {request.request} of {client} should be answered")
             continue
         if response.response not in (responses[request.request], GENERIC_ERROR):
-            expected = f"request {request.request} of {client} should be answered by its response, not by {response.response}"
+            expected = f"request {request.request} of {client} should get the matching response, not response {response.response}"
             yield PROPERTY.broken(client.node_id, response.time, expected)

@@ -45,4 +45,6 @@ def check(history: History) -> Iterator[Violation]:
                 expected = f"{client} should be answered within {BOUND} s; it waited {until - request.time:.3f} s"
                 yield PROPERTY.broken(client.node_id, request.time, expected)
             elif response is not None and response.status != Status.OK:
-                yield PROPERTY.broken(client.node_id, until, f"{client} should get its answer, not status {response.status}")
+                yield PROPERTY.broken(
+                    client.node_id, until, f"{client} should get a successful response, not status {response.status}"
+                )

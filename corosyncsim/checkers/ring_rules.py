@@ -76,24 +76,26 @@ class RingRules:
 
     def unreadable(self, time: float, node_id: int, what: str) -> None:
         """Report a frame that could not be parsed."""
-        self._broken(node_id, time, f"every frame should be readable: {what}")
+        self._broken(node_id, time, f"every frame should be well-formed: {what}")
 
     def frame_left(self, time: float, node_id: int, ring: Ring, frame: Frame, raw: bytes) -> bool:
         """Check an outgoing multicast frame. Return True if it is new, and False if it is a retransmission."""
         state = self._state(ring)
         state.visit[node_id] = state.visit.get(node_id, 0) + 1
         if state.visit[node_id] > self._window_size:
-            expected = f"at most {self._window_size} frames, a whole window, should leave a node in a visit on ring {ring}"
+            expected = f"a node should send at most one window ({self._window_size} frames) per token visit on ring {ring}"
             self._broken(node_id, time, expected)
         known = state.frames.get(frame.seq)
         if known is not None:
             if known != raw:
-                self._broken(node_id, time, f"frame {frame.seq} of ring {ring} should be the frame that had this number first")
+                self._broken(node_id, time, f"frame {frame.seq} of ring {ring} should be retransmitted unchanged")
             return False
         if frame.seq != state.highest + 1:
-            self._broken(node_id, time, f"ring {ring} stands at frame {state.highest}, so the next should not be {frame.seq}")
+            self._broken(node_id, time, f"the next frame of ring {ring} should be {state.highest + 1}, not {frame.seq}")
         if frame.originator != node_id:
-            self._broken(node_id, time, f"frame {frame.seq} of ring {ring} is from {frame.originator}, who should send it first")
+            self._broken(
+                node_id, time, f"frame {frame.seq} of ring {ring} should first be sent by its originator {frame.originator}"
+            )
         if not frame.encapsulates:
             for member in state.members:
                 if member not in state.ready and member != node_id:
@@ -112,7 +114,7 @@ class RingRules:
         self.tokens += 1
         if token.token_seq <= state.token_seq:
             used = f"ring {ring} has used token_seq {state.token_seq}"
-            expected = f"{used}; only its sender may repeat a token, not send {token.token_seq}"
+            expected = f"{used}, so a new token should not have token_seq {token.token_seq}"
             self._broken(node_id, time, expected)
         state.token_seq = max(state.token_seq, token.token_seq)
         state.last_token_of[node_id] = raw
@@ -131,17 +133,17 @@ class RingRules:
                 node_id, time, f"a rotation of ring {ring} should have at most {self._window_size} frames, not {rotation}"
             )
         if token.seq != state.highest:
-            self._broken(node_id, time, f"the token of ring {ring} should stand at frame {state.highest}, not {token.seq}")
+            self._broken(node_id, time, f"the token of ring {ring} should have seq {state.highest}, not {token.seq}")
         if token.aru != NEVER and token.aru > token.seq:
             self._broken(node_id, time, f"the token's aru {token.aru} should not be above its seq {token.seq}")
         if not token.requests:
             return
         if len(token.requests) > REQUESTS_LIMIT:
-            self._broken(node_id, time, f"a token should ask for at most {REQUESTS_LIMIT} frames, not {len(token.requests)}")
+            self._broken(node_id, time, f"a token should request at most {REQUESTS_LIMIT} frames, not {len(token.requests)}")
         if len(set(token.requests)) != len(token.requests):
-            self._broken(node_id, time, "a token should ask for each frame once")
+            self._broken(node_id, time, "a token should request each frame only once")
         if any(seq not in state.frames for _, seq in token.requests):
-            self._broken(node_id, time, "a token should not ask for a frame that nobody sent")
+            self._broken(node_id, time, "a token should not request a frame that was never sent")
 
     def stepped(self, time: float, node_id: int, ring: Ring, progress: Progress) -> None:
         """Check a node's progress after a step."""
@@ -155,7 +157,7 @@ class RingRules:
             self._broken(
                 node_id,
                 time,
-                f"frames up to {p.received_without_gaps} without gaps should be at most {p.highest_received}, the highest",
+                f"the aru {p.received_without_gaps} should not exceed the highest received frame {p.highest_received}",
             )
         if not p.operational:
             return
@@ -164,7 +166,7 @@ class RingRules:
             self._broken(
                 node_id,
                 time,
-                f"delivery should stop at frame {p.received_without_gaps}, where a gap follows, not reach {p.delivered}",
+                f"delivery should stop at the gap after frame {p.received_without_gaps}, but reached {p.delivered}",
             )
         if p.freed > state.freed:
             state.freed = p.freed

@@ -47,7 +47,9 @@ def _broken_promises(epochs: list[Epoch], safe: set[Message]) -> Iterator[Violat
                 if other.next_ring is not None and delivery.message not in has:
                     expected = f"safe message {delivery.message} should be delivered in {epoch.ring} by {other.process} too"
                 elif other.next_ring is not None and other.next_ring == epoch.next_ring and delivery.message in late:
-                    expected = f"safe message {delivery.message} should not be transitional at its companion {other.process}"
+                    expected = (
+                        f"safe message {delivery.message} should be regular at {other.process}, which moved to the same ring"
+                    )
                 else:
                     continue
                 yield PROPERTY.broken(epoch.process.node_id, delivery.time, expected)

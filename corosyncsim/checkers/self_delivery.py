@@ -23,9 +23,7 @@ def check(history: History) -> Iterator[Violation]:
             delivered = {delivery.message for delivery in epoch.delivered()}
             for sent in epoch.sent:
                 if sent.message not in delivered:
-                    expected = (
-                        f"message {sent.message}, sent on ring {epoch.ring}, should have been delivered by its sender in it"
-                    )
+                    expected = f"message {sent.message} should have been delivered by its sender in ring {epoch.ring}"
                     yield PROPERTY.broken(process.node_id, sent.time, expected)
 
 

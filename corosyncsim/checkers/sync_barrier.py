@@ -34,7 +34,7 @@ def check(history: History) -> Iterator[Violation]:
                 # Only the client's own incarnation of the node matters, because earlier ones had exited by then.
                 due = released.get((early.node_id, early.ring_id))
                 if early.time <= entry.time and (due is None or entry.time < due):
-                    expected = f"{client} should hear {entry.digest:08x} only after ring {early.ring_id} is synchronised"
+                    expected = f"{client} should receive {entry.digest:08x} only after ring {early.ring_id} is synchronised"
                     yield PROPERTY.broken(client.node_id, entry.time, f"{expected}, at {due} s" if due is not None else expected)
 
 

@@ -36,7 +36,7 @@ def check(history: History) -> Iterator[Violation]:
         cycle: list[Hashable] = error.args[1]
         node_id, time = _last_seen(history, cycle)
         shown = " before ".join(_shown(place) for place in cycle[:8])
-        yield PROPERTY.broken(node_id, time, f"no process should see these in another order than the rest: {shown}")
+        yield PROPERTY.broken(node_id, time, f"all processes should agree on one order, but there is a cycle: {shown}")
 
 
 def _place(process: Process, event: Event, ring: Ring) -> Hashable:

@@ -33,16 +33,16 @@ def _faults(epoch: Epoch, ring: Ring, arrivals: dict[int, tuple[Process, Epoch]]
     transitional = epoch.transitional
     if transitional is None:
         time = max((delivery.time for delivery in epoch.delivered()), default=0.0)
-        yield time, f"a transitional configuration should stand between rings {epoch.ring} and {ring}"
+        yield time, f"a transitional configuration should be installed between rings {epoch.ring} and {ring}"
         return
     if transitional.ring != ring:
         yield (
             transitional.time,
-            f"the transitional configuration {transitional.ring} should be named after {ring}, which followed it",
+            f"the transitional configuration {transitional.ring} should have the id of the next ring, {ring}",
         )
     if epoch.ring == NO_RING:
         if transitional.members:
-            yield transitional.time, f"nobody should come along to {ring} from before the first configuration"
+            yield transitional.time, f"the first transitional configuration, before {ring}, should be empty"
         return
     own = epoch.process.node_id
     for member in transitional.members:
@@ -56,7 +56,7 @@ def _faults(epoch: Epoch, ring: Ring, arrivals: dict[int, tuple[Process, Epoch]]
         if node_id not in transitional.members:
             yield (
                 transitional.time,
-                f"{companion} came along from {epoch.ring} to {ring} and should be among {transitional.members}",
+                f"{companion} also moved from {epoch.ring} to {ring} and should be among {transitional.members}",
             )
         elif own < node_id and sorted(other.transitional.members) != sorted(transitional.members):
             expected = (

@@ -43,17 +43,17 @@ def check(history: History) -> Iterator[Violation]:
         installed = _installed(history, process, end)
         late = [event for event in installed if event.time > begin]
         if len(late) > allowed:
-            expected = f"at most {allowed} configurations were due from {begin:.1f} s to {end:.1f} s; {len(late)} were installed"
+            expected = f"expected at most {allowed} configurations from {begin:.1f} s to {end:.1f} s, got {len(late)}"
             yield PROPERTY.broken(process.node_id, late[allowed].time, expected)
         rings[process] = installed[-1].ring if installed else None
         if not installed or not nodes <= set(installed[-1].members):
             members = list(installed[-1].members) if installed else []
             yield PROPERTY.broken(
-                process.node_id, end, f"one configuration of {sorted(nodes)} was due; this node is with {members}"
+                process.node_id, end, f"{sorted(nodes)} should share one configuration, but this node has {members}"
             )
     if len(set(rings.values())) > 1:
         where = ", ".join(f"{process} in {ring}" for process, ring in rings.items())
-        yield PROPERTY.broken(0, end, f"one configuration of {sorted(nodes)} was due: {where}")
+        yield PROPERTY.broken(0, end, f"{sorted(nodes)} should share one configuration: {where}")
 
 
 def _share_a_node(cuts: list[Strike]) -> bool:

@@ -219,7 +219,7 @@ class Recorder:
             begun_on = carried_over if carried_over and not place else ring
             if message is None or message not in self.history.submitted:
                 self.rules.unreadable(
-                    self._kernel.now, process.node_id, f"frame {frame.seq} of {ring} holds no submitted message"
+                    self._kernel.now, process.node_id, f"frame {frame.seq} of {ring} contains a message that was never submitted"
                 )
                 continue
             sent = Sent(self._next(), self._kernel.now, message, ring, begun_on, (frame.seq, place))

@@ -78,7 +78,7 @@ def sender(frame: bytes) -> int:
 def frame_type(frame: bytes) -> int:
     """Return the frame's type. Raises BadFrame if the header is incomplete or invalid."""
     if len(frame) < _HEADER.size:
-        raise BadFrame(f"{len(frame)} bytes are no frame")
+        raise BadFrame(f"truncated header of {len(frame)} bytes")
     if not frame.startswith(HEADER_MAGIC) or frame[TYPE_OFFSET] > HOLD_CANCEL:
         magic, version, kind, *_ = _HEADER.unpack_from(frame)
         raise BadFrame(f"magic {magic:#x}, version {version}, type {kind}")
@@ -157,9 +157,9 @@ class Assembly:
             raise BadFrame(f"packed payload of {len(frame) - start} bytes") from short
         offset = start + _PACKED.size + 2 * count
         if offset + sum(lengths) != len(frame):
-            raise BadFrame(f"packed payload says {offset + sum(lengths)} bytes and has {len(frame)}")
+            raise BadFrame(f"expected a packed frame of {offset + sum(lengths)} bytes, got {len(frame)}")
         if continuation != self._open:
-            raise BadFrame(f"the sender's stream stands at fragment {self._open}, the frame continues {continuation}")
+            raise BadFrame(f"expected a continuation of fragment {self._open}, got {continuation}")
         messages: list[Message | None] = []
         prefix = self._prefix
         for index, length in enumerate(lengths):

@@ -79,7 +79,7 @@ class Command:
         try:
             return tuple(int(word) for word in self.words)
         except ValueError as error:
-            raise BadScenario(f"{self}: the words after {self.verb} are node ids") from error
+            raise BadScenario(f"{self}: the arguments of {self.verb} must be node ids") from error
 
     def option(self, name: str, read: Callable[[str], Any], usual: Any) -> Any:
         """Parse an option with ``read``, or return the default if it is absent. Raises BadScenario."""
@@ -123,7 +123,7 @@ def seconds(text: str) -> float:
         return float(text[:-2]) / 1000
     if text.endswith("s"):
         return float(text[:-1])
-    raise ValueError(f"a time needs its unit, as in {text}ms or {text}s")
+    raise ValueError(f"a time needs a unit, as in {text}ms or {text}s")
 
 
 def duration(time: float) -> str:
@@ -240,7 +240,7 @@ def _check_quorum(given: Command, options: Options, node_ids: tuple[int, ...]) -
     if options.votes and len(options.votes) != len(node_ids):
         raise BadScenario(f"{given}: votes needs one number for each node")
     if options.tie_breaker.isdecimal() and int(options.tie_breaker) not in node_ids:
-        raise BadScenario(f"{given}: tie_breaker names no node of the cluster")
+        raise BadScenario(f"{given}: tie_breaker is not a node of the cluster")
     if options.two_node and len(node_ids) != 2:
         raise BadScenario(f"{given}: two_node needs exactly two nodes")
 
@@ -250,7 +250,7 @@ def _knet(given: Command) -> KnetOptions | None:
         return None
     knet: KnetOptions = _values(given, KnetOptions())
     if not 1 <= knet.links <= LINKS_LIMIT or not 0 <= knet.preferred < knet.links:
-        raise BadScenario(f"{given}: there are 1 to {LINKS_LIMIT} links, and the preferred one is among them; they count from 0")
+        raise BadScenario(f"{given}: links must be 1 to {LINKS_LIMIT}, and preferred must be 0 to links - 1")
     return knet
 
 
@@ -294,7 +294,7 @@ def fault_of(given: Command, time: float, plan: Plan) -> Fault:
     if kind in service_faults.KINDS:
         given.allow(["for", "engine", "words"])
         if plan.services is None:
-            raise BadScenario(f"{given}: there is nothing above a bare ring; cluster wants services=yes")
+            raise BadScenario(f"{given}: this needs a cluster with services=yes")
         number = given.option("engine", service_faults.NAMES.index, 0) + len(service_faults.NAMES) * given.option("words", int, 0)
         return Fault(time, kind, lasting, nodes, number)
     number_name = _NUMBERS.get(kind)

@@ -71,7 +71,7 @@ class NamedPrograms:
     def _program(self, cluster: Cluster, command: Command) -> list[str]:
         node_id, name = _words(command, "a node and a name")
         if name in self._members:
-            raise BadScenario(f"{command}: there is a program {name} already")
+            raise BadScenario(f"{command}: program {name} already exists")
         try:
             self._members[name] = cluster.program(int(node_id))
         except (ValueError, KeyError) as error:
@@ -98,7 +98,7 @@ class NamedPrograms:
 
     def _called(self, command: Command, name: str) -> Member:
         if name not in self._members:
-            raise BadScenario(f"{command}: no program {name}; there are {', '.join(self._members) or 'none'}")
+            raise BadScenario(f"{command}: no program {name}; known programs: {', '.join(self._members) or 'none'}")
         return self._members[name]
 
     def news(self) -> Iterator[tuple[str, tuple[str, ...]]]:

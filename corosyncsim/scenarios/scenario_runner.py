@@ -103,12 +103,12 @@ class ScenarioRunner:
             self._struck().strike(fault_of(command, cluster.kernel.now, cluster.plan))
             return []
         if command.verb not in self._verbs:
-            raise BadScenario(f"{command}: no such command; there are cluster, {', '.join([*self._verbs, *KIND_OF_VERB])}")
+            raise BadScenario(f"{command}: no such command; choose from cluster, {', '.join([*self._verbs, *KIND_OF_VERB])}")
         return self._verbs[command.verb](cluster, command)
 
     def _made(self) -> Cluster:
         if self.cluster is None:
-            raise BadScenario("a scenario begins with a cluster command")
+            raise BadScenario("a scenario must begin with a cluster command")
         return self.cluster
 
     def _struck(self) -> Injector:
@@ -119,11 +119,11 @@ class ScenarioRunner:
     def _make(self, command: Command) -> None:
         plan, defect = plan_of(command)
         if defect and defect[0] not in NAMES:
-            raise BadScenario(f"{command}: no such defect; there are {', '.join(NAMES)}")
+            raise BadScenario(f"{command}: no such defect; choose from {', '.join(NAMES)}")
         if defect and needs_services(defect[0]) and plan.services is None:
-            raise BadScenario(f"{command}: this defect is above the ring; cluster wants services=yes")
+            raise BadScenario(f"{command}: this defect needs a cluster with services=yes")
         if defect and needs_links(defect[0]) and plan.knet is None:
-            raise BadScenario(f"{command}: this defect is in the links; cluster wants links=2")
+            raise BadScenario(f"{command}: this defect needs a cluster with knet links, such as links=2")
         adapt, prepare = changes(defect)
         self.cluster = Cluster(plan, self._sink, adapt, frames=self._frames)
         prepare(self.cluster)
@@ -151,19 +151,19 @@ class ScenarioRunner:
     def _send(self, cluster: Cluster, command: Command) -> list[str]:
         command.allow(("size", "times"))
         if not command.words:
-            raise BadScenario(f"{command}: send takes a node, and a name for the message where it has one")
+            raise BadScenario(f"{command}: send takes a node and an optional message name")
         node_id, *label = command.words
         self._node_ids(cluster, replace(command, words=(node_id,)))
         if not isinstance(cluster.programs, Programs):
-            raise BadScenario(f"{command}: in a cluster with services programs send: program, join, say")
+            raise BadScenario(f"{command}: with services=yes, use program, join and say instead of send")
         size, times = command.option("size", int, USUAL_SIZE), command.option("times", int, 1)
         if not SMALLEST <= size <= LARGEST:
-            raise BadScenario(f"{command}: a message has {SMALLEST} to {LARGEST} bytes")
+            raise BadScenario(f"{command}: size must be {SMALLEST} to {LARGEST} bytes")
         for count in range(1, times + 1):
             cluster.kernel.run_until(cluster.kernel.now)  # Run due actions first, as between two commands.
             message = cluster.programs.submit(int(node_id), size, safe=command.verb == "send-safe")
             if message is None:
-                return [f"node {node_id} is not there to send"]
+                return [f"node {node_id} cannot send: it is not running"]
             name = label[0] if label else f"m{len(self._labels) + 1}"
             self._labels[message] = f"{name}{count}" if label and times > 1 else name
         return []
@@ -178,7 +178,7 @@ class ScenarioRunner:
     def _run(self, cluster: Cluster, command: Command) -> list[str]:
         command.allow(())
         if len(command.words) != 1:
-            raise BadScenario(f"{command}: run takes one time, as in run 2s")
+            raise BadScenario(f"{command}: run takes one duration, as in run 2s")
         try:
             length = seconds(command.words[0])
         except ValueError as error:

@@ -251,7 +251,7 @@ class Population:
         answers = questions * len(self._cluster.nodes)
         drained_at = wait(lambda: sum(map(len, journal.examined.values())) == answers and not self.services.asking())
         if drained_at is None:
-            journal.unsettled.append(f"{sum(map(len, journal.examined.values()))} of {answers} last questions answered")
+            journal.unsettled.append(f"{sum(map(len, journal.examined.values()))} of {answers} final queries were answered")
         journal.leftover = [
             (node_id, f"pid {connection.client.pid} to {name}")
             for node_id, stack in self.services.stacks.items()
@@ -307,7 +307,7 @@ class Population:
             for journal in present:
                 seen = _view(journal)
                 if seen is None or sorted(seen) != places:
-                    reasons.append(f"{journal} in {group.decode()} sees {seen}, where {places} live")
+                    reasons.append(f"{journal} in {group.decode()} sees {seen} instead of {places}")
         return reasons
 
     def _unheard(self, words: dict[bytes, set[int]]) -> list[str]:

@@ -203,7 +203,7 @@ class Services:
         for node_id, stack in self.stacks.items():
             executive = stack.executive
             if executive.sync.in_process:
-                reasons.append(f"node {node_id} synchronises {executive.ring_id}: {executive.sync.phase.name.lower()}")
+                reasons.append(f"node {node_id} is synchronising {executive.ring_id}: {executive.sync.phase.name.lower()}")
             missing = [engine.name for engine in executive.engines.values() if not engine.running]
             if missing:
                 reasons.append(f"node {node_id} lacks {', '.join(missing)}")

@@ -46,7 +46,7 @@ def test_the_package_brings_the_command() -> None:
 def test_the_summary_says_what_was_run(level: str, capsys: pytest.CaptureFixture[str]) -> None:
     assert main([*SHORT, "--level", level]) == 0
     lines = capsys.readouterr().out.splitlines()
-    plans = [["4 runs,", "simulated hours,", "events"], ["one core:", "events/s,", "times real time"], ["in all:", "1 process"]]
+    plans = [["4 runs,", "simulated hours,", "events"], ["one core:", "events/s,", "times real time"], ["overall:", "1 process"]]
     plans += [["messages sent", "delivered", "configurations formed"], ["faults:", "×"], ["properties checked:"]]
     for words in plans:
         assert any(all(word in line for word in words) for line in lines), words
@@ -84,7 +84,7 @@ def test_the_figure_of_one_core_is_told_apart_from_what_all_did_together() -> No
     report, _ = execute(draw(1, (3, 3), 2.0))
     lines = list(summary([report, report], Spent(processor=2.0, elapsed=1.0, jobs=2)))
     assert lines[1].startswith(f"one core: {report.actions:,} events/s, {report.simulated:.1f} times real time")
-    assert lines[2].startswith(f"in all: {2 * report.actions:,} events/s")
+    assert lines[2].startswith(f"overall: {2 * report.actions:,} events/s")
     assert lines[2].endswith("2 processes")
 
 
@@ -117,7 +117,7 @@ def test_a_run_that_cannot_be_judged_costs_no_other_seed(
     assert "KeyError: 'an odd history'" in printed
     assert printed.startswith("seed 2:")
     assert "\n3 runs," in printed
-    assert printed.endswith("no violation\nNOT JUDGED: seed 2\n")
+    assert printed.endswith("no violation\nNOT CHECKED: seed 2\n")
 
 
 @pytest.mark.parametrize("jobs", series(["2", "1"]))

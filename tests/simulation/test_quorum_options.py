@@ -77,7 +77,7 @@ def test_seeds_draw_every_option_and_a_scenario_can_state_them():
         ("cluster services=yes device=disk", "device must be ffsplit or lms"),
         ("cluster services=yes tie_breaker=middle", "tie_breaker must be"),
         ("cluster services=yes votes=1,1", "one number for each node"),
-        ("cluster services=yes tie_breaker=9", "names no node"),
+        ("cluster services=yes tie_breaker=9", "is not a node of"),
         ("cluster services=yes two_node=yes", "exactly two nodes"),
         ("cluster rate=nan", "rate must"),
         ("cluster queue=0", "queue must be at least 1"),

@@ -43,7 +43,7 @@ def test_a_scenario_that_shows_something_else_is_noticed(tmp_path: Path, capsys:
 @pytest.mark.parametrize(
     ("text", "why"),
     [
-        ("run 1s", "begins with a cluster"),
+        ("run 1s", "must begin with a cluster"),
         ("cluster nodes=1,x", "nodes cannot be"),
         ("cluster speed=3", "no option speed"),
         ("cluster defect=none", "no such defect"),
@@ -53,14 +53,14 @@ def test_a_scenario_that_shows_something_else_is_noticed(tmp_path: Path, capsys:
         ("cluster\npause 9", "no node 9"),
         ("cluster\nmute 1", "needs frames="),
         ("cluster\nmute 1 frames=none", "frames cannot be"),
-        ("cluster\nrun 5", "needs its unit"),
+        ("cluster\nrun 5", "needs a unit"),
         ("cluster\npause one", "node ids"),
         ("cluster\nsend 1 'a", "closing quotation"),
         ("cluster\nsend", "takes a node"),
         ("cluster\nsend 1 a size=2", "4 to 1048560 bytes"),
         ("cluster\nprogram 1 a", "services=yes"),
         ("cluster\nkill-an-engine 1", "services=yes"),
-        ("cluster services=yes\nsend 1", "program, join, say"),
+        ("cluster services=yes\nsend 1", "program, join and say"),
         ("cluster services=yes\nsay a b", "no program a"),
     ],
 )

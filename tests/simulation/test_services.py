@@ -132,7 +132,7 @@ def test_a_stream_on_a_fast_ring_is_paced() -> None:
 
 def test_a_bare_ring_serves_no_programs() -> None:
     cluster = Cluster(draw(1, NODES, 1.0))
-    with pytest.raises(ValueError, match="give the plan services"):
+    with pytest.raises(ValueError, match="use a plan with services"):
         cluster.program(next(iter(cluster.nodes)))
 
 

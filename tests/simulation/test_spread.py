@@ -30,7 +30,7 @@ def test_results_come_in_the_order_of_the_things_and_an_error_belongs_to_its_own
 def test_a_process_that_dies_takes_no_other_with_it() -> None:
     done = list(each(squared, (4, 5, 6), 2))
     assert [one.result for one in done] == [16, None, 36]
-    assert done[1].failure == f"its process ended with status {-signal.SIGKILL}"
+    assert done[1].failure == f"its process exited with status {-signal.SIGKILL}"
 
 
 def test_whoever_stops_asking_ends_what_is_under_way() -> None:
