@@ -36,14 +36,27 @@ _MOVES = (
     ("corosyncd.daemon", "corosyncd.executive", "key_change"),
     ("corosyncd.daemon", "corosyncd.log", "log_relay"),
     ("corosyncd.keyspace", "corosyncd.icmap", "changes values"),
-    ("corosyncsim", "corosyncsim.injection", "defects faults injector link_defects link_faults mutations node_lists odd_nodes"),
-    ("corosyncsim", "corosyncsim.model", "bare kernel knet load node payload ring_user socket_buffer"),
-    ("corosyncsim", "corosyncsim.record", "group_views groups history overlap recorder timeline trace wiretap"),
+    ("corosyncsim", "corosyncsim.checkers", "overlap"),
+    ("corosyncsim", "corosyncsim.injection", "defects injector link_defects link_faults mutations node_lists"),
+    ("corosyncsim", "corosyncsim.model", "bare knet load node odd_nodes recorder ring_user socket_buffer"),
+    ("corosyncsim", "corosyncsim.plan", "faults"),
+    ("corosyncsim", "corosyncsim.record", "group_views groups history payload trace wiretap"),
     ("corosyncsim", "corosyncsim.scenarios", "scenario scenario_programs scenario_runner shrink"),
+    ("corosyncsim.device", "corosyncsim.services.device", "connection qdevice qnetd"),
+    ("corosyncsim.injection", "corosyncsim.model", "ageing odd_nodes"),
+    ("corosyncsim.injection", "corosyncsim.plan", "faults"),
+    ("corosyncsim.model", "corosyncsim", "kernel"),
+    ("corosyncsim.model", "corosyncsim.plan", "listing"),
+    ("corosyncsim.model", "corosyncsim.record", "payload"),
+    ("corosyncsim.record", "corosyncsim", "timeline"),
+    ("corosyncsim.record", "corosyncsim.checkers", "overlap"),
+    ("corosyncsim.record", "corosyncsim.model", "recorder"),
+    ("corosyncsim.services", "corosyncsim.plan", "options"),
     ("corosyncsim.services", "corosyncsim.record", "journal"),
 )
-MOVED = {f"{old}.{name}": f"{new}.{name}" for old, new, names in _MOVES for name in names.split()}
-_REMOVED_PACKAGES = ("corosyncd.keyspace",)
+_RENAMES = {"corosyncsim.services.defects": "corosyncsim.injection.service_defects", "corosyncsim.spread": "corosyncsim.parallel"}
+MOVED = {f"{old}.{name}": f"{new}.{name}" for old, new, names in _MOVES for name in names.split()} | _RENAMES
+_REMOVED_PACKAGES = ("corosyncd.keyspace", "corosyncsim.device")
 
 
 class MovedModules:

@@ -17,21 +17,21 @@ from time import perf_counter
 from corosyncd.extras import needs
 
 with needs("daemon"):
-    from corosyncsim.injection.faults import DISTANCES, Plan, draw
+    from corosyncsim import timeline
     from corosyncsim.injection.link_faults import draw_with_links
     from corosyncsim.injection.mutations import NAMES, Mutant, changes, needs_links, needs_services
     from corosyncsim.injection.node_lists import with_mistakes
     from corosyncsim.injection.quorum_plans import with_quorum
     from corosyncsim.injection.traffic import with_traffic
     from corosyncsim.model.knet import LINKS_LIMIT
-    from corosyncsim.record import timeline
+    from corosyncsim.parallel import Done, each
+    from corosyncsim.plan.faults import DISTANCES, Plan, draw
     from corosyncsim.record.history import History
     from corosyncsim.run import Report, execute
     from corosyncsim.scenarios.scenario import BadScenario
     from corosyncsim.scenarios.scenario_runner import perform, told
     from corosyncsim.scenarios.shrink import shrink
     from corosyncsim.services.service_faults import with_services
-    from corosyncsim.spread import Done, each
     from corosyncsim.summary import Spent, summary, unreached
 
 SEEDS_LIMIT = 1_000_000

@@ -10,18 +10,18 @@ from corosyncd.knet.knet import Knet
 from corosyncd.totem.config import TotemConfig, derive
 from corosyncd.totem.events import RingId
 from corosyncd.totem.ring import PAUSE_FRACTION, Ring
-from corosyncsim.injection import ageing
-from corosyncsim.injection.faults import Plan
-from corosyncsim.injection.odd_nodes import OddNodes, listing_at_start
+from corosyncsim.kernel import Kernel
+from corosyncsim.model import ageing
 from corosyncsim.model.inspector import Inspector
-from corosyncsim.model.kernel import Kernel
 from corosyncsim.model.knet import NETMTU, KnetLinks, config, damaged_in_clear, damaged_when_sealed, encryption, salts
 from corosyncsim.model.load import Programs
 from corosyncsim.model.node import MakeCore, MakeRingUser, Power, SimulatedNode
+from corosyncsim.model.odd_nodes import OddNodes, listing_at_start
+from corosyncsim.model.recorder import Recorder
 from corosyncsim.model.ring_user import RingCore
 from corosyncsim.network import Network
+from corosyncsim.plan.faults import Plan
 from corosyncsim.record.history import Process
-from corosyncsim.record.recorder import Recorder
 from corosyncsim.record.trace import Trace
 from corosyncsim.services.member import Member
 from corosyncsim.services.population import Population

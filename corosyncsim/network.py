@@ -20,7 +20,7 @@ from random import Random
 from typing import Final
 
 from corosyncd.transport.datagrams import ETHERNET_SEGMENT, trains
-from corosyncsim.model.kernel import Kernel
+from corosyncsim.kernel import Kernel
 
 WAY_DATAGRAMS_LIMIT: Final = 4096
 """Maximum datagrams in flight on one path. Further ones are dropped, as by a router whose queue is full."""

@@ -49,11 +49,11 @@ def simulated_cluster() -> Iterator[MakeCluster]:
     try:
         with needs("daemon"):
             from corosyncsim.cluster import Cluster
-            from corosyncsim.injection.faults import Plan
             from corosyncsim.network import Conditions
+            from corosyncsim.plan.faults import Plan
+            from corosyncsim.plan.options import Options
             from corosyncsim.run import violations_of
             from corosyncsim.scenarios.scenario import CONSENSUS_FACTOR, IDLE
-            from corosyncsim.services.options import Options
     except SystemExit as missing:
         raise pytest.fail.Exception(f"simulated_cluster: {missing}", pytrace=False) from None
 

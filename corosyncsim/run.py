@@ -16,14 +16,14 @@ from typing import Final
 from corosyncd.totem.events import RingId
 from corosyncd.totem.health_check import NOTICE_LIFETIME
 from corosyncsim.checkers import ON_BARE_RINGS, ON_WHOLE_NODES, Property, Violation, check_history
+from corosyncsim.checkers.overlap import quorum_overlap
 from corosyncsim.cluster import Cluster, wait
-from corosyncsim.injection.faults import Plan
 from corosyncsim.injection.injector import Injector
 from corosyncsim.model.node import MakeCore
 from corosyncsim.network import Counters
+from corosyncsim.plan.faults import Plan
 from corosyncsim.record.history import History, Quiet
 from corosyncsim.record.mechanisms import Mechanism
-from corosyncsim.record.overlap import quorum_overlap
 
 MEMBERSHIP_ROUNDS: Final = 3
 """Membership rounds allowed after the last fault: one that fails on stale information, one per partition, and one to merge."""

@@ -10,12 +10,12 @@ from corosyncd.totem.config import DEFAULTS
 from corosyncd.totem.events import Queue
 from corosyncd.totem.ring import Ring
 from corosyncsim.cluster import Cluster
-from corosyncsim.injection.faults import Load, Plan
 from corosyncsim.model.bare import Bare
-from corosyncsim.model.knet import KnetOptions
 from corosyncsim.model.node import MakeCore
-from corosyncsim.model.payload import NODES_LIMIT
 from corosyncsim.network import Conditions
+from corosyncsim.plan.faults import Load, Plan
+from corosyncsim.plan.options import KnetOptions
+from corosyncsim.record.payload import NODES_LIMIT
 
 SHORT_TIMERS: Final = {"token": 1800, "token_coefficient": 0, "token_retransmits_before_loss_const": 10}
 """The timer settings that ``corosyncctl config new`` writes."""

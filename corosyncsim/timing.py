@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import Final
 
 from corosyncd.totem.config import TotemConfig
-from corosyncsim.injection.faults import Plan
+from corosyncsim.plan.faults import Plan
+from corosyncsim.plan.options import SYNC_TIMEOUT, Options
 from corosyncsim.record.history import Timing
-from corosyncsim.services.options import SYNC_TIMEOUT, Options
 
 JOINS: Final = 4
 """Join intervals needed for all members to agree on their sets."""

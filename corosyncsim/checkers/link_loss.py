@@ -17,7 +17,7 @@ from typing import Final
 
 from corosyncd.totem.events import ConfigurationKind
 from corosyncsim.checkers.violation import Property, Violation
-from corosyncsim.injection import faults
+from corosyncsim.plan import faults
 from corosyncsim.record.history import Failed, History, Installed, Strike
 
 PROPERTY = Property(25, "no configuration changes for one lost link")

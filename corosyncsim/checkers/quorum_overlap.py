@@ -20,7 +20,7 @@ from typing import Final
 
 from corosyncsim.checkers.quorum import Belief, beliefs_of
 from corosyncsim.checkers.violation import Property, Violation
-from corosyncsim.injection import faults
+from corosyncsim.plan import faults
 from corosyncsim.record.history import Failed, History, Strike, Timing
 from corosyncsim.record.journal import Death, Journal, Poll
 

@@ -12,7 +12,7 @@ from typing import Final
 
 from coroipc.errors import Status
 from corosyncsim.checkers.violation import Property, Violation
-from corosyncsim.injection import faults
+from corosyncsim.plan import faults
 from corosyncsim.record.history import History
 from corosyncsim.record.journal import Answered, Asked
 from libvotequorum.messages import Request

@@ -13,7 +13,7 @@ from typing import Final
 
 from corosyncd.totem.events import ConfigurationKind
 from corosyncsim.checkers.violation import Property, Violation
-from corosyncsim.injection import faults
+from corosyncsim.plan import faults
 from corosyncsim.record.history import History, Installed, Process, Strike
 
 PROPERTY = Property(22, "one ring over links that are not transitive")

@@ -7,12 +7,12 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from corosyncsim.cluster import Cluster
-from corosyncsim.injection import faults
-from corosyncsim.injection.ageing import reuse_knet_sequences
-from corosyncsim.injection.faults import Fault
-from corosyncsim.injection.node_lists import RELOAD
+from corosyncsim.model.ageing import reuse_knet_sequences
 from corosyncsim.model.node import Power
 from corosyncsim.network import Network
+from corosyncsim.plan import faults
+from corosyncsim.plan.faults import Fault
+from corosyncsim.plan.listing import RELOAD
 from corosyncsim.services import service_faults
 
 Undo = Callable[[], None]

@@ -9,9 +9,9 @@ from typing import Final
 from corosyncd.knet.config import LinkMode
 from corosyncd.totem.config import DEFAULTS
 from corosyncsim.checkers.link_loss import LOSSES
-from corosyncsim.injection import faults
-from corosyncsim.injection.faults import Fault, Plan, draw
-from corosyncsim.model.knet import KnetOptions
+from corosyncsim.plan import faults
+from corosyncsim.plan.faults import Fault, Plan, draw
+from corosyncsim.plan.options import KnetOptions
 
 LEAST_TOKEN: Final = 1000
 """Minimum token timeout in milliseconds. The ping interval is a quarter of it, and knet rejects much shorter intervals."""

@@ -8,10 +8,10 @@ from typing import Final
 from corosyncsim.cluster import Cluster
 from corosyncsim.injection import defects as ring
 from corosyncsim.injection import link_defects as links
+from corosyncsim.injection import service_defects as services
 from corosyncsim.model.node import MakeCore
-from corosyncsim.services import defects as above
 
-NAMES: Final = (*ring.DEFECTS, *links.DEFECTS, *above.DEFECTS)
+NAMES: Final = (*ring.DEFECTS, *links.DEFECTS, *services.DEFECTS)
 Mutant = tuple[str, int]
 """The name of a defect, and the node that has it."""
 Changes = tuple[Callable[[MakeCore], MakeCore] | None, Callable[[Cluster], None]]
@@ -27,12 +27,12 @@ def changes(mutant: Mutant | None) -> Changes:
         return ring.DEFECTS[name].adapt(node_id), lambda cluster: None
     if name in links.DEFECTS:
         return None, links.spoil(name, node_id)
-    return None, above.DEFECTS[name].spoil(node_id)
+    return None, services.DEFECTS[name].spoil(node_id)
 
 
 def needs_services(name: str) -> bool:
     """Return whether the defect is in the executive or an engine."""
-    return name in above.DEFECTS
+    return name in services.DEFECTS
 
 
 def needs_links(name: str) -> bool:

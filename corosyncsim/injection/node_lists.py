@@ -12,32 +12,27 @@ from dataclasses import replace
 from random import Random
 from typing import Final
 
-from corosyncsim.injection.faults import Fault, Load, Plan
-from corosyncsim.model.listing import Listing as Listing
-from corosyncsim.model.listing import Mistake as Mistake
-
-OWN_ID, OTHER_ID, OWN_SWAPPED, OTHERS_SWAPPED, ADDRESS, MISSING, EXTRA, ORDER = (
-    "its own id is wrong",
-    "another's id is wrong",
-    "its own id and another's are swapped",
-    "the ids of two others are swapped",
-    "two nodes have one address",
-    "a node is missing",
-    "a node too many",
-    "another order",
+from corosyncsim.plan.faults import Fault, Load, Plan
+from corosyncsim.plan.listing import (
+    ADDRESS,
+    EXTRA,
+    HARMLESS,
+    KINDS,
+    MISSING,
+    ORDER,
+    OTHER_ID,
+    OTHERS_SWAPPED,
+    OWN_ID,
+    OWN_SWAPPED,
+    RELOAD,
+    Listing,
+    Mistake,
 )
-KINDS: Final = (OWN_ID, OTHER_ID, OWN_SWAPPED, OTHERS_SWAPPED, ADDRESS, MISSING, EXTRA, ORDER)
-HARMLESS: Final = frozenset((EXTRA, ORDER))
-RELOAD: Final = "reload of a wrong node list"
+
 NOBODY: Final = 60
 """Higher than every node id and host number in a simulated cluster."""
 STEADY: Final = Load(pause=0.1, burst=1, large=0.0, largest=0, answers=0.0)
 """A continuous load, so that a stalled ring shows up as a gap in deliveries."""
-
-
-def true_listing(hosts: Sequence[int]) -> Listing:
-    """Return the correct node list."""
-    return Listing({host: host for host in hosts})
 
 
 def mistake(random: Random, hosts: Sequence[int], right: Sequence[int], host: int, kind: str) -> Mistake:

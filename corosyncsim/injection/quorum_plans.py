@@ -7,9 +7,9 @@ from dataclasses import replace
 from random import Random
 from typing import Final
 
-from corosyncsim.injection import faults
-from corosyncsim.injection.faults import Fault, Plan
-from corosyncsim.services.options import Options
+from corosyncsim.plan import faults
+from corosyncsim.plan.faults import Fault, Plan
+from corosyncsim.plan.options import Options
 from corosyncsim.services.service_faults import NAMES
 
 OF_TWO_NODES: Final = ("majority", "weights", "two_node", "two_node", "tie_breaker", "ffsplit", "ffsplit", "lms")

@@ -8,8 +8,8 @@ from random import Random
 from statistics import mean
 from typing import Final
 
-from corosyncsim.injection.faults import STORM, Fault, Plan
-from corosyncsim.services.options import BATCHES
+from corosyncsim.plan.faults import STORM, Fault, Plan
+from corosyncsim.plan.options import BATCHES
 from corosyncsim.services.population import HUGE
 from corosyncsim.services.service_faults import STREAM
 

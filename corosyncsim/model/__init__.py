@@ -1,1 +1,1 @@
-"""The simulated world: virtual time, nodes and their workload."""
+"""Simulated nodes, the recorder that observes them, and the workload of a bare ring."""

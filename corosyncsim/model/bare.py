@@ -7,11 +7,11 @@ from math import inf
 from struct import Struct
 
 from corosyncd.totem.events import Configuration, ConfigurationKind, Group, Queue
-from corosyncsim.model import payload
 from corosyncsim.model.node import Power, SimulatedNode
+from corosyncsim.model.recorder import Recorder
 from corosyncsim.model.ring_user import RingCore
+from corosyncsim.record import payload
 from corosyncsim.record.history import Message
-from corosyncsim.record.recorder import Recorder
 
 _BARRIER_RING = Struct("<IQ")
 """The ring id in a barrier message, which distinguishes it from the barriers of earlier rings."""

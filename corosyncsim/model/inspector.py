@@ -8,10 +8,10 @@ from corosyncd.knet.knet import Knet
 from corosyncd.totem.ring import Ring
 from corosyncd.totem.state import RingState, State
 from corosyncsim.checkers.ring_rules import Progress
+from corosyncsim.model.recorder import Recorder
 from corosyncsim.model.ring_user import RingCore
 from corosyncsim.record.mechanisms import Mechanism
 from corosyncsim.record.process import Process
-from corosyncsim.record.recorder import Recorder
 from corosyncsim.record.wiretap import since
 
 

@@ -7,13 +7,12 @@ place of each link's socket.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
 from functools import cache
 from hashlib import shake_256
 from random import Random
 from typing import Final
 
-from corosyncd.knet.config import KnetConfig, LinkConfig, LinkMode
+from corosyncd.knet.config import KnetConfig, LinkConfig
 from corosyncd.knet.crypto import Crypto, Encryption
 from corosyncd.knet.knet import Knet
 from corosyncd.knet.packets import UDP_HEADER
@@ -21,6 +20,7 @@ from corosyncd.log.event import LogEvent
 from corosyncd.transport.backlog import Destination, SendBacklog
 from corosyncd.transport.datagrams import LARGEST_TRAIN
 from corosyncsim.network import FRAME_TYPE_OFFSET, Network
+from corosyncsim.plan.options import KnetOptions
 
 LINKS_LIMIT: Final = 8
 NETMTU: Final = 65536
@@ -29,26 +29,6 @@ PONG_COUNT: Final = 2
 HEADERS: Final = 20 + UDP_HEADER
 KEY_SIZE: Final = 256
 LARGEST_DAMAGED: Final = 2000
-
-
-@dataclass(frozen=True, slots=True)
-class KnetOptions:
-    """The knet settings of a run. All other settings have their defaults."""
-
-    links: int = 1
-    mode: LinkMode = LinkMode.PASSIVE
-    preferred: int = 0
-    """The link with the highest priority."""
-    encrypted: bool = False
-    """Whether to use aes256 and sha256."""
-    knet_mtu: int = 0
-    """IP packet size, or 0 for path MTU discovery."""
-    interface_mtu: int = 1500
-
-    def __str__(self) -> str:
-        mtu = f", knet_mtu {self.knet_mtu}" if self.knet_mtu else ""
-        sealed = "encrypted" if self.encrypted else "in clear"
-        return f"{self.links} links, {sealed}, {self.mode.value}, link {self.preferred} preferred{mtu}, MTU {self.interface_mtu}"
 
 
 @cache

@@ -7,13 +7,13 @@ from random import Random
 from typing import Final
 
 from corosyncd.totem.events import Queue
-from corosyncsim.injection.faults import Fault, Load
 from corosyncsim.model.bare import Bare
 from corosyncsim.model.node import SimulatedNode
-from corosyncsim.model.payload import SMALLEST
 from corosyncsim.model.ring_user import RingCore
 from corosyncsim.model.world import World
+from corosyncsim.plan.faults import Fault, Load
 from corosyncsim.record.history import Message, Process
+from corosyncsim.record.payload import SMALLEST
 
 WAITING_LIMIT: Final = 60
 """Maximum undelivered messages per node. The workload stops submitting at this limit."""

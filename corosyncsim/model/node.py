@@ -24,15 +24,15 @@ from corosyncd.totem.events import (
 )
 from corosyncd.totem.node_list import contradictions
 from corosyncd.transport.datagrams import RECEIVE_BATCH, ends_with_token
-from corosyncsim.injection.node_lists import Listing
+from corosyncsim.kernel import Kernel
 from corosyncsim.model.inspector import Inspector
-from corosyncsim.model.kernel import Kernel
 from corosyncsim.model.knet import KnetLinks
+from corosyncsim.model.recorder import Recorder
 from corosyncsim.model.ring_user import RingCore, RingUser
 from corosyncsim.model.socket_buffer import SocketBuffer
 from corosyncsim.network import Network
+from corosyncsim.plan.listing import Listing
 from corosyncsim.record.history import Process
-from corosyncsim.record.recorder import Recorder
 
 
 class Power(Enum):

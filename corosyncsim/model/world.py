@@ -6,10 +6,10 @@ from typing import Protocol
 
 from corosyncd.knet.crypto import Encryption
 from corosyncd.totem.config import TotemConfig
-from corosyncsim.injection.faults import Plan
-from corosyncsim.model.kernel import Kernel
+from corosyncsim.kernel import Kernel
 from corosyncsim.model.node import SimulatedNode
-from corosyncsim.record.recorder import Recorder
+from corosyncsim.model.recorder import Recorder
+from corosyncsim.plan.faults import Plan
 from corosyncsim.record.trace import Trace
 
 

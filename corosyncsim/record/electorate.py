@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from itertools import chain, repeat
 
+from corosyncsim.plan.options import Options
 from corosyncsim.record.mechanisms import Mechanism
-from corosyncsim.services.options import Options
 
 
 class Electorate:

@@ -11,11 +11,11 @@ from zlib import crc32
 
 from coroipc.messages import status_of
 from corosyncd.totem.events import RingId
-from corosyncsim.model.kernel import Kernel
+from corosyncsim.kernel import Kernel
+from corosyncsim.plan.options import Options
 from corosyncsim.record.electorate import Electorate
 from corosyncsim.record.process import Process
 from corosyncsim.record.trace import Trace
-from corosyncsim.services.options import Options
 from libcmap.session import KeyChange
 from libcpg.messages import ConfigurationChange, Deliver, TotemConfiguration
 from libquorum.messages import NodeListNotification, QuorumNotification

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from hashlib import sha256
 
-from corosyncsim.model.kernel import Kernel
+from corosyncsim.kernel import Kernel
 
 
 class Trace:

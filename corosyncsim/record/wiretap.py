@@ -11,11 +11,10 @@ from struct import Struct, error
 from typing import Final, NamedTuple
 
 from corosyncd.totem.events import RingId
-from corosyncsim.model.payload import identity
 from corosyncsim.record.history import Message
+from corosyncsim.record.payload import identity
 
 TOKEN, MCAST, MERGE_DETECT, JOIN, COMMIT, HOLD_CANCEL = range(6)
-TYPE_NAMES: Final = ("token", "mcast", "merge", "join", "commit", "cancel")
 NEVER: Final = 0xFFFFFFFF
 """The aru of a ring's first token, which precedes every sequence number."""
 

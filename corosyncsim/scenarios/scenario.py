@@ -4,7 +4,7 @@ A file consists of blocks separated by blank lines. A block has comment lines (`
 expected output. A command is a verb followed by words and ``option=value`` pairs. A prefix such as ``@800ms`` first advances the
 clock to that time. Times need a unit, ``ms`` or ``s``.
 
-Every fault kind in ``corosyncsim.injection.faults`` is a verb, with hyphens for spaces. It takes the affected nodes, a duration
+Every fault kind in ``corosyncsim.plan.faults`` is a verb, with hyphens for spaces. It takes the affected nodes, a duration
 ``for=`` (default: until ``heal``) and options specific to the kind. ``corosyncsim.scenarios.scenario_runner`` defines the other
 verbs.
 """
@@ -18,14 +18,13 @@ from dataclasses import dataclass, field, fields, replace
 from enum import Enum
 from typing import Any, Final
 
-from corosyncsim.injection import faults
-from corosyncsim.injection.faults import Fault, Load, Plan
 from corosyncsim.injection.link_faults import OF_NETWORKS
-from corosyncsim.model.knet import LINKS_LIMIT, KnetOptions
+from corosyncsim.model.knet import LINKS_LIMIT
 from corosyncsim.network import Conditions
-from corosyncsim.record.wiretap import TYPE_NAMES
+from corosyncsim.plan import faults
+from corosyncsim.plan.faults import TYPE_NAMES, Fault, Load, Plan
+from corosyncsim.plan.options import KnetOptions, Options
 from corosyncsim.services import service_faults
-from corosyncsim.services.options import Options
 
 SEPARATOR: Final = "----"
 KIND_OF_VERB: Final[Mapping[str, str]] = {

@@ -30,8 +30,8 @@ from corosyncsim.cluster import Cluster
 from corosyncsim.injection.injector import Injector
 from corosyncsim.injection.mutations import NAMES, changes, needs_links, needs_services
 from corosyncsim.model.load import Programs
-from corosyncsim.model.payload import LARGEST, SMALLEST
 from corosyncsim.record.history import Delivered, Event, Failed, Installed, Message, Process
+from corosyncsim.record.payload import LARGEST, SMALLEST
 from corosyncsim.run import Report, judge, merge_bound, quiet_phase, raised_by
 from corosyncsim.scenarios.scenario import (
     KIND_OF_VERB,

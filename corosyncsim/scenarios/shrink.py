@@ -14,17 +14,17 @@ from itertools import count, groupby, pairwise
 from typing import Final
 
 from corosyncsim.cluster import Cluster
-from corosyncsim.injection import faults
-from corosyncsim.injection.faults import Plan
 from corosyncsim.injection.injector import Injector
 from corosyncsim.injection.mutations import Mutant, changes
 from corosyncsim.model.load import Programs
 from corosyncsim.network import Conditions
+from corosyncsim.plan import faults
+from corosyncsim.plan.faults import Plan
+from corosyncsim.plan.options import Options
 from corosyncsim.run import starts
 from corosyncsim.scenarios.scenario import KIND_OF_VERB, Block, Command, cluster_of, duration, seconds, strike_of, text_of
 from corosyncsim.scenarios.scenario_programs import of_their_programs, steps_of
 from corosyncsim.scenarios.scenario_runner import USUAL_SIZE, ScenarioRunner
-from corosyncsim.services.options import Options
 
 RUNS_LIMIT: Final = 400
 """Maximum number of candidates to try."""

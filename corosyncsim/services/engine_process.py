@@ -17,7 +17,7 @@ from corosyncd.link.codec import TO_ENGINE, TO_EXECUTIVE
 from corosyncd.link.frame_writer import FrameWriter
 from corosyncd.link.frames import Frame, decode
 from corosyncd.log.event import LogEvent
-from corosyncsim.model.kernel import Kernel
+from corosyncsim.kernel import Kernel
 from corosyncsim.services.connections import Connections, Peer
 
 

@@ -14,14 +14,14 @@ from typing import Any, Final
 from coroipc.errors import Interrupted, NotExist, TryAgain
 from coroipc.library import Sleep, call
 from coroipc.map_values import ValueType
-from corosyncsim.device.qdevice import QuorumDevice
 from corosyncsim.model.node import Power, SimulatedNode
 from corosyncsim.model.ring_user import RingCore
 from corosyncsim.model.world import World
+from corosyncsim.plan.options import BATCHES, Options
 from corosyncsim.record.history import Message, Process
 from corosyncsim.record.journal import Changed, ClientJournal, Heard, Place
+from corosyncsim.services.device.qdevice import QuorumDevice
 from corosyncsim.services.member import AGAIN, Member
-from corosyncsim.services.options import BATCHES, Options
 from corosyncsim.services.program import Park, Program, ReadEvent, Script, patiently
 from corosyncsim.services.service_faults import ServiceFaultInjector
 from corosyncsim.services.services import Services

@@ -12,7 +12,7 @@ from typing import Any, Final, NamedTuple, Protocol
 
 from coroipc.errors import CorosyncError, LibraryError, TryAgain
 from coroipc.library import Call, OneWay, Sleep, Step
-from corosyncsim.model.kernel import Kernel
+from corosyncsim.kernel import Kernel
 from corosyncsim.record.history import Process
 from corosyncsim.record.journal import ClientJournal
 from corosyncsim.services.connections import Connection, Peer

@@ -13,11 +13,11 @@ from random import Random
 from typing import Final
 
 from corosyncd.icmap.values import uint32
-from corosyncsim.device.qdevice import QuorumDevice
-from corosyncsim.injection.faults import DEVICE_CUT, DISTANCES, KILL_ENGINE, MACHINE_PAUSE, PROGRAM_STALL, STALL, Fault, Plan
 from corosyncsim.model.node import Power
+from corosyncsim.plan.faults import DEVICE_CUT, DISTANCES, KILL_ENGINE, MACHINE_PAUSE, PROGRAM_STALL, STALL, Fault, Plan
+from corosyncsim.plan.options import BATCHES, Options
+from corosyncsim.services.device.qdevice import QuorumDevice
 from corosyncsim.services.member import Member
-from corosyncsim.services.options import BATCHES, Options
 from corosyncsim.services.services import Services
 from corosyncsim.services.stack import ENGINES, SETTINGS_PREFIX
 
@@ -40,7 +40,7 @@ SETTINGS: Final = tuple(SETTINGS_PREFIX + name for name in ("one", "two", "three
 def with_services(plan: Plan, distance: str = "site") -> Plan:
     """Add services and their faults to a plan, and thin out the ring's faults so that synchronisation can complete.
 
-    The clients' total load stays within the limit for ``distance`` (``corosyncsim.injection.faults.DISTANCES``).
+    The clients' total load stays within the limit for ``distance`` (``corosyncsim.plan.faults.DISTANCES``).
     """
     random = Random(plan.seed * 2_654_435_761 + 2)
     token = plan.timeouts["token"] / 1000

@@ -18,11 +18,11 @@ from corosyncsim.model.knet import encryption
 from corosyncsim.model.node import Power, SimulatedNode
 from corosyncsim.model.ring_user import RingCore
 from corosyncsim.model.world import World
+from corosyncsim.plan.options import SYNC_TIMEOUT, Options
 from corosyncsim.record.electorate import Electorate
 from corosyncsim.record.history import Process
 from corosyncsim.record.journal import ClientJournal, Journal, NodeEvent
 from corosyncsim.services.connections import Peer
-from corosyncsim.services.options import SYNC_TIMEOUT, Options
 from corosyncsim.services.program import Program, ReadEvent, Script
 from corosyncsim.services.round_watch import RoundWatch
 from corosyncsim.services.stack import Stack

@@ -43,17 +43,17 @@ from corosyncd.totem.config import TotemConfig
 from corosyncd.totem.events import NO_RING, Configuration, ConfigurationKind, Group, Queue, RingId
 from corosyncd.totem.packing import GROUP_HEADERS
 from corosyncd.totem.ring import Ring
-from corosyncsim.model.kernel import Kernel
+from corosyncsim.kernel import Kernel
 from corosyncsim.model.knet import salts
 from corosyncsim.model.node import Power, SimulatedNode
 from corosyncsim.model.ring_user import RingCore
+from corosyncsim.plan.options import Options
 from corosyncsim.record.history import Process
 from corosyncsim.record.journal import Death, Decided, Departed, GivenUp, Journal, Keyed, NodeEvent, Reloaded, Synchronised
 from corosyncsim.record.mechanisms import Mechanism
 from corosyncsim.record.trace import Trace
 from corosyncsim.services.connections import Peer
 from corosyncsim.services.engine_process import EngineProcess
-from corosyncsim.services.options import Options
 from corosyncsim.services.round_watch import RoundWatch
 
 ENGINES: Final[tuple[type[Engine], ...]] = (CmapEngine, CfgEngine, CpgEngine, VoteQuorumEngine, QuorumEngine)

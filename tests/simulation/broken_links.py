@@ -18,9 +18,9 @@ from random import Random
 from typing import Final
 
 from corosyncd.totem.events import ConfigurationKind
-from corosyncsim.injection import faults
-from corosyncsim.injection.faults import Fault, Load, Plan
 from corosyncsim.network import Conditions
+from corosyncsim.plan import faults
+from corosyncsim.plan.faults import Fault, Load, Plan
 from corosyncsim.record.history import History, Installed
 from corosyncsim.run import execute
 

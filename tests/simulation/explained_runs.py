@@ -15,13 +15,13 @@ from corosyncctl.diagnose.events import Event, event
 from corosyncd.knet.crypto import Crypto
 from corosyncd.knet.knet import Knet
 from corosyncsim.cluster import Cluster
-from corosyncsim.injection import faults
-from corosyncsim.injection.faults import Fault, Load, Plan
 from corosyncsim.injection.injector import Injector
-from corosyncsim.model.knet import KnetOptions, encryption, salts
+from corosyncsim.model.knet import encryption, salts
 from corosyncsim.model.node import Power
 from corosyncsim.network import Conditions
-from corosyncsim.services.options import Options
+from corosyncsim.plan import faults
+from corosyncsim.plan.faults import Fault, Load, Plan
+from corosyncsim.plan.options import KnetOptions, Options
 from corosyncsim.services.population import Population
 from libcfg import messages as cfg
 from libcpg.messages import decode_event

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from corosyncd.totem.events import ConfigurationKind
 from corosyncsim.cluster import Cluster
-from corosyncsim.injection import faults
-from corosyncsim.injection.faults import Fault, Load, Plan
 from corosyncsim.network import Conditions
+from corosyncsim.plan import faults
+from corosyncsim.plan.faults import Fault, Load, Plan
 from corosyncsim.record.history import Installed
 
 NODES = (1, 2, 3)

@@ -1,10 +1,10 @@
 """Idle clusters of whole nodes on a LAN, for what is claimed of quorum."""
 
-from corosyncsim.injection.faults import Fault, Plan
 from corosyncsim.network import Conditions
+from corosyncsim.plan.faults import Fault, Plan
+from corosyncsim.plan.options import Options
 from corosyncsim.record.journal import Decided
 from corosyncsim.scenarios.scenario import IDLE
-from corosyncsim.services.options import Options
 
 TIMEOUTS = {"token": 1000, "token_coefficient": 0}
 SETTLED = 4.0

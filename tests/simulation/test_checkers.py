@@ -8,7 +8,7 @@ import pytest
 
 from corosyncd.totem.events import ConfigurationKind
 from corosyncsim.checkers import ABOVE_THE_RING, HISTORY_CHECKERS, Violation, node_lists
-from corosyncsim.injection import faults
+from corosyncsim.plan import faults
 from corosyncsim.record.history import (
     Delivered,
     Failed,

@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from corosyncsim.__main__ import EXIT_INTERRUPTED, main
-from corosyncsim.injection.faults import Plan, draw
+from corosyncsim.plan.faults import Plan, draw
 from corosyncsim.record.history import History
 from corosyncsim.record.mechanisms import Mechanism
 from corosyncsim.run import Report, execute

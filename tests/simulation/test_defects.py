@@ -15,10 +15,10 @@ from pathlib import Path
 import pytest
 
 from corosyncsim.checkers import ABOVE_THE_RING, PROPERTIES, link_loss, node_lists
-from corosyncsim.injection import faults
 from corosyncsim.injection.defects import DEFECTS, Defect
-from corosyncsim.injection.faults import Fault, Load, Plan
 from corosyncsim.network import Conditions
+from corosyncsim.plan import faults
+from corosyncsim.plan.faults import Fault, Load, Plan
 from corosyncsim.run import Report, execute
 from tests.simulation.failover_scenarios import suspecting
 from tests.support.series import series

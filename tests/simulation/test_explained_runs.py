@@ -8,7 +8,7 @@ from typing import Final
 import pytest
 
 from corosyncctl.diagnose.causes import Cause, Confidence, why_left
-from corosyncsim.injection import faults
+from corosyncsim.plan import faults
 from tests.simulation.explained_runs import KILL, OTHER_KEY, run
 from tests.support.series import series
 

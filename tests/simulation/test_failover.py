@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 
 from corosyncd.totem.ring import Ring
+from corosyncsim.checkers.overlap import quorum_overlap
 from corosyncsim.cluster import Cluster
-from corosyncsim.injection import faults
-from corosyncsim.injection.faults import Fault, Load
-from corosyncsim.record.overlap import quorum_overlap
+from corosyncsim.plan import faults
+from corosyncsim.plan.faults import Fault, Load
 from corosyncsim.run import execute
 from tests.simulation.failover_scenarios import BUSY, IDLE, NODES, TOKEN, configurations, formed, plan
 from tests.support.series import series

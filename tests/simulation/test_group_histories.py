@@ -8,11 +8,11 @@ import pytest
 
 from corosyncd.totem.events import RingId
 from corosyncsim.checkers import check_history, group_changes, quorum
+from corosyncsim.checkers.overlap import longest_overlap
 from corosyncsim.checkers.quorum import Belief
 from corosyncsim.record import groups
 from corosyncsim.record.group_views import Address, Changed, DeliveredMessage, Program, RingChange
 from corosyncsim.record.history import Quiet
-from corosyncsim.record.overlap import longest_overlap
 
 R1, R2, R3 = RingId(1, 8), RingId(1, 12), RingId(3, 12)
 QUIET = Quiet(0.0, 10.0, 1.0, 10.0, 2.0, (), ())

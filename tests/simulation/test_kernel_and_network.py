@@ -8,11 +8,13 @@ import pytest
 
 from corosyncd.totem.events import RingId
 from corosyncsim.cluster import Cluster
-from corosyncsim.injection import faults
-from corosyncsim.injection.faults import KINDS, Fault, draw
 from corosyncsim.injection.injector import Injector
-from corosyncsim.model.kernel import Kernel, Stuck
-from corosyncsim.model.payload import (
+from corosyncsim.kernel import Kernel, Stuck
+from corosyncsim.network import WAY_DATAGRAMS_LIMIT, Bottleneck, Conditions, Network
+from corosyncsim.plan import faults
+from corosyncsim.plan.faults import KINDS, Fault, draw
+from corosyncsim.record.history import Message, Process, RingNames
+from corosyncsim.record.payload import (
     EARLY_LIVES,
     LARGEST,
     LATE_MESSAGES_LIMIT,
@@ -22,8 +24,6 @@ from corosyncsim.model.payload import (
     body,
     identity,
 )
-from corosyncsim.network import WAY_DATAGRAMS_LIMIT, Bottleneck, Conditions, Network
-from corosyncsim.record.history import Message, Process, RingNames
 from corosyncsim.run import execute
 
 Arrival = tuple[float, int, bytes, int]

@@ -6,12 +6,12 @@ import pytest
 
 from corosyncd.totem.config import DEFAULTS
 from corosyncsim.checkers import link_loss
-from corosyncsim.injection import faults
-from corosyncsim.injection.faults import Fault, Load, Plan
 from corosyncsim.injection.link_defects import spoil
 from corosyncsim.injection.link_faults import SETTLED, draw_with_links
-from corosyncsim.model.knet import KnetOptions
 from corosyncsim.network import Conditions
+from corosyncsim.plan import faults
+from corosyncsim.plan.faults import Fault, Load, Plan
+from corosyncsim.plan.options import KnetOptions
 from corosyncsim.run import Report, execute
 from tests.support.series import series
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from corosyncsim.injection import faults
-from corosyncsim.injection.faults import Fault, Load, Plan
 from corosyncsim.network import Conditions
+from corosyncsim.plan import faults
+from corosyncsim.plan.faults import Fault, Load, Plan
 from corosyncsim.run import execute
 from tests.simulation.broken_links import GRAPHS as PROMISED
 from tests.simulation.broken_links import promised

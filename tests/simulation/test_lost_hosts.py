@@ -6,7 +6,7 @@ import pytest
 
 from corosyncctl.commands.new_cluster import FAILURE_TIMERS
 from corosyncd.totem.events import ConfigurationKind
-from corosyncsim.model.knet import KnetOptions
+from corosyncsim.plan.options import KnetOptions
 from corosyncsim.record.history import Installed
 from corosyncsim.run import violations_of
 from tests.simulation.failover_scenarios import configurations, formed, plan

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from corosyncsim.injection.faults import draw
 from corosyncsim.injection.node_lists import with_mistakes
+from corosyncsim.plan.faults import draw
 from corosyncsim.run import execute
 from tests.support.series import series
 

@@ -11,7 +11,7 @@ def test_checkers_take_only_data_types_from_the_daemon():
     package = Path(corosyncsim.__file__).parent
     imported = {
         alias.name
-        for path in (*package.glob("checkers/*.py"), *package.glob("record/*.py"))
+        for path in (*package.glob("checkers/*.py"), *package.glob("record/*.py"), package / "model/recorder.py")
         for node in ast.walk(ast.parse(path.read_text()))
         if isinstance(node, ast.ImportFrom) and (node.module or "").startswith("corosyncd")
         for alias in node.names

@@ -6,8 +6,8 @@ import pytest
 
 from corosyncctl.commands.new_cluster import FAILURE_TIMERS, LINK_TIMERS
 from corosyncd.knet.config import LinkConfig
-from corosyncsim.model.knet import KnetOptions
 from corosyncsim.network import Conditions
+from corosyncsim.plan.options import KnetOptions
 from tests.simulation.failover_scenarios import BUSY, IDLE, configurations, formed, plan
 from tests.support.series import series
 

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from corosyncsim.model.knet import KnetOptions
+from corosyncsim.plan.options import KnetOptions
 from corosyncsim.run import violations_of
 from tests.simulation.failover_scenarios import NODES, formed, plan
 

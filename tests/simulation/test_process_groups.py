@@ -6,7 +6,7 @@ import pytest
 
 from corosyncd.totem.events import ConfigurationKind, RingId
 from corosyncsim.checkers import process_groups
-from corosyncsim.model.kernel import Kernel
+from corosyncsim.kernel import Kernel
 from corosyncsim.record.history import Event, Failed, History, Installed, Process, Ring
 from corosyncsim.record.journal import Changed, ClientJournal, Heard, Journal, RingTold, Sent
 from corosyncsim.record.trace import Trace

@@ -3,13 +3,13 @@
 import pytest
 
 from corosyncsim.__main__ import CAMPAIGN, _parser, _plan
-from corosyncsim.injection.faults import DEVICE_CUT, LEAVE, PARTITION, PAUSE
+from corosyncsim.injection.service_defects import DEFECTS
+from corosyncsim.plan.faults import DEVICE_CUT, LEAVE, PARTITION, PAUSE
 from corosyncsim.record.mechanisms import Mechanism
 from corosyncsim.run import execute
 from corosyncsim.scenarios.scenario import BadScenario, Command, cluster_of, command, plan_of
 from corosyncsim.scenarios.scenario_runner import perform
 from corosyncsim.scenarios.shrink import Script
-from corosyncsim.services.defects import DEFECTS
 from tests.simulation.quorum_scenarios import outage, plan, quorate_nodes
 from tests.support.series import series
 

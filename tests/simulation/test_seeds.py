@@ -10,9 +10,9 @@ import pytest
 
 from corosyncd.totem import operational, pacing
 from corosyncsim.__main__ import EXIT_READER_GONE, main
-from corosyncsim.injection import faults
-from corosyncsim.injection.faults import Fault, Load, Plan, draw
 from corosyncsim.network import Conditions
+from corosyncsim.plan import faults
+from corosyncsim.plan.faults import Fault, Load, Plan, draw
 from corosyncsim.run import execute
 from tests.support.series import series
 

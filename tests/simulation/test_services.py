@@ -9,13 +9,13 @@ import sys
 import pytest
 
 from corosyncsim.cluster import Cluster
-from corosyncsim.injection.faults import Load, Plan, draw
 from corosyncsim.network import Conditions
+from corosyncsim.plan.faults import Load, Plan, draw
+from corosyncsim.plan.options import Options
 from corosyncsim.record.mechanisms import Mechanism
 from corosyncsim.run import execute
 from corosyncsim.scenarios.scenario_runner import perform
 from corosyncsim.services.member import Member
-from corosyncsim.services.options import Options
 from corosyncsim.services.population import Population
 from corosyncsim.services.service_faults import with_services
 from corosyncsim.services.stack import Stack

@@ -9,9 +9,9 @@ import pytest
 
 from corosyncsim.__main__ import main
 from corosyncsim.checkers import ABOVE_THE_RING, PROPERTIES
-from corosyncsim.injection.faults import CRASH, DEVICE_CUT, MACHINE_PAUSE, PARTITION, STALL, Fault, Plan, draw
+from corosyncsim.injection.service_defects import DEFECTS
+from corosyncsim.plan.faults import CRASH, DEVICE_CUT, MACHINE_PAUSE, PARTITION, STALL, Fault, Plan, draw
 from corosyncsim.run import execute
-from corosyncsim.services.defects import DEFECTS
 from corosyncsim.services.service_faults import NAMES, with_services
 from tests.simulation import quorum_scenarios
 from tests.simulation.quorum_scenarios import outage

@@ -7,16 +7,16 @@ from dataclasses import replace
 import pytest
 
 from corosyncsim.__main__ import main
-from corosyncsim.injection import faults
 from corosyncsim.injection.defects import DEFECTS
-from corosyncsim.injection.faults import Fault, Load, Plan, draw
 from corosyncsim.network import Conditions
+from corosyncsim.plan import faults
+from corosyncsim.plan.faults import Fault, Load, Plan, draw
+from corosyncsim.plan.options import Options
 from corosyncsim.run import execute
 from corosyncsim.scenarios.scenario import blocks
 from corosyncsim.scenarios.scenario_programs import steps_of
 from corosyncsim.scenarios.scenario_runner import perform
 from corosyncsim.scenarios.shrink import shrink
-from corosyncsim.services.options import Options
 from corosyncsim.services.service_faults import with_services
 from tests.support.series import series
 

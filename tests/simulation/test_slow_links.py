@@ -6,8 +6,8 @@ import pytest
 
 from corosyncd.totem.loss import FEWEST_LOSSES
 from corosyncd.totem.wire import FrameType
-from corosyncsim.model.knet import KnetOptions
 from corosyncsim.network import Bottleneck, Conditions
+from corosyncsim.plan.options import KnetOptions
 from corosyncsim.run import violations_of
 from tests.simulation.failover_scenarios import formed, plan
 from tests.support.series import series

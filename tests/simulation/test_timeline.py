@@ -10,16 +10,16 @@ from typing import Any
 
 import pytest
 
+from corosyncsim import timeline
 from corosyncsim.__main__ import main
-from corosyncsim.injection import faults
 from corosyncsim.injection.defects import DEFECTS
-from corosyncsim.injection.faults import Fault, Load, Plan
 from corosyncsim.network import Conditions
-from corosyncsim.record import timeline
+from corosyncsim.plan import faults
+from corosyncsim.plan.faults import Fault, Load, Plan
+from corosyncsim.plan.options import Options
 from corosyncsim.record.history import History, Installed, Process
 from corosyncsim.run import execute
 from corosyncsim.services import service_faults
-from corosyncsim.services.options import Options
 
 PLAN = Plan(
     seed=3,

@@ -11,8 +11,8 @@ from dataclasses import dataclass
 from typing import Final
 
 from corosyncd.totem.events import NO_RING, RingId
-from corosyncsim.device.connection import Connection, Kind, Message, Vote
-from corosyncsim.model.kernel import Kernel
+from corosyncsim.kernel import Kernel
+from corosyncsim.services.device.connection import Connection, Kind, Message, Vote
 
 DEAD_PEER: Final = 1.5
 """Heartbeat intervals of silence after which a client is dropped."""

@@ -14,9 +14,9 @@ from typing import Final
 from coroipc.errors import LibraryError, MessageError, TryAgain
 from coroipc.library import Sleep, call
 from corosyncd.totem.events import NO_RING, RingId
-from corosyncsim.device.connection import Connection, Kind, Message, Route, Vote
-from corosyncsim.device.qnetd import ALGORITHMS, Qnetd
 from corosyncsim.record.journal import ClientJournal, Poll
+from corosyncsim.services.device.connection import Connection, Kind, Message, Route, Vote
+from corosyncsim.services.device.qnetd import ALGORITHMS, Qnetd
 from corosyncsim.services.member import AGAIN
 from corosyncsim.services.program import Park, ReadEvent, Script, patiently
 from corosyncsim.services.services import Services

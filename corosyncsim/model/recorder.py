@@ -12,10 +12,9 @@ from corosyncd.totem.config import TotemConfig
 from corosyncd.totem.events import Configuration, ConfigurationKind, RingId
 from corosyncsim.checkers.early_suspicion import EarlySuspicions
 from corosyncsim.checkers.ring_rules import Progress, RingRules
-from corosyncsim.model import payload
-from corosyncsim.model.kernel import Kernel
+from corosyncsim.kernel import Kernel
 from corosyncsim.model.knet import KnetLinks
-from corosyncsim.record import wiretap
+from corosyncsim.record import payload, wiretap
 from corosyncsim.record.history import (
     Delivered,
     Event,

@@ -6,14 +6,14 @@ from collections.abc import Callable
 from random import Random
 from typing import Final
 
-from corosyncsim.injection.faults import Fault
-from corosyncsim.injection.node_lists import HARMLESS, RELOAD, Listing, Mistake, true_listing
 from corosyncsim.model.bare import Bare
 from corosyncsim.model.node import SimulatedNode
+from corosyncsim.model.recorder import Recorder
 from corosyncsim.model.ring_user import RingCore
 from corosyncsim.model.world import World
+from corosyncsim.plan.faults import Fault
+from corosyncsim.plan.listing import HARMLESS, RELOAD, Listing, Mistake, true_listing
 from corosyncsim.record.history import NodeLists
-from corosyncsim.record.recorder import Recorder
 
 PAUSE: Final = 0.1
 """Seconds between the messages that a misconfigured node sends on its current ring."""

@@ -8,7 +8,7 @@ from enum import Enum, auto
 from typing import NamedTuple
 
 from corosyncd.totem.events import NO_RING, RingId
-from corosyncsim.model.kernel import Kernel
+from corosyncsim.kernel import Kernel
 
 
 class Vote(Enum):

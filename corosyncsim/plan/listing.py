@@ -2,9 +2,24 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
+from typing import Final
+
+OWN_ID, OTHER_ID, OWN_SWAPPED, OTHERS_SWAPPED, ADDRESS, MISSING, EXTRA, ORDER = (
+    "its own id is wrong",
+    "another's id is wrong",
+    "its own id and another's are swapped",
+    "the ids of two others are swapped",
+    "two nodes have one address",
+    "a node is missing",
+    "a node too many",
+    "another order",
+)
+KINDS: Final = (OWN_ID, OTHER_ID, OWN_SWAPPED, OTHERS_SWAPPED, ADDRESS, MISSING, EXTRA, ORDER)
+HARMLESS: Final = frozenset((EXTRA, ORDER))
+RELOAD: Final = "reload of a wrong node list"
 
 
 @dataclass(frozen=True)
@@ -41,3 +56,8 @@ class Mistake:
 
     def __str__(self) -> str:
         return f"node {self.host}: {self.kind}"
+
+
+def true_listing(hosts: Sequence[int]) -> Listing:
+    """Return the correct node list."""
+    return Listing({host: host for host in hosts})

@@ -1,15 +1,37 @@
-"""The options for the layers above the ring: scheduling delays, the client workload and quorum settings."""
+"""The options of a run: knet settings, scheduling delays, the client workload and quorum settings."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
 from typing import Final
 
+from corosyncd.knet.config import LinkMode
+
 BATCHES: Final = (1, 1, 5)
 """Numbers of messages that a client sends in one batch. Each entry is equally likely."""
 DEVICES: Final = ("ffsplit", "lms")
 SYNC_TIMEOUT: Final = 3
 """``quorum.device.sync_timeout`` as a multiple of ``timeout``, as with the defaults."""
+
+
+@dataclass(frozen=True, slots=True)
+class KnetOptions:
+    """The knet settings of a run. All other settings have their defaults."""
+
+    links: int = 1
+    mode: LinkMode = LinkMode.PASSIVE
+    preferred: int = 0
+    """The link with the highest priority."""
+    encrypted: bool = False
+    """Whether to use aes256 and sha256."""
+    knet_mtu: int = 0
+    """IP packet size, or 0 for path MTU discovery."""
+    interface_mtu: int = 1500
+
+    def __str__(self) -> str:
+        mtu = f", knet_mtu {self.knet_mtu}" if self.knet_mtu else ""
+        sealed = "encrypted" if self.encrypted else "in clear"
+        return f"{self.links} links, {sealed}, {self.mode.value}, link {self.preferred} preferred{mtu}, MTU {self.interface_mtu}"
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,11 +12,9 @@ from math import inf
 from random import Random
 from typing import Final, NamedTuple
 
-from corosyncsim.model.knet import KnetOptions
-from corosyncsim.model.listing import Mistake
 from corosyncsim.network import Conditions
-from corosyncsim.record.wiretap import TYPE_NAMES
-from corosyncsim.services.options import Options
+from corosyncsim.plan.listing import Mistake
+from corosyncsim.plan.options import KnetOptions, Options
 
 CRASH, CRASH_IN_STEP, LOSE_STORAGE, LEAVE, ROLLING, PAUSE, SLOW, CLOCK, GATHER, HOST_DOWN, REBUILD = (
     "crash",
@@ -53,6 +51,8 @@ DEVICE_CUT: Final = "cut off qnetd"
 """A fault that needs a quorum device."""
 STALLS: Final = frozenset((PAUSE, SLOW, STALL, PROGRAM_STALL, MACHINE_PAUSE))
 """Faults that keep a process from running."""
+TYPE_NAMES: Final = ("token", "mcast", "merge", "join", "commit", "cancel")
+"""The Totem frame types that can be muted, indexed by their number on the wire."""
 YOUNG_EVERY: Final = 8
 """One seed in this many starts its sequence numbers at zero, as a real ring does."""
 OF_LIVES: Final = frozenset((CRASH, CRASH_IN_STEP, LEAVE, PAUSE, GATHER))

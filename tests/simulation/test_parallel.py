@@ -8,7 +8,7 @@ from itertools import islice
 
 import pytest
 
-from corosyncsim.spread import each
+from corosyncsim.parallel import each
 
 
 def squared(number: int) -> int:

@@ -1,0 +1,1 @@
+"""The description of a run: its nodes, options, load and fault schedule."""
