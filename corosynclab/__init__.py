@@ -21,11 +21,11 @@ if TYPE_CHECKING:
     from corosynclab.waiting import DEADLINE, LabError, wait_until
 
 __all__ = ["DEADLINE", "Lab", "LabError", "Node", "wait_until"]
-_HOMES: Final = {"DEADLINE": "waiting", "Lab": "lab", "LabError": "waiting", "Node": "node", "wait_until": "waiting"}
+_MODULES: Final = {"DEADLINE": "waiting", "Lab": "lab", "LabError": "waiting", "Node": "node", "wait_until": "waiting"}
 
 
 def __getattr__(name: str) -> object:
     """Import on first use, because pytest loads this package for its plugin even in projects that do not use it."""
-    if name not in _HOMES:
+    if name not in _MODULES:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    return getattr(import_module(f"{__name__}.{_HOMES[name]}"), name)
+    return getattr(import_module(f"{__name__}.{_MODULES[name]}"), name)

@@ -40,14 +40,14 @@ class WrongCommand(Exception):
     """An invalid command. The message gives the problem and the valid alternatives."""
 
 
-class Keeper:
+class CommandShell:
     """Executes interactive commands on a running lab."""
 
     def __init__(self, lab: Lab) -> None:
         self._lab = lab
         self._cut: set[int] = set()
 
-    def obey(self, line: str) -> bool:
+    def execute(self, line: str) -> bool:
         """Execute one command line. Return False if it stops the lab. Raises WrongCommand or LabError."""
         match line.split():
             case []:
@@ -130,16 +130,16 @@ def introduce(lab: Lab) -> None:
 PROGRAM: Final = "python -c 'import libquorum; print(libquorum.Quorum().getquorate())'"
 
 
-def keep(lab: Lab) -> None:
+def interact(lab: Lab) -> None:
     """Execute commands from standard input until ``stop`` or end of input."""
-    keeper = Keeper(lab)
+    shell = CommandShell(lab)
     while True:
         try:
             line = input("lab> " if sys.stdin.isatty() else "")
         except EOFError:
             return
         try:
-            if not keeper.obey(line):
+            if not shell.execute(line):
                 return
         except (WrongCommand, LabError) as error:
             print(error)
@@ -164,7 +164,7 @@ def main() -> int:
                 print(f"starting {options.nodes} nodes", flush=True)
                 lab.start()
                 introduce(lab)
-                keep(lab)
+                interact(lab)
             finally:
                 for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
                     signal.signal(number, signal.SIG_IGN)  # Do not let a signal interrupt the cleanup.

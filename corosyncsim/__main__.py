@@ -24,12 +24,12 @@ with needs("daemon"):
     from corosyncsim.injection.quorum_plans import with_quorum
     from corosyncsim.injection.traffic import with_traffic
     from corosyncsim.model.knet import LINKS_LIMIT
-    from corosyncsim.parallel import Done, each
+    from corosyncsim.parallel import TaskResult, parallel_map
     from corosyncsim.plan.faults import DISTANCES, Plan, draw
     from corosyncsim.record.history import History
     from corosyncsim.run import Report, execute
     from corosyncsim.scenarios.scenario import BadScenario
-    from corosyncsim.scenarios.scenario_runner import perform, told
+    from corosyncsim.scenarios.scenario_runner import format_violations, perform
     from corosyncsim.scenarios.shrink import shrink
     from corosyncsim.services.service_faults import with_services
     from corosyncsim.summary import Spent, summary, unreached
@@ -112,8 +112,8 @@ def _plan(options: argparse.Namespace, seed: int) -> Plan:
         plan = draw(seed, options.nodes, options.minutes * 60, options.distance)
     if options.node_lists:
         return with_mistakes(plan)
-    whole_nodes = options.level == "cluster" or (options.defect and needs_services(options.defect))
-    return with_traffic(with_quorum(with_services(plan, options.distance)) if whole_nodes else plan)
+    full_nodes = options.level == "cluster" or (options.defect and needs_services(options.defect))
+    return with_traffic(with_quorum(with_services(plan, options.distance)) if full_nodes else plan)
 
 
 def _range(least: int, most: int) -> Callable[[str], tuple[int, int]]:
@@ -141,16 +141,16 @@ def _jobs(text: str) -> int:
 def _run(options: argparse.Namespace) -> int:
     first, last = options.seeds
     began = perf_counter()
-    runs: list[Done[int, Report]] = []
+    runs: list[TaskResult[int, Report]] = []
     interrupted, campaign = False, options.command == "campaign"
     try:
-        with _progress(last + 1 - first) as advance, closing(_judged(options, range(first, last + 1))) as judged:
-            for run in judged:
+        with _progress(last + 1 - first) as advance, closing(_run_seeds(options, range(first, last + 1))) as outcomes:
+            for run in outcomes:
                 runs.append(run)
                 for line in _complaints(run):
                     print(line, flush=True)
-                if campaign and run.of % PROGRESS_SEEDS == 0:
-                    print(f"seeds {first}-{run.of} done", flush=True)
+                if campaign and run.item % PROGRESS_SEEDS == 0:
+                    print(f"seeds {first}-{run.item} done", flush=True)
                 advance()
     except KeyboardInterrupt:
         interrupted = True
@@ -159,9 +159,9 @@ def _run(options: argparse.Namespace) -> int:
     reports = [run.result for run in runs if run.result is not None]
     if not (options.no_shrink or options.node_lists or interrupted):
         _print_shrunk(options, reports)
-    for line in summary(reports, Spent(sum(run.processor for run in runs), elapsed, options.jobs), digest=options.digest):
+    for line in summary(reports, Spent(sum(run.cpu_time for run in runs), elapsed, options.jobs), digest=options.digest):
         print(line)
-    failed = [str(run.of) for run in runs if run.result is None]
+    failed = [str(run.item) for run in runs if run.result is None]
     if failed:
         print(f"NOT CHECKED: seed {', '.join(failed)}")
     if interrupted:
@@ -175,22 +175,22 @@ def _run(options: argparse.Namespace) -> int:
     return 1 if failed or missed or violated else 0
 
 
-def _judged(options: argparse.Namespace, seeds: range) -> Generator[Done[int, Report], None, None]:
+def _run_seeds(options: argparse.Namespace, seeds: range) -> Generator[TaskResult[int, Report], None, None]:
     """Run the seeds on ``--jobs`` processes, and yield the results in seed order."""
 
-    def judge(seed: int) -> Report:
+    def run_seed(seed: int) -> Report:
         plan = _plan(options, seed)
         adapt, prepare = changes(_mutant(plan, options.defect))
         sink = (lambda _line: None) if options.digest else None  # Without a sink, nothing is traced.
         return execute(plan, sink=sink, adapt=adapt, prepare=prepare)[0]
 
-    return each(judge, seeds, options.jobs)
+    return parallel_map(run_seed, seeds, options.jobs)
 
 
-def _complaints(run: Done[int, Report]) -> list[str]:
+def _complaints(run: TaskResult[int, Report]) -> list[str]:
     """Return one line for each problem found in a run."""
-    lines = [run.failure] if run.result is None else told(run.result.violations)
-    return [f"seed {run.of}: {line}" for line in lines]
+    lines = [run.failure] if run.result is None else format_violations(run.result.violations)
+    return [f"seed {run.item}: {line}" for line in lines]
 
 
 def _print_shrunk(options: argparse.Namespace, reports: Sequence[Report]) -> None:
@@ -202,8 +202,8 @@ def _print_shrunk(options: argparse.Namespace, reports: Sequence[Report]) -> Non
         return text or f"seed {plan.seed}: the scripted run does not violate property {first}; replay the seed instead"
 
     bad = [report for report in reports if report.violations]
-    for done in each(shrunk, bad[:SHRUNK_LIMIT], options.jobs):
-        print(done.result or f"seed {done.of.seed} could not be shrunk: {done.failure}", flush=True)
+    for done in parallel_map(shrunk, bad[:SHRUNK_LIMIT], options.jobs):
+        print(done.result or f"seed {done.item.seed} could not be shrunk: {done.failure}", flush=True)
 
 
 @contextmanager

@@ -13,7 +13,7 @@ from corosyncd.totem.ring import PAUSE_FRACTION, Ring
 from corosyncsim.kernel import Kernel
 from corosyncsim.model import ageing
 from corosyncsim.model.inspector import Inspector
-from corosyncsim.model.knet import NETMTU, KnetLinks, config, damaged_in_clear, damaged_when_sealed, encryption, salts
+from corosyncsim.model.knet import NETMTU, KnetLinks, config, corrupt_encrypted, corrupt_plaintext, encryption, salts
 from corosyncsim.model.load import Programs
 from corosyncsim.model.node import MakeCore, MakeRingUser, Power, SimulatedNode
 from corosyncsim.model.odd_nodes import OddNodes, listing_at_start
@@ -63,7 +63,7 @@ class Cluster:
         """All hosts on the network, including those whose node list keeps them out of every ring."""
         self.key_file = encryption(plan.seed) if plan.knet and plan.knet.encrypted else None
         """The key that a node reads at startup and on reload."""
-        self.spoilt_links: dict[int, Callable[[Knet], None]] = {}
+        self.link_defects: dict[int, Callable[[Knet], None]] = {}
         """Deliberate knet defects, by node."""
         self.networks = [self._network(link) for link in range(plan.knet.links if plan.knet else 1)]
         """One network per knet link."""
@@ -135,7 +135,7 @@ class Cluster:
 
     def _network(self, link: int) -> Network:
         plan, knet = self.plan, self.plan.knet
-        damaged = None if knet is None else damaged_when_sealed if knet.encrypted else damaged_in_clear
+        damaged = None if knet is None else corrupt_encrypted if knet.encrypted else corrupt_plaintext
 
         def arrive(node_id: int, buffer: bytes, segment_size: int, sender: int) -> None:
             self._machines[node_id].arrive(buffer, segment_size, sender, link)
@@ -157,8 +157,8 @@ class Cluster:
         links = KnetLinks(node.node_id, settings, seal, options.interface_mtu, self.networks, node.now)
         if self.plan.aged and node.incarnation == 1:  # Peers recognise a restart by sequence number 0.
             links.knet._sequence = ageing.AGED_KNET_SEQUENCE
-        if node.node_id in self.spoilt_links:
-            self.spoilt_links[node.node_id](links.knet)
+        if node.node_id in self.link_defects:
+            self.link_defects[node.node_id](links.knet)
         return links
 
     def _make_core(self, node_id: int, stored_sequence: int, now: float) -> RingCore:

@@ -22,7 +22,7 @@ from typing import Final
 from corosyncd.transport.datagrams import ETHERNET_SEGMENT, trains
 from corosyncsim.kernel import Kernel
 
-WAY_DATAGRAMS_LIMIT: Final = 4096
+PATH_DATAGRAMS_LIMIT: Final = 4096
 """Maximum datagrams in flight on one path. Further ones are dropped, as by a router whose queue is full."""
 
 PACKET_OVERHEAD: Final = 42
@@ -123,7 +123,7 @@ class Bottleneck:
 
 
 @dataclass(slots=True)
-class _Way:
+class _Path:
     """One direction between two nodes."""
 
     source: int
@@ -179,8 +179,8 @@ class Network:
         self._arrive = arrive
         self._port_closed = port_closed
         self._refused = refused
-        self._ways = {
-            (source, destination): _Way(source, destination, factor=kernel.random.uniform(*spread))
+        self._paths = {
+            (source, destination): _Path(source, destination, factor=kernel.random.uniform(*spread))
             for source in node_ids
             for destination in node_ids
             if source != destination
@@ -190,50 +190,50 @@ class Network:
 
     def cut(self, source: int, destination: int) -> None:
         """Drop everything from ``source`` to ``destination`` until a matching call of ``mend``."""
-        self._ways[source, destination].cuts += 1
+        self._paths[source, destination].cuts += 1
 
     def mend(self, source: int, destination: int) -> None:
         """Undo one ``cut``."""
-        self._ways[source, destination].cuts -= 1
+        self._paths[source, destination].cuts -= 1
 
     def limit_size(self, source: int, destination: int, size: int) -> None:
         """Silently drop frames larger than ``size`` bytes on this path, as an MTU black hole does."""
-        self._ways[source, destination].size_limits.append(size)
+        self._paths[source, destination].size_limits.append(size)
 
     def lift_size_limit(self, source: int, destination: int, size: int) -> None:
         """Undo one ``limit_size``."""
-        self._ways[source, destination].size_limits.remove(size)
+        self._paths[source, destination].size_limits.remove(size)
 
     def mute(self, source: int, destination: int, frame_type: int) -> None:
         """Drop Totem frames of this type on this path."""
-        self._ways[source, destination].muted_types.append(frame_type)
+        self._paths[source, destination].muted_types.append(frame_type)
 
     def unmute(self, source: int, destination: int, frame_type: int) -> None:
         """Undo one ``mute``."""
-        self._ways[source, destination].muted_types.remove(frame_type)
+        self._paths[source, destination].muted_types.remove(frame_type)
 
     def mutes(self, source: int, destination: int) -> bool:
         """Return whether any frame type is muted on this path."""
-        return bool(self._ways[source, destination].muted_types)
+        return bool(self._paths[source, destination].muted_types)
 
     def swallows(self, source: int, destination: int, frame_type: int) -> bool:
         """Return whether a frame is muted, and count it if so. The receiver calls this, because knet packets hide the type."""
-        swallowed = frame_type in self._ways[source, destination].muted_types
+        swallowed = frame_type in self._paths[source, destination].muted_types
         self.counters.cut += swallowed
         return swallowed
 
     def reject(self, source: int, destination: int, offender: int) -> None:
         """Reject everything on this path with ICMP errors from ``offender``, until a matching call of ``admit``."""
-        self._ways[source, destination].rejecters.append(offender)
+        self._paths[source, destination].rejecters.append(offender)
 
     def admit(self, source: int, destination: int, offender: int) -> None:
         """Undo one ``reject``."""
-        self._ways[source, destination].rejecters.remove(offender)
+        self._paths[source, destination].rejecters.remove(offender)
 
     def expire(self, source: int) -> None:
         """Drop all datagrams from ``source`` that are still in flight."""
-        for way in self._ways.values():
-            way.epoch += way.source == source
+        for path in self._paths.values():
+            path.epoch += path.source == source
 
     # Sending.
 
@@ -253,88 +253,88 @@ class Network:
         """Send one frame. It is dropped if the destination is unknown, and always arrives if the destination is the sender."""
         if destination == source:
             self._kernel.after(SELF_DELAY, self._arrive, source, frame, len(frame), source)
-        elif (source, destination) in self._ways:
+        elif (source, destination) in self._paths:
             self.send(source, destination, (frame,))
 
     def send(self, source: int, destination: int, frames: Sequence[bytes]) -> None:
         """Send datagrams from one node to another."""
-        way = self._ways[source, destination]
+        path = self._paths[source, destination]
         counters = self.counters
         counters.sent += len(frames)
-        if way.cuts:
+        if path.cuts:
             counters.cut += len(frames)
             return
         conditions = self.conditions
         random = self._kernel.random.random
-        misfortune = conditions.loss + conditions.duplication + conditions.detour + conditions.damage + conditions.replay > 0.0
+        impaired = conditions.loss + conditions.duplication + conditions.detour + conditions.damage + conditions.replay > 0.0
         straight: list[bytes] = []
         if self.host_loss and (share := max(self.host_loss.get(source, 0.0), self.host_loss.get(destination, 0.0))):
             counters.lost += len(frames)
             frames = [frame for frame in frames if random() >= share]
             counters.lost -= len(frames)
         for frame in frames:
-            if way.size_limits and len(frame) > min(way.size_limits):
+            if path.size_limits and len(frame) > min(path.size_limits):
                 counters.cut += 1
                 continue
-            if way.muted_types and self._carries_frames and frame[FRAME_TYPE_OFFSET] in way.muted_types:
+            if path.muted_types and self._carries_frames and frame[FRAME_TYPE_OFFSET] in path.muted_types:
                 counters.cut += 1
                 continue
-            if not misfortune:
+            if not impaired:
                 straight.append(frame)
                 continue
             if conditions.replay and random() < conditions.replay:
                 counters.replayed += 1
-                way.in_flight += 1
+                path.in_flight += 1
                 later = REPLAY_DELAY * self._kernel.random.expovariate(1.0)
-                self._kernel.after(later, self._arrived, way, way.epoch, frame, len(frame))
+                self._kernel.after(later, self._arrived, path, path.epoch, frame, len(frame))
             if random() < conditions.loss:
                 counters.lost += 1
                 continue
             if random() < conditions.damage:
                 counters.damaged += 1
-                self._send(way, destination, self._damaged(self._kernel.random, frame), 0, detour=False)
+                self._send(path, destination, self._damaged(self._kernel.random, frame), 0, detour=False)
                 continue
             if random() < conditions.duplication:
                 counters.duplicated += 1
-                self._send(way, destination, frame, len(frame), detour=True)
+                self._send(path, destination, frame, len(frame), detour=True)
             if random() < conditions.detour:
                 counters.detoured += 1
-                self._send(way, destination, frame, len(frame), detour=True)
+                self._send(path, destination, frame, len(frame), detour=True)
                 continue
             straight.append(frame)
         if not straight:
             return
         if len(straight) == 1 or not conditions.trains or destination in self.ingress:
             for frame in straight:
-                self._send(way, destination, frame, len(frame), detour=False)
+                self._send(path, destination, frame, len(frame), detour=False)
         else:
             for segment_size, train in trains(straight, ETHERNET_SEGMENT):
-                self._send(way, destination, b"".join(train), segment_size, detour=False)
+                self._send(path, destination, b"".join(train), segment_size, detour=False)
 
-    def _send(self, way: _Way, destination: int, buffer: bytes, segment_size: int, *, detour: bool) -> None:
+    def _send(self, path: _Path, destination: int, buffer: bytes, segment_size: int, *, detour: bool) -> None:
         departure = self._kernel.now
         segment_size = segment_size or max(1, len(buffer))
-        if way.source in self.egress:
-            buffer, departure = self._pass(self.egress[way.source], buffer, segment_size)
+        if path.source in self.egress:
+            buffer, departure = self._pass(self.egress[path.source], buffer, segment_size)
             if not buffer:
                 return
-        if way.in_flight >= WAY_DATAGRAMS_LIMIT:
+        if path.in_flight >= PATH_DATAGRAMS_LIMIT:
             self.counters.overflowed += 1
             return
         conditions = self.conditions
         random = self._kernel.random
-        delay = conditions.delay * way.factor * (1.0 + conditions.jitter * random.random())
+        delay = conditions.delay * path.factor * (1.0 + conditions.jitter * random.random())
         if conditions.tail_probability and random.random() < conditions.tail_probability:
             delay *= 1.0 + conditions.tail_factor * random.expovariate(1.0)
         arrival = departure + delay
         if detour:
             arrival += conditions.delay * 3.0 * random.expovariate(1.0)
         else:
-            arrival = max(arrival, way.last_arrival)
-            way.last_arrival = arrival
-        way.in_flight += 1
+            arrival = max(arrival, path.last_arrival)
+            path.last_arrival = arrival
+        path.in_flight += 1
         arrive = self._enqueue_at_receiver if destination in self.ingress else self._arrived
-        self._kernel.at(arrival, arrive, way, way.epoch, buffer, segment_size)
+        self._kernel.at(arrival, arrive, path, path.epoch, buffer, segment_size)
 
     def _pass(self, bottleneck: Bottleneck, buffer: bytes, segment_size: int) -> tuple[bytes, float]:
         """Return the part of a train that fits in the queue, and the time at which it leaves."""
@@ -342,42 +342,42 @@ class Network:
         self.counters.overflowed += -((size - len(buffer)) // segment_size)
         return buffer[:size], time
 
-    def _enqueue_at_receiver(self, way: _Way, epoch: int, buffer: bytes, segment_size: int) -> None:
+    def _enqueue_at_receiver(self, path: _Path, epoch: int, buffer: bytes, segment_size: int) -> None:
         arrival = self._kernel.now
-        if way.destination in self.ingress:
-            buffer, arrival = self._pass(self.ingress[way.destination], buffer, segment_size)
+        if path.destination in self.ingress:
+            buffer, arrival = self._pass(self.ingress[path.destination], buffer, segment_size)
         if buffer:
-            self._kernel.at(arrival, self._arrived, way, epoch, buffer, segment_size)
+            self._kernel.at(arrival, self._arrived, path, epoch, buffer, segment_size)
         else:
-            way.in_flight -= 1
+            path.in_flight -= 1
 
-    def _arrived(self, way: _Way, epoch: int, buffer: bytes, segment_size: int) -> None:
-        way.in_flight -= 1
-        if epoch != way.epoch:
+    def _arrived(self, path: _Path, epoch: int, buffer: bytes, segment_size: int) -> None:
+        path.in_flight -= 1
+        if epoch != path.epoch:
             self.counters.lost += 1
             return
-        destination = way.destination
-        if way.rejecters or self._port_closed(destination):
+        destination = path.destination
+        if path.rejecters or self._port_closed(destination):
             for _ in range(0, len(buffer), segment_size):
-                self._refuse(way, way.rejecters[-1] if way.rejecters else destination)
+                self._refuse(path, path.rejecters[-1] if path.rejecters else destination)
             return
         self.counters.delivered += 1
-        self._arrive(destination, buffer, segment_size, way.source)
+        self._arrive(destination, buffer, segment_size, path.source)
 
-    def _refuse(self, way: _Way, offender: int) -> None:
+    def _refuse(self, path: _Path, offender: int) -> None:
         """Reply to a datagram with "port unreachable", subject to the ICMP rate limit. The reply can be delayed or lost."""
         now, random = self._kernel.now, self._kernel.random.random
         self.counters.refused += 1
-        way.refusals_left = min(ICMP_BURST, way.refusals_left + (now - way.refused_at) * ICMP_RATE)
-        way.refused_at = now
-        back = self._ways[way.destination, way.source]
-        if way.refusals_left < 1.0:
+        path.refusals_left = min(ICMP_BURST, path.refusals_left + (now - path.refused_at) * ICMP_RATE)
+        path.refused_at = now
+        back = self._paths[path.destination, path.source]
+        if path.refusals_left < 1.0:
             return
-        way.refusals_left -= 1.0
+        path.refusals_left -= 1.0
         if back.cuts or random() < self.conditions.loss:
             return
         delay = self.conditions.delay * back.factor * (1.0 + self.conditions.jitter * random())
-        self._kernel.after(delay, self._refused, way.source, way.destination, offender)
+        self._kernel.after(delay, self._refused, path.source, path.destination, offender)
 
 
 def _damaged(random: Random, frame: bytes) -> bytes:

@@ -25,44 +25,44 @@ _PROCESSES = get_context("fork")
 
 
 @dataclass(frozen=True, slots=True)
-class Done(Generic[A, R]):
+class TaskResult(Generic[A, R]):
     """The outcome for one item: its ``result``, or a description of the ``failure``."""
 
-    of: A
+    item: A
     result: R | None
     failure: str
-    processor: float
+    cpu_time: float
     """CPU time in seconds."""
 
 
-def each(work: Callable[[A], R], things: Iterable[A], jobs: int) -> Generator[Done[A, R], None, None]:
+def parallel_map(work: Callable[[A], R], items: Iterable[A], jobs: int) -> Generator[TaskResult[A, R], None, None]:
     """Apply ``work`` to each item, ``jobs`` at a time, and yield the outcomes in order.
 
     Closing the generator kills the workers.
     """
-    return _spread(work, things, jobs) if jobs > 1 else (_do(work, thing) for thing in things)
+    return _in_workers(work, items, jobs) if jobs > 1 else (_run(work, item) for item in items)
 
 
-def _do(work: Callable[[A], R], thing: A) -> Done[A, R]:
+def _run(work: Callable[[A], R], item: A) -> TaskResult[A, R]:
     began = process_time()
     try:
-        result, failure = work(thing), ""
+        result, failure = work(item), ""
     except Exception:
         result, failure = None, traceback.format_exc().rstrip()
-    return Done(thing, result, failure, process_time() - began)
+    return TaskResult(item, result, failure, process_time() - began)
 
 
 @dataclass(slots=True)
 class _Running(Generic[A]):
     number: int
-    thing: A
+    item: A
     process: ForkProcess
 
 
-def _spread(work: Callable[[A], R], things: Iterable[A], jobs: int) -> Generator[Done[A, R], None, None]:
-    waiting = enumerate(things)
+def _in_workers(work: Callable[[A], R], items: Iterable[A], jobs: int) -> Generator[TaskResult[A, R], None, None]:
+    waiting = enumerate(items)
     running: dict[Connection, _Running[A]] = {}
-    done: dict[int, Done[A, R]] = {}
+    done: dict[int, TaskResult[A, R]] = {}
     due = 0
     try:
         while True:
@@ -72,9 +72,9 @@ def _spread(work: Callable[[A], R], things: Iterable[A], jobs: int) -> Generator
             if not running:
                 return
             ready = wait(list(running))
-            for connection in [each for each in running if each in ready]:
+            for connection in [pipe for pipe in running if pipe in ready]:
                 ended = running.pop(connection)
-                done[ended.number] = _end(connection, ended)
+                done[ended.number] = _collect(connection, ended)
             while due in done:
                 yield done.pop(due)
                 due += 1
@@ -85,9 +85,9 @@ def _spread(work: Callable[[A], R], things: Iterable[A], jobs: int) -> Generator
             connection.close()
 
 
-def _start(work: Callable[[A], R], thing: A) -> tuple[Connection, ForkProcess]:
+def _start(work: Callable[[A], R], item: A) -> tuple[Connection, ForkProcess]:
     own, other = _PROCESSES.Pipe(duplex=False)
-    process = _PROCESSES.Process(target=_answer, args=(other, work, thing), daemon=True)
+    process = _PROCESSES.Process(target=_worker, args=(other, work, item), daemon=True)
     with _without_interrupts():
         process.start()
     other.close()
@@ -104,21 +104,21 @@ def _without_interrupts() -> Iterator[None]:
         signal.pthread_sigmask(signal.SIG_SETMASK, before)
 
 
-def _answer(connection: Connection, work: Callable[[A], R], thing: A) -> None:
+def _worker(connection: Connection, work: Callable[[A], R], item: A) -> None:
     """Run one item in a worker, and send back the outcome. SIGINT stays blocked."""
     try:
-        connection.send(_do(work, thing))
+        connection.send(_run(work, item))
     except BrokenPipeError:
         os._exit(1)  # The parent has exited.
 
 
-def _end(connection: Connection, ended: _Running[A]) -> Done[A, R]:
+def _collect(connection: Connection, ended: _Running[A]) -> TaskResult[A, R]:
     try:
-        done: Done[A, R] = connection.recv()
+        done: TaskResult[A, R] = connection.recv()
     except (EOFError, OSError):
-        done = Done(ended.thing, None, "", 0.0)
+        done = TaskResult(ended.item, None, "", 0.0)
     connection.close()
     ended.process.join()
     if done.result is None and not done.failure:
-        return Done(ended.thing, None, f"its process exited with status {ended.process.exitcode}", 0.0)
+        return TaskResult(ended.item, None, f"its process exited with status {ended.process.exitcode}", 0.0)
     return done

@@ -15,7 +15,7 @@ from typing import Final
 
 from corosyncd.totem.events import RingId
 from corosyncd.totem.health_check import NOTICE_LIFETIME
-from corosyncsim.checkers import ON_BARE_RINGS, ON_WHOLE_NODES, Property, Violation, check_history
+from corosyncsim.checkers import ON_BARE_RINGS, ON_FULL_NODES, Property, Violation, check_history
 from corosyncsim.checkers.overlap import quorum_overlap
 from corosyncsim.cluster import Cluster, wait
 from corosyncsim.injection.injector import Injector
@@ -34,7 +34,7 @@ It allows for one lost ping and three answered ones, a quarter of the timeout ap
 """
 DRAIN_BOUND: Final = 30.0
 """Seconds allowed for the merged ring to deliver all queued messages, plus one more from each node."""
-CALM: Final = Property(0, "no exception")
+NO_EXCEPTION: Final = Property(0, "no exception")
 START_SPREAD: Final = 0.2
 
 
@@ -117,16 +117,16 @@ def execute(
         raise  # The core does no I/O, so the trace's reader must have closed the pipe.
     except Exception as error:
         raised = (raised_by(cluster, error),)
-    return judge(cluster, injector, raised), history
+    return evaluate(cluster, injector, raised), history
 
 
-def judge(cluster: Cluster, injector: Injector, raised: tuple[Violation, ...] = ()) -> Report:
+def evaluate(cluster: Cluster, injector: Injector, raised: tuple[Violation, ...] = ()) -> Report:
     """Check all properties of a finished run and return its report, listing the violations in ``raised`` first."""
     recorder = cluster.recorder
     history = recorder.history
     quiet = history.quiet
     history.node_lists = cluster.odd_nodes.expectations()
-    united_at = quiet.one_configuration_at if quiet else None
+    merged_at = quiet.one_configuration_at if quiet else None
     return Report(
         seed=cluster.plan.seed,
         simulated=cluster.kernel.now,
@@ -137,13 +137,13 @@ def judge(cluster: Cluster, injector: Injector, raised: tuple[Violation, ...] = 
         configurations=len(history.formed()),
         tokens=cluster.recorder.rules.tokens,
         faults=injector.injected,
-        one_configuration_after=united_at - quiet.began if quiet and united_at is not None else None,
+        one_configuration_after=merged_at - quiet.began if quiet and merged_at is not None else None,
         bound=merge_bound(cluster),
         violations=(*raised, *violations_of(cluster)),
         early_suspicions=len(recorder.suspicions.suspicions),
         quorum_overlap=quorum_overlap(history, len(cluster.nodes), cluster.kernel.now),
         trace_digest=cluster.trace.digest(),
-        properties=ON_BARE_RINGS if cluster.plan.services is None else ON_WHOLE_NODES,
+        properties=ON_BARE_RINGS if cluster.plan.services is None else ON_FULL_NODES,
         mechanisms=frozenset(history.mechanisms),
     )
 
@@ -162,23 +162,23 @@ def raised_by(cluster: Cluster, error: Exception) -> Violation:
     """Convert an exception from the core into a violation, because no network input may make the core raise."""
     where = traceback.extract_tb(error.__traceback__)[-1]
     place = f"{Path(where.filename).name}:{where.lineno}"
-    return CALM.broken(0, cluster.kernel.now, f"no step should raise; {place} raised {type(error).__name__}: {error}")
+    return NO_EXCEPTION.broken(0, cluster.kernel.now, f"no step should raise; {place} raised {type(error).__name__}: {error}")
 
 
 def quiet_phase(cluster: Cluster) -> Quiet:
     """Wait for the cluster to merge and drain. Start over if a late effect of the last fault changes the ring."""
     began = cluster.kernel.now
-    united_by = began + merge_bound(cluster)
+    merged_by = began + merge_bound(cluster)
     while True:
-        united_at = wait(cluster, united_by, lambda: not cluster.still_apart())
+        merged_at = wait(cluster, merged_by, lambda: not cluster.still_apart())
         drained_by = cluster.kernel.now + DRAIN_BOUND
-        if united_at is None or united_at > united_by:
-            apart = cluster.still_apart() or [f"the nodes merged only at {united_at} s"]
-            return Quiet(began, united_by, None, drained_by, None, (), tuple(apart), cluster.leaving())
+        if merged_at is None or merged_at > merged_by:
+            apart = cluster.still_apart() or [f"the nodes merged only at {merged_at} s"]
+            return Quiet(began, merged_by, None, drained_by, None, (), tuple(apart), cluster.leaving())
         ring_ids = cluster.ring_ids()
         drained_at, missing = cluster.programs.drain(_until(cluster, drained_by, ring_ids))
         if cluster.ring_ids() == ring_ids:
-            return Quiet(began, united_by, united_at, drained_by, drained_at, tuple(missing), ())
+            return Quiet(began, merged_by, merged_at, drained_by, drained_at, tuple(missing), ())
 
 
 def _until(cluster: Cluster, end: float, ring_ids: set[RingId]) -> Callable[[Callable[[], bool]], float | None]:

@@ -32,9 +32,9 @@ Fault = Callable[[Cluster, int, bool], None]
 """Turns a node's fault on or off."""
 
 
-def _cut(cluster: Cluster, ways: list[tuple[int, int]], on: bool) -> None:
-    for way in ways:
-        (cluster.network.cut if on else cluster.network.mend)(*way)
+def _cut(cluster: Cluster, paths: list[tuple[int, int]], on: bool) -> None:
+    for path in paths:
+        (cluster.network.cut if on else cluster.network.mend)(*path)
 
 
 def _inbound(cluster: Cluster, node: int) -> list[tuple[int, int]]:
@@ -43,7 +43,7 @@ def _inbound(cluster: Cluster, node: int) -> list[tuple[int, int]]:
 
 def outage(cluster: Cluster, node: int, on: bool) -> None:
     """Unplug the node's network cable."""
-    _cut(cluster, [way for other, _ in _inbound(cluster, node) for way in ((other, node), (node, other))], on)
+    _cut(cluster, [path for other, _ in _inbound(cluster, node) for path in ((other, node), (node, other))], on)
 
 
 def deafness(cluster: Cluster, node: int, on: bool) -> None:
@@ -73,8 +73,8 @@ def reboot(cluster: Cluster, node: int, on: bool) -> None:
 
 def blackhole(cluster: Cluster, node: int, on: bool) -> None:
     """Drop large packets to the node."""
-    for way in _inbound(cluster, node):
-        (cluster.network.limit_size if on else cluster.network.lift_size_limit)(*way, BLACKHOLE)
+    for path in _inbound(cluster, node):
+        (cluster.network.limit_size if on else cluster.network.lift_size_limit)(*path, BLACKHOLE)
 
 
 def outbound_blackhole(cluster: Cluster, node: int, on: bool) -> None:

@@ -19,7 +19,7 @@ _DATAGRAMS: Final = ("sent", "lost", "cut", "duplicated", "detoured", "damaged",
 class Spent:
     """The cost of the runs: total CPU time and elapsed time in seconds, and the number of processes."""
 
-    processor: float
+    cpu_time: float
     elapsed: float
     jobs: int = 1
 
@@ -31,7 +31,7 @@ def summary(reports: Sequence[Report], spent: Spent, *, digest: bool = False) ->
     yield f"{len(reports)} runs, {simulated / 3600:.2f} simulated hours, {actions:,} events"
     if not reports:
         return
-    yield f"one core: {_speed(actions, simulated, spent.processor)}"
+    yield f"one core: {_speed(actions, simulated, spent.cpu_time)}"
     yield f"overall: {_speed(actions, simulated, spent.elapsed)} with {spent.jobs} process{'es' if spent.jobs > 1 else ''}"
     yield (
         f"{sum(r.messages for r in reports):,} messages sent, {sum(r.deliveries for r in reports):,} deliveries, "
@@ -48,8 +48,8 @@ def summary(reports: Sequence[Report], spent: Spent, *, digest: bool = False) ->
     yield from _longest(reports)
     if digest:
         yield f"trace digest {_digest(reports)}"
-    judged = frozenset[int]().union(*(report.properties for report in reports))
-    yield f"properties checked: {', '.join(f'{number} {PROPERTIES[number]}' for number in sorted(judged))}"
+    checked = frozenset[int]().union(*(report.properties for report in reports))
+    yield f"properties checked: {', '.join(f'{number} {PROPERTIES[number]}' for number in sorted(checked))}"
     yield _verdict(reports)
 
 

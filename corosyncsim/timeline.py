@@ -13,8 +13,8 @@ from typing import Any, Final
 
 from corosyncd.totem.events import ConfigurationKind
 from corosyncsim.checkers.violation import Violation
-from corosyncsim.record.history import Delivered, Failed, History, Installed, Process, Strike
-from corosyncsim.record.journal import Death, Decided, Heard, Journal
+from corosyncsim.record.history import Delivered, Failed, History, InjectedFault, Installed, Process
+from corosyncsim.record.journal import Death, Decided, Journal, MessageReceived
 
 _PLACE: Final = "@DATA@"
 _PLACES: Final = 6
@@ -32,7 +32,7 @@ def draw(title: str, facts: str, history: History, violations: Sequence[Violatio
         "end": round(end, _PLACES),
         "quiet": round(history.quiet.began, _PLACES) if history.quiet else None,
         "nodes": [_node(history, node_id, end) for node_id in node_ids],
-        "faults": [_fault(strike, end) for strike in history.strikes],
+        "faults": [_fault(fault, end) for fault in history.faults],
         "messages": _messages(history),
         "violations": [
             {"time": round(min(v.time, end), _PLACES), "node": v.node_id, "number": v.number, "text": str(v)} for v in violations
@@ -43,10 +43,10 @@ def draw(title: str, facts: str, history: History, violations: Sequence[Violatio
     return files("corosyncsim").joinpath("timeline.html").read_text("utf-8").replace(_PLACE, packed)
 
 
-def _fault(strike: Strike, end: float) -> Json:
-    label = f"{strike.kind} {' '.join(map(str, strike.nodes))}"
-    until = min(max(strike.until, strike.time), end)
-    return {"start": round(strike.time, _PLACES), "end": round(until, _PLACES), "label": label, "text": strike.text}
+def _fault(fault: InjectedFault, end: float) -> Json:
+    label = f"{fault.kind} {' '.join(map(str, fault.nodes))}"
+    until = min(max(fault.until, fault.time), end)
+    return {"start": round(fault.time, _PLACES), "end": round(until, _PLACES), "label": label, "text": fault.text}
 
 
 def _node(history: History, node_id: int, end: float) -> Json:
@@ -142,7 +142,7 @@ def _group_messages(journal: Journal) -> list[Json]:
             }
     for client in journal.clients:
         for entry in client.entries:
-            if isinstance(entry, Heard) and (message := messages.get((*entry.sender, entry.digest))):
+            if isinstance(entry, MessageReceived) and (message := messages.get((*entry.sender, entry.digest))):
                 message["delivered"].append((client.node_id, round(entry.time, _PLACES)))
     return list(messages.values())
 

@@ -9,7 +9,7 @@ import traceback
 from collections.abc import Callable, Sequence
 
 from corosynclab import Lab
-from demo.node import Node
+from demo.node import ObservedNode
 from demo.screen import Screen
 from demo.story import ClaimFailed, Story
 from demo.waiting import Changes
@@ -33,7 +33,7 @@ async def main(screen: Screen) -> int:
     """Run the demo and return the exit status."""
     changes = Changes()
     lab = Lab(3, totem=TOTEM)
-    nodes = [Node(daemon, changes) for daemon in lab]
+    nodes = [ObservedNode(daemon, changes) for daemon in lab]
     screen.show(nodes)
     interrupted = cancelled_by_signals()
     status = FAILED
@@ -65,7 +65,7 @@ async def main(screen: Screen) -> int:
     return FAILED if traces else status
 
 
-async def perform(lab: Lab, nodes: Sequence[Node], changes: Changes, screen: Screen) -> bool:
+async def perform(lab: Lab, nodes: Sequence[ObservedNode], changes: Changes, screen: Screen) -> bool:
     """Run the story alongside the tasks that observe the nodes. Return whether all checks passed."""
     held = False
     try:

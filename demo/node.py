@@ -14,7 +14,7 @@ from libquorum import AsyncQuorum, NodeListNotification, QuorumNotification
 RECONNECT_SECONDS = 0.05
 
 
-class Node:
+class ObservedNode:
     """A daemon and its client, with their last observed state."""
 
     def __init__(self, daemon: corosynclab.Node, changes: Changes) -> None:

@@ -103,7 +103,7 @@ class Program:
                     await cpg.join(GROUP)
                     async with asyncio.TaskGroup() as tasks:
                         tasks.create_task(self._listen(cpg, await cpg.local_nodeid()))
-                        tasks.create_task(self._obey(cpg, commands))
+                        tasks.create_task(self._run_commands(cpg, commands))
             except* (LibraryError, TryAgain) as errors:
                 self._lost(str(errors.exceptions[0]))
                 await asyncio.sleep(RECONNECT_SECONDS)
@@ -115,7 +115,7 @@ class Program:
         self._members = set()
         self._account = None
 
-    async def _obey(self, cpg: AsyncCpg, commands: asyncio.StreamReader) -> None:
+    async def _run_commands(self, cpg: AsyncCpg, commands: asyncio.StreamReader) -> None:
         async for line in commands:
             round_number, count = map(int, line.split())
             await self._multicast(cpg, round_number, count)

@@ -17,7 +17,7 @@ from rich.rule import Rule
 from rich.table import Table
 from rich.text import Text
 
-from demo.node import Node
+from demo.node import ObservedNode
 
 REFRESHES_A_SECOND = 8
 MARGIN = 4
@@ -31,7 +31,7 @@ def ring_name(ring: tuple[int, int] | None) -> str:
     return "-" if ring is None else f"{ring[0]}.{ring[1]:x}"
 
 
-def cells(node: Node) -> tuple[str, ...]:
+def cells(node: ObservedNode) -> tuple[str, ...]:
     """Return the cells of a node's table row."""
     reachable = node.ring is not None
     return (
@@ -50,11 +50,11 @@ class Screen:
 
     def __init__(self) -> None:
         self._console = Console(highlight=False)
-        self._nodes: Sequence[Node] = ()
+        self._nodes: Sequence[ObservedNode] = ()
         self._began = time.monotonic()
         self._live = Live(console=self._console, get_renderable=self._rows, refresh_per_second=REFRESHES_A_SECOND)
 
-    def show(self, nodes: Sequence[Node]) -> None:
+    def show(self, nodes: Sequence[ObservedNode]) -> None:
         """Set the nodes that the table shows."""
         self._nodes = nodes
 

@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 
 from corosynclab import Lab
 from corosynclab.processes import shared_files_of
-from demo.node import Node
+from demo.node import ObservedNode
 from demo.participant import Participant, Round
 from demo.program import SIZES
 from demo.screen import Screen, ring_name
@@ -34,7 +34,9 @@ class ClaimFailed(Exception):
 class Story:
     """Runs the five chapters, raising ClaimFailed at the first failed check."""
 
-    def __init__(self, lab: Lab, nodes: Sequence[Node], changes: Changes, screen: Screen, background: asyncio.TaskGroup) -> None:
+    def __init__(
+        self, lab: Lab, nodes: Sequence[ObservedNode], changes: Changes, screen: Screen, background: asyncio.TaskGroup
+    ) -> None:
         """``background`` runs the tasks that observe the nodes."""
         self._lab = lab
         self._nodes = nodes
@@ -82,7 +84,7 @@ class Story:
         await self._show_votes(self._nodes[0])
         self._end_chapter()
 
-    async def _show_votes(self, node: Node) -> None:
+    async def _show_votes(self, node: ObservedNode) -> None:
         """Query the votes from votequorum and the timeouts from cmap, as any client can."""
         async with AsyncVotequorum(instance=node.daemon.instance) as votequorum:
             votes = await votequorum.getinfo()
@@ -176,7 +178,7 @@ class Story:
         await self._survivors_agree(survivors, target)
         self._end_chapter()
 
-    async def _multicast_until_busy(self, survivors: Sequence[Node], target: Node) -> None:
+    async def _multicast_until_busy(self, survivors: Sequence[ObservedNode], target: ObservedNode) -> None:
         before = survivors[0].program.delivered
         target.program.multicast(KILL, TALKER_MESSAGES)
         for node in survivors:
@@ -186,7 +188,7 @@ class Story:
         if not busy:
             await self._claim("the programs multicast", lambda: False, limit=0)
 
-    async def _survivors_agree(self, survivors: Sequence[Node], target: Node) -> None:
+    async def _survivors_agree(self, survivors: Sequence[ObservedNode], target: ObservedNode) -> None:
         lost = (target.node_id, target.program.pid, Reason.NODE_DOWN)
         programs = [node.program for node in survivors]
         await self._claim(
@@ -203,7 +205,7 @@ class Story:
         await self._claim("the client on node 3 detected the loss of its daemon", lambda: target.program.disconnected == 1)
 
     @staticmethod
-    def _finished(account: Round, survivors: Sequence[Node]) -> bool:
+    def _finished(account: Round, survivors: Sequence[ObservedNode]) -> bool:
         return account.gaps == 0 and all(account.counters.get(node.node_id) == MESSAGES for node in survivors)
 
     # Chapter 4.
@@ -264,11 +266,11 @@ class Story:
         return [node.program for node in self._nodes]
 
     @staticmethod
-    def _one_ring(nodes: Sequence[Node], members: set[int]) -> bool:
+    def _one_ring(nodes: Sequence[ObservedNode], members: set[int]) -> bool:
         return all(node.ring is not None and node.ring == nodes[0].ring and node.members == members for node in nodes)
 
     @staticmethod
-    def _pids(owners: Sequence[Node] | Sequence[Participant]) -> str:
+    def _pids(owners: Sequence[ObservedNode] | Sequence[Participant]) -> str:
         return ", ".join(str(owner.pid) for owner in owners)
 
     @staticmethod

@@ -28,7 +28,7 @@ def check(history: History) -> Iterator[Violation]:
         for epoch, delivered in zip(group, sets, strict=True):
             for message in sorted(everything - delivered):
                 sent = history.sent.get(message)
-                if sent is not None and history.had_no_beginning(epoch.process, sent):
+                if sent is not None and history.missed_first_fragment(epoch.process, sent):
                     continue
                 holder = next(other.process for other, theirs in zip(group, sets, strict=True) if message in theirs)
                 time = epoch.transitional.time if epoch.transitional else 0.0

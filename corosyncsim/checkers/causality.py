@@ -83,7 +83,7 @@ class _View:
         return None
 
     def _excused(self, message: Message) -> bool:
-        return message in self._delivered or self._history.had_no_beginning(self._process, self._history.sent[message])
+        return message in self._delivered or self._history.missed_first_fragment(self._process, self._history.sent[message])
 
     def deliver(self, message: Message, clock: Clock) -> None:
         """Record a delivery, and merge the message's vector clock into this process's clock."""

@@ -47,7 +47,7 @@ class _Incarnation:
 
     members: tuple[int, ...] = ()
     has_joined: bool = False
-    told: set[int] = field(default_factory=set)
+    justified: set[int] = field(default_factory=set)
     """Nodes that it may suspect immediately, because others suspect them or they suspect this node."""
     reporters: set[int] = field(default_factory=set)
     """Nodes that have reported a suspicion, and so may be excluded as one end of a broken pair."""
@@ -59,7 +59,7 @@ class _Incarnation:
     suspected: frozenset[int] = frozenset()
     changed: float = -inf
     """When the sets in its joins last changed."""
-    patient_until: float = -inf
+    grace_until: float = -inf
     """End of the grace period that follows a pause."""
 
 
@@ -72,7 +72,7 @@ class EarlySuspicions:
         self.odd_nodes: set[int] = set()
         """Nodes with a wrong node list. They reject their peers immediately, so they are not checked."""
         self._consensus_timeout = parameters.consensus
-        self._patience = parameters.token_retransmit
+        self._grace_period = parameters.token_retransmit
         self._incarnations: dict[int, _Incarnation] = {}
 
     def started(self, node_id: int) -> None:
@@ -82,12 +82,12 @@ class EarlySuspicions:
     def installed(self, node_id: int, members: tuple[int, ...]) -> None:
         """Record that a node installed a regular configuration."""
         before = self._incarnations[node_id]
-        self._incarnations[node_id] = _Incarnation(members, patient_until=before.patient_until)
+        self._incarnations[node_id] = _Incarnation(members, grace_until=before.grace_until)
 
-    def awoken(self, node_id: int, clock: float) -> None:
+    def resumed(self, node_id: int, clock: float) -> None:
         """Record that a node resumed after a long pause."""
         incarnation = self._incarnations[node_id]
-        incarnation.patient_until = clock + self._patience
+        incarnation.grace_until = clock + self._grace_period
         incarnation.refusals.clear()
 
     def heard(self, node_id: int, sender: int) -> None:
@@ -101,14 +101,14 @@ class EarlySuspicions:
 
     def evicts(self, node_id: int, member: int) -> None:
         """Record that a node evicts a member for stalling or disrupting the ring, or drops it while itself quarantined."""
-        self._incarnations[node_id].told.add(member)
+        self._incarnations[node_id].justified.add(member)
 
     def join_read(self, node_id: int, join: Join) -> None:
         """Record a join received from another node."""
         incarnation = self._incarnations[node_id]
-        incarnation.told.update(join.failed)
+        incarnation.justified.update(join.failed)
         if node_id in join.failed:
-            incarnation.told.add(join.sender)
+            incarnation.justified.add(join.sender)
         if join.failed:
             incarnation.reporters.add(join.sender)
         if join.leaves:
@@ -126,22 +126,22 @@ class EarlySuspicions:
         if join.leaves or node_id in self.odd_nodes:
             return
         if not incarnation.has_joined:
-            unproven = failed - incarnation.told - {node_id}
+            unproven = failed - incarnation.justified - {node_id}
             for suspected in sorted((unproven | failed & incarnation.exited).intersection(incarnation.members)):
                 self.suspicions.append(Suspicion(now, node_id, suspected, incarnation.members))
                 if suspected in unproven:
                     expected = f"node {suspected} should be suspected early only after its exit notice"
                     self.violations.append(PROPERTY.broken(node_id, now, expected))
         else:
-            for suspected in sorted(failed - incarnation.suspected - incarnation.told - incarnation.left - {node_id}):
-                self._judge_gathering(incarnation, node_id, suspected, now, clock)
+            for suspected in sorted(failed - incarnation.suspected - incarnation.justified - incarnation.left - {node_id}):
+                self._check_gathering(incarnation, node_id, suspected, now, clock)
         if (proc, failed) != (incarnation.proc, incarnation.suspected):
             incarnation.changed = clock
         incarnation.proc, incarnation.suspected, incarnation.has_joined = proc, failed, True
 
-    def _judge_gathering(self, incarnation: _Incarnation, node_id: int, suspected: int, now: float, clock: float) -> None:
-        if clock < incarnation.patient_until - INSTANT and suspected not in incarnation.reporters:
-            expected = f"node {suspected} should get {self._patience:.3f} s to respond, because this node was just paused"
+    def _check_gathering(self, incarnation: _Incarnation, node_id: int, suspected: int, now: float, clock: float) -> None:
+        if clock < incarnation.grace_until - INSTANT and suspected not in incarnation.reporters:
+            expected = f"node {suspected} should get {self._grace_period:.3f} s to respond, because this node was just paused"
             self.violations.append(PROPERTY.broken(node_id, now, expected))
         waited = clock - incarnation.changed
         if (

@@ -12,13 +12,13 @@ from typing import Final
 
 from corosyncsim.checkers.violation import Property, Violation
 from corosyncsim.record.history import Failed, History
-from corosyncsim.record.journal import Death, GivenUp, Journal, Lost, Synchronised
+from corosyncsim.record.journal import Death, EngineTimedOut, Journal, Lost, Synchronised
 
 PROPERTY = Property(21, "engine death")
 WITHOUT_SYNC_STATE: Final = frozenset(("cfg",))
-PATIENCE: Final = 0.25
+SHORTEST_TIMEOUT: Final = 0.25
 """Minimum seconds that a running executive waits for an engine: one second, less any pauses too short to detect."""
-SUCCESSION: Final = 15.0
+RESTART_BOUND: Final = 15.0
 """Seconds allowed for restarting an engine and re-forming the ring, in the absence of other faults."""
 
 
@@ -43,29 +43,29 @@ def check(history: History) -> Iterator[Violation]:
                     f"{client} should keep its connection while its engine and node are running, but lost it: {entry.reason}"
                 )
                 yield PROPERTY.broken(client.node_id, entry.time, expected)
-    yield from _given_up(history, journal)
-    yield from _successions(history, journal)
+    yield from _premature_timeouts(history, journal)
+    yield from _missing_rings(history, journal)
     at = history.quiet.drained_at if history.quiet and history.quiet.drained_at is not None else 0.0
     for question, answers in journal.examined.items():
         if len(set(map(str, answers.values()))) > 1:
-            told = "; ".join(f"node {node_id}: {answer}" for node_id, answer in sorted(answers.items()))
-            yield PROPERTY.broken(0, at, f"all nodes should give the same reply to {question}: {told}")
+            replies = "; ".join(f"node {node_id}: {answer}" for node_id, answer in sorted(answers.items()))
+            yield PROPERTY.broken(0, at, f"all nodes should give the same reply to {question}: {replies}")
 
 
-def _given_up(history: History, journal: Journal) -> Iterator[Violation]:
+def _premature_timeouts(history: History, journal: Journal) -> Iterator[Violation]:
     """Report engines that were timed out for silence while their executive was paused."""
     for process, events in journal.nodes.items():
-        away = [(at, until) for who, at, until in history.pauses if who == process]
+        pauses = [(at, until) for who, at, until in history.pauses if who == process]
         for event in events:
-            if isinstance(event, GivenUp):
+            if isinstance(event, EngineTimedOut):
                 silence = event.time - event.silent_since
-                waited = silence - sum(max(0.0, min(until, event.time) - max(at, event.silent_since)) for at, until in away)
-                if waited < PATIENCE:
+                waited = silence - sum(max(0.0, min(until, event.time) - max(at, event.silent_since)) for at, until in pauses)
+                if waited < SHORTEST_TIMEOUT:
                     expected = f"engine {event.engine} should not time out: its executive was paused for most of {silence:.3f} s"
                     yield PROPERTY.broken(process.node_id, event.time, expected)
 
 
-def _successions(history: History, journal: Journal) -> Iterator[Violation]:
+def _missing_rings(history: History, journal: Journal) -> Iterator[Violation]:
     """Report nodes that did not form a new ring after the death of an engine with synchronised state."""
     quiet = history.quiet
     if quiet is None or quiet.one_configuration_at is None:
@@ -75,7 +75,7 @@ def _successions(history: History, journal: Journal) -> Iterator[Violation]:
         events = journal.nodes.get(process, [])
         synchronised = max((event.time for event in events if isinstance(event, Synchronised)), default=0.0)
         for event in events:
-            late = synchronised < event.time < end - SUCCESSION
+            late = synchronised < event.time < end - RESTART_BOUND
             if late and isinstance(event, Death) and event.engine not in WITHOUT_SYNC_STATE:
                 expected = f"a new ring should have formed after the {event.engine} engine restarted"
                 yield PROPERTY.broken(process.node_id, event.time, expected)

@@ -41,7 +41,7 @@ def _holes(history: History, epoch: Epoch, places: Places) -> Iterator[tuple[flo
     time = max((delivery.time for delivery in epoch.delivered()), default=0.0)
     for place in range(last + 1):
         sent = order[place]
-        if sent.message in delivered or history.had_no_beginning(epoch.process, sent):
+        if sent.message in delivered or history.missed_first_fragment(epoch.process, sent):
             continue
         if place < last_regular:
             yield time, f"message {sent.message} should not be skipped before {order[last_regular].message} in ring {epoch.ring}"

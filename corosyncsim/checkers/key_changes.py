@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 from corosyncd.icmap.values import Value
 from corosyncsim.checkers.violation import Property, Violation
 from corosyncsim.record.history import History, Process
-from corosyncsim.record.journal import Keyed, KeyTold, NodeEvent, Reloaded
+from corosyncsim.record.journal import KeyChanged, KeyNotified, NodeEvent, Reloaded
 
 PROPERTY = Property(20, "the map")
 
@@ -20,11 +20,11 @@ def check(history: History) -> Iterator[Violation]:
     journal = history.services
     if journal is None:
         return
-    changes = {process: [event for event in events if isinstance(event, Keyed)] for process, events in journal.nodes.items()}
+    changes = {process: [event for event in events if isinstance(event, KeyChanged)] for process, events in journal.nodes.items()}
     for process, events in journal.nodes.items():
         yield from _reloads(process, events)
     for client in journal.clients:
-        told = [entry for entry in client.entries if isinstance(entry, KeyTold)]
+        told = [entry for entry in client.entries if isinstance(entry, KeyNotified)]
         if not told:
             continue
         seen = [(entry.key, entry.new, entry.old) for entry in told]

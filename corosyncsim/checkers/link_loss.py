@@ -18,7 +18,7 @@ from typing import Final
 from corosyncd.totem.events import ConfigurationKind
 from corosyncsim.checkers.violation import Property, Violation
 from corosyncsim.plan import faults
-from corosyncsim.record.history import Failed, History, Installed, Strike
+from corosyncsim.record.history import Failed, History, InjectedFault, Installed
 
 PROPERTY = Property(25, "no configuration changes for one lost link")
 LOSSES: Final = frozenset((faults.PARTITION, faults.ISOLATE, faults.ONE_WAY, faults.NOT_TRANSITIVE))
@@ -32,15 +32,15 @@ def check(history: History) -> Iterator[Violation]:
     if history.reliable_links < 2:
         return
     ends = [event.time for events in history.events.values() for event in events if isinstance(event, Failed)]
-    lives = [*history.started.values(), *ends]
-    for loss in history.strikes:
-        others = [strike for strike in history.strikes if strike is not loss]
-        before = [*lives, *(min(strike.until, loss.time) for strike in others if strike.time <= loss.time)]
+    starts_and_exits = [*history.started.values(), *ends]
+    for loss in history.faults:
+        others = [fault for fault in history.faults if fault is not loss]
+        before = [*starts_and_exits, *(min(fault.until, loss.time) for fault in others if fault.time <= loss.time)]
         if loss.kind not in LOSSES or loss.link is None or any(0 <= loss.time - time < SETTLING for time in before):
             continue
-        if not _united(history, loss):
+        if not _shared_one_ring(history, loss):
             continue
-        after = [*lives, *(strike.time for strike in others)]
+        after = [*starts_and_exits, *(fault.time for fault in others)]
         until = min((time for time in after if time > loss.time), default=float("inf"))
         for process, events in history.events.items():
             for event in events:
@@ -49,7 +49,7 @@ def check(history: History) -> Iterator[Violation]:
                     yield PROPERTY.broken(process.node_id, event.time, expected)
 
 
-def _united(history: History, loss: Strike) -> bool:
+def _shared_one_ring(history: History, loss: InjectedFault) -> bool:
     """Return whether all running nodes shared one configuration when the link failed."""
     rings = set()
     for events in history.events.values():

@@ -37,7 +37,7 @@ def check_delivery(history: History) -> Iterator[Violation]:
         last = history.epochs[process][-1]
         delivered = {delivery.message for delivery in last.delivered()}
         for sent in history.order_on_ring.get(last.ring, []):
-            if sent.message not in delivered and not history.had_no_beginning(process, sent):
+            if sent.message not in delivered and not history.missed_first_fragment(process, sent):
                 expected = f"{process} should have delivered message {sent.message}, sent on the last ring {last.ring}"
                 yield DELIVERY.broken(process.node_id, quiet.drained_at, expected)
 

@@ -29,11 +29,10 @@ def check(history: History) -> Iterator[Violation]:
             if isinstance(event, Delivered) and event.originator in lists.agreeing and event.originator != process.node_id
         ]
         for before, after in pairwise([0.0, *(time for time in times if time < lists.until), lists.until]):
-            lists.longest = max(lists.longest, after - before)
-            if after - before > lists.patience:
-                expected = (
-                    f"no message from a correctly configured node for {after - before:.3f} s ({lists.patience:.3f} allowed)"
-                )
+            gap = after - before
+            lists.longest = max(lists.longest, gap)
+            if gap > lists.longest_allowed:
+                expected = f"no message from a correctly configured node for {gap:.3f} s ({lists.longest_allowed:.3f} allowed)"
                 yield PROPERTY.broken(process.node_id, before, expected)
     for host, mistake in lists.unnamed.items():
         yield PROPERTY.broken(host, lists.until, f"a log should report the node list mismatch: {mistake}")

@@ -16,7 +16,7 @@ from corosyncsim.checkers.violation import Violation
 from corosyncsim.record import group_views
 from corosyncsim.record.group_views import Address, DeliveredMessage, Program, RingChange
 from corosyncsim.record.history import History, Ring
-from corosyncsim.record.journal import Changed, ClientJournal, Heard, Place, RingTold, Sent
+from corosyncsim.record.journal import Changed, ClientJournal, MessageReceived, Place, RingNotified, Sent
 from libcpg.messages import ATOMIC_MESSAGE_LIMIT
 
 PROPERTY = group_changes.PROPERTY
@@ -25,12 +25,12 @@ PEERS: Final = 6
 UNKNOWN: Final = -1
 """Placeholder number for a message that its supposed sender never sent."""
 
-Step = Heard | Changed
+Step = MessageReceived | Changed
 _Sent = dict[tuple[bytes | None, Place], dict[tuple[int, int], int]]
 """By group and member: a number for each (size, checksum) that the member sent."""
 
 
-class Stretch(NamedTuple):
+class Segment(NamedTuple):
     """The events that one member received on one ring."""
 
     member: ClientJournal
@@ -41,7 +41,7 @@ class Stretch(NamedTuple):
     """Whether the member exited or was disconnected, and so missed the ring's remaining events."""
     next_ring: RingId | None = None
     """The next ring reported to the member."""
-    passage: int = 0
+    transition_length: int = 0
     """Number of trailing steps that are membership changes caused by the transition to the next ring."""
 
 
@@ -81,10 +81,10 @@ def _program(member: ClientJournal, sent: _Sent) -> Program:
             case Changed(members=members, left=left, joined=joined):
                 gone, come = (frozenset(Address(*each[:2]) for each in those) for those in (left, joined))
                 program.told.append(group_views.Changed(entry.time, frozenset(map(Address._make, members)), gone, come))
-            case Heard(sender=sender, size=size, digest=digest):
+            case MessageReceived(sender=sender, size=size, digest=digest):
                 number = sent.get((member.group, sender), {}).get((size, digest), UNKNOWN)
                 program.told.append(DeliveredMessage(entry.time, Address(*sender), number, size))
-            case RingTold(ring_id=ring_id, members=nodes):
+            case RingNotified(ring_id=ring_id, members=nodes):
                 program.told.append(RingChange(entry.time, ring_id, frozenset(nodes)))
     return program
 
@@ -106,27 +106,27 @@ def _compare(history: History, members: Sequence[ClientJournal], cut: set[tuple[
     Messages that began on an earlier ring are ignored, because a node that joined later cannot have them. So are messages larger
     than a ring message: the library fragments them, and a membership change may fall between the fragments.
     """
-    rings: dict[tuple[bytes | None, Ring], list[Stretch]] = {}
+    rings: dict[tuple[bytes | None, Ring], list[Segment]] = {}
     for member in members:
-        for ring_id, stretch in _stretches(member):
-            stretch.steps[:] = [step for step in stretch.steps if isinstance(step, Changed) or _whole(step, cut)]
-            if stretch.steps:
-                ring = history.ring_named(member.process, ring_id, stretch.steps[-1].time)
-                rings.setdefault((member.group, ring), []).append(stretch)
-    for (_, ring), stretches in rings.items():
-        for index, stretch in enumerate(stretches):
-            for other in stretches[max(0, index - PEERS) : index]:
-                broken = _divergence(stretch, other, history, ring)
+        for ring_id, segment in _segments(member):
+            segment.steps[:] = [step for step in segment.steps if isinstance(step, Changed) or _whole(step, cut)]
+            if segment.steps:
+                ring = history.ring_named(member.process, ring_id, segment.steps[-1].time)
+                rings.setdefault((member.group, ring), []).append(segment)
+    for (_, ring), segments in rings.items():
+        for index, segment in enumerate(segments):
+            for other in segments[max(0, index - PEERS) : index]:
+                broken = _divergence(segment, other, history, ring)
                 if broken:
-                    step = stretch.steps[0] if stretch.steps else other.steps[0]
-                    yield PROPERTY.broken(stretch.member.node_id, step.time, f"on ring {ring}: {broken}")
+                    step = segment.steps[0] if segment.steps else other.steps[0]
+                    yield PROPERTY.broken(segment.member.node_id, step.time, f"on ring {ring}: {broken}")
 
 
-def _whole(heard: Heard, cut: set[tuple[Place, int, int]]) -> bool:
+def _whole(heard: MessageReceived, cut: set[tuple[Place, int, int]]) -> bool:
     return heard[1:] not in cut and heard.size <= ATOMIC_MESSAGE_LIMIT
 
 
-def _stretches(member: ClientJournal) -> Iterator[tuple[RingId, Stretch]]:
+def _segments(member: ClientJournal) -> Iterator[tuple[RingId, Segment]]:
     """Split a member's history at each ring notification.
 
     Events before the first notification are included only if it arrived together with the member's own join, because only then is
@@ -136,19 +136,19 @@ def _stretches(member: ClientJournal) -> Iterator[tuple[RingId, Stretch]]:
     steps: list[Step] = []
     joins = True
     for entry in member.entries:
-        if isinstance(entry, Heard | Changed):
+        if isinstance(entry, MessageReceived | Changed):
             steps.append(entry)
-        elif isinstance(entry, RingTold) and entry.ring_id != ring_id:
+        elif isinstance(entry, RingNotified) and entry.ring_id != ring_id:
             if ring_id is not None and steps:
-                yield ring_id, Stretch(member, steps, joins, False, entry.ring_id, _passage(steps, entry.time))
+                yield ring_id, Segment(member, steps, joins, False, entry.ring_id, _transition_length(steps, entry.time))
             if steps and (ring_id is not None or steps[0].time != entry.time):
                 steps, joins = [], False
             ring_id = entry.ring_id
     if ring_id is not None and steps:
-        yield ring_id, Stretch(member, steps, joins, ends=member.ended_at is not None or member.lost_at is not None)
+        yield ring_id, Segment(member, steps, joins, ends=member.ended_at is not None or member.lost_at is not None)
 
 
-def _passage(steps: Sequence[Step], time: float) -> int:
+def _transition_length(steps: Sequence[Step], time: float) -> int:
     """Count the trailing membership changes that arrived together with the ring notification at ``time``."""
     count = 0
     for step in reversed(steps):
@@ -158,7 +158,7 @@ def _passage(steps: Sequence[Step], time: float) -> int:
     return count
 
 
-def _divergence(one: Stretch, other: Stretch, history: History, ring: Ring) -> str | None:
+def _divergence(one: Segment, other: Segment, history: History, ring: Ring) -> str | None:
     """Describe how two members' events on a ring differ, or return None.
 
     They must match until one exits or each sees the other leave.
@@ -166,19 +166,19 @@ def _divergence(one: Stretch, other: Stretch, history: History, ring: Ring) -> s
     first, second = _overlap(one, other)
     lengths = len(first), len(second)
     if one.next_ring != other.next_ring:  # Transitions to different rings have different changes.
-        lengths = len(first) - one.passage, len(second) - other.passage
+        lengths = len(first) - one.transition_length, len(second) - other.transition_length
     for index, (mine, theirs) in enumerate(zip(first[: lengths[0]], second[: lengths[1]], strict=False)):
         if mine[1:] == theirs[1:]:
             continue
         remainders = (first[index:], other.member), (second[index:], one.member)
-        told = all(_may_have_been_told(*each) for each in remainders)
+        told = all(_sees_leave(*each) for each in remainders)
         if not told and not (_cut_off(one, other, history, ring) or _cut_off(other, one, history, ring)):
             return f"{one.member} and {other.member} should receive the same event, not {_name(mine)} and {_name(theirs)}"
         return _order(first[index:], second[index:], one, other)
     return None
 
 
-def _overlap(one: Stretch, other: Stretch) -> tuple[list[Step], list[Step]]:
+def _overlap(one: Segment, other: Segment) -> tuple[list[Step], list[Step]]:
     """Return the steps that both members should have seen, starting from the later join if either joined partway through."""
     if not (one.joins or other.joins):
         return one.steps, other.steps
@@ -197,13 +197,13 @@ def _from(join: Step, steps: list[Step]) -> list[Step]:
     return []
 
 
-def _may_have_been_told(steps: Sequence[Step], other: ClientJournal) -> bool:
+def _sees_leave(steps: Sequence[Step], other: ClientJournal) -> bool:
     """Return whether ``steps`` report that ``other`` left, or contain no membership change, so that the report may be pending."""
     changes = [step for step in steps if isinstance(step, Changed)]
     return not changes or any(place(other) == (node, pid) for change in changes for node, pid, _ in change.left)
 
 
-def _cut_off(ended: Stretch, other: Stretch, history: History, ring: Ring) -> bool:
+def _cut_off(ended: Segment, other: Segment, history: History, ring: Ring) -> bool:
     """Return whether the members' nodes were partitioned and the first member exited before it could be notified."""
     member = ended.member
     if not ended.ends:
@@ -212,18 +212,18 @@ def _cut_off(ended: Stretch, other: Stretch, history: History, ring: Ring) -> bo
     return history.parted(ring, member.process, other.member.process, end)
 
 
-def _order(first: Sequence[Step], second: Sequence[Step], one: Stretch, other: Stretch) -> str | None:
+def _order(first: Sequence[Step], second: Sequence[Step], one: Segment, other: Segment) -> str | None:
     """Check that two separated members received their common messages from the old ring in the same order."""
-    mine = [step[1:] for step in first if isinstance(step, Heard)]
-    common = set(mine) & {step[1:] for step in second if isinstance(step, Heard)}
-    theirs = [step[1:] for step in second if isinstance(step, Heard) and step[1:] in common]
+    mine = [step[1:] for step in first if isinstance(step, MessageReceived)]
+    common = set(mine) & {step[1:] for step in second if isinstance(step, MessageReceived)}
+    theirs = [step[1:] for step in second if isinstance(step, MessageReceived) and step[1:] in common]
     if [step for step in mine if step in common] == theirs:
         return None
     return f"{one.member} and {other.member} should receive their common messages in the same order"
 
 
 def _name(step: Step) -> str:
-    if isinstance(step, Heard):
+    if isinstance(step, MessageReceived):
         return f"message {step.digest:08x} of {step.sender}"
     return f"members {list(step.members)}"
 
@@ -233,7 +233,11 @@ def _own_messages(members: Sequence[ClientJournal]) -> Iterator[Violation]:
     for member in members:
         if member.ended_at is not None or member.lost_at is not None or member.left_group:
             continue
-        heard = {(step.size, step.digest) for step in member.entries if isinstance(step, Heard) and step.sender == place(member)}
+        heard = {
+            (step.size, step.digest)
+            for step in member.entries
+            if isinstance(step, MessageReceived) and step.sender == place(member)
+        }
         missing: list[Sent] = [sent for sent in member.sent if (sent.size, sent.digest) not in heard]
         if missing:
             expected = f"{member} should have received its own {len(missing)} messages sent since {missing[0].time:.6f} s"

@@ -14,7 +14,7 @@ from typing import NamedTuple
 from corosyncd.totem.events import RingId
 from corosyncsim.checkers.violation import Property, Violation
 from corosyncsim.record.history import Failed, History, Process, Ring
-from corosyncsim.record.journal import Decided, Journal, QuorumTold
+from corosyncsim.record.journal import Decided, Journal, QuorumNotified
 
 PROPERTY = Property(18, "quorum")
 
@@ -99,7 +99,7 @@ def _told_last(journal: Journal) -> Iterator[Violation]:
     """Report connected clients that track quorum but did not receive their node's final decision."""
     last = dict(_decisions(journal))
     for client in journal.clients:
-        told = [entry for entry in client.entries if isinstance(entry, QuorumTold)]
+        told = [entry for entry in client.entries if isinstance(entry, QuorumNotified)]
         decided = last.get(client.process)
         if decided is None or not told or client.ended_at is not None or client.lost_at is not None:
             continue

@@ -21,7 +21,7 @@ from typing import Final
 from corosyncsim.checkers.quorum import Belief, beliefs_of
 from corosyncsim.checkers.violation import Property, Violation
 from corosyncsim.plan import faults
-from corosyncsim.record.history import Failed, History, Strike, Timing
+from corosyncsim.record.history import Failed, History, InjectedFault, Timing
 from corosyncsim.record.journal import Death, Journal, Poll
 
 PROPERTY = Property(27, "quorum overlap")
@@ -75,17 +75,17 @@ def check(history: History) -> Iterator[Violation]:
                 yield PROPERTY.broken(belief.node_id, due, expected)
 
 
-def _is_partition(strike: Strike, timing: Timing) -> bool:
-    return strike.kind in PARTITIONS and (strike.link is None or timing.links == 1)
+def _is_partition(fault: InjectedFault, timing: Timing) -> bool:
+    return fault.kind in PARTITIONS and (fault.link is None or timing.links == 1)
 
 
 def _disturbances(history: History, journal: Journal, timing: Timing, healed: float) -> Iterator[Span]:
-    for strike in history.strikes:
-        until = min(strike.until, healed)
-        if _is_partition(strike, timing) or strike.kind in (*ENDINGS, faults.LEAVE, faults.DEVICE_CUT):
-            yield from ((strike.time, strike.time), (until, until))
+    for fault in history.faults:
+        until = min(fault.until, healed)
+        if _is_partition(fault, timing) or fault.kind in (*ENDINGS, faults.LEAVE, faults.DEVICE_CUT):
+            yield from ((fault.time, fault.time), (until, until))
         else:
-            yield strike.time, until
+            yield fault.time, until
     yield from ((time, time) for time in history.started.values())
     yield from ((time, time) for time, _ in _deaths(history, journal))
 
@@ -124,17 +124,17 @@ def _parted_cleanly(history: History, timing: Timing, loser: Belief, winner: Bel
     if not timing.lossless or timing.device or winner.node_id not in loser.members:
         return False
     until = winner.begins + clean_bound(timing)
-    for cut in history.strikes:
+    for cut in history.faults:
         winning = {node_id for node_id in loser.members if (node_id in cut.nodes) == (winner.node_id in cut.nodes)}
         lasts = cut.time < winner.begins and until <= min(cut.until, healed)
         if not (_is_partition(cut, timing) and lasts and loser.node_id not in winning):
             continue
         since = cut.time - timing.round
-        others = [strike for strike in history.strikes if strike is not cut and strike.time <= until and strike.until >= since]
-        events = [(strike.time, strike.nodes[0]) for strike in others] + list(_deaths(history, history.services))
+        others = [fault for fault in history.faults if fault is not cut and fault.time <= until and fault.until >= since]
+        events = [(fault.time, fault.nodes[0]) for fault in others] + list(_deaths(history, history.services))
         if (
             loser.begins < since
-            and all(strike.kind in ENDINGS and strike.time >= cut.time for strike in others)
+            and all(fault.kind in ENDINGS and fault.time >= cut.time for fault in others)
             and all(time >= cut.time and node_id in winning for time, node_id in events if since <= time <= until)
             and not any(since <= time <= until for time in history.started.values())
         ):

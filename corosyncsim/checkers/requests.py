@@ -15,7 +15,7 @@ import libquorum.messages as quorum
 import libvotequorum.messages as votequorum
 from corosyncsim.checkers.violation import Property, Violation
 from corosyncsim.record.history import History
-from corosyncsim.record.journal import Answered, Asked, Changed, ClientJournal
+from corosyncsim.record.journal import Changed, ClientJournal, RequestSent, ResponseRead
 
 PROPERTY = Property(19, "local programs")
 RESPONSES: Final[dict[str, Mapping[int, int]]] = {
@@ -26,7 +26,7 @@ RESPONSES: Final[dict[str, Mapping[int, int]]] = {
     | {votequorum.Request.GETINFO: votequorum.Response.GETINFO},
 }
 """The id of the response to each request."""
-PATIENCE: Final = 10.0
+RESPONSE_BOUND: Final = 10.0
 """Seconds allowed for a response once all faults have ended."""
 GENERIC_ERROR: Final = 0
 """Response id of an error that may replace any response."""
@@ -38,7 +38,7 @@ def check(history: History) -> Iterator[Violation]:
     if journal is None:
         return
     quiet = history.quiet
-    answered_by = 0.0 if quiet is None else quiet.drained_at or quiet.drained_by - PATIENCE
+    answered_by = 0.0 if quiet is None else quiet.drained_at or quiet.drained_by - RESPONSE_BOUND
     for client in journal.clients:
         yield from _answers(client, answered_by)
     leavers = {(client.group, client.node_id, client.pid) for client in journal.clients if client.left_group}
@@ -53,8 +53,8 @@ def check(history: History) -> Iterator[Violation]:
 
 
 def _answers(client: ClientJournal, answered_by: float) -> Iterator[Violation]:
-    asked = [entry for entry in client.entries if isinstance(entry, Asked) and entry.answered]
-    answered = [entry for entry in client.entries if isinstance(entry, Answered)]
+    asked = [entry for entry in client.entries if isinstance(entry, RequestSent) and entry.answered]
+    answered = [entry for entry in client.entries if isinstance(entry, ResponseRead)]
     responses = RESPONSES[client.service]
     for request, response in zip_longest(asked, answered):
         if request is None:

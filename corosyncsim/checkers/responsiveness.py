@@ -14,7 +14,7 @@ from coroipc.errors import Status
 from corosyncsim.checkers.violation import Property, Violation
 from corosyncsim.plan import faults
 from corosyncsim.record.history import History
-from corosyncsim.record.journal import Answered, Asked
+from corosyncsim.record.journal import RequestSent, ResponseRead
 from libvotequorum.messages import Request
 
 PROPERTY = Property(28, "responsiveness")
@@ -27,13 +27,13 @@ def check(history: History) -> Iterator[Violation]:
     journal, quiet = history.services, history.quiet
     if journal is None or quiet is None:
         return
-    stalls = [(strike.nodes[0], strike.time, strike.until) for strike in history.strikes if strike.kind in faults.STALLS]
+    stalls = [(fault.nodes[0], fault.time, fault.until) for fault in history.faults if fault.kind in faults.STALLS]
     for client in journal.clients:
         if client.service != "votequorum":
             continue
         end = min(quiet.drained_at or quiet.began, client.lost_at or inf, client.ended_at or inf)
-        requests = [entry for entry in client.entries if isinstance(entry, Asked)]
-        responses = [entry for entry in client.entries if isinstance(entry, Answered)]
+        requests = [entry for entry in client.entries if isinstance(entry, RequestSent)]
+        responses = [entry for entry in client.entries if isinstance(entry, ResponseRead)]
         for request, response in zip_longest(requests, responses[: len(requests)]):
             if request.request != Request.GETINFO:
                 continue

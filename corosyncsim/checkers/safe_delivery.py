@@ -23,7 +23,7 @@ def check(history: History) -> Iterator[Violation]:
             by_ring.setdefault(epoch.ring, []).append(epoch)
             yield from _wrong_marks(history, epoch, safe)
     for epochs in by_ring.values():
-        yield from _broken_promises(epochs, safe)
+        yield from _missing_deliveries(epochs, safe)
 
 
 def _wrong_marks(history: History, epoch: Epoch, safe: set[Message]) -> Iterator[Violation]:
@@ -35,7 +35,7 @@ def _wrong_marks(history: History, epoch: Epoch, safe: set[Message]) -> Iterator
                 yield PROPERTY.broken(epoch.process.node_id, delivery.time, expected)
 
 
-def _broken_promises(epochs: list[Epoch], safe: set[Message]) -> Iterator[Violation]:
+def _missing_deliveries(epochs: list[Epoch], safe: set[Message]) -> Iterator[Violation]:
     """Check the safe deliveries in ``epochs``, which all belong to one regular configuration."""
     delivered = [{delivery.message for delivery in epoch.delivered()} for epoch in epochs]
     transitional = [{delivery.message for delivery in epoch.in_transition} for epoch in epochs]

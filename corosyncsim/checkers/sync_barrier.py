@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from corosyncd.totem.events import RingId
 from corosyncsim.checkers.violation import Property, Violation
 from corosyncsim.record.history import History
-from corosyncsim.record.journal import Departed, Early, Heard, Journal, Synchronised
+from corosyncsim.record.journal import Departed, Early, Journal, MessageReceived, Synchronised
 
 PROPERTY = Property(16, "sync barrier")
 
@@ -28,7 +28,7 @@ def check(history: History) -> Iterator[Violation]:
         waiting.setdefault((early.node_id, early.sender, early.size, early.digest), []).append(early)
     for client in journal.clients:
         for entry in client.entries:
-            if not isinstance(entry, Heard):
+            if not isinstance(entry, MessageReceived):
                 continue
             for early in waiting.get((client.node_id, entry.sender, entry.size, entry.digest), ()):
                 # Only the client's own incarnation of the node matters, because earlier ones had exited by then.

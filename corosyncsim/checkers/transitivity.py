@@ -14,7 +14,7 @@ from typing import Final
 from corosyncd.totem.events import ConfigurationKind
 from corosyncsim.checkers.violation import Property, Violation
 from corosyncsim.plan import faults
-from corosyncsim.record.history import History, Installed, Process, Strike
+from corosyncsim.record.history import History, InjectedFault, Installed, Process
 
 PROPERTY = Property(22, "one ring over links that are not transitive")
 SETTLING: Final = 4.0
@@ -26,11 +26,11 @@ FIRST_BACKOFF: Final = 30.0
 
 def check(history: History) -> Iterator[Violation]:
     """Report needless configuration changes, and connected nodes outside the common ring. Linear in the number of events."""
-    quiet, cuts = history.quiet, [strike for strike in history.strikes if strike.kind == faults.NOT_TRANSITIVE]
+    quiet, cuts = history.quiet, [fault for fault in history.faults if fault.kind == faults.NOT_TRANSITIVE]
     if quiet is None or not cuts or not _share_a_node(cuts):
         return
     began = max(cut.time for cut in cuts)
-    begin = max([began, *(strike.until for strike in history.strikes if strike.kind != faults.NOT_TRANSITIVE)])
+    begin = max([began, *(fault.until for fault in history.faults if fault.kind != faults.NOT_TRANSITIVE)])
     begin += SETTLING * (quiet.one_configuration_by - quiet.began)
     end = min([quiet.began, *(cut.until for cut in cuts)])
     if begin >= end:
@@ -56,11 +56,11 @@ def check(history: History) -> Iterator[Violation]:
         yield PROPERTY.broken(0, end, f"{sorted(nodes)} should share one configuration: {where}")
 
 
-def _share_a_node(cuts: list[Strike]) -> bool:
+def _share_a_node(cuts: list[InjectedFault]) -> bool:
     return bool(set(cuts[0].nodes).intersection(*(cut.nodes for cut in cuts)))
 
 
-def _excluded(cuts: list[Strike]) -> set[int]:
+def _excluded(cuts: list[InjectedFault]) -> set[int]:
     """Return the excluded node of each broken pair: the one that is in more broken pairs, or else the one with the higher id."""
     count = Counter(node for pair in {frozenset(cut.nodes) for cut in cuts} for node in pair)
     return {max(cut.nodes, key=lambda node: (count[node], node)) for cut in cuts}

@@ -37,7 +37,7 @@ from corosyncsim.record import wiretap
 
 Messages = list[tuple[int, Group, bytes]]
 
-PATIENCE: Final = 20
+WARM_UP: Final = 20
 """Number of events that a defect lets through before it acts, so that the ring is fully running."""
 _TOKEN_SEQ_OFFSET: Final = 17
 _BACKLOG_OFFSET: Final = 41
@@ -64,7 +64,7 @@ class Mutation:
         """Return whether the core is notified of pauses."""
         return True
 
-    def meddle(self, core: RingCore) -> None:
+    def patch(self, core: RingCore) -> None:
         """Modify the core before it receives a buffer."""
 
     def refused(self, core: RingCore, node_id: int, now: float) -> None:
@@ -94,7 +94,7 @@ class Mutated:
 
     def receive(self, buffer: bytes, segment_size: int, now: float, source: int = 0) -> None:
         if self._mutation.accepts(buffer):
-            self._mutation.meddle(self.core)
+            self._mutation.patch(self.core)
             self.core.receive(buffer, segment_size, now, source)
 
     def handle_timer(self, now: float) -> None:
@@ -169,9 +169,9 @@ class Mutated:
 class FaultyDelivery(Mutation):
     """Corrupts one batch of deliveries after a warm-up. The callback returns None until it finds a suitable batch."""
 
-    def __init__(self, spoil: Callable[[Messages], Messages | None]) -> None:
-        self._mutate = spoil
-        self._left = PATIENCE
+    def __init__(self, corrupt: Callable[[Messages], Messages | None]) -> None:
+        self._mutate = corrupt
+        self._left = WARM_UP
         self._kept: Messages = []
         self._done = False
 
@@ -274,7 +274,7 @@ class LosesSubmissions(Mutation):
     """Drops one submitted message before it is queued."""
 
     def __init__(self) -> None:
-        self._left = PATIENCE
+        self._left = WARM_UP
 
     def submits(self) -> bool:
         self._left -= 1
@@ -291,9 +291,9 @@ class IgnoresPauses(Mutation):
 class FaultyTokens(Mutation):
     """Changes the tokens that the node forwards."""
 
-    def __init__(self, spoil: Callable[[bytearray], None]) -> None:
-        self._mutate = spoil
-        self._left = PATIENCE
+    def __init__(self, corrupt: Callable[[bytearray], None]) -> None:
+        self._mutate = corrupt
+        self._left = WARM_UP
 
     def output(self, output: Output) -> list[Output]:
         if not isinstance(output, Unicast) or output.frame[FRAME_TYPE_OFFSET] != wiretap.TOKEN:
@@ -337,7 +337,7 @@ class SendsTooMuch(Mutation):
 class HastyRecovery(Mutation):
     """Becomes operational one token visit too early."""
 
-    def meddle(self, core: RingCore) -> None:
+    def patch(self, core: RingCore) -> None:
         if isinstance(core, Ring) and core._state.recovery is not None:
             core._state.recovery._full_rotations = FULL_ROTATIONS - 1
 
@@ -345,7 +345,7 @@ class HastyRecovery(Mutation):
 class ForgivesBrokenPairs(Mutation):
     """Forgets broken pairs, and so keeps trying to merge two nodes that cannot reach each other."""
 
-    def meddle(self, core: RingCore) -> None:
+    def patch(self, core: RingCore) -> None:
         if isinstance(core, Ring):
             core._state.broken_pairs = BrokenPairs(core.node_id, core._state.quarantine)
 
@@ -353,7 +353,7 @@ class ForgivesBrokenPairs(Mutation):
 class HastyRelease(Mutation):
     """Frees each frame as soon as it is delivered locally, even if other members lack it."""
 
-    def meddle(self, core: RingCore) -> None:
+    def patch(self, core: RingCore) -> None:
         if isinstance(core, Ring) and core.state is State.OPERATIONAL:
             core._state.queue.release(core._state.queue.high_delivered)
 
@@ -361,7 +361,7 @@ class HastyRelease(Mutation):
 class HastySafeDelivery(Mutation):
     """Treats a frame as stable as soon as this node has received it."""
 
-    def meddle(self, core: RingCore) -> None:
+    def patch(self, core: RingCore) -> None:
         if isinstance(core, Ring) and core.state is State.OPERATIONAL:
             queue = core._state.queue
             queue.stable = queue.aru
@@ -394,13 +394,13 @@ class Defect:
     make: Callable[[int], Mutation]
     """Creates the mutation for a node id."""
 
-    def adapt(self, struck: int) -> Callable[[MakeCore], MakeCore]:
+    def adapt(self, target: int) -> Callable[[MakeCore], MakeCore]:
         """Return a wrapper for core factories that injects the defect into every incarnation of the given node."""
 
         def adapted(make_core: MakeCore) -> MakeCore:
             def make(node_id: int, stored_sequence: int, now: float) -> RingCore:
                 core = make_core(node_id, stored_sequence, now)
-                return Mutated(core, self.make(node_id)) if node_id == struck else core
+                return Mutated(core, self.make(node_id)) if node_id == target else core
 
             return make
 

@@ -29,7 +29,7 @@ class Injector:
         self._open: dict[int, Undo] = {}
         self._opened = 0
         self._over = False
-        self._strikes: dict[str, Callable[[Fault], Undo | None]] = {
+        self._handlers: dict[str, Callable[[Fault], Undo | None]] = {
             faults.CRASH: self._crash,
             faults.CRASH_IN_STEP: self._crash_in_step,
             faults.LOSE_STORAGE: self._lose_storage,
@@ -53,13 +53,13 @@ class Injector:
                 cluster.nodes[fault.nodes[0]], cluster.nodes, cluster.networks
             ),
             RELOAD: cluster.odd_nodes.reload,
-            **cluster.programs.strikes,
+            **cluster.programs.fault_handlers,
         }
 
     def start(self) -> None:
         """Schedule every fault in the plan."""
         for fault in self._cluster.plan.faults:
-            self._cluster.kernel.at(fault.time, self.strike, fault)
+            self._cluster.kernel.at(fault.time, self.inject, fault)
 
     def heal(self) -> None:
         """Revert all active faults."""
@@ -79,21 +79,21 @@ class Injector:
             node.resume()
             node.start()
 
-    def strike(self, fault: Fault) -> None:
+    def inject(self, fault: Fault) -> None:
         """Inject a fault now, regardless of its scheduled time. Does nothing after ``end``."""
         if self._over:
             return
-        self.injected[fault.kind] += self._finds_somebody(fault)
-        self._cluster.recorder.struck(fault.kind, fault.nodes, fault.duration, str(fault), fault.link)
-        undo = self._strikes[fault.kind](fault)
+        self.injected[fault.kind] += self._takes_effect(fault)
+        self._cluster.recorder.fault_injected(fault.kind, fault.nodes, fault.duration, str(fault), fault.link)
+        undo = self._handlers[fault.kind](fault)
         if undo is not None:
             self._opened += 1
             self._open[self._opened] = undo
             self._cluster.kernel.after(fault.duration, self._mend, self._opened)
 
-    def _finds_somebody(self, fault: Fault) -> bool:
+    def _takes_effect(self, fault: Fault) -> bool:
         node = self._cluster.nodes[fault.nodes[0]]
-        return fault.kind not in (faults.OF_LIVES | service_faults.OF_LIVES) or node.power is not Power.DOWN
+        return fault.kind not in (faults.NEED_RUNNING_NODE | service_faults.NEED_RUNNING_NODE) or node.power is not Power.DOWN
 
     def _mend(self, number: int) -> None:
         undo = self._open.pop(number, None)
@@ -111,24 +111,24 @@ class Injector:
         node = self._cluster.nodes[fault.nodes[0]]
         node.crash_during_step(fault.number)
 
-        def come_back() -> None:
+        def restart() -> None:
             node.crash_during_step(None)
             node.start()
 
-        return come_back
+        return restart
 
     def _lose_storage(self, fault: Fault) -> Undo:
         node = self._cluster.nodes[fault.nodes[0]]
         incarnation = node.incarnation
         node.crash()
 
-        def come_back() -> None:
+        def restart() -> None:
             # A node restarted early by the quiet phase keeps its disk: see the operational rule in ``faults``.
             if node.incarnation == incarnation and self._cluster.kernel.now >= fault.time + fault.duration:
                 node.lose_storage()
             node.start()
 
-        return come_back
+        return restart
 
     def _leave(self, fault: Fault) -> Undo:
         node = self._cluster.nodes[fault.nodes[0]]
@@ -138,7 +138,7 @@ class Injector:
     def _rolling(self, fault: Fault) -> Undo | None:
         for turn, node_id in enumerate(fault.nodes):
             step = Fault(fault.time, faults.LEAVE, fault.duration, (node_id,))
-            self._cluster.kernel.after(turn * ROLLING_STEP * fault.duration, self.strike, step)
+            self._cluster.kernel.after(turn * ROLLING_STEP * fault.duration, self.inject, step)
         return None
 
     def _pause(self, fault: Fault) -> Undo | None:
@@ -197,23 +197,23 @@ class Injector:
     def _black_hole(self, fault: Fault) -> Undo:
         """Drop large packets from the fault's first node to its second, or on all paths of a single node."""
         one, *other = fault.nodes
-        ways = [(one, other[0])] if other else [way for a in self._cluster.nodes if a != one for way in ((one, a), (a, one))]
-        limits = [(*way, fault.number) for way in ways]
+        paths = [(one, other[0])] if other else [path for a in self._cluster.nodes if a != one for path in ((one, a), (a, one))]
+        limits = [(*path, fault.number) for path in paths]
         return _apply(Network.limit_size, Network.lift_size_limit, self._networks(fault), limits)
 
     def _reject(self, fault: Fault) -> Undo:
         """Put a rejecting firewall between two nodes, from the first to the second or in both directions."""
         one, other = fault.nodes
-        nobody = fault.number == faults.ON_THE_WAY
-        ways = [(one, other, 0 if nobody else other), (other, one, 0 if nobody else one)]
+        from_router = fault.number == faults.FROM_ROUTER
+        paths = [(one, other, 0 if from_router else other), (other, one, 0 if from_router else one)]
         if fault.number == faults.ONE_DIRECTION:
-            del ways[1]
-        return _apply(Network.reject, Network.admit, self._networks(fault), ways)
+            del paths[1]
+        return _apply(Network.reject, Network.admit, self._networks(fault), paths)
 
     def _mute(self, fault: Fault) -> Undo:
         source = fault.nodes[0]
-        ways = [(source, node_id, fault.number) for node_id in self._cluster.nodes if node_id != source]
-        return _apply(Network.mute, Network.unmute, [self._cluster.network], ways)
+        paths = [(source, node_id, fault.number) for node_id in self._cluster.nodes if node_id != source]
+        return _apply(Network.mute, Network.unmute, [self._cluster.network], paths)
 
     def _storm(self, fault: Fault) -> Undo:
         networks = self._networks(fault)
@@ -228,16 +228,16 @@ class Injector:
 
 
 def _apply(
-    begin: Callable[..., None], end: Callable[..., None], networks: Sequence[Network], ways: Sequence[tuple[int, ...]]
+    begin: Callable[..., None], end: Callable[..., None], networks: Sequence[Network], paths: Sequence[tuple[int, ...]]
 ) -> Undo:
     """Call ``begin`` for each path of each network, and return a function that calls ``end`` for the same paths."""
     for network in networks:
-        for way in ways:
-            begin(network, *way)
+        for path in paths:
+            begin(network, *path)
 
     def undo() -> None:
         for network in networks:
-            for way in ways:
-                end(network, *way)
+            for path in paths:
+                end(network, *path)
 
     return undo

@@ -42,10 +42,10 @@ DEFECTS: Final[dict[str, Callable[[Knet], None]]] = {
 """Patches applied to a node's knet core at startup. The first violates property 25, and the second corrupts messages."""
 
 
-def spoil(name: str, node_id: int) -> Callable[[Cluster], None]:
+def installer(name: str, node_id: int) -> Callable[[Cluster], None]:
     """Return a function that injects the defect into every incarnation of a node."""
 
     def prepare(cluster: Cluster) -> None:
-        cluster.spoilt_links[node_id] = DEFECTS[name]
+        cluster.link_defects[node_id] = DEFECTS[name]
 
     return prepare

@@ -15,7 +15,7 @@ from corosyncsim.plan.options import KnetOptions
 
 LEAST_TOKEN: Final = 1000
 """Minimum token timeout in milliseconds. The ping interval is a quarter of it, and knet rejects much shorter intervals."""
-OF_NETWORKS: Final = frozenset((*LOSSES, faults.BLACK_HOLE, faults.STORM, faults.REJECT))
+PER_LINK_KINDS: Final = frozenset((*LOSSES, faults.BLACK_HOLE, faults.STORM, faults.REJECT))
 """Fault kinds that can be confined to one link."""
 ONE_LINK: Final = 0.7
 """Probability that such a fault is confined to one link."""
@@ -53,16 +53,16 @@ def draw_with_links(
         losses = _losses(random, plan, count)
         return replace(plan, knet=options, timeouts=timeouts, conditions=conditions, load=load, faults=losses)
     conditions = replace(plan.conditions, replay=random.choice((0.0, 0.0, 0.001, 0.01)))
-    struck = tuple(
-        replace(fault, link=random.randrange(count)) if fault.kind in OF_NETWORKS and random.random() < ONE_LINK else fault
+    schedule = tuple(
+        replace(fault, link=random.randrange(count)) if fault.kind in PER_LINK_KINDS and random.random() < ONE_LINK else fault
         for fault in plan.faults
     )
     if random.random() < CYCLES:
         time, length = random.uniform(0.2, 0.5) * duration, duration / 2
         lossy = Fault(time, faults.STORM, length, plan.node_ids, conditions=replace(conditions, loss=0.02))
         cycles = [Fault(time, faults.KNET_CYCLES, length, (node,)) for node in plan.node_ids]
-        struck = tuple(sorted((*struck, lossy, *cycles), key=lambda fault: fault.time))
-    return replace(plan, knet=options, conditions=conditions, faults=struck)
+        schedule = tuple(sorted((*schedule, lossy, *cycles), key=lambda fault: fault.time))
+    return replace(plan, knet=options, conditions=conditions, faults=schedule)
 
 
 def _losses(random: Random, plan: Plan, links: int) -> tuple[Fault, ...]:

@@ -26,8 +26,8 @@ def changes(mutant: Mutant | None) -> Changes:
     if name in ring.DEFECTS:
         return ring.DEFECTS[name].adapt(node_id), lambda cluster: None
     if name in links.DEFECTS:
-        return None, links.spoil(name, node_id)
-    return None, services.DEFECTS[name].spoil(node_id)
+        return None, links.installer(name, node_id)
+    return None, services.DEFECTS[name].installer(node_id)
 
 
 def needs_services(name: str) -> bool:

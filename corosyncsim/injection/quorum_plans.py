@@ -12,8 +12,17 @@ from corosyncsim.plan.faults import Fault, Plan
 from corosyncsim.plan.options import Options
 from corosyncsim.services.service_faults import NAMES
 
-OF_TWO_NODES: Final = ("majority", "weights", "two_node", "two_node", "tie_breaker", "ffsplit", "ffsplit", "lms")
-OF_MORE_NODES: Final = ("majority", "majority", "weights", "tie_breaker", "last_man_standing", "downscale", "ffsplit", "lms")
+TWO_NODE_VARIANTS: Final = ("majority", "weights", "two_node", "two_node", "tie_breaker", "ffsplit", "ffsplit", "lms")
+MULTI_NODE_VARIANTS: Final = (
+    "majority",
+    "majority",
+    "weights",
+    "tie_breaker",
+    "last_man_standing",
+    "downscale",
+    "ffsplit",
+    "lms",
+)
 DEVICE_TIMEOUTS: Final = (2.0, 2.0, 4.0, 10.0)
 """Device timeouts in seconds. The default of 10 leaves time for only one decision per run."""
 OUTAGES: Final = (0, 1, 1, 2)
@@ -29,13 +38,13 @@ def with_quorum(plan: Plan) -> Plan:
     if options.device and random.random() < 0.7:
         timeouts = {**timeouts, "fast_failover": 0}  # fast_failover is off by default with a quorum device.
     outages = [fault for _ in range(random.choice(OUTAGES)) for fault in _outage(random, plan, options)]
-    struck = sorted((fault for fault in (*plan.faults, *outages) if fault.time < plan.duration), key=lambda fault: fault.time)
-    return replace(plan, services=options, timeouts=timeouts, faults=tuple(struck))
+    schedule = sorted((fault for fault in (*plan.faults, *outages) if fault.time < plan.duration), key=lambda fault: fault.time)
+    return replace(plan, services=options, timeouts=timeouts, faults=tuple(schedule))
 
 
 def _options(random: Random, plan: Plan, options: Options) -> Options:
     count = len(plan.node_ids)
-    match random.choice(OF_TWO_NODES if count == 2 else OF_MORE_NODES):
+    match random.choice(TWO_NODE_VARIANTS if count == 2 else MULTI_NODE_VARIANTS):
         case "weights":
             return replace(options, votes=tuple(random.choice((1, 1, 2, 3)) for _ in plan.node_ids))
         case "two_node":

@@ -29,23 +29,23 @@ from corosyncsim.services.population import Population
 from corosyncsim.services.stack import SETTINGS_PREFIX, Port, Stack
 from libvotequorum.messages import QdevicePollRequest, Request
 
-PATIENCE: Final = 5
+PERIOD: Final = 5
 """A recurring defect acts on one call in this many."""
 
 
-class _Occasions:
+class _EveryNth:
     """A callable that returns True on every n-th call."""
 
-    def __init__(self, patience: int = PATIENCE) -> None:
-        self._patience = patience
+    def __init__(self, period: int = PERIOD) -> None:
+        self._period = period
         self._count = 0
 
     def __call__(self) -> bool:
         self._count += 1
-        return self._count % self._patience == 0
+        return self._count % self._period == 0
 
 
-class _Behind:
+class _HostProxy:
     """A proxy for an engine's host. Subclasses override the methods that a defect changes."""
 
     def __init__(self, host: Any) -> None:
@@ -61,21 +61,21 @@ class _Behind:
 class _ForgetsLeaves(CpgEngine):
     def __init__(self, host: Any, saved_state: bytes | None = None) -> None:
         super().__init__(host, saved_state)
-        self._strikes = _Occasions(2)
+        self._is_due = _EveryNth(2)
 
     def deliver(self, source: int, function: int, message: bytes) -> None:
-        if function != Function.PROCESS_LEAVE or not self._strikes():
+        if function != Function.PROCESS_LEAVE or not self._is_due():
             super().deliver(source, function, message)
 
 
 class _SwapsMessages(CpgEngine):
     def __init__(self, host: Any, saved_state: bytes | None = None) -> None:
         super().__init__(host, saved_state)
-        self._strikes = _Occasions()
+        self._is_due = _EveryNth()
         self._kept_back: tuple[int, int, bytes] | None = None
 
     def deliver(self, source: int, function: int, message: bytes) -> None:
-        if function == Function.MCAST and self._kept_back is None and self._strikes():
+        if function == Function.MCAST and self._kept_back is None and self._is_due():
             self._kept_back = (source, function, message)
             return
         super().deliver(source, function, message)
@@ -84,7 +84,7 @@ class _SwapsMessages(CpgEngine):
             super().deliver(*late)
 
 
-class _ClaimsQuorum(_Behind):
+class _ClaimsQuorum(_HostProxy):
     def set_quorate(self, quorate: bool, members: Sequence[int], ring_id: RingId) -> None:
         self._host.set_quorate(True, members, ring_id)
 
@@ -101,14 +101,14 @@ class _CountsEveryPoll(VoteQuorumEngine):
         super().request(client, request_id, body)
 
 
-class _AnswersTwice(_Behind):
+class _AnswersTwice(_HostProxy):
     def __init__(self, host: Any) -> None:
         super().__init__(host)
-        self._strikes = _Occasions()
+        self._is_due = _EveryNth()
 
     def respond(self, client: Client, response: bytes) -> None:
         self._host.respond(client, response)
-        if self._strikes():
+        if self._is_due():
             self._host.respond(client, response)
 
 
@@ -117,7 +117,7 @@ class _Stutters(CmapEngine):
         super().__init__(_AnswersTwice(host), saved_state)
 
 
-class _Silent(_Behind):
+class _Silent(_HostProxy):
     def respond(self, client: Client, response: bytes) -> None:
         """Drop the response."""
 
@@ -130,11 +130,11 @@ class _NeverAnswers(QuorumEngine):
 class _MissesChanges(CmapEngine):
     def __init__(self, host: Any, saved_state: bytes | None = None) -> None:
         super().__init__(host, saved_state)
-        self._strikes = _Occasions()
+        self._is_due = _EveryNth()
 
     def keys_changed(self, changes: list[KeyChange]) -> None:
         programs = any(change.name.startswith("sim.") for change in changes)
-        if not (programs and self._strikes()):
+        if not (programs and self._is_due()):
             super().keys_changed(changes)
 
 
@@ -176,7 +176,7 @@ def _half_a_reload(stack: Stack) -> None:
     stack.executive.apply_configuration = apply_half  # type: ignore[method-assign]
 
 
-def _shared_fate(stack: Stack) -> None:
+def _disconnect_bystanders(stack: Stack) -> None:
     """Disconnect the cpg engine's clients whenever any engine dies."""
     died = stack.executive.engine_died
 
@@ -245,10 +245,10 @@ def _ignore_own_pause(stack: Stack) -> None:
 
 
 def _port(make: Callable[[Stack, Any], Port]) -> Callable[[Stack], None]:
-    def meddle(stack: Stack) -> None:
+    def patch(stack: Stack) -> None:
         stack.executive.state.ring = make(stack, stack.core)
 
-    return meddle
+    return patch
 
 
 @dataclass(frozen=True, slots=True)
@@ -259,19 +259,19 @@ class Defect:
     number: int
     engines: tuple[type[Engine], ...] = ()
     """Replacement engines. Each replaces the engine that it subclasses."""
-    meddle: Callable[[Stack], None] | None = None
+    patch: Callable[[Stack], None] | None = None
 
-    def spoil(self, struck: int) -> Callable[[Cluster], None]:
+    def installer(self, target: int) -> Callable[[Cluster], None]:
         """Return a function that injects the defect into every incarnation of a node. The cluster must have services."""
 
         def engine(node_id: int, right: type[Engine]) -> type[Engine]:
-            return next((wrong for wrong in self.engines if issubclass(wrong, right)), right) if node_id == struck else right
+            return next((wrong for wrong in self.engines if issubclass(wrong, right)), right) if node_id == target else right
 
         def prepare(cluster: Cluster) -> None:
             assert isinstance(cluster.programs, Population)
             services = cluster.programs.services
             services.engine = engine
-            services.on_stack = lambda stack: self.meddle(stack) if self.meddle and stack.node.node_id == struck else None
+            services.on_stack = lambda stack: self.patch(stack) if self.patch and stack.node.node_id == target else None
 
         return prepare
 
@@ -279,23 +279,23 @@ class Defect:
 DEFECTS: Final[dict[str, Defect]] = {
     defect.name: defect
     for defect in (
-        Defect("hand messages over before the round is complete", 16, meddle=_hasty),
-        Defect("keep the sync data of an aborted round", 16, meddle=_port(_KeepsEverything)),
+        Defect("hand messages over before the round is complete", 16, patch=_hasty),
+        Defect("keep the sync data of an aborted round", 16, patch=_port(_KeepsEverything)),
         Defect("forget a leave", 17, (_ForgetsLeaves,)),
         Defect("swap two messages of a group", 17, (_SwapsMessages,)),
         Defect("claim quorum always", 18, (_AlwaysQuorate,)),
         Defect("answer a request twice", 19, (_Stutters,)),
         Defect("never answer", 19, (_NeverAnswers,)),
         Defect("miss a change of the map", 20, (_MissesChanges,)),
-        Defect("apply half of a reload", 20, meddle=_half_a_reload),
-        Defect("form no new ring for a restarted engine", 21, meddle=_port(_NeverForms)),
-        Defect("time out engines after its own pause", 21, meddle=_ignore_own_pause),
-        Defect("let the programs of another engine share its fate", 21, meddle=_shared_fate),
-        Defect("answer without the executive", 26, meddle=_answer_alone),
-        Defect("exclude a silent member early", 27, meddle=_exclude_early),
-        Defect("give up a lost ring late", 27, meddle=_give_up_late),
+        Defect("apply half of a reload", 20, patch=_half_a_reload),
+        Defect("form no new ring for a restarted engine", 21, patch=_port(_NeverForms)),
+        Defect("time out engines after its own pause", 21, patch=_ignore_own_pause),
+        Defect("let the programs of another engine share its fate", 21, patch=_disconnect_bystanders),
+        Defect("answer without the executive", 26, patch=_answer_alone),
+        Defect("exclude a silent member early", 27, patch=_exclude_early),
+        Defect("give up a lost ring late", 27, patch=_give_up_late),
         Defect("count a device that withholds its vote", 27, (_CountsEveryPoll,)),
-        Defect("withhold replies while the ring re-forms", 28, meddle=_answer_only_on_a_ring),
+        Defect("withhold replies while the ring re-forms", 28, patch=_answer_only_on_a_ring),
     )
 }
 """The defects above the ring, by name."""

@@ -188,7 +188,7 @@ class KnetLinks:
         return True
 
 
-def damaged_in_clear(random: Random, packet: bytes) -> bytes:
+def corrupt_plaintext(random: Random, packet: bytes) -> bytes:
     """Corrupt a plaintext packet detectably: truncate its header, change its version, type or host, or replace it with noise."""
     choice = random.randrange(5)
     if choice == 0:
@@ -202,7 +202,7 @@ def damaged_in_clear(random: Random, packet: bytes) -> bytes:
     return b"\xff" + random.randbytes(random.randrange(1, LARGEST_DAMAGED))
 
 
-def damaged_when_sealed(random: Random, packet: bytes) -> bytes:
+def corrupt_encrypted(random: Random, packet: bytes) -> bytes:
     """Corrupt an encrypted packet arbitrarily. Its digest reveals any change."""
     choice = random.randrange(4)
     at = random.randrange(len(packet))

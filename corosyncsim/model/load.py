@@ -20,7 +20,7 @@ WAITING_LIMIT: Final = 60
 USUAL_LARGEST: Final = 200
 FRAGMENTED_LARGEST: Final = 3000
 MEDIUM_SHARE: Final = 0.2
-FAREWELL_SIZE: Final = 100
+FINAL_MESSAGE_SIZE: Final = 100
 
 
 class Programs:
@@ -32,11 +32,11 @@ class Programs:
         self._load = cluster.plan.load
         self._random = Random(f"programs of seed {cluster.plan.seed}")
         """A separate generator, so that the network's randomness does not depend on how messages were generated."""
-        self.handed_over: list[tuple[float, int, int, bool]] = []
+        self.submissions: list[tuple[float, int, int, bool]] = []
         """The time, node, size and safe flag of every submitted message."""
         self._bare: dict[int, Bare] = {}
         self._stopped = True
-        self.strikes: dict[str, Callable[[Fault], Callable[[], None] | None]] = {}
+        self.fault_handlers: dict[str, Callable[[Fault], Callable[[], None] | None]] = {}
         """Empty, because a bare ring has no service faults."""
 
     def upper(self, node: SimulatedNode, core: RingCore) -> Bare:
@@ -62,7 +62,7 @@ class Programs:
         bare = self._bare.get(node_id)
         message = bare.submit(size, Queue.SAFE if safe else Queue.NORMAL) if bare is not None else None
         if message is not None:
-            self.handed_over.append((self._kernel.now, node_id, size, safe))
+            self.submissions.append((self._kernel.now, node_id, size, safe))
         return message
 
     def still_apart(self) -> list[str]:
@@ -84,21 +84,21 @@ class Programs:
 
         Return the completion time, or None on timeout, and the missing deliveries.
         """
-        farewells: list[Message] = []
+        final_messages: list[Message] = []
         drained_at = wait(lambda: not any(bare.waiting for bare in self._bare.values()))
         if drained_at is not None:
             # Send these last, because new members need not deliver a message that shares a frame with an earlier ring's fragment.
-            farewells = [message for bare in self._bare.values() if (message := bare.submit(FAREWELL_SIZE))]
-            drained_at = wait(lambda: not self._missing(farewells))
-        return drained_at, self._missing(farewells)
+            final_messages = [message for bare in self._bare.values() if (message := bare.submit(FINAL_MESSAGE_SIZE))]
+            drained_at = wait(lambda: not self._missing(final_messages))
+        return drained_at, self._missing(final_messages)
 
-    def _missing(self, farewells: list[Message]) -> list[tuple[Process, Message]]:
+    def _missing(self, final_messages: list[Message]) -> list[tuple[Process, Message]]:
         """Return the outstanding deliveries: each node's own messages locally, and the final messages on every node."""
         missing = []
         for node in self._cluster.nodes.values():
             bare = self._bare[node.node_id]
             missing += [(node.process, message) for message in bare.waiting]
-            missing += [(node.process, message) for message in farewells if message not in bare.delivered]
+            missing += [(node.process, message) for message in final_messages if message not in bare.delivered]
         return missing
 
     def _pause(self) -> float:

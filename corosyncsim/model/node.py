@@ -100,7 +100,7 @@ class SimulatedNode:
         self._ring_due = self._other_due = inf
         self._sockets = SocketBuffer()
         self._paused_at = 0.0
-        self._fell_asleep = 0.0
+        self._paused_at_local = 0.0
         """The start of the pause on the node's own clock."""
         self._busy_until = 0.0
         self._serving = False
@@ -189,7 +189,7 @@ class SimulatedNode:
         """Suspend the process. Datagrams queue in its sockets until they are full."""
         if self.power is Power.UP:
             self.power = Power.PAUSED
-            self._paused_at, self._fell_asleep = self._kernel.now, self.now()
+            self._paused_at, self._paused_at_local = self._kernel.now, self.now()
             self._recorder.note(self.process, "pauses")
 
     def resume(self) -> None:
@@ -198,7 +198,7 @@ class SimulatedNode:
             return
         self.power = Power.UP
         self._recorder.resumed(self.process, self._paused_at)
-        self._missed(self.now() - self._fell_asleep)
+        self._missed(self.now() - self._paused_at_local)
 
     def jump_clock(self, seconds: float) -> None:
         """Move this node's clock forward, as can happen to a monotonic clock when a machine is migrated or suspended."""
@@ -222,7 +222,7 @@ class SimulatedNode:
         """Return the time on this node's clock."""
         return self._kernel.now + self.clock_ahead
 
-    def reload(self, listing: Listing, patience: float) -> None:
+    def reload(self, listing: Listing, grace_period: float) -> None:
         """Reload the node list as the daemon does. Current members that it omits stay listed for a grace period, in seconds."""
         if self.core is None:
             return
@@ -236,7 +236,7 @@ class SimulatedNode:
         self._take_list(self.incarnation, Listing({**listing.hosts, **leaving}))
         if leaving:
             # Apply whichever list is the most recent by then.
-            self._kernel.after(patience, lambda incarnation: self._take_list(incarnation, self._file), self.incarnation)
+            self._kernel.after(grace_period, lambda incarnation: self._take_list(incarnation, self._file), self.incarnation)
 
     def _take_list(self, incarnation: int, listing: Listing) -> None:
         if self.core is not None and incarnation == self.incarnation:

@@ -20,7 +20,7 @@ PAUSE: Final = 0.1
 SIZE: Final = 100
 LATE: Final = 0.3
 """Latest start of a misconfigured node, as a fraction of the run. Half of them start with the other nodes."""
-PATIENCE: Final = 2.0
+GAP_BOUND: Final = 2.0
 """Longest permitted delivery gap on correctly configured nodes, as a multiple of the token plus consensus timeouts."""
 
 
@@ -67,9 +67,9 @@ class OddNodes:
     def reload(self, fault: Fault) -> Callable[[], None]:
         """Make a member reload its wrong node list. Return a function that restores the correct one."""
         cluster = self._cluster
-        node, patience = cluster.nodes[fault.nodes[0]], cluster.parameters.token
-        node.reload(cluster.plan.mistakes[fault.number].listing, patience)
-        return lambda: node.reload(true_listing(cluster.hosts), patience)
+        node, timeout = cluster.nodes[fault.nodes[0]], cluster.parameters.token
+        node.reload(cluster.plan.mistakes[fault.number].listing, timeout)
+        return lambda: node.reload(true_listing(cluster.hosts), timeout)
 
     def expectations(self) -> NodeLists | None:
         """Return the input for the node list checker, or None if all lists are correct."""
@@ -77,8 +77,8 @@ class OddNodes:
         if not plan.mistakes:
             return None
         reloading = {fault.nodes[0] for fault in plan.faults if fault.kind == RELOAD}
-        patience = PATIENCE * (cluster.parameters.token + cluster.parameters.consensus)
-        lists = NodeLists(frozenset(plan.node_ids) - reloading, plan.duration, patience)
+        timeout = GAP_BOUND * (cluster.parameters.token + cluster.parameters.consensus)
+        lists = NodeLists(frozenset(plan.node_ids) - reloading, plan.duration, timeout)
         notes = [note for history in self._histories() for note in history]
         for mistake in plan.mistakes:
             if mistake.kind not in HARMLESS and mistake.host not in reloading and not _named(mistake, notes):

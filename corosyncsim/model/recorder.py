@@ -20,6 +20,7 @@ from corosyncsim.record.history import (
     Event,
     Failed,
     History,
+    InjectedFault,
     Installed,
     LinkChange,
     Message,
@@ -28,7 +29,6 @@ from corosyncsim.record.history import (
     Ring,
     RingNames,
     Sent,
-    Strike,
     Submitted,
 )
 from corosyncsim.record.mechanisms import LOGGED, Mechanism
@@ -128,11 +128,11 @@ class Recorder:
 
     def caught_up(self, process: Process) -> None:
         """Record that a process is detecting a long pause of its own."""
-        self.suspicions.awoken(process.node_id, self._clock(process))
+        self.suspicions.resumed(process.node_id, self._clock(process))
 
-    def struck(self, kind: str, nodes: tuple[int, ...], duration: float, text: str, link: int | None = None) -> None:
+    def fault_injected(self, kind: str, nodes: tuple[int, ...], duration: float, text: str, link: int | None = None) -> None:
         """Record the start of a fault."""
-        self.history.strikes.append(Strike(self._kernel.now, self._kernel.now + duration, kind, nodes, text, link))
+        self.history.faults.append(InjectedFault(self._kernel.now, self._kernel.now + duration, kind, nodes, text, link))
         self.trace.write("fault", text)
 
     def clock_jumped(self, process: Process, ahead: float) -> None:

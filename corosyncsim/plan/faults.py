@@ -53,9 +53,9 @@ STALLS: Final = frozenset((PAUSE, SLOW, STALL, PROGRAM_STALL, MACHINE_PAUSE))
 """Faults that keep a process from running."""
 TYPE_NAMES: Final = ("token", "mcast", "merge", "join", "commit", "cancel")
 """The Totem frame types that can be muted, indexed by their number on the wire."""
-YOUNG_EVERY: Final = 8
+UNAGED_EVERY: Final = 8
 """One seed in this many starts its sequence numbers at zero, as a real ring does."""
-OF_LIVES: Final = frozenset((CRASH, CRASH_IN_STEP, LEAVE, PAUSE, GATHER))
+NEED_RUNNING_NODE: Final = frozenset((CRASH, CRASH_IN_STEP, LEAVE, PAUSE, GATHER))
 """Faults that have no effect on a node that is down."""
 
 LEAST_TOKEN: Final = 200
@@ -64,7 +64,7 @@ WORST_DUPLICATION: Final = 0.50
 SMALLEST_SIZE_LIMIT: Final = 200
 ETHERNET_MTU: Final = 1500
 LONGEST_REBUILD: Final = 0.05
-ON_THE_WAY, ONE_DIRECTION = 1, 2
+FROM_ROUTER, ONE_DIRECTION = 1, 2
 """Variants of the rejecting firewall: a router returns the ICMP errors, or only one direction is blocked."""
 
 
@@ -186,7 +186,9 @@ def draw(seed: int, nodes: tuple[int, int], duration: float, distance: str = "si
     load = replace(load, safe=(0.0, 0.1, 0.5)[seed % 3])
     kinds = random.sample(KINDS, random.randint(2, 7))
     faults = _schedule(random, kinds, node_ids, conditions, token / 1000, duration)
-    return Plan(seed, node_ids, timeouts, conditions, load, random.random() < 0.5, faults, duration, aged=seed % YOUNG_EVERY != 0)
+    return Plan(
+        seed, node_ids, timeouts, conditions, load, random.random() < 0.5, faults, duration, aged=seed % UNAGED_EVERY != 0
+    )
 
 
 def _schedule(
@@ -223,7 +225,7 @@ def _fault(random: Random, kind: str, time: float, node_ids: tuple[int, ...], co
         case "socket rebuilt":
             return Fault(time, kind, random.uniform(0.0, LONGEST_REBUILD), one)
         case "firewall rejects":
-            how = random.choice((0, ON_THE_WAY))
+            how = random.choice((0, FROM_ROUTER))
             return Fault(time, kind, length * 2, tuple(random.sample(node_ids, 2)), number=how)
         case "one-way cut" | "cut":
             return Fault(time, kind, length * 2, tuple(random.sample(node_ids, 2)))

@@ -141,7 +141,7 @@ _Item = ViewKey | tuple[Address, int]
 def incarnations(programs: Sequence[Program]) -> list[list[list[Step]]]:
     """Return each client's steps, split into incarnations. A new one starts at the first ring after each hole."""
     steps = [list(_Incarnation().steps(program)) for program in programs]
-    predecessors, had = _orders(steps)
+    predecessors, had = _predecessors(steps)
     spoke = {(ring_id, item[0]) for (_, ring_id), items in had.items() for item in items if not isinstance(item, ViewKey)}
     holes = [_holes(number, sequence, predecessors, had, spoke) for number, sequence in enumerate(steps)]
     _share_holes([program.address.node_id for program in programs], steps, holes)
@@ -174,7 +174,7 @@ _Predecessors = Mapping[tuple[RingId, _Item], set[_Item]]
 _Had = Mapping[tuple[int, RingId], set[_Item]]
 
 
-def _orders(steps: Sequence[Sequence[Step]]) -> tuple[_Predecessors, _Had]:
+def _predecessors(steps: Sequence[Sequence[Step]]) -> tuple[_Predecessors, _Had]:
     """Return the immediate predecessors of each item across all clients, and the items that each client saw on each ring."""
     predecessors: dict[tuple[RingId, _Item], set[_Item]] = {}
     had: dict[tuple[int, RingId], set[_Item]] = {}
@@ -198,7 +198,7 @@ def _holes(
     they may have begun there (see ``groups``).
     """
     found: dict[RingId, int] = {}
-    strangers: frozenset[Address] = frozenset()
+    new_senders: frozenset[Address] = frozenset()
     joined = False
     previous: RingId | None = None
     for index, ring_id, item in _items(sequence):
@@ -206,14 +206,14 @@ def _holes(
         if isinstance(step, View) and (step.by_ring or not joined):
             # A joining client does not know its node's previous ring, so it treats all members as new senders. A sender that was
             # silent on the previous ring remains new.
-            silent = {each for each in strangers & step.members if (previous, each) not in spoke}
-            strangers = step.members - step.companions | silent if step.by_ring else step.members
+            silent = {each for each in new_senders & step.members if (previous, each) not in spoke}
+            new_senders = step.members - step.companions | silent if step.by_ring else step.members
         elif item is not None and joined and ring_id not in found:
             missing = predecessors.get((ring_id, item), set()) - had[number, ring_id]
-            if any(isinstance(each, ViewKey) or each[0] not in strangers for each in missing):
+            if any(isinstance(each, ViewKey) or each[0] not in new_senders for each in missing):
                 found[ring_id] = index
         if isinstance(step, DeliveredMessage):
-            strangers -= {step.sender}
+            new_senders -= {step.sender}
         joined, previous = True, ring_id
     return found
 

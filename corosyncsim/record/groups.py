@@ -93,21 +93,21 @@ class _Reader:
 
     def _name_messages(self) -> dict[tuple[Address, int], Message]:
         """Attribute each message to the incarnation of its sender that was on the ring where it was delivered."""
-        life_on: dict[tuple[int, RingId], Process] = {}
+        incarnation_on: dict[tuple[int, RingId], Process] = {}
         rings: dict[tuple[Address, int], RingId] = {}
         for process, steps in self._incarnations.items():
             ring_id: RingId | None = None
             for step in steps:
                 if isinstance(step, View):
                     ring_id = step.key.ring_id
-                    life_on.setdefault((process.node_id, ring_id), process)
+                    incarnation_on.setdefault((process.node_id, ring_id), process)
                 elif ring_id is not None:
                     rings.setdefault((step.sender, step.number), ring_id)
         last = {process.node_id: process for process in self._incarnations}
         names = {}
         for (address, number), ring_id in rings.items():
             node_id = self._node_id(address)
-            sender = life_on.get((node_id, ring_id), last.get(node_id, Process(node_id, 1)))
+            sender = incarnation_on.get((node_id, ring_id), last.get(node_id, Process(node_id, 1)))
             names[address, number] = Message(sender, number)
         return names
 

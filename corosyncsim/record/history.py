@@ -7,7 +7,7 @@ configuration.
 
 Fragmentation is not covered by the specification. A configuration change may fall between two fragments of a long message. The
 remainder is sent on the next ring, where a process that missed the beginning must discard it. Such a message's ``begun_on``
-differs from the ring on which it is sent, and ``History.had_no_beginning`` identifies the processes that cannot deliver it.
+differs from the ring on which it is sent, and ``History.missed_first_fragment`` identifies the processes that cannot deliver it.
 """
 
 from __future__ import annotations
@@ -106,7 +106,7 @@ class Failed(NamedTuple):
     how: str = "ends"
 
 
-class Strike(NamedTuple):
+class InjectedFault(NamedTuple):
     """An injected fault. ``until`` is the time at which it is reverted, and equals ``time`` if it has no duration."""
 
     time: float
@@ -167,7 +167,7 @@ class NodeLists:
     agreeing: frozenset[int]
     until: float
     """The end of the checked phase, in seconds."""
-    patience: float
+    longest_allowed: float
     """The longest permitted gap between deliveries, in seconds."""
     unnamed: dict[int, str] = field(default_factory=dict)
     """The misconfigured hosts that no log identifies, with their mistakes."""
@@ -217,7 +217,7 @@ class History:
     started: dict[Process, float] = field(default_factory=dict)
     pauses: list[tuple[Process, float, float]] = field(default_factory=list)
     """The process, start and end of each pause."""
-    strikes: list[Strike] = field(default_factory=list)
+    faults: list[InjectedFault] = field(default_factory=list)
     notes: list[Note] = field(default_factory=list)
     links: list[LinkChange] = field(default_factory=list)
     reliable_links: int = 0
@@ -268,7 +268,7 @@ class History:
                 name = event.ring
         return name
 
-    def had_no_beginning(self, process: Process, sent: Sent) -> bool:
+    def missed_first_fragment(self, process: Process, sent: Sent) -> bool:
         """Return whether ``process`` missed the start of a message because it was not on all the sender's rings since then."""
         if sent.begun_on == sent.ring or process == sent.message.sender:
             return False
@@ -286,18 +286,18 @@ class History:
         that it was about to leave. A process that fails before then counts as separated.
         """
         others = self._path.get(other, [])
-        way: list[Ring] = []
+        rings: list[Ring] = []
         for event in self.events.get(process, ()):
-            if isinstance(event, Failed) and way:
+            if isinstance(event, Failed) and rings:
                 return True
-            if isinstance(event, Installed) and event.kind is ConfigurationKind.REGULAR and (way or event.ring == ring):
-                way.append(event.ring)
+            if isinstance(event, Installed) and event.kind is ConfigurationKind.REGULAR and (rings or event.ring == ring):
+                rings.append(event.ring)
                 if event.time > until:
                     break
         if ring not in others:
             return False
         start = others.index(ring)
-        return others[start : start + len(way)] != way
+        return others[start : start + len(rings)] != rings
 
     def incarnations(self) -> Iterator[Process]:
         """Yield the processes that were still running at the end of the run."""

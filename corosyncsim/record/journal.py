@@ -26,7 +26,7 @@ Place = tuple[int, int]
 NOBODY: Final = Process(0, 0)
 
 
-class Asked(NamedTuple):
+class RequestSent(NamedTuple):
     """The client sent a request."""
 
     time: float
@@ -35,7 +35,7 @@ class Asked(NamedTuple):
     """Whether the request expects a response."""
 
 
-class Answered(NamedTuple):
+class ResponseRead(NamedTuple):
     """The client read a response."""
 
     time: float
@@ -43,7 +43,7 @@ class Answered(NamedTuple):
     status: int
 
 
-class Heard(NamedTuple):
+class MessageReceived(NamedTuple):
     """A group message was delivered."""
 
     time: float
@@ -61,7 +61,7 @@ class Changed(NamedTuple):
     joined: tuple[tuple[int, int, int], ...]
 
 
-class RingTold(NamedTuple):
+class RingNotified(NamedTuple):
     """A notification of the ring on which subsequent events are ordered."""
 
     time: float
@@ -69,7 +69,7 @@ class RingTold(NamedTuple):
     members: tuple[int, ...]
 
 
-class QuorumTold(NamedTuple):
+class QuorumNotified(NamedTuple):
     """A quorum notification."""
 
     time: float
@@ -78,7 +78,7 @@ class QuorumTold(NamedTuple):
     members: tuple[int, ...]
 
 
-class NodesTold(NamedTuple):
+class NodesNotified(NamedTuple):
     """A notification of a ring's members, which precedes its quorum decision."""
 
     time: float
@@ -86,7 +86,7 @@ class NodesTold(NamedTuple):
     members: tuple[int, ...]
 
 
-class KeyTold(NamedTuple):
+class KeyNotified(NamedTuple):
     """A key change notification. Values are as the library decodes them, or None if absent."""
 
     time: float
@@ -103,7 +103,9 @@ class Lost(NamedTuple):
     reason: str
 
 
-Entry = Asked | Answered | Heard | Changed | RingTold | QuorumTold | NodesTold | KeyTold | Lost
+Entry = (
+    RequestSent | ResponseRead | MessageReceived | Changed | RingNotified | QuorumNotified | NodesNotified | KeyNotified | Lost
+)
 
 
 class Sent(NamedTuple):
@@ -160,7 +162,7 @@ class ClientJournal:
     def asked(self, request: bytes, *, answered: bool) -> None:
         """Record a request."""
         number = int.from_bytes(request[:4], "little", signed=True)
-        self.entries.append(Asked(self.kernel.now, number, answered))
+        self.entries.append(RequestSent(self.kernel.now, number, answered))
         if self.trace.wanted:
             self.write(f"asks {number} ({len(request)} B)")
 
@@ -168,7 +170,7 @@ class ClientJournal:
         """Record a response."""
         number = int.from_bytes(response[:4], "little", signed=True)
         status = status_of(response)
-        self.entries.append(Answered(self.kernel.now, number, status))
+        self.entries.append(ResponseRead(self.kernel.now, number, status))
         if self.trace.wanted:
             self.write(f"is answered {number} with status {status}")
 
@@ -207,35 +209,35 @@ class ClientJournal:
 def _entry(time: float, event: Any) -> Entry | None:
     match event:
         case Deliver():
-            return Heard(time, (event.nodeid, event.pid), len(event.data), crc32(event.data))
+            return MessageReceived(time, (event.nodeid, event.pid), len(event.data), crc32(event.data))
         case ConfigurationChange():
             members = tuple((address.nodeid, address.pid) for address in event.members)
             return Changed(time, members, tuple(map(tuple, event.left)), tuple(map(tuple, event.joined)))  # type: ignore[arg-type]
         case TotemConfiguration():
-            return RingTold(time, RingId(event.ring_nodeid, event.ring_sequence), event.members)
+            return RingNotified(time, RingId(event.ring_nodeid, event.ring_sequence), event.members)
         case QuorumNotification():
-            return QuorumTold(time, event.quorate, RingId(event.ring_nodeid, event.ring_sequence), event.members)
+            return QuorumNotified(time, event.quorate, RingId(event.ring_nodeid, event.ring_sequence), event.members)
         case NodeListNotification():
-            return NodesTold(time, RingId(event.ring_nodeid, event.ring_sequence), event.members)
+            return NodesNotified(time, RingId(event.ring_nodeid, event.ring_sequence), event.members)
         case KeyChange():
             new, old = event.new, event.old
-            return KeyTold(time, event.key, int(event.event), new and new.value, old and old.value)
+            return KeyNotified(time, event.key, int(event.event), new and new.value, old and old.value)
     return None
 
 
 def _describe(entry: Entry) -> str:
     match entry:
-        case Heard(sender=(node_id, pid), size=size, digest=digest):
+        case MessageReceived(sender=(node_id, pid), size=size, digest=digest):
             return f"message {digest:08x} of {node_id}:{pid}, {size} B"
         case Changed(members=members, left=left, joined=joined):
             return f"members {_places(members)} left {_places(left)} joined {_places(joined)}"
-        case RingTold(ring_id=ring_id, members=nodes):
+        case RingNotified(ring_id=ring_id, members=nodes):
             return f"ring {ring_id} of {list(nodes)}"
-        case QuorumTold(quorate=quorate, ring_id=ring_id, members=nodes):
+        case QuorumNotified(quorate=quorate, ring_id=ring_id, members=nodes):
             return f"{'quorate' if quorate else 'not quorate'} on ring {ring_id} of {list(nodes)}"
-        case NodesTold(ring_id=ring_id, members=nodes):
+        case NodesNotified(ring_id=ring_id, members=nodes):
             return f"nodes of ring {ring_id}: {list(nodes)}"
-        case KeyTold(key=key, new=new):
+        case KeyNotified(key=key, new=new):
             return f"{key} = {new!r}"
     return str(entry)
 
@@ -266,7 +268,7 @@ class Death(NamedTuple):
     reason: str
 
 
-class GivenUp(NamedTuple):
+class EngineTimedOut(NamedTuple):
     """An executive killed an unresponsive engine. ``silent_since`` is when the engine last ran."""
 
     time: float
@@ -284,7 +286,7 @@ class Decided(NamedTuple):
     members: tuple[int, ...]
 
 
-class Keyed(NamedTuple):
+class KeyChanged(NamedTuple):
     """A key in the node's map changed. Values are (type, bytes), or None if absent."""
 
     time: float
@@ -300,7 +302,7 @@ class Reloaded(NamedTuple):
     keys: tuple[tuple[str, object], ...]
 
 
-NodeEvent = Synchronised | Departed | Death | GivenUp | Decided | Keyed | Reloaded
+NodeEvent = Synchronised | Departed | Death | EngineTimedOut | Decided | KeyChanged | Reloaded
 
 
 class Poll(NamedTuple):

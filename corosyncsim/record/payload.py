@@ -17,8 +17,8 @@ LARGEST: Final = 1_048_576 - 16
 """1 MiB less the group header. Upstream rejects larger messages."""
 
 NODES_LIMIT: Final = 1 << 5
-LIVES_LIMIT: Final = 1 << 10
-EARLY_LIVES: Final = 1 << 7
+INCARNATIONS_LIMIT: Final = 1 << 10
+EARLY_INCARNATIONS: Final = 1 << 7
 """Incarnations below this can send MESSAGES_LIMIT messages. Later ones, which are short-lived, get LATE_MESSAGES_LIMIT."""
 MESSAGES_LIMIT: Final = 1 << 20
 LATE_MESSAGES_LIMIT: Final = 1 << 12
@@ -30,9 +30,9 @@ _PATTERN = Random(20_240_229).randbytes(LARGEST + 128 * 1024)
 def body(message: Message, size: int) -> bytes:
     """Return a message's body of ``size`` bytes. Raises ValueError if the identity or the size is out of range."""
     (node_id, incarnation), number = message.sender, message.number
-    early = incarnation < EARLY_LIVES
+    early = incarnation < EARLY_INCARNATIONS
     limit = MESSAGES_LIMIT if early else LATE_MESSAGES_LIMIT
-    if not (0 < node_id < NODES_LIMIT and 0 < incarnation < LIVES_LIMIT and 0 <= number < limit):
+    if not (0 < node_id < NODES_LIMIT and 0 < incarnation < INCARNATIONS_LIMIT and 0 <= number < limit):
         raise ValueError(f"message {message} cannot be encoded")
     if not SMALLEST <= size <= LARGEST:
         raise ValueError(f"a body of {size} bytes is outside {SMALLEST}..{LARGEST}")
@@ -50,7 +50,7 @@ def identity(prefix: bytes) -> Message | None:
     node_id, incarnation, number = word >> 27, word >> 20 & 0x7F, word & 0xFFFFF
     if node_id == 0:
         node_id, incarnation, number = word >> 22, word >> 12 & 0x3FF, word & 0xFFF
-        if incarnation < EARLY_LIVES:
+        if incarnation < EARLY_INCARNATIONS:
             return None
     if node_id == 0 or incarnation == 0:
         return None

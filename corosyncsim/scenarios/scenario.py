@@ -18,7 +18,7 @@ from dataclasses import dataclass, field, fields, replace
 from enum import Enum
 from typing import Any, Final
 
-from corosyncsim.injection.link_faults import OF_NETWORKS
+from corosyncsim.injection.link_faults import PER_LINK_KINDS
 from corosyncsim.model.knet import LINKS_LIMIT
 from corosyncsim.network import Conditions
 from corosyncsim.plan import faults
@@ -260,7 +260,7 @@ def load(given: Command) -> Load:
     return made
 
 
-def strike_of(fault: Fault, usual: Conditions) -> Command:
+def fault_command(fault: Fault, usual: Conditions) -> Command:
     """Return the command that injects a fault, omitting network conditions that equal the plan's."""
     options = {} if math.isinf(fault.duration) else {"for": duration(fault.duration)}
     if fault.kind in _NUMBERS:
@@ -297,7 +297,7 @@ def fault_of(given: Command, time: float, plan: Plan) -> Fault:
         number = given.option("engine", service_faults.NAMES.index, 0) + len(service_faults.NAMES) * given.option("words", int, 0)
         return Fault(time, kind, lasting, nodes, number)
     number_name = _NUMBERS.get(kind)
-    links = plan.knet.links if plan.knet and kind in OF_NETWORKS else 0
+    links = plan.knet.links if plan.knet and kind in PER_LINK_KINDS else 0
     allowed = ["for", *(["link"] if links else []), *([number_name] if number_name else [])]
     given.allow([*allowed, *({*_names(Conditions)} - {"rate", "queue", "backpressure"} if kind == faults.STORM else [])])
     if number_name and number_name not in given.options and kind != faults.REJECT:

@@ -22,7 +22,7 @@ from corosyncsim.services.member import Member
 from libcpg.messages import Address, ConfigurationChange, Deliver, Guarantee
 from libcpg.session import Event
 
-OF_A_PROGRAM: Final = frozenset({"join", "say", "say-safe", "quit", "die"})
+PROGRAM_VERBS: Final = frozenset({"join", "say", "say-safe", "quit", "die"})
 """Commands whose first argument is a client's name."""
 
 
@@ -42,13 +42,13 @@ def steps_of(clients: Iterable[ClientJournal]) -> Iterator[Command]:
             yield Command("die", (name,), at=client.ended_at)
 
 
-def of_their_programs(steps: Iterable[Command]) -> Iterator[Command]:
+def without_orphans(steps: Iterable[Command]) -> Iterator[Command]:
     """Filter out the steps of clients that no earlier step starts."""
     started: set[str] = set()
     for step in steps:
         if step.verb == "program":
             started.add(step.words[1])
-        if step.verb not in OF_A_PROGRAM or step.words[0] in started:
+        if step.verb not in PROGRAM_VERBS or step.words[0] in started:
             yield step
 
 
@@ -57,7 +57,7 @@ class NamedPrograms:
 
     def __init__(self) -> None:
         self._members: dict[str, Member] = {}
-        self._told: dict[str, int] = {}
+        self._reported: dict[str, int] = {}
         self._lost: set[str] = set()
         self.verbs: dict[str, Callable[[Cluster, Command], list[str]]] = {
             "program": self._program,
@@ -101,11 +101,11 @@ class NamedPrograms:
             raise BadScenario(f"{command}: no program {name}; known programs: {', '.join(self._members) or 'none'}")
         return self._members[name]
 
-    def news(self) -> Iterator[tuple[str, tuple[str, ...]]]:
+    def new_events(self) -> Iterator[tuple[str, tuple[str, ...]]]:
         """Yield each client's name and the events that it has received since the last call."""
         for name, member in self._members.items():
-            lines = list(self._lines(member.events[self._told.get(name, 0) :]))
-            self._told[name] = len(member.events)
+            lines = list(self._lines(member.events[self._reported.get(name, 0) :]))
+            self._reported[name] = len(member.events)
             if member.lost and name not in self._lost:
                 self._lost.add(name)
                 lines.append("loses its connection")
@@ -116,21 +116,23 @@ class NamedPrograms:
         """Format the events that involve named clients, ignoring the randomly generated ones."""
         names = {member.place: name for name, member in self._members.items()}
 
-        def told(addresses: Sequence[Address]) -> str:
+        def named(addresses: Sequence[Address]) -> str:
             return " ".join(sorted(names[place] for place in ((a.nodeid, a.pid) for a in addresses) if place in names))
 
-        heard: list[str] = []
+        received: list[str] = []
         for event in events:
             if isinstance(event, Deliver) and (event.nodeid, event.pid) in names:
-                heard.append(event.data.decode(errors="replace"))
-            elif isinstance(event, ConfigurationChange) and (told(event.joined) or told(event.left)):
-                if heard:
-                    yield f"hears {' '.join(heard)}"
-                    heard = []
-                changes = [f", {what} {told(who)}" for what, who in (("joined", event.joined), ("left", event.left)) if told(who)]
-                yield f"group {told(event.members) or 'of nobody'}{''.join(changes)}"
-        if heard:
-            yield f"hears {' '.join(heard)}"
+                received.append(event.data.decode(errors="replace"))
+            elif isinstance(event, ConfigurationChange) and (named(event.joined) or named(event.left)):
+                if received:
+                    yield f"hears {' '.join(received)}"
+                    received = []
+                changes = [
+                    f", {what} {named(who)}" for what, who in (("joined", event.joined), ("left", event.left)) if named(who)
+                ]
+                yield f"group {named(event.members) or 'of nobody'}{''.join(changes)}"
+        if received:
+            yield f"hears {' '.join(received)}"
 
 
 def _words(command: Command, wanted: str, count: int = 2) -> tuple[str, ...]:

@@ -32,7 +32,7 @@ from corosyncsim.injection.mutations import NAMES, changes, needs_links, needs_s
 from corosyncsim.model.load import Programs
 from corosyncsim.record.history import Delivered, Event, Failed, Installed, Message, Process
 from corosyncsim.record.payload import LARGEST, SMALLEST
-from corosyncsim.run import Report, judge, merge_bound, quiet_phase, raised_by
+from corosyncsim.run import Report, evaluate, merge_bound, quiet_phase, raised_by
 from corosyncsim.scenarios.scenario import (
     KIND_OF_VERB,
     BadScenario,
@@ -65,7 +65,7 @@ class ScenarioRunner:
         self._sink = sink
         self._frames = frames
         self._labels: dict[Message, str] = {}
-        self._told: dict[Process, int] = {}
+        self._reported: dict[Process, int] = {}
         self._programs = NamedPrograms()
         self._verbs: dict[str, Callable[[Cluster, Command], list[str]]] = {
             "start": self._start,
@@ -82,37 +82,37 @@ class ScenarioRunner:
 
     def play(self, commands: Sequence[Command]) -> list[str]:
         """Run commands, and return the nodes' new events followed by the commands' output. Raises BadScenario."""
-        said: list[str] = []
+        output: list[str] = []
         try:
             for command in commands:
-                said += self._carry_out(command)
+                output += self._carry_out(command)
         except BadScenario:
             raise
         except Exception as error:
-            said += self._end((raised_by(self._made(), error),))
-        return [*self._news(), *said] or [NOTHING]
+            output += self._end((raised_by(self._require_cluster(), error),))
+        return [*self._new_events(), *output] or [NOTHING]
 
     def _carry_out(self, command: Command) -> list[str]:
         if command.verb == "cluster":
             self._make(command)
             return []
-        cluster = self._made()
+        cluster = self._require_cluster()
         if command.at is not None:
             cluster.kernel.run_until(command.at)
         if command.verb in KIND_OF_VERB:
-            self._struck().strike(fault_of(command, cluster.kernel.now, cluster.plan))
+            self._require_injector().inject(fault_of(command, cluster.kernel.now, cluster.plan))
             return []
         if command.verb not in self._verbs:
             raise BadScenario(f"{command}: no such command; choose from cluster, {', '.join([*self._verbs, *KIND_OF_VERB])}")
         return self._verbs[command.verb](cluster, command)
 
-    def _made(self) -> Cluster:
+    def _require_cluster(self) -> Cluster:
         if self.cluster is None:
             raise BadScenario("a scenario must begin with a cluster command")
         return self.cluster
 
-    def _struck(self) -> Injector:
-        self._made()
+    def _require_injector(self) -> Injector:
+        self._require_cluster()
         assert self._injector is not None
         return self._injector
 
@@ -143,10 +143,10 @@ class ScenarioRunner:
         return []
 
     def _form(self, cluster: Cluster, command: Command) -> list[str]:
-        said = [*self._start(cluster, command), *self._settle(cluster, command)]
-        tuple(self._news())
+        output = [*self._start(cluster, command), *self._settle(cluster, command)]
+        tuple(self._new_events())
         rings = {node.configuration.ring_id: node.configuration.members for node in cluster.nodes.values() if node.configuration}
-        return [f"regular {ring_id} of {' '.join(map(str, members))}" for ring_id, members in rings.items()] + said
+        return [f"regular {ring_id} of {' '.join(map(str, members))}" for ring_id, members in rings.items()] + output
 
     def _send(self, cluster: Cluster, command: Command) -> list[str]:
         command.allow(("size", "times"))
@@ -197,32 +197,32 @@ class ScenarioRunner:
 
     def _heal(self, cluster: Cluster, command: Command) -> list[str]:
         command.allow(())
-        self._struck().heal()
+        self._require_injector().heal()
         return []
 
     def _check(self, cluster: Cluster, command: Command) -> list[str]:
         command.allow(())
         cluster.programs.stop()
-        self._struck().end()
+        self._require_injector().end()
         cluster.recorder.note("phase", "quiet")
         cluster.recorder.history.quiet = quiet_phase(cluster)
         return self._end()
 
     def _end(self, raised: tuple[Violation, ...] = ()) -> list[str]:
-        self.report = judge(self._made(), self._struck(), raised)
-        return told(self.report.violations) or ["no violation"]
+        self.report = evaluate(self._require_cluster(), self._require_injector(), raised)
+        return format_violations(self.report.violations) or ["no violation"]
 
     # Output.
 
-    def _news(self) -> Iterator[str]:
+    def _new_events(self) -> Iterator[str]:
         """Yield each process's events since the last call, grouping processes whose events are identical."""
         if self.cluster is None:
             return
         seen: dict[tuple[str, ...], list[str]] = {}
         for process, events in self.cluster.recorder.history.events.items():
-            told = self._told.get(process)
-            lines = (*(["starts"] if told is None else []), *self._lines(events[told or 0 :]))
-            self._told[process] = len(events)
+            count = self._reported.get(process)
+            lines = (*(["starts"] if count is None else []), *self._lines(events[count or 0 :]))
+            self._reported[process] = len(events)
             if lines:
                 seen.setdefault(lines, []).append(str(process.node_id))
         rows = [(sorted(node_ids, key=int), lines) for lines, node_ids in seen.items()]
@@ -230,7 +230,7 @@ class ScenarioRunner:
             yield f"{' '.join(node_ids)}:"
             yield from (f"  {line}" for line in lines)
         heard: dict[tuple[str, ...], list[str]] = {}
-        for name, lines in self._programs.news():
+        for name, lines in self._programs.new_events():
             heard.setdefault(lines, []).append(name)
         for lines, names in heard.items():
             yield f"{' '.join(names)}:"
@@ -251,7 +251,7 @@ class ScenarioRunner:
             yield f"delivers {' '.join(delivered)}"
 
 
-def told(violations: Sequence[Violation]) -> list[str]:
+def format_violations(violations: Sequence[Violation]) -> list[str]:
     """Format the first few violations, one per line, followed by a count of the rest."""
     lines = [str(violation) for violation in violations[:VIOLATIONS_LIMIT]]
     more = len(violations) - VIOLATIONS_LIMIT

@@ -22,8 +22,8 @@ from corosyncsim.plan import faults
 from corosyncsim.plan.faults import Plan
 from corosyncsim.plan.options import Options
 from corosyncsim.run import starts
-from corosyncsim.scenarios.scenario import KIND_OF_VERB, Block, Command, cluster_of, duration, seconds, strike_of, text_of
-from corosyncsim.scenarios.scenario_programs import of_their_programs, steps_of
+from corosyncsim.scenarios.scenario import KIND_OF_VERB, Block, Command, cluster_of, duration, fault_command, seconds, text_of
+from corosyncsim.scenarios.scenario_programs import steps_of, without_orphans
 from corosyncsim.scenarios.scenario_runner import USUAL_SIZE, ScenarioRunner
 
 RUNS_LIMIT: Final = 400
@@ -34,7 +34,7 @@ CALM_CONDITIONS: Final = Conditions()
 USUAL_OPTIONS: Final = Options()
 LONG_WAIT: Final = 0.1
 """Gaps between steps are shortened only if they exceed this many seconds."""
-_OF_MANY: Final = (faults.PARTITION, faults.ROLLING)
+_MULTI_NODE_KINDS: Final = (faults.PARTITION, faults.ROLLING)
 _ROUND_TO: Final = (1, 2, 3)
 """Numbers of decimal places to try when rounding a time, coarsest first."""
 
@@ -64,7 +64,7 @@ class Script:
 
     def of(self, steps: Iterable[Command]) -> Script:
         """Return a copy with these steps, dropping those of clients that are never started."""
-        return replace(self, steps=tuple(of_their_programs(steps)))
+        return replace(self, steps=tuple(without_orphans(steps)))
 
     def together(self) -> list[Command]:
         """Return the commands, merging identical consecutive sends into one with ``times=``."""
@@ -83,7 +83,7 @@ def _without(step: Command, node_id: str) -> Command | None:
     if node_id not in step.words:
         return step
     words = tuple(word for word in step.words if word != node_id)
-    return replace(step, words=words) if words and KIND_OF_VERB.get(step.verb) in _OF_MANY else None
+    return replace(step, words=words) if words and KIND_OF_VERB.get(step.verb) in _MULTI_NODE_KINDS else None
 
 
 def shrink(plan: Plan, number: int, defect: Mutant | None = None, runs_limit: int = RUNS_LIMIT) -> str | None:
@@ -127,13 +127,13 @@ def _explicit(plan: Plan, defect: Mutant | None) -> Iterator[Script]:
     else:
         end = plan.duration
     steps = [Command("start", (str(node_id),), at=time) for node_id, time in began.items()]
-    steps += [strike_of(fault, plan.conditions) for fault in plan.faults]
+    steps += [fault_command(fault, plan.conditions) for fault in plan.faults]
     script = Script(plan, defect, (), end)
     programs = cluster.programs
     if isinstance(programs, Programs):
         sent = [
             Command("send-safe" if safe else "send", (str(node_id),), {} if size == USUAL_SIZE else {"size": str(size)}, time)
-            for time, node_id, size, safe in programs.handed_over
+            for time, node_id, size, safe in programs.submissions
         ]
         yield script.of(sorted(steps + sent, key=_moment))
     else:

@@ -26,7 +26,7 @@ class Peer(Protocol):
 
     pid: int
 
-    def connected(self, connection: Connection) -> None:
+    def connected(self, connection: IpcConnection) -> None:
         """Handle the engine's acceptance of the connection."""
 
     def refused(self) -> None:
@@ -39,7 +39,7 @@ class Peer(Protocol):
         """Handle a disconnection by the engine."""
 
 
-class Connection:
+class IpcConnection:
     """The state that a client and an engine share, in place of a real connection's shared memory."""
 
     __slots__ = ("_wake", "admission_flow", "client", "closed", "engine_flow", "events", "left", "peer", "unread", "waiting")
@@ -97,7 +97,7 @@ class Connections(Clients):
         serves_later: bool,
     ) -> None:
         """``identifier_base`` must be unique among engine processes. See SpawnEngine for ``serves_later``."""
-        self.open: dict[int, Connection] = {}
+        self.open: dict[int, IpcConnection] = {}
         self.host: EngineHost
         self._backlog = backlog
         self._identifier = identifier_base
@@ -105,7 +105,7 @@ class Connections(Clients):
         self._replied = replied
         self.accepting = False
         self._started = not serves_later
-        self._with_events: list[Connection] = []
+        self._with_events: list[IpcConnection] = []
         self._resuming = False
         self._closed_all: list[Client] | None = None
 
@@ -151,12 +151,12 @@ class Connections(Clients):
                 continue
             self._identifier += 1
             client = Client(self._identifier, peer.pid, 0, 0)
-            connection = Connection(client, peer, self._wake)
+            connection = IpcConnection(client, peer, self._wake)
             self.open[client.identifier] = connection
             self.host.connected(client)
             peer.connected(connection)
 
-    def _serve(self, connection: Connection) -> None:
+    def _serve(self, connection: IpcConnection) -> None:
         waiting = connection.waiting
         while waiting and not connection.closed:
             if not self.host.serve(connection.client, waiting[0]):
@@ -169,7 +169,7 @@ class Connections(Clients):
                 del self.open[identifier]
                 self.host.gone(connection.client)
 
-    def _write_events(self, connection: Connection) -> None:
+    def _write_events(self, connection: IpcConnection) -> None:
         events, connection.events = connection.events, []
         for event in events:
             connection.peer.receive("event", event)

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from typing import Final
 
 from corosyncsim.record.journal import ClientJournal, Place
-from corosyncsim.services.program import Park, Program, ReadEvent, Script, patiently
+from corosyncsim.services.program import Park, Program, ReadEvent, Script, with_retries
 from corosyncsim.services.services import Services
 from libcpg.messages import ConfigurationChange, Deliver, Guarantee
 from libcpg.session import Event, Session
@@ -92,7 +92,7 @@ class Member:
 
     def _do(self, steps: Callable[[], Script]) -> None:
         self._operations.append(steps)
-        self._program.prod()
+        self._program.unpark()
 
     def _make(self, journal: ClientJournal) -> tuple[ReadEvent, Script]:
         self._session = Session(initial_totem_configuration=True, pid=journal.pid)
@@ -101,7 +101,7 @@ class Member:
     def _incarnation(self) -> Script:
         while True:
             while self._operations:
-                yield from patiently(self._operations[0], AGAIN)
+                yield from with_retries(self._operations[0], AGAIN)
                 self._operations.popleft()
             yield Park()
 

@@ -19,10 +19,10 @@ from corosyncsim.model.ring_user import RingCore
 from corosyncsim.model.world import World
 from corosyncsim.plan.options import BATCHES, Options
 from corosyncsim.record.history import Message, Process
-from corosyncsim.record.journal import Changed, ClientJournal, Heard, Place
+from corosyncsim.record.journal import Changed, ClientJournal, MessageReceived, Place
 from corosyncsim.services.device.qdevice import QuorumDevice
 from corosyncsim.services.member import AGAIN, Member
-from corosyncsim.services.program import Park, Program, ReadEvent, Script, patiently
+from corosyncsim.services.program import Park, Program, ReadEvent, Script, with_retries
 from corosyncsim.services.service_faults import ServiceFaultInjector
 from corosyncsim.services.services import Services
 from corosyncsim.services.stack import Stack
@@ -43,7 +43,7 @@ _IDENTITY = Struct("<HHI")
 """The header that makes each body unique: node id, client number and message number."""
 _PATTERN: Final = Random(0).randbytes(2 << 20)
 """Each message uses a different slice, so that mixing in another message's bytes changes its checksum."""
-TEND_PERIOD: Final = 0.3
+REPLENISH_PERIOD: Final = 0.3
 """Mean seconds between checks that replace a node's exited clients."""
 POLL_PERIOD: Final = 1.0
 
@@ -54,7 +54,7 @@ class Population:
     def __init__(self, cluster: World, options: Options) -> None:
         self.services = Services(cluster, options)
         self._device = QuorumDevice(self.services) if options.device else None
-        self.strikes = ServiceFaultInjector(self.services, self._device).by_kind
+        self.fault_handlers = ServiceFaultInjector(self.services, self._device).by_kind
         """The handlers of service faults, by kind."""
         self._cluster = cluster
         self._kernel = cluster.kernel
@@ -78,7 +78,7 @@ class Population:
         """Start the workload on every node."""
         self._stopped = False
         for node_id in self._cluster.nodes:
-            self._kernel.after(self._kernel.random.uniform(0.0, TEND_PERIOD), self._tend, node_id)
+            self._kernel.after(self._kernel.random.uniform(0.0, REPLENISH_PERIOD), self._replenish, node_id)
 
     def stop(self) -> None:
         """Stop clients from joining, leaving and sending."""
@@ -86,7 +86,7 @@ class Population:
 
     # Starting and killing clients.
 
-    def _tend(self, node_id: int) -> None:
+    def _replenish(self, node_id: int) -> None:
         if self._stopped:
             return
         if self._cluster.nodes[node_id].power is not Power.DOWN:
@@ -97,7 +97,7 @@ class Population:
                 if self._kernel.random.random() < 0.5:
                     self._kernel.after(self._kernel.random.expovariate(0.3), self._die, program)
             self._watch(node_id)
-        self._kernel.after(self._kernel.random.expovariate(1.0 / TEND_PERIOD), self._tend, node_id)
+        self._kernel.after(self._kernel.random.expovariate(1.0 / REPLENISH_PERIOD), self._replenish, node_id)
 
     def _die(self, program: Program) -> None:
         if not self._stopped:
@@ -128,11 +128,11 @@ class Population:
     def _membership(self, journal: ClientJournal, session: GroupSession, group: bytes) -> Script:
         """Join a group and send messages. Then stay, or depart by leaving, finalising or closing the connection."""
         random = self._kernel.random
-        yield from patiently(lambda: session.join(group), AGAIN)
-        fate = random.choice(("leave", "close", "finalize", "stay", "stay"))
-        patience = random.randint(1, 40)
-        while not self._stopped and (fate == "stay" or patience > 0):
-            patience -= 1
+        yield from with_retries(lambda: session.join(group), AGAIN)
+        departure = random.choice(("leave", "close", "finalize", "stay", "stay"))
+        batches_left = random.randint(1, 40)
+        while not self._stopped and (departure == "stay" or batches_left > 0):
+            batches_left -= 1
             yield self._pause()
             for _ in range(random.choice(BATCHES)):
                 if self._stopped:
@@ -145,13 +145,13 @@ class Population:
                 except (TryAgain, Interrupted, NotExist):
                     journal.not_sent()
                     break
-        if self._stopped or fate == "stay":
+        if self._stopped or departure == "stay":
             yield Park()
-        elif fate == "leave":
+        elif departure == "leave":
             journal.leaves()
-            yield from patiently(lambda: session.leave(group), AGAIN)
+            yield from with_retries(lambda: session.leave(group), AGAIN)
             yield self._pause()
-        elif fate == "finalize":
+        elif departure == "finalize":
             yield from session.finalize()
 
     def _message(self, journal: ClientJournal) -> bytes:
@@ -223,7 +223,7 @@ class Population:
     @property
     def delivered(self) -> int:
         """The number of deliveries to all group members."""
-        return sum(isinstance(entry, Heard) for journal in self.services.journal.clients for entry in journal.entries)
+        return sum(isinstance(entry, MessageReceived) for journal in self.services.journal.clients for entry in journal.entries)
 
     def drain(self, wait: Callable[[Callable[[], bool]], float | None]) -> tuple[float | None, list[tuple[Process, Message]]]:
         """Wait until every group agrees on its membership and has received a final message from every node.
@@ -232,18 +232,18 @@ class Population:
         """
         journal = self.services.journal
         groups = self._groups()
-        witnesses = [Member(self.services, node_id) for node_id in self._cluster.nodes for _ in groups]
-        for witness, group in zip(witnesses, groups * len(self._cluster.nodes), strict=True):
-            witness.join(group)
+        probes = [Member(self.services, node_id) for node_id in self._cluster.nodes for _ in groups]
+        for probe, group in zip(probes, groups * len(self._cluster.nodes), strict=True):
+            probe.join(group)
         agreed_at = wait(lambda: not self._disagreements())
         if agreed_at is None:
             journal.unsettled = self._disagreements()
             return None, []
-        for number, witness in enumerate(witnesses):
-            witness.mcast(b"last word of %d" % number)
-        words = {group: {witness.last_word for witness in witnesses if witness.group == group} for group in groups}
-        wait(lambda: not self._unheard(words) and not self._without_vote())
-        journal.unsettled = self._unheard(words) + self._without_vote()
+        for number, probe in enumerate(probes):
+            probe.mcast(b"last word of %d" % number)
+        checksums = {group: {probe.last_word for probe in probes if probe.group == group} for group in groups}
+        wait(lambda: not self._missing_final_messages(checksums) and not self._without_vote())
+        journal.unsettled = self._missing_final_messages(checksums) + self._without_vote()
         journal.examined.clear()
         for node_id in self._cluster.nodes:
             self._examine(node_id, groups)
@@ -310,12 +310,12 @@ class Population:
                     reasons.append(f"{journal} in {group.decode()} sees {seen} instead of {places}")
         return reasons
 
-    def _unheard(self, words: dict[bytes, set[int]]) -> list[str]:
+    def _missing_final_messages(self, checksums: dict[bytes, set[int]]) -> list[str]:
         """Describe each member that lacks one of its group's final messages, which are given as checksums."""
         reasons = []
-        for group, expected in words.items():
+        for group, expected in checksums.items():
             for journal in self._present(group):
-                heard = {entry.digest for entry in journal.entries if isinstance(entry, Heard)}
+                heard = {entry.digest for entry in journal.entries if isinstance(entry, MessageReceived)}
                 if not expected <= heard:
                     reasons.append(f"{journal} in {group.decode()} lacks {len(expected - heard)} final messages")
         return reasons

@@ -15,7 +15,7 @@ from coroipc.library import Call, OneWay, Sleep, Step
 from corosyncsim.kernel import Kernel
 from corosyncsim.record.history import Process
 from corosyncsim.record.journal import ClientJournal
-from corosyncsim.services.connections import Connection, Peer
+from corosyncsim.services.connections import IpcConnection, Peer
 
 CONNECT_AGAIN: Final = 0.1
 """Seconds between connection attempts while the daemon is down or not accepting clients."""
@@ -67,7 +67,7 @@ class Program:
         self._read_event = read_event
         self._script = script
         self._on_event = on_event
-        self._connection: Connection | None = None
+        self._connection: IpcConnection | None = None
         self._inbox: deque[tuple[str, bytes, float]] = deque()
         self._turn_due = False
         self._asked = False
@@ -77,7 +77,7 @@ class Program:
         """Connect, then run the script."""
         self._connect()
 
-    def prod(self) -> None:
+    def unpark(self) -> None:
         """Resume the script if it is waiting in a ``Park`` step."""
         if self._parked and not self.over:
             self._parked = False
@@ -104,7 +104,7 @@ class Program:
 
     # Callbacks from the connection (connections.Peer).
 
-    def connected(self, connection: Connection) -> None:
+    def connected(self, connection: IpcConnection) -> None:
         """Start the script on the accepted connection."""
         if self.over:
             connection.leave()
@@ -213,7 +213,7 @@ class Program:
             self._connection.leave()
 
 
-def patiently(steps: Callable[[], Generator[Any, bytes, None]], pause: float) -> Script:
+def with_retries(steps: Callable[[], Generator[Any, bytes, None]], pause: float) -> Script:
     """Run ``steps``, retrying after ``pause`` seconds whenever they raise TryAgain."""
     while True:
         try:

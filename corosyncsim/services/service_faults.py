@@ -29,7 +29,7 @@ STREAM: Final = "stream"
 """A fault in which a new client sends ``STREAM_RATE`` small messages per second."""
 STREAM_RATE: Final = 10_000
 STREAM_BATCH: Final = 5
-OF_LIVES: Final = frozenset(KINDS) - {RELOAD}
+NEED_RUNNING_NODE: Final = frozenset(KINDS) - {RELOAD}
 """Faults that have no effect on a node that is down."""
 NAMES: Final = tuple(engine.description.name for engine in ENGINES)
 WORDS: Final = 12

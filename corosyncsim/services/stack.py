@@ -49,7 +49,17 @@ from corosyncsim.model.node import Power, SimulatedNode
 from corosyncsim.model.ring_user import RingCore
 from corosyncsim.plan.options import Options
 from corosyncsim.record.history import Process
-from corosyncsim.record.journal import Death, Decided, Departed, GivenUp, Journal, Keyed, NodeEvent, Reloaded, Synchronised
+from corosyncsim.record.journal import (
+    Death,
+    Decided,
+    Departed,
+    EngineTimedOut,
+    Journal,
+    KeyChanged,
+    NodeEvent,
+    Reloaded,
+    Synchronised,
+)
 from corosyncsim.record.mechanisms import Mechanism
 from corosyncsim.record.trace import Trace
 from corosyncsim.services.connections import Peer
@@ -175,18 +185,18 @@ class Stack:
         """Unread frames from the engines, in order. None marks an engine's exit."""
         self._serials = 0
         parameters = services.parameters
-        space = ConfigMap(VOTEQUORUM_READ_ONLY_KEYS)
+        config_map = ConfigMap(VOTEQUORUM_READ_ONLY_KEYS)
         for name, value in services.keys(node.node_id):
-            space.set(name, value, client=False)
+            config_map.set(name, value, client=False)
         for name, value in runtime_keys.triggers():
-            space.set(name, value, client=False)
+            config_map.set(name, value, client=False)
         self._synchronised = NO_RING
         self._open: list[bytes] = []
         """Messages partly sent at the end of the last step. Saved because one step can both change the ring and send the rest."""
         self.executive = Executive(
             node.node_id,
             Port(self, core),
-            space,
+            config_map,
             [EngineState(engine.description.name) for engine in ENGINES],
             services.addresses,
             dict,
@@ -360,7 +370,9 @@ class Stack:
             case KeysChanged(_, changes) if engine == "cmap" and self.executive.engines[engine].running:
                 for _, name, new, old in changes:
                     if name.startswith(PROGRAM_KEYS):
-                        services.happened(self.process, Keyed(now, name, new if new.type else None, old if old.type else None))
+                        services.happened(
+                            self.process, KeyChanged(now, name, new if new.type else None, old if old.type else None)
+                        )
 
     def _carry_out(self, action: object) -> None:
         services = self.services
@@ -388,7 +400,7 @@ class Stack:
     def _give_up(self, name: str, reason: str) -> None:
         link = self.links.get(name)
         if link is not None:
-            self.services.happened(self.process, GivenUp(self.services.kernel.now, name, link.process.ran_at, reason))
+            self.services.happened(self.process, EngineTimedOut(self.services.kernel.now, name, link.process.ran_at, reason))
             self.services.mechanisms.add(Mechanism.ENGINE_TIMEOUT)
             self.kill(name, reason)
 

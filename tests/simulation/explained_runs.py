@@ -114,12 +114,12 @@ def run(kind: str, seed: int) -> Run:
     if kind == KILL:
         kill(cluster, *struck)
     elif kind == OTHER_KEY:
-        cluster.spoilt_links[node] = lambda knet: _give_key(knet, encryption(seed + 1).crypto(salts(seed + 1, f"node {node}")))
-        Injector(cluster).strike(Fault(cluster.kernel.now, faults.LEAVE, length, struck))
+        cluster.link_defects[node] = lambda knet: _give_key(knet, encryption(seed + 1).crypto(salts(seed + 1, f"node {node}")))
+        Injector(cluster).inject(Fault(cluster.kernel.now, faults.LEAVE, length, struck))
         cluster.run(length + 2 * round_seconds)
         return Run(cluster, struck, node, witness, dict(recorders.records))
     else:
-        Injector(cluster).strike(Fault(cluster.kernel.now, kind, length, struck))
+        Injector(cluster).inject(Fault(cluster.kernel.now, kind, length, struck))
     cluster.run(length)
     assert cluster.run_until(lambda: all(node.power is not Power.DOWN for node in cluster.nodes.values()), 40.0)
     assert cluster.run_until(lambda: not cluster.still_apart(), 60.0)

@@ -13,13 +13,13 @@ from corosyncsim.record.history import (
     Delivered,
     Failed,
     History,
+    InjectedFault,
     Installed,
     Message,
     Process,
     Quiet,
     Ring,
     Sent,
-    Strike,
     Submitted,
 )
 
@@ -368,7 +368,7 @@ def never_together() -> Story:
 def cut_in_two() -> tuple[Story, float]:
     """A cut that is not transitive, seen long enough, and a story at its end."""
     story = pair()
-    story.history.strikes.append(Strike(0.0, 100.0, faults.NOT_TRANSITIVE, (2, 3), ""))
+    story.history.faults.append(InjectedFault(0.0, 100.0, faults.NOT_TRANSITIVE, (2, 3), ""))
     story.history.quiet = Quiet(100.0, 101.0, 100.5, 110.0, 105.0, (), ())
     return story, 50.0
 
@@ -385,17 +385,17 @@ def apart_over_a_cut() -> Story:
     story, late = cut_in_two()
     story.history.events[TWO].clear()
     story.history.events[THREE] = []
-    story.history.strikes[0] = story.history.strikes[0]._replace(nodes=(2, 4))
+    story.history.faults[0] = story.history.faults[0]._replace(nodes=(2, 4))
     story.history.events[THREE].append(Installed(90, late, ConfigurationKind.REGULAR, R3, (3,)))
     return story
 
 
-def one_link_lost(*others: Strike) -> Story:
+def one_link_lost(*others: InjectedFault) -> Story:
     """A cluster with two links forms a ring anew just after it lost one of them."""
     story = pair()
     story.history.reliable_links = 2
     story.history.started.update({ONE: 0.0, TWO: 0.0})
-    story.history.strikes += [Strike(50.0, 60.0, faults.PARTITION, (2,), "", link=0), *others]
+    story.history.faults += [InjectedFault(50.0, 60.0, faults.PARTITION, (2,), "", link=0), *others]
     for process in (ONE, TWO):
         story.history.events[process].append(Installed(100, 55.0, ConfigurationKind.REGULAR, R2, (1, 2)))
     return story
@@ -456,7 +456,7 @@ def test_every_checker_has_a_breach_to_catch() -> None:
 
 
 def test_a_ring_may_change_when_the_other_link_is_lost_too() -> None:
-    assert found(one_link_lost(Strike(52.0, 60.0, faults.PARTITION, (2,), "", link=1)), 25) == []
+    assert found(one_link_lost(InjectedFault(52.0, 60.0, faults.PARTITION, (2,), "", link=1)), 25) == []
 
 
 def test_a_strangers_hole_in_the_transition_is_allowed() -> None:

@@ -47,7 +47,7 @@ def test_the_summary_says_what_was_run(level: str, capsys: pytest.CaptureFixture
     assert main([*SHORT, "--level", level]) == 0
     lines = capsys.readouterr().out.splitlines()
     plans = [["4 runs,", "simulated hours,", "events"], ["one core:", "events/s,", "times real time"], ["overall:", "1 process"]]
-    plans += [["messages sent", "delivered", "configurations formed"], ["faults:", "×"], ["properties checked:"]]
+    plans += [["messages sent", "deliveries", "configurations formed"], ["faults:", "×"], ["properties checked:"]]
     for words in plans:
         assert any(all(word in line for word in words) for line in lines), words
     assert ("18 quorum" in "".join(lines)) == (level == "cluster")
@@ -77,12 +77,12 @@ def test_a_configuration_counts_once_and_a_fault_only_where_it_finds_somebody() 
     report, history = execute(draw(5, (3, 3), 20.0))
     formed = {str(ring) for epochs in history.epochs.values() for epoch in epochs[1:] for ring in [epoch.ring]}
     assert report.configurations == len(formed)
-    assert 0 < report.faults.total() < len(history.strikes)
+    assert 0 < report.faults.total() < len(history.faults)
 
 
 def test_the_figure_of_one_core_is_told_apart_from_what_all_did_together() -> None:
     report, _ = execute(draw(1, (3, 3), 2.0))
-    lines = list(summary([report, report], Spent(processor=2.0, elapsed=1.0, jobs=2)))
+    lines = list(summary([report, report], Spent(cpu_time=2.0, elapsed=1.0, jobs=2)))
     assert lines[1].startswith(f"one core: {report.actions:,} events/s, {report.simulated:.1f} times real time")
     assert lines[2].startswith(f"overall: {2 * report.actions:,} events/s")
     assert lines[2].endswith("2 processes")

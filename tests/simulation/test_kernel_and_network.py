@@ -10,15 +10,15 @@ from corosyncd.totem.events import RingId
 from corosyncsim.cluster import Cluster
 from corosyncsim.injection.injector import Injector
 from corosyncsim.kernel import Kernel, Stuck
-from corosyncsim.network import WAY_DATAGRAMS_LIMIT, Bottleneck, Conditions, Network
+from corosyncsim.network import PATH_DATAGRAMS_LIMIT, Bottleneck, Conditions, Network
 from corosyncsim.plan import faults
 from corosyncsim.plan.faults import KINDS, Fault, draw
 from corosyncsim.record.history import Message, Process, RingNames
 from corosyncsim.record.payload import (
-    EARLY_LIVES,
+    EARLY_INCARNATIONS,
+    INCARNATIONS_LIMIT,
     LARGEST,
     LATE_MESSAGES_LIMIT,
-    LIVES_LIMIT,
     MESSAGES_LIMIT,
     NODES_LIMIT,
     body,
@@ -160,10 +160,10 @@ def test_a_black_hole_swallows_large_frames_only() -> None:
 
 def test_a_full_link_drops() -> None:
     kernel, net, arrivals = network(Conditions())
-    for _ in range(WAY_DATAGRAMS_LIMIT + 5):
+    for _ in range(PATH_DATAGRAMS_LIMIT + 5):
         net.unicast(1, 2, b"x" * 30)
     kernel.run_until(1.0)
-    assert (len(arrivals), net.counters.overflowed) == (WAY_DATAGRAMS_LIMIT, 5)
+    assert (len(arrivals), net.counters.overflowed) == (PATH_DATAGRAMS_LIMIT, 5)
 
 
 def test_messages_to_oneself_always_arrive() -> None:
@@ -186,9 +186,9 @@ def test_messages_name_themselves_however_often_their_node_has_restarted() -> No
     """Seed 90004 restarts a node 180 times in three minutes."""
     numbers = {
         1: MESSAGES_LIMIT,
-        EARLY_LIVES - 1: MESSAGES_LIMIT,
-        EARLY_LIVES: LATE_MESSAGES_LIMIT,
-        LIVES_LIMIT - 1: LATE_MESSAGES_LIMIT,
+        EARLY_INCARNATIONS - 1: MESSAGES_LIMIT,
+        EARLY_INCARNATIONS: LATE_MESSAGES_LIMIT,
+        INCARNATIONS_LIMIT - 1: LATE_MESSAGES_LIMIT,
     }
     messages = [
         Message(Process(node_id, incarnation), number)
@@ -199,7 +199,7 @@ def test_messages_name_themselves_however_often_their_node_has_restarted() -> No
     assert [identity(body(message, 4)) for message in messages] == messages
     assert len({body(message, 4) for message in messages}) == len(messages)
     with pytest.raises(ValueError, match="cannot be encoded"):
-        body(Message(Process(1, LIVES_LIMIT), 0), 4)
+        body(Message(Process(1, INCARNATIONS_LIMIT), 0), 4)
 
 
 def test_a_plan_follows_from_its_seed() -> None:

@@ -6,7 +6,7 @@ import pytest
 
 from corosyncd.totem.config import DEFAULTS
 from corosyncsim.checkers import link_loss
-from corosyncsim.injection.link_defects import spoil
+from corosyncsim.injection.link_defects import installer
 from corosyncsim.injection.link_faults import SETTLED, draw_with_links
 from corosyncsim.network import Conditions
 from corosyncsim.plan import faults
@@ -50,12 +50,14 @@ def test_the_loss_of_one_link_changes_no_configuration() -> None:
 @pytest.mark.extensive
 def test_random_runs_find_fragments_that_outlive_a_sequence_cycle() -> None:
     plans = (draw_with_links(seed, (3, 4), 12.0, "site", (1, 1), encrypted=False) for seed in range(90, 150))
-    plan = next(plan for plan in plans if 1 in found(execute(plan, prepare=spoil("keep stale fragments", plan.node_ids[1]))[0]))
+    plan = next(
+        plan for plan in plans if 1 in found(execute(plan, prepare=installer("keep stale fragments", plan.node_ids[1]))[0])
+    )
     assert execute(plan)[0].violations == ()
 
 
 def test_a_defect_of_the_links_is_shown_to_its_checker() -> None:
-    report, _ = execute(one_link_lost(), prepare=spoil("send on a link that is silent", STRUCK))
+    report, _ = execute(one_link_lost(), prepare=installer("send on a link that is silent", STRUCK))
     assert found(report) == {link_loss.PROPERTY.number}
 
 

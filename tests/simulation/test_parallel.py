@@ -8,7 +8,7 @@ from itertools import islice
 
 import pytest
 
-from corosyncsim.parallel import each
+from corosyncsim.parallel import parallel_map
 
 
 def squared(number: int) -> int:
@@ -21,14 +21,14 @@ def squared(number: int) -> int:
 
 @pytest.mark.parametrize("jobs", [1, 3])
 def test_results_come_in_the_order_of_the_things_and_an_error_belongs_to_its_own(jobs: int) -> None:
-    done = list(each(squared, (4, 3, 2, 1), jobs))
-    assert [one.of for one in done] == [4, 3, 2, 1]
+    done = list(parallel_map(squared, (4, 3, 2, 1), jobs))
+    assert [one.item for one in done] == [4, 3, 2, 1]
     assert [one.result for one in done] == [16, None, 4, 1]
     assert [one.failure.endswith("ValueError: three is odd") for one in done] == [False, True, False, False]
 
 
 def test_a_process_that_dies_takes_no_other_with_it() -> None:
-    done = list(each(squared, (4, 5, 6), 2))
+    done = list(parallel_map(squared, (4, 5, 6), 2))
     assert [one.result for one in done] == [16, None, 36]
     assert done[1].failure == f"its process exited with status {-signal.SIGKILL}"
 
@@ -41,9 +41,9 @@ def test_whoever_stops_asking_ends_what_is_under_way() -> None:
             signal.pause()
         return number
 
-    spread = each(stay, range(4), 2)
-    assert [one.of for one in islice(spread, 1)] == [0]
-    spread.close()
+    results = parallel_map(stay, range(4), 2)
+    assert [one.item for one in islice(results, 1)] == [0]
+    results.close()
     os.close(writer)
     assert os.read(reader, 1) == b"", "processes that are left would hold the other end"
     os.close(reader)

@@ -8,7 +8,7 @@ from corosyncd.totem.events import ConfigurationKind, RingId
 from corosyncsim.checkers import process_groups
 from corosyncsim.kernel import Kernel
 from corosyncsim.record.history import Event, Failed, History, Installed, Process, Ring
-from corosyncsim.record.journal import Changed, ClientJournal, Heard, Journal, RingTold, Sent
+from corosyncsim.record.journal import Changed, ClientJournal, Journal, MessageReceived, RingNotified, Sent
 from corosyncsim.record.trace import Trace
 from libcpg.messages import Reason
 
@@ -22,14 +22,14 @@ def member(node_id: int) -> ClientJournal:
     journal = ClientJournal(kernel, Trace(kernel), node_id, node_id, 1000, "cpg", Process(node_id, 1), b"group")
     journal.entries = [
         Changed(1.0, BOTH, (), tuple((*place, int(Reason.JOIN)) for place in BOTH)),
-        RingTold(1.0, RING, (1, 2)),
+        RingNotified(1.0, RING, (1, 2)),
     ]
     journal.sent = [Sent(2.0, 8, 10 * node_id), Sent(2.0, 8, 10 * node_id + 1)]
     return journal
 
 
-def heard(time: float, sender: int, number: int = 0) -> Heard:
-    return Heard(time, (sender, 1000), 8, 10 * sender + number)
+def heard(time: float, sender: int, number: int = 0) -> MessageReceived:
+    return MessageReceived(time, (sender, 1000), 8, 10 * sender + number)
 
 
 def rings(node_id: int, *later: tuple[float, Ring]) -> tuple[Process, list[Event]]:
@@ -97,6 +97,6 @@ def test_who_comes_and_goes_on_the_way_to_different_rings_may_differ(next_rings:
         members = tuple(sorted({*BOTH, third}))
         left = Changed(9.0, tuple(place for place in members if place != gone), ((*gone, int(Reason.NODE_DOWN)),), ())
         each.entries[0] = Changed(1.0, members, (), tuple((*place, int(Reason.JOIN)) for place in members))
-        each.entries[1] = RingTold(1.0, RING, (1, 2, 3))
-        each.entries += [left, RingTold(9.0, ring_id, (1, 2, 3))]
+        each.entries[1] = RingNotified(1.0, RING, (1, 2, 3))
+        each.entries += [left, RingNotified(9.0, ring_id, (1, 2, 3))]
     assert len(violations(first, second)) == count

@@ -35,7 +35,7 @@ SAME_MOMENT = 0.06
 """One join interval and a little: the members' joins reach the evicted node one by one."""
 
 
-def strike(ring, fault, nodes, down=5.0, up=2.0):
+def inject(ring, fault, nodes, down=5.0, up=2.0):
     for on, seconds in ((True, down), (False, up)):
         for node in nodes:
             fault(ring.cluster, node, on)
@@ -53,21 +53,21 @@ def held(ring, node=1):
 def holding(nodes=5, fault=outage, **options):
     """A ring whose highest node has failed twice, and is healthy again."""
     ring = VotingRing.form(nodes, **options)
-    strike(ring, fault, [nodes])
-    strike(ring, fault, [nodes])
+    inject(ring, fault, [nodes])
+    inject(ring, fault, [nodes])
     return ring
 
 
 def the_first_fault_is_free():
     ring = VotingRing.form(5)
-    strike(ring, outage, [5], up=PROMPTLY)
+    inject(ring, outage, [5], up=PROMPTLY)
     assert members(ring) == ALL
 
 
 def clean_restarts_are_no_faults():
     ring = VotingRing.form(5)
     for _ in range(3):
-        strike(ring, lambda cluster, node, on: (cluster.nodes[node].leave if on else cluster.nodes[node].start)(), [5], 1.0)
+        inject(ring, lambda cluster, node, on: (cluster.nodes[node].leave if on else cluster.nodes[node].start)(), [5], 1.0)
         assert members(ring) == ALL
 
 
@@ -83,28 +83,28 @@ def a_repeated_fault_is_held_by_all_and_for_its_hold_down():
 def the_hold_down_grows_with_each_relapse_up_to_its_limit():
     ring, holds = holding(), []
     for _ in range(3):
-        strike(ring, outage, [5], up=3.0)
+        inject(ring, outage, [5], up=3.0)
         holds += [status.hold for status in ring.ring(1).quarantined(ring.cluster.kernel.now)]
     assert holds == [60.0, 110.0, 110.0]
 
 
 def faults_are_forgotten():
     ring = VotingRing.form(5, SHORT_TIMERS | {"quarantine_hold": 20_000})
-    strike(ring, outage, [5], up=22.0)
-    strike(ring, outage, [5], up=PROMPTLY)
+    inject(ring, outage, [5], up=22.0)
+    inject(ring, outage, [5], up=PROMPTLY)
     assert members(ring) == ALL
 
 
 def a_few_short_outages_evict_nobody():
     ring = VotingRing.form(3)
     for _ in range(3):
-        strike(ring, outage, [3], 2.5, 5.0)
+        inject(ring, outage, [3], 2.5, 5.0)
         assert members(ring) == (1, 2, 3)
 
 
 def an_evicted_node_has_given_up_its_ring_before_the_others_form_theirs():
     ring = VotingRing.form(3, {"token": 5600, "token_coefficient": 0})
-    strike(ring, outage, [3], 7.0, 3.0)
+    inject(ring, outage, [3], 7.0, 3.0)
     outage(ring.cluster, 3, True)
     ring.cluster.kernel.after(7.0, outage, ring.cluster, 3, False)
     assert ring.cluster.run_until(lambda: members(ring) == (1, 2), 8.0)
@@ -121,9 +121,9 @@ def a_node_is_not_readmitted_without_full_size_packets():
 
 def a_fenced_node_rejoins_promptly_but_a_reboot_loop_does_not():
     ring = holding()
-    strike(ring, reboot, [5], up=PROMPTLY)
+    inject(ring, reboot, [5], up=PROMPTLY)
     assert members(ring) == ALL
-    strike(ring, reboot, [5], up=10.0)
+    inject(ring, reboot, [5], up=10.0)
     assert members(ring) == HEALTHY
 
 
@@ -143,7 +143,7 @@ def a_fault_that_hits_everyone_is_nobodys():
     ring = VotingRing.form(5)
     for _ in range(3):  # A switch reboots, and the port of node 5 comes up last.
         outage(ring.cluster, 5, True)
-        strike(ring, outage, HEALTHY, 2.5, 3.0)
+        inject(ring, outage, HEALTHY, 2.5, 3.0)
         outage(ring.cluster, 5, False)
         ring.cluster.run(2.0)
         assert members(ring) == ALL
@@ -173,8 +173,8 @@ def one_member_without_hold_downs_turns_them_off():
             core.set_parameters(replace(core.config, quarantine_hold=0.0))
 
     ring = VotingRing.form(5, prepare=prepare)
-    strike(ring, outage, [5])
-    strike(ring, outage, [5], up=0.0)
+    inject(ring, outage, [5])
+    inject(ring, outage, [5], up=0.0)
     assert held(ring) == []
 
 
@@ -308,15 +308,15 @@ def test_a_held_node_names_the_member_whose_large_packets_it_misses():
 
 def test_a_node_that_crashed_and_was_then_fenced_rejoins_promptly():
     ring = VotingRing.form(3)
-    strike(ring, crash, [3], 1.0)
-    strike(ring, reboot, [3], up=PROMPTLY)
+    inject(ring, crash, [3], 1.0)
+    inject(ring, reboot, [3], up=PROMPTLY)
     assert members(ring) == (1, 2, 3)
 
 
 def test_a_repaired_end_of_a_broken_pair_is_admitted_when_its_vote_is_needed():
     ring = VotingRing.form(3)
-    strike(ring, outage, [3])
-    strike(ring, deafness, [3], 12.0, 3.0)
+    inject(ring, outage, [3])
+    inject(ring, deafness, [3], 12.0, 3.0)
     for record in (ring.ring(node)._state.quarantine.records[3] for node in (1, 2)):
         record.cause = Cause.UNREACHABLE
     ring.cluster.nodes[1].leave()
@@ -336,7 +336,7 @@ def test_a_held_node_that_returns_without_the_quarantine_is_admitted():
     downgraded = []
     ring = holding(3, prepare=lambda core: downgraded and core.set_parameters(derive(SHORT_TIMERS | {"quarantine": 0}, 3)))
     downgraded.append(True)
-    strike(ring, reboot, [3], 1.0, 15.0)
+    inject(ring, reboot, [3], 1.0, 15.0)
     assert members(ring) == (1, 2, 3)
 
 
@@ -368,7 +368,7 @@ def test_a_late_commit_token_causes_no_padded_beacons_that_could_congest_a_slow_
     ring.ring(3).force_gather(ring.cluster.kernel.now)
     ring.cluster.nodes[3].step()
     ring.cluster.kernel.run_until(ring.cluster.kernel.now + 0.0005)
-    strike(ring, pause, [5], 0.9, 0.0)
+    inject(ring, pause, [5], 0.9, 0.0)
     roll_call = ring.ring(1)._state.roll_call
     assert roll_call.until > ring.cluster.kernel.now
     assert roll_call.beacon(ALL, ring.cluster.kernel.now).token_size == 0
@@ -408,7 +408,7 @@ def test_frequent_interruptions_within_the_token_timeout_are_not_taken_for_packe
     ring = VotingRing.form(3)
     for _ in range(8):
         ring.send(1, 100)
-        strike(ring, fault, [3], down, up)
+        inject(ring, fault, [3], down, up)
         assert (members(ring), held(ring)) == ((1, 2, 3), [])
 
 
@@ -416,7 +416,7 @@ def test_a_delayed_report_is_not_taken_for_a_restart():
     ring = VotingRing.form(3)
     ring.cluster.network.conditions = replace(ring.cluster.network.conditions, delay=0.08)
     for _ in range(2):
-        strike(ring, outage, [3], 7.0, 8.0)
+        inject(ring, outage, [3], 7.0, 8.0)
     assert not ring.ring(1)._state.quarantine.records[3].restarted
 
 

@@ -55,7 +55,7 @@ def test_the_device_leaves_a_hung_node_only_because_its_polls_block(device):
     assert report.violations == ()
     assert Mechanism.EXECUTIVE_LIVENESS in report.mechanisms
     assert quorate_nodes(history)[2] == (2,)
-    _, history = execute(hang, prepare=DEFECTS["answer without the executive"].spoil(1))
+    _, history = execute(hang, prepare=DEFECTS["answer without the executive"].installer(1))
     assert 2 not in quorate_nodes(history)
 
 

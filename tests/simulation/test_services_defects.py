@@ -90,7 +90,7 @@ def scenario_of(name: str) -> Callable[[int], Plan]:
 @pytest.mark.parametrize("name", series(SEEDS, 2))
 def test_a_defect_is_caught_by_its_checker(name: str) -> None:
     defect, plan = DEFECTS[name], scenario_of(name)(SEEDS[name])
-    report, _ = execute(plan, prepare=defect.spoil(plan.node_ids[1]))
+    report, _ = execute(plan, prepare=defect.installer(plan.node_ids[1]))
     numbers = {violation.number for violation in report.violations}
     assert defect.number in numbers
     assert 0 not in numbers

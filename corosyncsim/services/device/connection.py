@@ -50,7 +50,7 @@ class Route:
         self._kernel = kernel
         self._delay = delay
         self._cuts = 0
-        self._waiting: deque[tuple[Connection, Callable[[Message], None], Message]] = deque()
+        self._waiting: deque[tuple[QnetdConnection, Callable[[Message], None], Message]] = deque()
 
     def cut(self) -> None:
         """Block the route. Calls nest, so each needs a matching ``mend``."""
@@ -64,7 +64,7 @@ class Route:
             if not (message.kind is Kind.INIT and connection.abandoned):
                 self.carry(connection, receive, message)
 
-    def carry(self, connection: Connection, receive: Callable[[Message], None], message: Message) -> None:
+    def carry(self, connection: QnetdConnection, receive: Callable[[Message], None], message: Message) -> None:
         """Deliver a message after the route's delay, or queue it while the route is cut."""
         if self._cuts:
             self._waiting.append((connection, receive, message))
@@ -72,15 +72,15 @@ class Route:
             self._kernel.after(self._delay, receive, message)
 
 
-class Connection:
+class QnetdConnection:
     """A connection from one node's corosync-qdevice to qnetd."""
 
     def __init__(
         self,
         node_id: int,
         route: Route,
-        server: Callable[[Connection, Message], None],
-        client: Callable[[Connection, Message], None],
+        server: Callable[[QnetdConnection, Message], None],
+        client: Callable[[QnetdConnection, Message], None],
     ) -> None:
         self.node_id = node_id
         self.abandoned = False

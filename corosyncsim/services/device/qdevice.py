@@ -15,10 +15,10 @@ from coroipc.errors import LibraryError, MessageError, TryAgain
 from coroipc.library import Sleep, call
 from corosyncd.totem.events import NO_RING, RingId
 from corosyncsim.record.journal import ClientJournal, Poll
-from corosyncsim.services.device.connection import Connection, Kind, Message, Route, Vote
+from corosyncsim.services.device.connection import Kind, Message, QnetdConnection, Route, Vote
 from corosyncsim.services.device.qnetd import ALGORITHMS, Qnetd
 from corosyncsim.services.member import AGAIN
-from corosyncsim.services.program import Park, ReadEvent, Script, patiently
+from corosyncsim.services.program import Park, ReadEvent, Script, with_retries
 from corosyncsim.services.services import Services
 from libvotequorum import messages as votequorum
 
@@ -67,7 +67,7 @@ class Qdevice:
         self._work: deque[Callable[[], object]] = deque()
         self._due: deque[bool] = deque()
         """The vote of each pending poll."""
-        self._connection: Connection | None = None
+        self._connection: QnetdConnection | None = None
         self._established = self._echo_pending = self._quorate = self._accepted = False
         self._vote = Vote.WAIT
         self._poll_timer = 0
@@ -86,7 +86,7 @@ class Qdevice:
 
     def _run(self) -> Script:
         try:
-            yield from patiently(lambda: call(votequorum.QdeviceRegisterRequest(NAME)), AGAIN)
+            yield from with_retries(lambda: call(votequorum.QdeviceRegisterRequest(NAME)), AGAIN)
             yield from call(votequorum.TrackstartRequest(0, votequorum.Track.CHANGES))
             self._post(self._connect)
             while True:
@@ -113,7 +113,7 @@ class Qdevice:
     def _post(self, work: Callable[[], object]) -> None:
         if not self.program.over:
             self._work.append(work)
-            self.program.prod()
+            self.program.unpark()
 
     def _after(self, share: float, work: Callable[[], object]) -> None:
         self._kernel.after(share * self._options.device_timeout, self._post, work)
@@ -165,12 +165,12 @@ class Qdevice:
         return self._options.device == "lms" and self._options.wait_for_all and self._quorate
 
     def _connect(self) -> None:
-        connection = self._connection = Connection(self.program.node_id, self._route, self._server.receive, self._arrived)
+        connection = self._connection = QnetdConnection(self.program.node_id, self._route, self._server.receive, self._arrived)
         connection.to_server(Message(Kind.INIT, self._membership.ring_id))
         self._echo_pending = False
         self._after(HEARTBEAT, lambda: self._heartbeat(connection))
 
-    def _heartbeat(self, connection: Connection) -> None:
+    def _heartbeat(self, connection: QnetdConnection) -> None:
         if connection is not self._connection:
             return
         if not self._established or (self._echo_pending and not self._keeps_vote_alone):
@@ -181,10 +181,10 @@ class Qdevice:
             connection.to_server(Message(Kind.ECHO))
         self._after(HEARTBEAT, lambda: self._heartbeat(connection))
 
-    def _arrived(self, connection: Connection, message: Message) -> None:
+    def _arrived(self, connection: QnetdConnection, message: Message) -> None:
         self._post(lambda: self._receive(connection, message))
 
-    def _receive(self, connection: Connection, message: Message) -> None:
+    def _receive(self, connection: QnetdConnection, message: Message) -> None:
         if connection is not self._connection:
             return
         if message.kind is Kind.CLOSE:

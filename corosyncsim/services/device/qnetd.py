@@ -12,7 +12,7 @@ from typing import Final
 
 from corosyncd.totem.events import NO_RING, RingId
 from corosyncsim.kernel import Kernel
-from corosyncsim.services.device.connection import Connection, Kind, Message, Vote
+from corosyncsim.services.device.connection import Kind, Message, QnetdConnection, Vote
 
 DEAD_PEER: Final = 1.5
 """Heartbeat intervals of silence after which a client is dropped."""
@@ -24,7 +24,7 @@ RETRY: Final = 0.25
 class Client:
     """The state that qnetd keeps for one connected node."""
 
-    connection: Connection
+    connection: QnetdConnection
     heard_at: float
     ring_id: RingId
     members: frozenset[int] = frozenset()
@@ -47,7 +47,7 @@ class Qnetd:
         self._heartbeat = heartbeat
         self._clients: dict[int, Client] = {}
 
-    def receive(self, connection: Connection, message: Message) -> None:
+    def receive(self, connection: QnetdConnection, message: Message) -> None:
         """Handle a client's message. A second connection for the same node is refused."""
         client = self._clients.get(connection.node_id)
         if client is None and message.kind is Kind.INIT:
