@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import time
 from contextlib import closing
-from typing import Self, Unpack
+from typing import Self
 
 from coroipc.caller import EVENT_BATCH, LIVENESS_INTERVAL
 from coroipc.channel import HARD_STOP, SOFT_STOP, Channel
@@ -30,11 +30,19 @@ class AsyncCaller:
     belong to the loop in which ``connect`` ran.
     """
 
-    def __init__(self, service: str, *, max_message_size: int = LARGE_MESSAGES, **daemon: Unpack[Daemon]) -> None:
-        """Nothing happens before ``connect``."""
+    def __init__(
+        self,
+        service: str,
+        *,
+        max_message_size: int = LARGE_MESSAGES,
+        instance: str | None = None,
+        socket_directory: str | None = None,
+        server_user: int | str | None = None,
+    ) -> None:
+        """The parameters are those of ``BlockingCaller``. The constructor does not connect."""
         self.service = service
         self._max_message_size = max_message_size
-        self._daemon = daemon
+        self._daemon = Daemon(instance=instance, socket_directory=socket_directory, server_user=server_user)
         self._channel: Channel | None = None
         self._call_lock = asyncio.Lock()
         self._event_lock = asyncio.Lock()

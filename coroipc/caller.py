@@ -12,11 +12,11 @@ import threading
 import time
 from contextlib import suppress
 from importlib import import_module
-from typing import Self, Unpack
+from typing import Self
 
 from coroipc.channel import HARD_STOP, SOFT_STOP, Channel
 from coroipc.errors import BadHandle, BadOperation, CorosyncError, LibraryError, TimedOut, check
-from coroipc.handshake import LARGE_MESSAGES, Daemon
+from coroipc.handshake import LARGE_MESSAGES
 from coroipc.messages import status_of
 
 LIVENESS_INTERVAL = 0.5
@@ -52,12 +52,22 @@ class BlockingCaller:
         *,
         max_message_size: int = LARGE_MESSAGES,
         timeout: float | None = None,
-        **daemon: Unpack[Daemon],
+        instance: str | None = None,
+        socket_directory: str | None = None,
+        server_user: int | str | None = None,
     ) -> None:
-        """Connect, waiting up to ``timeout`` seconds (None: as C libraries, without limit).
+        """Connect to a service.
 
-        Raises LibraryError without a daemon, SecurityError where another user listens in its place (``handshake.server_user``),
-        TryAgain before its first synchronisation, AccessDenied, NotSupported, NoSpace, TooBig, TimedOut.
+        Raises LibraryError (no daemon), SecurityError (untrusted server), TryAgain (the daemon is starting), TimedOut,
+        AccessDenied, NotSupported, NoSpace, TooBig.
+
+        :param service: The service's name, as in the engine's ``Description``.
+        :param max_message_size: Size limit for requests, replies and events, in bytes. Default: 1 MiB.
+        :param timeout: Time limit for connecting, in seconds. Default: none.
+        :param instance: Name of the daemon instance. Default: ``COROSYNC_INSTANCE``, or the unnamed instance.
+        :param socket_directory: Directory of the daemon's sockets, if they are in the file system. Default:
+            ``COROSYNC_SOCKET_DIRECTORY``.
+        :param server_user: Name or uid of the daemon's user, if neither root nor the caller. Default: ``COROSYNC_SERVER_USER``.
         """
         self.service = service
         # Reentrant, so that a signal handler never waits for the code that it interrupted. The flags tell it what that was.
@@ -68,7 +78,9 @@ class BlockingCaller:
         self._unreleased: Channel | None = None
         """A channel that a signal handler closed; the interrupted code releases its memory."""
         self._owed_responses = 0
-        self._channel: Channel | None = Channel.connect(service, max_message_size, timeout, **daemon)
+        self._channel: Channel | None = Channel.connect(
+            service, max_message_size, timeout, instance=instance, socket_directory=socket_directory, server_user=server_user
+        )
 
     def fileno(self) -> int:
         """The descriptor that is readable while events wait. Raises BadHandle."""

@@ -5,9 +5,7 @@ Source: corosync/cfg.h, docs/protocol/client-api.md §6.
 
 from __future__ import annotations
 
-from typing import Unpack
-
-from coroipc.handshake import Options
+from coroipc.handshake import SMALL_MESSAGES
 from coroipc.library import BlockingLibrary, call
 from libcfg import messages
 from libcfg.messages import Interface, NodeStatus, ShutdownFlag, ShutdownRequested, decode_event
@@ -16,16 +14,36 @@ from libcfg.messages import Interface, NodeStatus, ShutdownFlag, ShutdownRequest
 class Cfg(BlockingLibrary[ShutdownRequested]):
     """A connection to the cfg service."""
 
-    def __init__(self, **daemon: Unpack[Options]) -> None:
-        """Connect (C: corosync_cfg_initialize).
+    def __init__(
+        self,
+        *,
+        timeout: float | None = None,
+        instance: str | None = None,
+        socket_directory: str | None = None,
+        server_user: int | str | None = None,
+        max_message_size: int = SMALL_MESSAGES,
+    ) -> None:
+        """Connect to the daemon (C: corosync_cfg_initialize).
 
-        ``instance`` selects the daemon (default: COROSYNC_INSTANCE). ``server_user`` is its user, if neither root nor the caller
-        (default: COROSYNC_SERVER_USER). Raises LibraryError, SecurityError (untrusted server), TryAgain (the daemon is starting),
+        Raises LibraryError (no daemon), SecurityError (untrusted server), TryAgain (the daemon is starting), TimedOut,
         AccessDenied.
 
-        ``timeout`` limits connecting and each later call, in seconds.
+        :param timeout: Time limit for connecting and for each later call, in seconds. Default: none.
+        :param instance: Name of the daemon instance. Default: ``COROSYNC_INSTANCE``, or the unnamed instance.
+        :param socket_directory: Directory of the daemon's sockets, if they are in the file system. Default:
+            ``COROSYNC_SOCKET_DIRECTORY``.
+        :param server_user: Name or uid of the daemon's user, if neither root nor the caller. Default: ``COROSYNC_SERVER_USER``.
+        :param max_message_size: Size limit for requests, replies and events, in bytes. Default: 64 KiB.
         """
-        super().__init__("cfg", decode_event, **daemon)
+        super().__init__(
+            "cfg",
+            decode_event,
+            timeout=timeout,
+            instance=instance,
+            socket_directory=socket_directory,
+            server_user=server_user,
+            max_message_size=max_message_size,
+        )
 
     def ring_status(self) -> tuple[Interface, ...]:
         """Return this node's links: number and address as name, and the state as text ("OK" for udp and udpu).

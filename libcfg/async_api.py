@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-from typing import Unpack
-
 from coroipc.async_library import AsyncLibrary
-from coroipc.handshake import Options
+from coroipc.handshake import SMALL_MESSAGES
 from coroipc.library import call
 from libcfg import messages
 from libcfg.messages import Interface, NodeStatus, ShutdownFlag, ShutdownRequested, decode_event
@@ -14,9 +12,25 @@ from libcfg.messages import Interface, NodeStatus, ShutdownFlag, ShutdownRequest
 class AsyncCfg(AsyncLibrary[ShutdownRequested]):
     """A connection to the cfg service, for asyncio."""
 
-    def __init__(self, **daemon: Unpack[Options]) -> None:
-        """Takes the same arguments as ``Cfg``, but does not connect yet."""
-        super().__init__("cfg", decode_event, **daemon)
+    def __init__(
+        self,
+        *,
+        timeout: float | None = None,
+        instance: str | None = None,
+        socket_directory: str | None = None,
+        server_user: int | str | None = None,
+        max_message_size: int = SMALL_MESSAGES,
+    ) -> None:
+        """The parameters are those of :class:`Cfg`. The constructor does not connect."""
+        super().__init__(
+            "cfg",
+            decode_event,
+            timeout=timeout,
+            instance=instance,
+            socket_directory=socket_directory,
+            server_user=server_user,
+            max_message_size=max_message_size,
+        )
 
     async def ring_status(self) -> tuple[Interface, ...]:
         """``Cfg.ring_status`` for asyncio."""

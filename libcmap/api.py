@@ -7,10 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from functools import partial
-from typing import Unpack
 
 from coroipc.errors import NotExist
-from coroipc.handshake import Options
+from coroipc.handshake import SMALL_MESSAGES
 from coroipc.library import BlockingLibrary, call
 from libcmap import messages
 from libcmap.messages import IterationNextResponse, Map, Track
@@ -21,17 +20,40 @@ from libcmap.values import Plain, Value
 class Cmap(BlockingLibrary[KeyChange]):
     """A connection to the configuration map or, with ``Map.STATS``, to the statistics."""
 
-    def __init__(self, map_id: int = Map.ICMAP, **daemon: Unpack[Options]) -> None:
-        """Connect (C: cmap_initialize, cmap_initialize_map).
+    def __init__(
+        self,
+        map_id: int = Map.ICMAP,
+        *,
+        timeout: float | None = None,
+        instance: str | None = None,
+        socket_directory: str | None = None,
+        server_user: int | str | None = None,
+        max_message_size: int = SMALL_MESSAGES,
+    ) -> None:
+        """Connect to the daemon (C: cmap_initialize, cmap_initialize_map).
 
-        ``instance`` selects the daemon (default: COROSYNC_INSTANCE). ``server_user`` is its user, if neither root nor the caller
-        (default: COROSYNC_SERVER_USER). Raises LibraryError, SecurityError (untrusted server), TryAgain (the daemon is starting),
+        Raises LibraryError (no daemon), SecurityError (untrusted server), TryAgain (the daemon is starting), TimedOut,
         AccessDenied, NotExist (unknown map).
 
-        ``timeout`` limits connecting and each later call, in seconds.
+        :param map_id: The Map to access.
+        :param timeout: Time limit for connecting and for each later call, in seconds. Default: none.
+        :param instance: Name of the daemon instance. Default: ``COROSYNC_INSTANCE``, or the unnamed instance.
+        :param socket_directory: Directory of the daemon's sockets, if they are in the file system. Default:
+            ``COROSYNC_SOCKET_DIRECTORY``.
+        :param server_user: Name or uid of the daemon's user, if neither root nor the caller. Default: ``COROSYNC_SERVER_USER``.
+        :param max_message_size: Size limit for requests, replies and events, in bytes. Default: 64 KiB.
         """
         session = self._session = Session(map_id)
-        super().__init__("cmap", session.event, session.choose_map, **daemon)
+        super().__init__(
+            "cmap",
+            session.event,
+            session.choose_map,
+            timeout=timeout,
+            instance=instance,
+            socket_directory=socket_directory,
+            server_user=server_user,
+            max_message_size=max_message_size,
+        )
 
     def get(self, key: str) -> Plain:
         """Return the value of a key as a Python object: a number, text, or bytes.

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 from functools import partial
-from typing import Unpack
 
 from coroipc.async_library import AsyncLibrary
 from coroipc.errors import NotExist
-from coroipc.handshake import Options
+from coroipc.handshake import SMALL_MESSAGES
 from coroipc.library import call
 from libcmap import messages
 from libcmap.messages import IterationNextResponse, Map, Track
@@ -19,10 +18,28 @@ from libcmap.values import Plain, Value
 class AsyncCmap(AsyncLibrary[KeyChange]):
     """A connection to the configuration map or, with ``Map.STATS``, to the statistics, for asyncio."""
 
-    def __init__(self, map_id: int = Map.ICMAP, **daemon: Unpack[Options]) -> None:
-        """Takes the same arguments as ``Cmap``, but does not connect yet."""
+    def __init__(
+        self,
+        map_id: int = Map.ICMAP,
+        *,
+        timeout: float | None = None,
+        instance: str | None = None,
+        socket_directory: str | None = None,
+        server_user: int | str | None = None,
+        max_message_size: int = SMALL_MESSAGES,
+    ) -> None:
+        """The parameters are those of :class:`Cmap`. The constructor does not connect."""
         session = self._session = Session(map_id)
-        super().__init__("cmap", session.event, session.choose_map, **daemon)
+        super().__init__(
+            "cmap",
+            session.event,
+            session.choose_map,
+            timeout=timeout,
+            instance=instance,
+            socket_directory=socket_directory,
+            server_user=server_user,
+            max_message_size=max_message_size,
+        )
 
     async def get(self, key: str) -> Plain:
         """``Cmap.get`` for asyncio."""

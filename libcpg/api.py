@@ -7,9 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from functools import partial
-from typing import Unpack
 
-from coroipc.handshake import LARGE_MESSAGES, Options
+from coroipc.handshake import LARGE_MESSAGES
 from coroipc.layouts import Buffer
 from coroipc.library import BlockingLibrary, call
 from libcpg import messages, zero_copy_buffer
@@ -25,19 +24,39 @@ class Cpg(BlockingLibrary[Event], LocalAnswers):
     """A connection to the cpg service, which can be in one group at a time. Use it as a context manager."""
 
     def __init__(
-        self, *, initial_totem_configuration: bool = False, assembly_limit: int = ASSEMBLY_LIMIT, **daemon: Unpack[Options]
+        self,
+        *,
+        initial_totem_configuration: bool = False,
+        assembly_limit: int = ASSEMBLY_LIMIT,
+        timeout: float | None = None,
+        instance: str | None = None,
+        socket_directory: str | None = None,
+        server_user: int | str | None = None,
     ) -> None:
-        """Connect (C: cpg_model_initialize, model v1).
+        """Connect to the daemon (C: cpg_model_initialize, model v1).
 
-        ``initial_totem_configuration`` requests a TotemConfiguration after the first ConfigurationChange. ``assembly_limit`` is
-        the largest message to reassemble, in bytes. ``instance`` selects the daemon (default: COROSYNC_INSTANCE). ``server_user``
-        is its user, if neither root nor the caller (default: COROSYNC_SERVER_USER). Raises LibraryError, SecurityError (untrusted
-        server), TryAgain (the daemon is starting), AccessDenied.
+        Raises LibraryError (no daemon), SecurityError (untrusted server), TryAgain (the daemon is starting), TimedOut,
+        AccessDenied.
 
-        ``timeout`` limits connecting and each later call, in seconds.
+        :param initial_totem_configuration: Whether to deliver a TotemConfiguration after the first ConfigurationChange.
+        :param assembly_limit: Size limit for reassembled messages, in bytes. Larger ones are dropped. Default: 256 MiB.
+        :param timeout: Time limit for connecting and for each later call, in seconds. Default: none.
+        :param instance: Name of the daemon instance. Default: ``COROSYNC_INSTANCE``, or the unnamed instance.
+        :param socket_directory: Directory of the daemon's sockets, if they are in the file system. Default:
+            ``COROSYNC_SOCKET_DIRECTORY``.
+        :param server_user: Name or uid of the daemon's user, if neither root nor the caller. Default: ``COROSYNC_SERVER_USER``.
         """
         session = self._session = Session(initial_totem_configuration=initial_totem_configuration, assembly_limit=assembly_limit)
-        super().__init__("cpg", session.event, closing=session.finalize, max_message_size=LARGE_MESSAGES, **daemon)
+        super().__init__(
+            "cpg",
+            session.event,
+            closing=session.finalize,
+            max_message_size=LARGE_MESSAGES,
+            timeout=timeout,
+            instance=instance,
+            socket_directory=socket_directory,
+            server_user=server_user,
+        )
 
     def join(self, group: Group) -> None:
         """Join a group. The join is complete when a ConfigurationChange lists this process as joined.

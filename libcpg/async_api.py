@@ -4,10 +4,9 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Sequence
 from functools import partial
-from typing import Unpack
 
 from coroipc.async_library import AsyncLibrary
-from coroipc.handshake import LARGE_MESSAGES, Options
+from coroipc.handshake import LARGE_MESSAGES
 from coroipc.layouts import Buffer
 from coroipc.library import call
 from libcpg import messages, zero_copy_buffer
@@ -23,11 +22,27 @@ class AsyncCpg(AsyncLibrary[Event], LocalAnswers):
     """The asyncio variant of ``Cpg``. Use it with ``async with``, or call ``connect`` and ``aclose``."""
 
     def __init__(
-        self, *, initial_totem_configuration: bool = False, assembly_limit: int = ASSEMBLY_LIMIT, **daemon: Unpack[Options]
+        self,
+        *,
+        initial_totem_configuration: bool = False,
+        assembly_limit: int = ASSEMBLY_LIMIT,
+        timeout: float | None = None,
+        instance: str | None = None,
+        socket_directory: str | None = None,
+        server_user: int | str | None = None,
     ) -> None:
-        """Takes the same arguments as ``Cpg``, but does not connect yet."""
+        """The parameters are those of :class:`Cpg`. The constructor does not connect."""
         session = self._session = Session(initial_totem_configuration=initial_totem_configuration, assembly_limit=assembly_limit)
-        super().__init__("cpg", session.event, closing=session.finalize, max_message_size=LARGE_MESSAGES, **daemon)
+        super().__init__(
+            "cpg",
+            session.event,
+            closing=session.finalize,
+            max_message_size=LARGE_MESSAGES,
+            timeout=timeout,
+            instance=instance,
+            socket_directory=socket_directory,
+            server_user=server_user,
+        )
 
     async def join(self, group: Group) -> None:
         """``Cpg.join`` for asyncio."""

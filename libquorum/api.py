@@ -5,9 +5,7 @@ Source: quorum_overview(3), docs/protocol/client-api.md §4.
 
 from __future__ import annotations
 
-from typing import Unpack
-
-from coroipc.handshake import Options
+from coroipc.handshake import SMALL_MESSAGES
 from coroipc.library import BlockingLibrary, Operation, call
 from libquorum import messages
 from libquorum.messages import Event, Model, Provider, Track, decode_event
@@ -32,17 +30,40 @@ class Session:
 class Quorum(BlockingLibrary[Event]):
     """A connection to the quorum service."""
 
-    def __init__(self, model: int = Model.V1, **daemon: Unpack[Options]) -> None:
-        """Connect (C: quorum_initialize for ``Model.V0``, quorum_model_initialize).
+    def __init__(
+        self,
+        model: int = Model.V1,
+        *,
+        timeout: float | None = None,
+        instance: str | None = None,
+        socket_directory: str | None = None,
+        server_user: int | str | None = None,
+        max_message_size: int = SMALL_MESSAGES,
+    ) -> None:
+        """Connect to the daemon (C: quorum_initialize for ``Model.V0``, quorum_model_initialize).
 
-        ``instance`` selects the daemon (default: COROSYNC_INSTANCE). ``server_user`` is its user, if neither root nor the caller
-        (default: COROSYNC_SERVER_USER). Raises LibraryError, SecurityError (untrusted server), TryAgain (the daemon is starting),
-        AccessDenied, InvalidParameter (model).
+        Raises LibraryError (no daemon), SecurityError (untrusted server), TryAgain (the daemon is starting), TimedOut,
+        AccessDenied, InvalidParameter (unknown model).
 
-        ``timeout`` limits connecting and each later call, in seconds.
+        :param model: The Model, which determines the types of events.
+        :param timeout: Time limit for connecting and for each later call, in seconds. Default: none.
+        :param instance: Name of the daemon instance. Default: ``COROSYNC_INSTANCE``, or the unnamed instance.
+        :param socket_directory: Directory of the daemon's sockets, if they are in the file system. Default:
+            ``COROSYNC_SOCKET_DIRECTORY``.
+        :param server_user: Name or uid of the daemon's user, if neither root nor the caller. Default: ``COROSYNC_SERVER_USER``.
+        :param max_message_size: Size limit for requests, replies and events, in bytes. Default: 64 KiB.
         """
         self._session = Session(model)
-        super().__init__("quorum", decode_event, self._session.choose_model, **daemon)
+        super().__init__(
+            "quorum",
+            decode_event,
+            self._session.choose_model,
+            timeout=timeout,
+            instance=instance,
+            socket_directory=socket_directory,
+            server_user=server_user,
+            max_message_size=max_message_size,
+        )
 
     def getquorate(self) -> bool:
         """Return whether the local partition is quorate; always True without a quorum provider.

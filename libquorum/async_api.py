@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-from typing import Unpack
-
 from coroipc.async_library import AsyncLibrary
-from coroipc.handshake import Options
+from coroipc.handshake import SMALL_MESSAGES
 from coroipc.library import call
 from libquorum import messages
 from libquorum.api import Session
@@ -15,10 +13,28 @@ from libquorum.messages import Event, Model, Track, decode_event
 class AsyncQuorum(AsyncLibrary[Event]):
     """A connection to the quorum service, for asyncio."""
 
-    def __init__(self, model: int = Model.V1, **daemon: Unpack[Options]) -> None:
-        """Takes the same arguments as ``Quorum``, but does not connect yet."""
+    def __init__(
+        self,
+        model: int = Model.V1,
+        *,
+        timeout: float | None = None,
+        instance: str | None = None,
+        socket_directory: str | None = None,
+        server_user: int | str | None = None,
+        max_message_size: int = SMALL_MESSAGES,
+    ) -> None:
+        """The parameters are those of :class:`Quorum`. The constructor does not connect."""
         self._session = Session(model)
-        super().__init__("quorum", decode_event, self._session.choose_model, **daemon)
+        super().__init__(
+            "quorum",
+            decode_event,
+            self._session.choose_model,
+            timeout=timeout,
+            instance=instance,
+            socket_directory=socket_directory,
+            server_user=server_user,
+            max_message_size=max_message_size,
+        )
 
     async def getquorate(self) -> bool:
         """``Quorum.getquorate`` for asyncio."""

@@ -9,10 +9,9 @@ import os
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import Unpack
 
 from coroipc.errors import BadHandle, InheritedConnection, InvalidParameter
-from coroipc.handshake import Daemon
+from coroipc.handshake import Options
 from libcmap import Cmap
 from libquorum import Quorum
 from libsam.health import HealthCheck, HeartbeatThread
@@ -31,9 +30,23 @@ class Sam:
     raise InheritedConnection, and ``finalize`` does nothing.
     """
 
-    def __init__(self, **daemon: Unpack[Daemon]) -> None:
-        """``daemon`` selects the daemon for the QUORUM and CMAP policies. Call ``initialize`` next."""
-        self._daemon = daemon
+    def __init__(
+        self,
+        *,
+        timeout: float | None = None,
+        instance: str | None = None,
+        socket_directory: str | None = None,
+        server_user: int | str | None = None,
+    ) -> None:
+        """Call ``initialize`` next. The parameters apply only to the QUORUM and CMAP policies, which use the daemon.
+
+        :param timeout: Time limit for connecting to the daemon and for each request to it, in seconds. Default: none.
+        :param instance: Name of the daemon instance. Default: ``COROSYNC_INSTANCE``, or the unnamed instance.
+        :param socket_directory: Directory of the daemon's sockets, if they are in the file system. Default:
+            ``COROSYNC_SOCKET_DIRECTORY``.
+        :param server_user: Name or uid of the daemon's user, if neither root nor the caller. Default: ``COROSYNC_SERVER_USER``.
+        """
+        self._options = Options(timeout=timeout, instance=instance, socket_directory=socket_directory, server_user=server_user)
         self._lock = threading.RLock()  # Reentrant: the handler of the warning signal may call too.
         self._state = State.NEW
         self._settings = Settings(0, Policy.QUIT)
@@ -61,7 +74,7 @@ class Sam:
         with self._call("sam_initialize"):
             settings = checked_settings(interval_ms, policy)
             if settings.policy & Policy.QUORUM:
-                self._quorum = QuorumWatch(lambda: Quorum(**self._daemon))
+                self._quorum = QuorumWatch(lambda: Quorum(**self._options))
             self._settings = settings
 
     def register(self) -> int:
@@ -74,7 +87,7 @@ class Sam:
         C: sam_register. Raises BadHandle, LibraryError (pipe or fork failed); with CMAP also TryAgain, AccessDenied.
         """
         with self._call("sam_register"):
-            record = StatusKeys(lambda: Cmap(**self._daemon), os.getpid()) if self._settings.policy & Policy.CMAP else None
+            record = StatusKeys(lambda: Cmap(**self._options), os.getpid()) if self._settings.policy & Policy.CMAP else None
             self._program = Supervisor(self._settings, self._quorum, record).register()
             self._supervised_pid = os.getpid()
             self._quorum = None

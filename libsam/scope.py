@@ -7,9 +7,9 @@ from __future__ import annotations
 
 import functools
 from collections.abc import Callable
-from typing import Concatenate, ParamSpec, TypeVar, Unpack
+from typing import Concatenate, ParamSpec, TypeVar
 
-from coroipc.handshake import Daemon
+from coroipc.handshake import Options
 from libsam.api import Sam
 from libsam.health import HealthCheck
 from libsam.states import State
@@ -32,17 +32,24 @@ class supervised:  # noqa: N801  As with the standard library's context managers
         *,
         check: HealthCheck | None = None,
         warn_signal: int | None = None,
-        **daemon: Unpack[Daemon],
+        timeout: float | None = None,
+        instance: str | None = None,
+        socket_directory: str | None = None,
+        server_user: int | str | None = None,
     ) -> None:
-        """``interval_ms`` and ``policy`` are ``Sam.initialize``'s; ``check`` is a callback that makes heartbeats needless;
-        ``warn_signal`` is ``Sam.warn_signal_set``'s, and ``daemon`` is ``Sam``'s.
+        """The parameters from ``timeout`` on are those of :class:`Sam`.
+
+        :param interval_ms: Heartbeat interval in milliseconds; 0 for none.
+        :param policy: The recovery Policy.
+        :param check: A callback that reports the process's health, so that it need not send heartbeats itself.
+        :param warn_signal: The signal that an unresponsive process receives before it is killed. Default: SIGTERM.
         """
         self._interval_ms = interval_ms
         self._policy = policy
         self._check = check
         self._warn_signal = warn_signal
-        self._daemon = daemon
-        self._sam = Sam(**daemon)
+        self._options = Options(timeout=timeout, instance=instance, socket_directory=socket_directory, server_user=server_user)
+        self._sam = Sam(**self._options)
 
     def __enter__(self) -> Sam:
         """Initialise, register and start. Raises what these raise; BadHandle when entered again."""
@@ -66,7 +73,7 @@ class supervised:  # noqa: N801  As with the standard library's context managers
 
         @functools.wraps(function)
         def run(*args: P.args, **kwargs: P.kwargs) -> R:
-            block = supervised(self._interval_ms, self._policy, check=self._check, warn_signal=self._warn_signal, **self._daemon)
+            block = supervised(self._interval_ms, self._policy, check=self._check, warn_signal=self._warn_signal, **self._options)
             with block as sam:
                 return function(sam, *args, **kwargs)
 

@@ -5,9 +5,7 @@ Source: votequorum_overview(3), docs/protocol/client-api.md §5.
 
 from __future__ import annotations
 
-from typing import Unpack
-
-from coroipc.handshake import Options
+from coroipc.handshake import SMALL_MESSAGES
 from coroipc.library import BlockingLibrary, call
 from libvotequorum import messages
 from libvotequorum.messages import Event, Info, Track, decode_event
@@ -16,16 +14,36 @@ from libvotequorum.messages import Event, Info, Track, decode_event
 class Votequorum(BlockingLibrary[Event]):
     """A connection to the votequorum service. Requires ``quorum.provider: corosync_votequorum``."""
 
-    def __init__(self, **daemon: Unpack[Options]) -> None:
-        """Connect (C: votequorum_initialize).
+    def __init__(
+        self,
+        *,
+        timeout: float | None = None,
+        instance: str | None = None,
+        socket_directory: str | None = None,
+        server_user: int | str | None = None,
+        max_message_size: int = SMALL_MESSAGES,
+    ) -> None:
+        """Connect to the daemon (C: votequorum_initialize).
 
-        ``instance`` selects the daemon (default: COROSYNC_INSTANCE). ``server_user`` is its user, if neither root nor the caller
-        (default: COROSYNC_SERVER_USER). Raises LibraryError (also: the daemon has another quorum provider), SecurityError
-        (untrusted server), TryAgain (the daemon is starting), AccessDenied.
+        Raises LibraryError (no daemon, or votequorum is not its quorum provider), SecurityError (untrusted server), TryAgain (the
+        daemon is starting), TimedOut, AccessDenied.
 
-        ``timeout`` limits connecting and each later call, in seconds.
+        :param timeout: Time limit for connecting and for each later call, in seconds. Default: none.
+        :param instance: Name of the daemon instance. Default: ``COROSYNC_INSTANCE``, or the unnamed instance.
+        :param socket_directory: Directory of the daemon's sockets, if they are in the file system. Default:
+            ``COROSYNC_SOCKET_DIRECTORY``.
+        :param server_user: Name or uid of the daemon's user, if neither root nor the caller. Default: ``COROSYNC_SERVER_USER``.
+        :param max_message_size: Size limit for requests, replies and events, in bytes. Default: 64 KiB.
         """
-        super().__init__("votequorum", decode_event, **daemon)
+        super().__init__(
+            "votequorum",
+            decode_event,
+            timeout=timeout,
+            instance=instance,
+            socket_directory=socket_directory,
+            server_user=server_user,
+            max_message_size=max_message_size,
+        )
 
     def getinfo(self, nodeid: int = 0) -> Info:
         """Return a node's votes and the resulting quorum; 0 is the local node.

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-from typing import Unpack
-
 from coroipc.async_library import AsyncLibrary
-from coroipc.handshake import Options
+from coroipc.handshake import SMALL_MESSAGES
 from coroipc.library import call
 from libvotequorum import messages
 from libvotequorum.messages import Event, Info, Track, decode_event
@@ -14,9 +12,25 @@ from libvotequorum.messages import Event, Info, Track, decode_event
 class AsyncVotequorum(AsyncLibrary[Event]):
     """A connection to the votequorum service, for asyncio."""
 
-    def __init__(self, **daemon: Unpack[Options]) -> None:
-        """Takes the same arguments as ``Votequorum``, but does not connect yet."""
-        super().__init__("votequorum", decode_event, **daemon)
+    def __init__(
+        self,
+        *,
+        timeout: float | None = None,
+        instance: str | None = None,
+        socket_directory: str | None = None,
+        server_user: int | str | None = None,
+        max_message_size: int = SMALL_MESSAGES,
+    ) -> None:
+        """The parameters are those of :class:`Votequorum`. The constructor does not connect."""
+        super().__init__(
+            "votequorum",
+            decode_event,
+            timeout=timeout,
+            instance=instance,
+            socket_directory=socket_directory,
+            server_user=server_user,
+            max_message_size=max_message_size,
+        )
 
     async def getinfo(self, nodeid: int = 0) -> Info:
         """``Votequorum.getinfo`` for asyncio."""

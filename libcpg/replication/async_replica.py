@@ -12,7 +12,7 @@ import socket
 from collections.abc import Callable, Collection
 from contextlib import AbstractContextManager, nullcontext, suppress
 from functools import partial
-from typing import Any, Final, Generic, Self, TypeVar, Unpack
+from typing import Any, Final, Generic, Self, TypeVar
 
 from coroipc.errors import BadHandle, CorosyncError, Exist, InheritedConnection, InvalidParameter, LibraryError
 from coroipc.forking import detach_in_child, detach_socket, no_fork
@@ -65,9 +65,11 @@ class AsyncReplica(Generic[M]):
         failure_timeout: float = FAILURE_TIMEOUT,
         on_change: Callable[[Status], object] | None = None,
         state_directory: str | os.PathLike[str] | None = None,
-        **daemon: Unpack[Daemon],
+        instance: str | None = None,
+        socket_directory: str | None = None,
+        server_user: int | str | None = None,
     ) -> None:
-        """Takes the same arguments as ``Replica``, but does not connect yet."""
+        """The parameters are those of :class:`Replica`. The constructor does not connect."""
         check_settings(replicas, failure_timeout)
         if state_directory == "":
             raise InvalidParameter("state_directory: expected a path or None, got an empty string")
@@ -78,7 +80,7 @@ class AsyncReplica(Generic[M]):
         self._directory = None if state_directory is None else os.path.abspath(state_directory)
         self._warned = False
         self._on_change = on_change
-        self._daemon = daemon
+        self._daemon = Daemon(instance=instance, socket_directory=socket_directory, server_user=server_user)
         self._status = Status(State.DISCONNECTED)
         """The status last passed to ``on_change``."""
         self._exclusive: AbstractContextManager[object] = nullcontext()

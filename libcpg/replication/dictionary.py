@@ -5,11 +5,11 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Collection
 from functools import partial
-from typing import Unpack
 
 from coroipc.errors import InvalidParameter, NotSupported
 from coroipc.handshake import Daemon
 from libcpg.replication.async_replica import TIMEOUT, AsyncReplica
+from libcpg.replication.core import FAILURE_TIMEOUT
 from libcpg.replication.dictionary_state import (
     NOT_UPGRADED,
     SUCCEEDED,
@@ -29,7 +29,7 @@ from libcpg.session import Group
 
 
 class DictionaryOptions(Daemon, total=False):
-    """The keywords that are passed on to the replica."""
+    """A dictionary's keyword arguments, for annotating functions that forward them."""
 
     create: bool
     failure_timeout: float
@@ -47,12 +47,28 @@ class ReplicatedDictionary(Replica[DictionaryState]):
         group: Group,
         replicas: Collection[int],
         *,
+        create: bool = False,
+        failure_timeout: float = FAILURE_TIMEOUT,
         on_change: Callable[[Status], object] | None = None,
-        **options: Unpack[DictionaryOptions],
+        state_directory: str | os.PathLike[str] | None = None,
+        instance: str | None = None,
+        socket_directory: str | None = None,
+        server_user: int | str | None = None,
     ) -> None:
-        """Takes the same arguments as ``Replica``, except for the state machine."""
+        """The parameters are those of :class:`Replica`, without ``machine``."""
         state = ManagedState()
-        super().__init__(group, state, replicas, on_change=partial(_changed, state, on_change), **options)
+        super().__init__(
+            group,
+            state,
+            replicas,
+            create=create,
+            failure_timeout=failure_timeout,
+            on_change=partial(_changed, state, on_change),
+            state_directory=state_directory,
+            instance=instance,
+            socket_directory=socket_directory,
+            server_user=server_user,
+        )
 
     def get(self, key: str, *, local: bool = False, timeout: float | None = TIMEOUT) -> bytes | None:
         """Return a key's value, or None if it is absent."""
@@ -110,12 +126,28 @@ class AsyncReplicatedDictionary(AsyncReplica[DictionaryState]):
         group: Group,
         replicas: Collection[int],
         *,
+        create: bool = False,
+        failure_timeout: float = FAILURE_TIMEOUT,
         on_change: Callable[[Status], object] | None = None,
-        **options: Unpack[DictionaryOptions],
+        state_directory: str | os.PathLike[str] | None = None,
+        instance: str | None = None,
+        socket_directory: str | None = None,
+        server_user: int | str | None = None,
     ) -> None:
-        """Takes the same arguments as ``ReplicatedDictionary``, but does not connect yet."""
+        """The parameters are those of :class:`ReplicatedDictionary`. The constructor does not connect."""
         state = ManagedState()
-        super().__init__(group, state, replicas, on_change=partial(_changed, state, on_change), **options)
+        super().__init__(
+            group,
+            state,
+            replicas,
+            create=create,
+            failure_timeout=failure_timeout,
+            on_change=partial(_changed, state, on_change),
+            state_directory=state_directory,
+            instance=instance,
+            socket_directory=socket_directory,
+            server_user=server_user,
+        )
 
     async def get(self, key: str, *, local: bool = False, timeout: float | None = TIMEOUT) -> bytes | None:
         """``ReplicatedDictionary.get`` for asyncio."""

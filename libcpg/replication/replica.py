@@ -14,11 +14,10 @@ from concurrent.futures import Future
 from contextlib import suppress
 from functools import partial
 from queue import Empty, SimpleQueue
-from typing import Final, Generic, Self, TypeVar, Unpack
+from typing import Final, Generic, Self, TypeVar
 
 from coroipc.caller import CLOSE_TIMEOUT
 from coroipc.errors import BadOperation, CorosyncError, InheritedConnection, QueueFull
-from coroipc.handshake import Daemon
 from libcpg.replication.async_replica import TIMEOUT, AsyncReplica, deadline_for
 from libcpg.replication.core import FAILURE_TIMEOUT
 from libcpg.replication.errors import NotApplied, OutcomeUnknown
@@ -56,17 +55,26 @@ class Replica(Generic[M]):
         failure_timeout: float = FAILURE_TIMEOUT,
         on_change: Callable[[Status], object] | None = None,
         state_directory: str | os.PathLike[str] | None = None,
-        **daemon: Unpack[Daemon],
+        instance: str | None = None,
+        socket_directory: str | None = None,
+        server_user: int | str | None = None,
     ) -> None:
-        """Join ``group`` without waiting for the other replicas. If the daemon restarts later, the replica reconnects.
+        """Join the group without waiting for the other replicas. If the daemon restarts later, the replica reconnects.
 
-        ``replicas`` lists the node ids that run a replica, and must be the same on all of them. ``create`` permits starting from
-        the machine's initial state if all replicas are present and none has state. ``failure_timeout`` is how many seconds a
-        replica may be silent before the others stop relying on it. ``on_change`` receives each new Status.
-        In ``state_directory`` the replica records each epoch, and saves its state when it is closed.
+        Raises Exist (this node already runs a replica of the group), InvalidParameter, LibraryError, TimedOut, AccessDenied, and
+        OSError or NotSupported for the state directory.
 
-        Raises Exist (this node already runs a replica of the group), InvalidParameter, LibraryError, TimedOut, AccessDenied,
-        and for the directory OSError and NotSupported.
+        :param group: Name of the process group that the replicas share.
+        :param machine: The StateMachine, in its initial state.
+        :param replicas: Ids of the nodes that run a replica. Must be the same on all of them.
+        :param create: Whether to start from the initial state if all replicas are present and none has state.
+        :param failure_timeout: Seconds of silence after which the other replicas consider a replica failed.
+        :param on_change: Called with each new Status.
+        :param state_directory: Directory in which the replica records each epoch, and saves its state when it is closed.
+        :param instance: Name of the daemon instance. Default: ``COROSYNC_INSTANCE``, or the unnamed instance.
+        :param socket_directory: Directory of the daemon's sockets, if they are in the file system. Default:
+            ``COROSYNC_SOCKET_DIRECTORY``.
+        :param server_user: Name or uid of the daemon's user, if neither root nor the caller. Default: ``COROSYNC_SERVER_USER``.
         """
         self._replica = AsyncReplica(
             group,
@@ -76,7 +84,9 @@ class Replica(Generic[M]):
             failure_timeout=failure_timeout,
             on_change=on_change,
             state_directory=state_directory,
-            **daemon,
+            instance=instance,
+            socket_directory=socket_directory,
+            server_user=server_user,
         )
         self._machine = machine
         # Reentrant, so that callbacks and signal handlers can read.

@@ -1,9 +1,11 @@
 """Pins the API that docs/reference/api.md declares stable. After an addition, run this file as a script to update the list."""
 
 import inspect
+import re
 from enum import Enum
 from importlib import import_module
 from pathlib import Path
+from pkgutil import resolve_name
 
 import pytest
 
@@ -60,6 +62,45 @@ def public_api():
 
 def test_no_pinned_name_or_signature_has_changed():
     assert set(PINNED.read_text().splitlines()) - set(public_api()) == set()
+
+
+def test_no_library_signature_hides_its_keywords():
+    assert [line for line in public_api() if line.startswith("lib") and "**" in line] == []
+
+
+@pytest.mark.parametrize(
+    "name",
+    [
+        "libcfg.Cfg",
+        "libcmap.Cmap",
+        "libcpg.Cpg",
+        "libquorum.Quorum",
+        "libvotequorum.Votequorum",
+        "libcpg.replication.Replica",
+        "libsam.Sam",
+        "coroipc.caller.BlockingCaller",
+    ],
+)
+def test_constructor_documents_each_parameter(name):
+    kind = resolve_name(name)
+    assert re.findall(r":param (\w+):", kind.__init__.__doc__) == list(inspect.signature(kind).parameters)
+
+
+@pytest.mark.parametrize(
+    "name",
+    [
+        "libcfg.Cfg",
+        "libcmap.Cmap",
+        "libcpg.Cpg",
+        "libquorum.Quorum",
+        "libvotequorum.Votequorum",
+        "libcpg.replication.Replica",
+        "libcpg.replication.ReplicatedDictionary",
+    ],
+)
+def test_asyncio_variant_has_the_same_parameters(name):
+    module, _, kind = name.rpartition(".")
+    assert inspect.signature(resolve_name(f"{module}.Async{kind}")) == inspect.signature(resolve_name(name))
 
 
 def test_every_public_module_is_documented():
