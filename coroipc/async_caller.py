@@ -10,8 +10,7 @@ import time
 from contextlib import closing
 from typing import Self
 
-from coroipc.caller import EVENT_BATCH, LIVENESS_INTERVAL
-from coroipc.channel import HARD_STOP, SOFT_STOP, Channel
+from coroipc.channel import EVENT_BATCH, HARD_STOP, LIVENESS_INTERVAL, SOFT_STOP, Channel
 from coroipc.errors import BadHandle, LibraryError, TimedOut, check
 from coroipc.handshake import BACKLOG_PAUSE, LARGE_MESSAGES, Daemon, locate, shake_hands
 from coroipc.messages import status_of

@@ -14,15 +14,10 @@ from contextlib import suppress
 from importlib import import_module
 from typing import Self
 
-from coroipc.channel import HARD_STOP, SOFT_STOP, Channel
+from coroipc.channel import EVENT_BATCH, HARD_STOP, LIVENESS_INTERVAL, SOFT_STOP, Channel
 from coroipc.errors import BadHandle, BadOperation, CorosyncError, LibraryError, TimedOut, check
 from coroipc.handshake import LARGE_MESSAGES
 from coroipc.messages import status_of
-
-LIVENESS_INTERVAL = 0.5
-"""Seconds between two looks whether the daemon lives, while a response is waited for (C libraries: 2)."""
-
-EVENT_BATCH = 64
 
 CLOSE_TIMEOUT = 2.0
 """Seconds that closing waits for the daemon to read what was sent."""

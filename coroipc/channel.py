@@ -25,6 +25,11 @@ HARD_STOP = 1
 """Flow-control value that stops every request; SOFT_STOP stops CPG multicasts only."""
 SOFT_STOP = 2
 
+LIVENESS_INTERVAL = 0.5
+"""Seconds between checks that the daemon is alive while waiting for a response. The C libraries use 2."""
+
+EVENT_BATCH = 64
+
 _BOTH_SIDES = 2
 _HANG_UP = select.POLLHUP | select.POLLERR | select.POLLNVAL
 _DEATH_PROBES = 4
