@@ -10,6 +10,7 @@ from __future__ import annotations
 import select
 import threading
 import time
+import warnings
 from contextlib import suppress
 from importlib import import_module
 from typing import Self
@@ -259,4 +260,7 @@ def __getattr__(name: str) -> object:
     """Provide ``AsyncCaller`` at its former path, without making blocking clients import asyncio."""
     if name != "AsyncCaller":
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+    warnings.warn(
+        "coroipc.caller.AsyncCaller is deprecated; use coroipc.async_caller.AsyncCaller", DeprecationWarning, stacklevel=2
+    )
     return import_module("coroipc.async_caller").AsyncCaller

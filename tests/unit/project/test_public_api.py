@@ -132,7 +132,10 @@ def test_events_encode_and_decode(event):
 
 
 def test_async_caller_keeps_its_former_path():
-    assert import_module("coroipc.caller").AsyncCaller is import_module("coroipc.async_caller").AsyncCaller
+    with pytest.warns(DeprecationWarning, match="use coroipc.async_caller.AsyncCaller") as caught:
+        from coroipc.caller import AsyncCaller
+    assert AsyncCaller is import_module("coroipc.async_caller").AsyncCaller
+    assert [warning.filename for warning in caught] == [__file__]
 
 
 if __name__ == "__main__":
