@@ -1,0 +1,51 @@
+"""A quorum device shares its extra information with the other nodes, through the Python library and real daemons."""
+
+import asyncio
+
+import pytest
+
+from corosynclab import Lab
+from libvotequorum import AsyncVotequorum, ExtraInfoNotification, InfoFlag, InvalidParameter, NotExist, Track, Votequorum
+
+CONTEXT = 7
+DEADLINE = 60
+LARGEST = bytes(range(256)) * 16
+
+
+def next_notification(tracker):
+    return next(event for event in tracker.events(DEADLINE) if isinstance(event, ExtraInfoNotification))
+
+
+async def replace(node, data):
+    async with AsyncVotequorum(timeout=DEADLINE, instance=node.instance) as votequorum:
+        await votequorum.set_qdevice_extra_info(data)
+        return await votequorum.get_qdevice_extra_info(node.number)
+
+
+def test_extra_info_is_set_replaced_and_cleared_on_all_nodes():
+    with Lab(2, quorum={"device": {"model": "net", "votes": 1}}) as cluster:
+        cluster.start()
+        for node in cluster:
+            node.wait_members((1, 2))
+        with cluster[1].connect(Votequorum) as device, cluster[2].connect(Votequorum) as peer:
+            device.timeout = peer.timeout = DEADLINE
+            peer.trackstart(CONTEXT, Track.CHANGES_ONLY)
+            assert peer.get_qdevice_extra_info(1) == b""
+            with pytest.raises(NotExist):
+                peer.get_qdevice_extra_info(3)
+            with pytest.raises(NotExist):
+                device.set_qdevice_extra_info(b"not registered")
+
+            device.qdevice_register("arbiter")
+            device.set_qdevice_extra_info(LARGEST)
+            assert next_notification(peer) == (CONTEXT, 1, LARGEST)
+            with pytest.raises(InvalidParameter):
+                device.set_qdevice_extra_info(LARGEST + b"x")
+            assert device.get_qdevice_extra_info(1) == peer.get_qdevice_extra_info(1) == LARGEST
+            assert peer.get_qdevice_extra_info(2) == b""
+
+            for data in (b"replaced", b""):
+                assert asyncio.run(replace(cluster[1], data)) == data
+                assert next_notification(peer) == (CONTEXT, 1, data)
+                assert peer.get_qdevice_extra_info(1) == data
+                assert bool(peer.getinfo(1).flags & InfoFlag.QDEVICE_HAS_EXTRA_INFO) == bool(data)
