@@ -1,4 +1,4 @@
-"""A caller of a service for asyncio, over the same channel as ``caller.BlockingCaller``.
+"""An asyncio IPC client for one service. It uses the same ``Channel`` as the blocking client.
 
 Source: docs/protocol/ipc.md §4.3 to §4.5 and §4.10, docs/protocol/client-api.md §1.3.
 """
@@ -17,16 +17,16 @@ from coroipc.messages import status_of
 from coroipc.worker import Worker
 
 _SPINS = 3
-"""Turns of the loop that an asyncio call looks for its response before a thread waits for it."""
+"""Event loop iterations for which a call polls for its response before handing the wait to a thread."""
 _TIME_SLICE = 0.001
 """Seconds for which pending events are returned without yielding to the event loop."""
 
 
 class AsyncCaller:
-    """One connection to a service, for asyncio: ``connect`` first, ``aclose`` last, or ``async with``.
+    """An asyncio connection to one service. Use it with ``async with``, or call ``connect`` and ``aclose``.
 
-    Calls of several tasks take turns. A cancelled call leaves its response behind, which the next call discards. All methods
-    belong to the loop in which ``connect`` ran.
+    Concurrent calls are serialised. If a call is cancelled, the next one discards its response. Use the connection only in the
+    event loop that ran ``connect``.
     """
 
     def __init__(
@@ -50,11 +50,11 @@ class AsyncCaller:
         self._yield_at = 0.0
         self._event_waiter: asyncio.Future[None] | None = None
         self._closing = False
-        # A thread of its own: in the loop's shared pool a few slow calls would hold up everybody.
+        # A dedicated thread: in the loop's default executor, a few slow calls would block all other work.
         self._thread = Worker(f"coroipc-{service}")
 
     async def connect(self, timeout: float | None = None) -> None:
-        """Connect, waiting up to ``timeout`` seconds. Raises as the constructor of BlockingCaller does; BadHandle when closed."""
+        """Connect within ``timeout`` seconds. Raises the same errors as ``BlockingCaller``, and BadHandle if called twice."""
         if self._closing or self._channel is not None:
             raise BadHandle(f"{self.service}: already connected or closed")
         try:
@@ -68,7 +68,7 @@ class AsyncCaller:
         self._channel = channel
 
     def fileno(self) -> int:
-        """The connection's descriptor. Raises BadHandle."""
+        """Return the connection's descriptor. Raises BadHandle."""
         if self._channel is None:
             raise BadHandle(self.service)
         return self._channel.fileno()
@@ -78,14 +78,14 @@ class AsyncCaller:
         self._open_channel()
 
     async def call(self, request: bytes, timeout: float | None = None) -> bytes:
-        """Send a request and return its response, header included. Raises as BlockingCaller.call does."""
+        """Send a request and return its response, including the header. Raises the same errors as ``BlockingCaller.call``."""
         response = await self.call_raw(request, timeout)
         check(status_of(response), self.service)
         return response
 
     async def call_raw(self, request: bytes, timeout: float | None = None, *, flow_limit: int = HARD_STOP) -> bytes:
-        """As ``call``, whatever the response's status."""
-        self._open_channel()  # Before the lock, which a forked child may have inherited locked.
+        """Like ``call``, but return the response without checking its status."""
+        self._open_channel()  # Check before locking: a forked child may have inherited the lock while it was held.
         try:
             async with asyncio.timeout(timeout), self._call_lock:
                 while self._owed_responses:
@@ -103,17 +103,17 @@ class AsyncCaller:
         self._wake()
 
     async def next_event(self, timeout: float | None = None) -> bytes | None:
-        """The next event, header included; None where none came within ``timeout`` seconds (None: wait for ever).
+        """Return the next event, including its header, or None after ``timeout`` seconds. A timeout of None waits indefinitely.
 
-        Raises LibraryError when the daemon has gone and its last event is taken, BadHandle.
+        Raises LibraryError once the daemon has disconnected and all events are read, and BadHandle if the connection is closed.
         """
         events = await self.next_events(timeout, 1)
         return events[0] if events else None
 
     async def next_events(self, timeout: float | None = None, maximum: int = EVENT_BATCH) -> list[bytes]:
-        """The events that wait, at most ``maximum``, and at least one unless none came within ``timeout`` seconds."""
+        """Return up to ``maximum`` events, waiting up to ``timeout`` seconds for the first."""
         if time.monotonic() >= self._yield_at:
-            await asyncio.sleep(0)  # Before taking an event, so that cancellation cannot lose it.
+            await asyncio.sleep(0)  # Yield before taking an event, so that cancellation cannot lose it.
             self._yield_at = time.monotonic() + _TIME_SLICE
         channel = self._open_channel()
         if not self._event_lock.locked() and (events := channel.take_events(maximum)):
@@ -129,18 +129,18 @@ class AsyncCaller:
             return []
 
     def pending_events(self, maximum: int = EVENT_BATCH) -> list[bytes]:
-        """The events that wait now, for a client that watches ``fileno`` itself. Raises LibraryError, BadHandle."""
+        """Return pending events without waiting, for clients that poll ``fileno`` themselves. Raises LibraryError, BadHandle."""
         return self._open_channel().take_events(maximum)
 
     async def aclose(self) -> None:
-        """End the connection; calls under way end with LibraryError or BadHandle. Repeatable."""
+        """Close the connection. Calls in progress raise LibraryError or BadHandle. Idempotent."""
         if self._closing:
             return
         self._closing = True
         channel, self._channel = self._channel, None
         if channel is None:
             return
-        if channel.inherited:  # The thread and the event loop's registrations are the parent's.
+        if channel.inherited:  # The thread and the event loop registrations belong to the parent.
             channel.close()
             return
         loop = asyncio.get_running_loop()
@@ -151,18 +151,16 @@ class AsyncCaller:
         if self._waiting is not None:
             self._waiting.add_done_callback(_read_result)
             channel.interrupt()
-        # One thread: it closes the channel when it has come out of its wait.
+        # Close in the worker thread, so that any wait on the channel finishes first.
         closed = loop.run_in_executor(self._thread, channel.close)
         self._thread.shutdown(wait=False)
         await asyncio.shield(closed)
 
     async def __aenter__(self) -> Self:
-        """Connect; ``aclose`` follows at the end of the block."""
         await self.connect()
         return self
 
     async def __aexit__(self, *unused: object) -> None:
-        """Close."""
         await self.aclose()
 
     def _open_channel(self) -> Channel:
@@ -202,7 +200,7 @@ class AsyncCaller:
             if not channel.wake():
                 return
         except LibraryError:
-            pass  # The calls that wait find the connection lost.
+            pass  # Pending calls will notice that the connection is lost.
         asyncio.get_running_loop().remove_writer(channel.fileno())
 
     async def _next_response(self) -> bytes:
@@ -217,7 +215,7 @@ class AsyncCaller:
                 channel.check_alive()
                 # One bounded wait at a time, so that a dead daemon is noticed.
                 self._waiting = asyncio.get_running_loop().run_in_executor(self._thread, channel.take_response, LIVENESS_INTERVAL)
-            # A cancelled call leaves the future behind, and the next call takes its result.
+            # If this call is cancelled, the next one collects the future's result.
             response = await asyncio.shield(self._waiting)
             self._waiting = None
         self._owed_responses -= 1
@@ -243,6 +241,6 @@ def _resolve(future: asyncio.Future[None]) -> None:
 
 
 def _read_result(future: asyncio.Future[bytes | None]) -> None:
-    """Nobody may be left to take it, which is no cause for asyncio's complaint."""
+    """Retrieve the future's exception, so that asyncio does not log it as never retrieved."""
     if not future.cancelled():
         future.exception()

@@ -1,4 +1,4 @@
-"""What the client libraries share for asyncio: a connection that carries out the operations of ``library``."""
+"""The base class of the asyncio client libraries. It runs the operations defined in ``library``."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ HURRIED_CLOSE_TIMEOUT = 0.25
 
 
 class AsyncLibrary(Generic[E]):
-    """One connection to a service of the daemon, for asyncio. ``async with``, or ``connect`` and ``aclose``."""
+    """An asyncio connection to one service. Use it with ``async with``, or call ``connect`` and ``aclose``."""
 
     timeout: float | None
     """Seconds that each call may take, as in the blocking class. Calls can also be cancelled."""
@@ -37,7 +37,7 @@ class AsyncLibrary(Generic[E]):
         timeout: float | None = None,
         **daemon: Unpack[Daemon],
     ) -> None:
-        """Takes the same arguments as ``BlockingLibrary``, but does not connect yet."""
+        """The parameters are those of ``BlockingLibrary``. The constructor does not connect."""
         self._event = event
         self._closing = closing
         self._opening = opening
@@ -46,7 +46,7 @@ class AsyncLibrary(Generic[E]):
         self._caller = AsyncCaller(service, max_message_size=max_message_size, **daemon)
 
     async def connect(self) -> None:
-        """Connect, once. Raises LibraryError, TryAgain, TimedOut, AccessDenied."""
+        """Connect to the daemon. Call this only once. Raises LibraryError, TryAgain, TimedOut, AccessDenied."""
         deadline = None if self.timeout is None else Deadline(self._service, self.timeout)
         while True:
             try:
@@ -64,7 +64,7 @@ class AsyncLibrary(Generic[E]):
                 raise
 
     def fileno(self) -> int:
-        """The descriptor of the connection (C: <service>_fd_get). Raises BadHandle."""
+        """Return the connection's descriptor (C: <service>_fd_get). Raises BadHandle."""
         return self._caller.fileno()
 
     async def next_event(self, timeout: float | None = None) -> E | None:
@@ -94,7 +94,7 @@ class AsyncLibrary(Generic[E]):
     async def _iterate(
         self, start: Callable[[], Awaitable[int]], follow: Callable[[int], Awaitable[R]], end: Callable[[int], Awaitable[None]]
     ) -> AsyncIterator[R]:
-        """As ``BlockingLibrary._iterate``."""
+        """``BlockingLibrary._iterate`` for asyncio."""
         handle = await start()
         try:
             with suppress(NoSections):
@@ -105,7 +105,7 @@ class AsyncLibrary(Generic[E]):
                 await end(handle)
 
     def __aiter__(self) -> AsyncIterator[E]:
-        """Events, without end."""
+        """Iterate over events until the connection is closed."""
         return self.events()
 
     async def aclose(self) -> None:
@@ -116,12 +116,10 @@ class AsyncLibrary(Generic[E]):
         await self._close(CLOSE_TIMEOUT)
 
     async def __aenter__(self) -> Self:
-        """Connect; ``aclose`` follows at the end of the block."""
         await self.connect()
         return self
 
     async def __aexit__(self, kind: object = None, error: object = None, trace: object = None) -> None:
-        """Close."""
         if isinstance(error, (asyncio.CancelledError, TimeoutError, TimedOut)):
             await self._close(HURRIED_CLOSE_TIMEOUT)
         else:
@@ -132,7 +130,7 @@ class AsyncLibrary(Generic[E]):
             if self._closing is not None:
                 await self._run(self._closing(), limit if self.timeout is None else min(self.timeout, limit))
         except CorosyncError:
-            pass  # The daemon has gone or is under pressure, or this is the second call; the connection ends all the same.
+            pass  # The daemon is gone or overloaded, or the connection is already closed. Close it regardless.
         finally:
             await self._caller.aclose()
 
@@ -143,7 +141,7 @@ class AsyncLibrary(Generic[E]):
             try:
                 self._caller.send(step.request, flow_limit=step.flow_limit)
             finally:
-                # Nothing here waits, and a loop of sends or retries must not starve the task that reads the events.
+                # Sending never blocks, so yield explicitly: a loop of sends must not starve the task that reads events.
                 await asyncio.sleep(0)
         else:
             self._caller.check_open()
@@ -177,4 +175,4 @@ class AsyncLibrary(Generic[E]):
             result: R = end.value
             return result
         finally:
-            operation.close()  # What it holds must not wait until an exception is forgotten that has passed by it.
+            operation.close()  # Release its resources now: a traceback could keep the generator alive.

@@ -1,6 +1,7 @@
-"""A caller of a service, for programs that wait; ``async_caller`` has the one for asyncio.
+"""A blocking IPC client for one service. ``async_caller`` has the asyncio variant.
 
-A *call* is a request and its one response, matched by order; *send* is a request that has none; events come by themselves.
+``call`` sends a request and waits for its response; the two are matched by order. ``send`` is for requests without a response.
+Events arrive asynchronously.
 
 Source: docs/protocol/ipc.md §4.3 to §4.5 and §4.10, docs/protocol/client-api.md §1.3.
 """
@@ -21,25 +22,25 @@ from coroipc.handshake import LARGE_MESSAGES
 from coroipc.messages import status_of
 
 CLOSE_TIMEOUT = 2.0
-"""Seconds that closing waits for the daemon to read what was sent."""
+"""Seconds that closing waits for the daemon to read pending requests."""
 
 
 def deadline_after(timeout: float | None) -> float | None:
-    """The time at which so many seconds have passed; None: never."""
+    """Convert a timeout in seconds to a monotonic deadline. None means no limit."""
     return None if timeout is None else time.monotonic() + timeout
 
 
 def remaining(deadline: float | None) -> float | None:
-    """Seconds until a deadline, 0 once it has passed; None where there is none."""
+    """Return the seconds until a deadline, but at least 0. None means no limit."""
     return None if deadline is None else max(deadline - time.monotonic(), 0.0)
 
 
 class BlockingCaller:
-    """One connection to a service, for programs that wait.
+    """A blocking connection to one service.
 
-    Several threads may call: a lock makes one request and its response whole. Events are for one thread. An exception that a
-    signal's handler raises in the middle of an exchange with the daemon, and not in a sleep, ends the connection: nobody could
-    say what was taken and what was not. A handler may always call ``close``.
+    Several threads may make calls, which a lock serialises, but only one should read events. A signal handler may always call
+    ``close``. If a handler raises an exception during an exchange with the daemon, other than while waiting, the connection
+    becomes unusable, because the state of its ring buffers is then unknown.
     """
 
     def __init__(
@@ -66,7 +67,7 @@ class BlockingCaller:
         :param server_user: Name or uid of the daemon's user, if neither root nor the caller. Default: ``COROSYNC_SERVER_USER``.
         """
         self.service = service
-        # Reentrant, so that a signal handler never waits for the code that it interrupted. The flags tell it what that was.
+        # Reentrant, so that a signal handler cannot deadlock with the code that it interrupted. The flags detect such reentry.
         self._lock = threading.RLock()
         self._event_lock = threading.RLock()
         self._calling = False
@@ -79,7 +80,7 @@ class BlockingCaller:
         )
 
     def fileno(self) -> int:
-        """The descriptor that is readable while events wait. Raises BadHandle."""
+        """Return a descriptor that is readable while events are pending. Raises BadHandle."""
         if self._channel is None:
             raise BadHandle(self.service)
         return self._channel.fileno()
@@ -89,18 +90,18 @@ class BlockingCaller:
         self._open_channel()
 
     def call(self, request: bytes, timeout: float | None = None) -> bytes:
-        """Send a request and return its response, header included.
+        """Send a request and return its response, including the header.
 
-        Raises the error that the response's status stands for, TryAgain (flow control, full ring), TimedOut, LibraryError,
-        TooBig, BadHandle, BadOperation (in a signal handler that interrupted a call).
-        After TimedOut the connection goes on: the late response is discarded.
+        Raises the exception for the response's status, TryAgain (flow control, or a full ring buffer), TimedOut, LibraryError,
+        TooBig, BadHandle, BadOperation (in a signal handler that interrupted a call). The connection remains usable after
+        TimedOut: the late response is discarded.
         """
         response = self.call_raw(request, timeout)
         check(status_of(response), self.service)
         return response
 
     def call_raw(self, request: bytes, timeout: float | None = None, *, flow_limit: int = HARD_STOP) -> bytes:
-        """As ``call``, whatever the response's status."""
+        """Like ``call``, but return the response without checking its status."""
         return self._exchange(request, flow_limit, timeout, answered=True)
 
     def send(self, request: bytes, flow_limit: int = SOFT_STOP, timeout: float | None = None) -> None:
@@ -108,17 +109,18 @@ class BlockingCaller:
         self._exchange(request, flow_limit, timeout, answered=False)
 
     def next_event(self, timeout: float | None = None) -> bytes | None:
-        """The next event, header included; None where none came within ``timeout`` seconds (None: wait for ever).
+        """Return the next event, including its header, or None after ``timeout`` seconds. A timeout of None waits indefinitely.
 
-        Raises LibraryError when the daemon has gone and its last event is taken, BadHandle (also: closed meanwhile).
+        Raises LibraryError once the daemon has disconnected and all events are read, and BadHandle if the connection is closed,
+        even during the wait.
         """
         events = self.next_events(timeout, 1)
         return events[0] if events else None
 
     def next_events(self, timeout: float | None = None, maximum: int = EVENT_BATCH) -> list[bytes]:
-        """The events that wait, at most ``maximum``, and at least one unless none came within ``timeout`` seconds."""
+        """Return up to ``maximum`` events, waiting up to ``timeout`` seconds for the first."""
         deadline = deadline_after(timeout)
-        self._open_channel()  # Before the lock, which a forked child may have inherited locked.
+        self._open_channel()  # Check before locking: a forked child may have inherited the lock while it was held.
         with self._event_lock:
             if self._taking:
                 raise self._reentered()
@@ -135,7 +137,7 @@ class BlockingCaller:
                     self._release(self._unreleased)
 
     def close(self) -> None:
-        """End the connection. Waiting and interrupted calls raise BadHandle. Repeatable, and safe in a signal handler."""
+        """Close the connection. Calls in progress raise BadHandle. Idempotent, and safe in a signal handler."""
         channel, self._channel = self._channel, None
         if channel is None:
             return
@@ -148,16 +150,17 @@ class BlockingCaller:
         self._release(channel)
 
     def flush(self, timeout: float) -> None:
-        """In a signal handler that interrupted a call: wait up to ``timeout`` seconds until the daemon has read all requests."""
+        """Wait up to ``timeout`` seconds for the daemon to read all requests.
+
+        Safe in a signal handler that interrupted a call.
+        """
         if self._channel is not None:
             self._channel.flush(timeout)
 
     def __enter__(self) -> Self:
-        """The caller itself; ``close`` follows at the end of the block."""
         return self
 
     def __exit__(self, *unused: object) -> None:
-        """Close."""
         self.close()
 
     def _open_channel(self) -> Channel:
@@ -181,7 +184,7 @@ class BlockingCaller:
                 channel.close()
 
     def _exchange(self, request: bytes, flow_limit: int, timeout: float | None, *, answered: bool) -> bytes:
-        self._open_channel()  # Before the lock, which a forked child may have inherited locked.
+        self._open_channel()  # Check before locking: a forked child may have inherited the lock while it was held.
         if timeout is None:
             with self._lock:
                 return self._exchange_locked(request, flow_limit, None, answered)
@@ -206,12 +209,12 @@ class BlockingCaller:
             if deadline is not None and not channel.wait_for(select.POLLOUT, remaining(deadline)):
                 raise TimedOut(self.service)
             self._put(channel, request, flow_limit, answered)
-            # A C daemon that misses a wake-up byte stalls.
+            # Corosync stalls if a wake-up byte is missing.
             while not channel.wake():
                 channel.wait_for(select.POLLOUT, None)
             return self._next_response(channel, deadline) if answered else b""
         except LibraryError:
-            self._open_channel()  # Closing hangs up first: that is no lost connection.
+            self._open_channel()  # Raise BadHandle instead if our own close() caused the hang-up.
             raise
         finally:
             self._calling = False
@@ -232,7 +235,7 @@ class BlockingCaller:
         try:
             return channel.take_events(maximum)
         except LibraryError:
-            self._open_channel()  # Closing hangs up first: that is no lost connection.
+            self._open_channel()  # Raise BadHandle instead if our own close() caused the hang-up.
             raise
         except BaseException:
             channel.lost = True

@@ -1,4 +1,4 @@
-"""The client's end of one connection, without waiting: three rings and the socket that carries wake-ups and death.
+"""The client side of an IPC connection: three ring buffers, and a socket that signals wake-ups and disconnection.
 
 Source: docs/protocol/ipc.md §3.6, §4.2 to §4.5 and §4.9.
 """
@@ -22,7 +22,7 @@ from coroipc.ringbuffer import RingBuffer, RingCorrupt
 from coroipc.semaphores import ProcessSharedSemaphore
 
 HARD_STOP = 1
-"""Flow-control value that stops every request; SOFT_STOP stops CPG multicasts only."""
+"""The flow-control value that blocks all requests. SOFT_STOP blocks only CPG multicasts."""
 SOFT_STOP = 2
 
 LIVENESS_INTERVAL = 0.5
@@ -39,9 +39,9 @@ _DOORBELL = bytes(4096)
 
 
 class Channel:
-    """A connection that was accepted. ``lost`` becomes True when the daemon has gone or made no sense."""
+    """An established connection. ``lost`` is set once the daemon has disconnected or violated the protocol."""
 
-    _closed = True  # Until the constructor has succeeded.
+    _closed = True  # Keeps __del__ from acting if the constructor fails.
 
     def __init__(self, service: str, connection: socket.socket, accepted: handshake.Accepted) -> None:
         """Open the rings of an accepted connection. Raises LibraryError, NoSpace, AccessDenied, SecurityError."""
@@ -77,29 +77,28 @@ class Channel:
         timeout: float | None = None,
         **daemon: Unpack[handshake.Daemon],
     ) -> Channel:
-        """Connect to a service of the daemon. Raises what ``handshake.connect`` and the constructor raise."""
+        """Connect to a service. Raises the errors of ``handshake.connect`` and of the constructor."""
         address, user = handshake.locate(service, daemon)
         return cls(service, *handshake.connect(address, max_message_size, timeout, user))
 
     def fileno(self) -> int:
-        """The socket: readable exactly while events are pending, or when the daemon has gone."""
+        """Return the socket's descriptor, which is readable if and only if events are pending or the daemon has disconnected."""
         return self._socket.fileno()
 
     def put(self, request: bytes, flow_limit: int) -> None:
-        """Commit a request to the ring; ``wake`` must follow, always.
+        """Write a request to the ring buffer. The caller must then call ``wake``.
 
-        Refused with TryAgain while the flow-control word lies in 1..``flow_limit`` or the ring is full. Raises TooBig,
-        LibraryError.
+        Raises TryAgain if the flow-control word is between 1 and ``flow_limit`` or the buffer is full, TooBig, LibraryError.
         """
         if len(request) > self.max_message_size:
             raise TooBig(f"{self.service}: a request of {len(request)} bytes")
         if self.lost or self._requests.reference_count != _BOTH_SIDES:
             raise self.error()
         if 0 < self._requests.user_word <= flow_limit:
-            # A daemon that was killed takes the word back no more, and makes no room.
+            # A killed daemon never clears the flow-control word, so retrying would loop forever.
             self.check_alive()
             raise TryAgain(self.service)
-        # Promised before it is written: a daemon of C freezes when a byte is missing, and tolerates one too many.
+        # Count the wake-up before writing: Corosync hangs on a missing byte, but tolerates an extra one.
         self._unsent_wakeups += 1
         try:
             written = self._requests.write((request,))
@@ -111,9 +110,9 @@ class Channel:
             raise TryAgain(f"{self.service}: the request ring is full")
 
     def wake(self) -> bool:
-        """Send the wake-up bytes that committed requests still need; False: the socket is full, call again when writable.
+        """Send the wake-up bytes for written requests. Raises LibraryError if the daemon has disconnected.
 
-        Raises LibraryError when the daemon has gone.
+        Return False if the socket is full; the caller must then retry once it is writable.
         """
         while self._unsent_wakeups > 0:
             try:
@@ -136,7 +135,7 @@ class Channel:
                 time.sleep(_FLUSH_INTERVAL)
 
     def take_response(self, timeout: float | None = 0.0) -> bytes | None:
-        """The next response, sleeping up to ``timeout`` seconds for it; None when none came. Raises LibraryError."""
+        """Return the next response, or None if none arrives within ``timeout`` seconds. Raises LibraryError."""
         if self.lost:
             raise self.error()
         try:
@@ -147,7 +146,7 @@ class Channel:
             raise self._corruption(error) from error
 
     def was_asleep(self) -> bool:
-        """After an exception out of ``take_response``: whether it struck the sleep, and nothing was taken."""
+        """Return whether an exception interrupted ``take_response`` while it was waiting, so that nothing was consumed."""
         semaphore = self._responses.semaphore
         if not isinstance(semaphore, ProcessSharedSemaphore):
             return False
@@ -155,10 +154,10 @@ class Channel:
         return asleep
 
     def take_events(self, maximum: int) -> list[bytes]:
-        """Events that wait now, at most ``maximum``; exactly as many bytes are taken off the socket.
+        """Return up to ``maximum`` pending events, consuming one wake-up byte for each.
 
-        The daemon commits an event before it sends the byte, so that each byte read has its event. Raises LibraryError when all
-        events are taken and the daemon has gone.
+        The daemon writes an event before sending its byte, so every byte has a matching event. Raises LibraryError once the
+        daemon has disconnected and all events are read.
         """
         if self.lost:
             raise self.error()
@@ -179,7 +178,7 @@ class Channel:
         return events
 
     def wait_for(self, events: int, timeout: float | None) -> bool:
-        """Sleep until the socket is ready for ``events`` (select.POLLIN, POLLOUT) or hung up; False after ``timeout`` seconds."""
+        """Wait until the socket is ready for the poll ``events`` or has hung up. Return False after ``timeout`` seconds."""
         while timeout is not None and timeout > handshake.LONGEST_POLL:
             if self._polled(events, handshake.LONGEST_POLL * 1000.0):
                 return True
@@ -198,12 +197,12 @@ class Channel:
             raise self._loss()
 
     def interrupt(self) -> None:
-        """Wake a thread that sleeps in ``take_response``: this connection is about to close."""
+        """Wake any thread that is blocked in ``take_response``, in preparation for closing."""
         self._interrupted = True
         self._responses.semaphore.post()
 
     def hang_up(self) -> None:
-        """Wake a thread that sleeps in ``wait_for``; ``close`` must follow. Repeatable."""
+        """Shut down the socket, which wakes any thread blocked in ``wait_for``. Idempotent; ``close`` must follow."""
         if os.getpid() != self._pid:  # A fork in C code does not run Python's hooks.
             self._detach()
         if self._dead is None:
@@ -214,7 +213,7 @@ class Channel:
                 self._dead = True
 
     def close(self) -> None:
-        """End the connection. Repeatable. If the daemon has died, remove the files that it cannot remove any more."""
+        """Close the connection. If the daemon has died, also remove the ring buffer files that it left behind. Idempotent."""
         if self._closed:
             return
         self.hang_up()
@@ -244,7 +243,7 @@ class Channel:
         return rings
 
     def _detach(self) -> None:
-        """In a forked child: drop the socket and the shared memory without the parent or the daemon noticing."""
+        """Release the socket and the shared memory in a forked child, without affecting the parent or the daemon."""
         if not self.inherited:
             self.inherited = self.lost = True
             detach_socket(self._socket)
@@ -253,8 +252,8 @@ class Channel:
                     mapping.detach()
 
     def _polled(self, events: int, milliseconds: float | None) -> int:
-        """The socket's state after at most that time, 0 for nothing; a socket that is closed has hung up."""
-        # A poll object of its own: several threads may sleep.
+        """Poll the socket and return its event mask, or 0 on timeout. A closed socket reports POLLNVAL."""
+        # Poll objects cannot be shared between threads.
         poll = select.poll()
         try:
             poll.register(self._socket, events)
@@ -271,9 +270,10 @@ class Channel:
         return LibraryError(f"{self.service}: the rings are corrupt ({error})")
 
     def _server_has_died(self) -> bool:
-        """Whether the process that made the files is no more; a process of another PID namespace cannot be asked about.
+        """Return whether the server is known to be dead, so that its files can be removed.
 
-        The names come from the server: what one of another user has named, it may have replaced since.
+        This cannot be determined across PID namespaces. It is also False for a server run by another non-root user, who chose the
+        paths and may have replaced the files since.
         """
         server = self._accepted.server_pid
         if server <= 0 or self._accepted.server_uid not in (0, os.geteuid()):
@@ -290,5 +290,5 @@ class Channel:
             for suffix in ("-data", "-header"):
                 with suppress(OSError):
                     os.unlink(prefix + suffix)
-        with suppress(OSError):  # Not empty, another user's, or gone: the next start of the daemon sweeps it.
+        with suppress(OSError):  # The daemon removes any leftovers at its next start.
             os.rmdir(os.path.dirname(self._accepted.prefixes[0]))

@@ -52,7 +52,7 @@ class CorosyncError(Exception):
     advice: ClassVar[str]
 
     def __init__(self, message: str = "") -> None:
-        """``message`` says what was tried; the class adds what to do next."""
+        """``message`` describes the failed operation. The class's ``advice`` is appended to it."""
         super().__init__(f"{message}: {self.advice}" if message else self.advice)
 
 
@@ -70,14 +70,14 @@ class InheritedConnection(LibraryError):
 
 
 class VersionError(CorosyncError):
-    """CS_ERR_VERSION."""
+    """The interface version is not supported (CS_ERR_VERSION)."""
 
     status = Status.VERSION
     advice = "the interface version is not supported"
 
 
 class InitError(CorosyncError):
-    """CS_ERR_INIT."""
+    """The interface is not initialised (CS_ERR_INIT)."""
 
     status = Status.INIT
     advice = "the interface is not initialised"
@@ -210,21 +210,21 @@ class MessageError(CorosyncError):
 
 
 class QueueFull(CorosyncError):
-    """CS_ERR_QUEUE_FULL."""
+    """A queue is full (CS_ERR_QUEUE_FULL)."""
 
     status = Status.QUEUE_FULL
     advice = "the queue is full; retry after a short pause"
 
 
 class QueueNotAvailable(CorosyncError):
-    """CS_ERR_QUEUE_NOT_AVAILABLE."""
+    """A queue is not available (CS_ERR_QUEUE_NOT_AVAILABLE)."""
 
     status = Status.QUEUE_NOT_AVAILABLE
     advice = "the queue is not available"
 
 
 class BadFlags(CorosyncError):
-    """CS_ERR_BAD_FLAGS."""
+    """A flag is unknown (CS_ERR_BAD_FLAGS)."""
 
     status = Status.BAD_FLAGS
     advice = "unknown flags"
@@ -245,14 +245,14 @@ class NoSections(CorosyncError):
 
 
 class ContextNotFound(CorosyncError):
-    """CS_ERR_CONTEXT_NOT_FOUND."""
+    """The context does not exist (CS_ERR_CONTEXT_NOT_FOUND)."""
 
     status = Status.CONTEXT_NOT_FOUND
     advice = "no such context"
 
 
 class TooManyGroups(CorosyncError):
-    """CS_ERR_TOO_MANY_GROUPS."""
+    """There are too many groups (CS_ERR_TOO_MANY_GROUPS)."""
 
     status = Status.TOO_MANY_GROUPS
     advice = "too many groups"
@@ -269,7 +269,7 @@ _CLASSES: dict[int, type[CorosyncError]] = {cls.status: cls for cls in CorosyncE
 
 
 def error_for(status: int, message: str = "") -> CorosyncError:
-    """The exception that stands for a status code; an unknown code becomes LibraryError and is named in the message."""
+    """Return the exception for a status code. An unknown code gives a LibraryError that mentions it."""
     cls = _CLASSES.get(status)
     if cls is None:
         return LibraryError(f"{message} (unknown status {status})".strip())
@@ -309,5 +309,5 @@ _FROM_ERRNO: dict[int, Status] = {
 
 
 def status_from_errno(number: int) -> Status:
-    """How a transport error number looks to a caller; everything without an entry is LIBRARY."""
+    """Map a transport errno to a Status. Unlisted values map to LIBRARY."""
     return _FROM_ERRNO.get(number, Status.LIBRARY)

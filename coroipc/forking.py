@@ -27,7 +27,7 @@ def detach_in_child(resource: T, detach: Callable[[T], None]) -> None:
 
 
 def detach_socket(connection: socket.socket) -> None:
-    """Replace the socket with one that has hung up, which keeps its number reserved and wakes whoever polls it."""
+    """Replace the socket with an unconnected one, which keeps the descriptor number reserved and polls as hung up."""
     if connection.fileno() >= 0:
         with socket.socket(socket.AF_UNIX) as unconnected:
             os.dup2(unconnected.fileno(), connection.fileno(), inheritable=False)

@@ -1,4 +1,4 @@
-"""How a connection begins: socket names, who may listen there, the connection request and its response.
+"""Connection setup: socket names, authentication of the server, and the connection request and response.
 
 Source: docs/protocol/ipc.md §1.
 """
@@ -19,11 +19,12 @@ from coroipc.forking import detach_in_child, detach_socket, no_fork
 from coroipc.messages import AUTHENTICATE
 
 REQUEST = Struct("<i4xi4xI4x")
-"""id, size, wanted max_msg_size: 24 bytes."""
+"""The connection request (24 bytes): id, size and the requested max_msg_size."""
 
 RESPONSE = Struct("<i4xi4xi4xiIQ4096s4096s4096s")
-"""id, size, error (0 or a negative errno), transport, max_msg_size, cookie, path prefixes of the request, response and event
-ring: 12,328 bytes, always whole."""
+"""The connection response (always 12,328 bytes): id, size, error (0 or a negative errno), transport, max_msg_size, cookie, and
+the path prefixes of the request, response and event ring buffers.
+"""
 
 CREDENTIALS = Struct("=iII")
 """struct ucred: pid, uid and gid. SCM_CREDENTIALS has the sender's real ids, SO_PEERCRED the listener's effective ones."""
@@ -34,12 +35,12 @@ SOCKET_TRANSPORT = 0
 SHARED_MEMORY_TRANSPORT = 1
 
 LARGE_MESSAGES = 1 << 20
-"""Bytes of the largest message, as every library of Corosync asks for it."""
+"""The maximum message size, in bytes, that all of Corosync's libraries request."""
 SMALL_MESSAGES = 64 << 10
-"""What all services but cpg need. The daemon makes three rings of that size, which takes most of a connection's time."""
+"""A size that suffices for all services but cpg. Allocating the three ring buffers dominates the time to connect."""
 
 FORCE_MARKER = "/etc/libqb/force-filesystem-sockets"
-"""Where this file exists, client and server use sockets in the file system."""
+"""If this file exists, clients and servers use file-system sockets instead of abstract ones."""
 
 DEFAULT_SOCKET_DIRECTORY = "/run"
 
@@ -48,36 +49,36 @@ _ABSTRACT_PATH_SIZE = 108
 BACKLOG_PAUSE = 0.01
 """Seconds between attempts to connect while the listener's backlog is full, which cannot be polled for."""
 LONGEST_POLL = 86400.0
-"""Seconds; poll(2) takes milliseconds as a 32-bit integer."""
+"""The longest single wait, in seconds. poll(2) takes milliseconds as a 32-bit integer."""
 
 
 class Daemon(TypedDict, total=False):
-    """Which daemon a client connects to: keywords that all clients take."""
+    """The keyword arguments that select a daemon. All clients accept them."""
 
     instance: str | None
-    """Its name; without one COROSYNC_INSTANCE's, or the default instance."""
+    """The instance name. Default: COROSYNC_INSTANCE, or the unnamed instance."""
     socket_directory: str | None
-    """Where its sockets lie; without one see ``socket_directory``."""
+    """The directory of file-system sockets. The function of the same name supplies the default."""
     server_user: int | str | None
-    """Its user, where that is neither root nor the caller; without one COROSYNC_SERVER_USER's."""
+    """The daemon's user, if neither root nor the caller. Default: COROSYNC_SERVER_USER."""
 
 
 class Options(Daemon, total=False):
-    """The keywords of every client library's constructor."""
+    """The keyword arguments common to all client libraries, for annotating functions that forward them."""
 
     timeout: float | None
     """Seconds that connecting, and each later call, may take; see ``BlockingLibrary.timeout``."""
 
 
 def instance_name(explicit: str | None = None) -> str | None:
-    """The daemon instance to talk to: as given, else COROSYNC_INSTANCE; None is the default one, which C programs use."""
+    """Return ``explicit`` or COROSYNC_INSTANCE. None is the unnamed instance, which C clients use."""
     return explicit or os.environ.get("COROSYNC_INSTANCE") or None
 
 
 def socket_directory(explicit: str | None = None) -> str | None:
-    """Where file-system sockets lie: as given, else COROSYNC_SOCKET_DIRECTORY, else /run if libqb's marker file asks for them.
+    """Return the directory of file-system sockets, or None for abstract sockets, which are the default.
 
-    None means that sockets are abstract, which is the rule.
+    The order of precedence is ``explicit``, COROSYNC_SOCKET_DIRECTORY, and /run if libqb's marker file exists.
     """
     directory = explicit or os.environ.get("COROSYNC_SOCKET_DIRECTORY")
     if directory:
@@ -86,10 +87,11 @@ def socket_directory(explicit: str | None = None) -> str | None:
 
 
 def server_user(explicit: int | str | None = None) -> int | None:
-    """The user whose daemon is accepted beside root's and the caller's own: as given, else COROSYNC_SERVER_USER, a name or a
-    number; None for no other user. Raises InvalidParameter for a name that the host does not know.
+    """Return the uid that may run the daemon besides root and the caller, or None.
+
+    It comes from ``explicit`` or COROSYNC_SERVER_USER, as a name or a number. Raises InvalidParameter for an unknown name.
     """
-    if explicit is None and os.getuid() == os.geteuid():  # Whoever starts a set-user-ID program chooses its environment.
+    if explicit is None and os.getuid() == os.geteuid():  # A set-user-ID program cannot trust its environment.
         explicit = os.environ.get("COROSYNC_SERVER_USER") or None
     if explicit is None or isinstance(explicit, int):
         return explicit
@@ -102,9 +104,9 @@ def server_user(explicit: int | str | None = None) -> int | None:
 
 
 def socket_address(service: str, instance: str | None = None, filesystem_directory: str | None = None) -> bytes | str:
-    """The address of a service for ``socket.bind`` and ``connect``.
+    """Return a service's socket address, for ``bind`` and ``connect``.
 
-    An abstract name includes its NUL padding to the full length of the structure. Raises ValueError for a name that does not fit.
+    Abstract names are padded with NULs to the full length of ``sun_path``. Raises ValueError for an invalid or overlong name.
     """
     name = f"{service}@{instance}" if instance else service
     if not service or "/" in name or "\0" in name:
@@ -129,21 +131,21 @@ def locate(service: str, daemon: Daemon) -> tuple[bytes | str, int | None]:
 
 
 class Accepted(NamedTuple):
-    """What the server's response grants."""
+    """The parameters of an accepted connection."""
 
     max_message_size: int
     prefixes: tuple[str, ...]
-    """Paths of the request, the response and the event ring, without what each file has at its end."""
+    """Path prefixes of the request, response and event ring buffers, without ``-data`` or ``-header``."""
     server_pid: int
-    """0 when the server lives in another PID namespace."""
+    """0 if the server is in another PID namespace."""
     cookie: int = 0
-    """The server's own name for the connection."""
+    """The server's identifier for the connection."""
     server_uid: int = 0
-    """Whose the server is."""
+    """The user that runs the server."""
 
     @property
     def files_uid(self) -> int:
-        """The expected owner of the rings' files: a server of root gives them to its client, any other keeps them."""
+        """The expected owner of the ring buffer files: the client if the server runs as root, and otherwise the server's user."""
         return os.getuid() if self.server_uid == 0 else self.server_uid
 
 
@@ -154,7 +156,7 @@ Handshake = Generator[socket.socket | None, None, tuple[socket.socket, Accepted]
 def connect(
     address: bytes | str, max_message_size: int, timeout: float | None, named_user: int | None = None
 ) -> tuple[socket.socket, Accepted]:
-    """Run ``shake_hands`` to its end. Also raises TimedOut after ``timeout`` seconds (None: as C libraries, without limit)."""
+    """Run ``shake_hands`` to completion. Raises TimedOut after ``timeout`` seconds; None waits indefinitely, as C clients do."""
     deadline = time.monotonic() + (float("inf") if timeout is None else timeout)
     with closing(shake_hands(address, max_message_size, named_user)) as steps:
         while True:
@@ -175,9 +177,9 @@ def connect(
 def shake_hands(address: bytes | str, max_message_size: int, named_user: int | None) -> Handshake:
     """Connect without blocking, and return the non-blocking socket with the server's response.
 
-    ``named_user``: see ``server_user``. Raises SecurityError where somebody else listens, before anything is sent. Otherwise the
-    error that a C library would return: LibraryError without a daemon, TryAgain before its first synchronisation, AccessDenied,
-    NotSupported, NoSpace, TooBig.
+    ``named_user`` is the result of ``server_user``. Raises SecurityError, before sending anything, if an untrusted user is
+    listening. Other errors match the C libraries': LibraryError (no daemon), TryAgain (before the first synchronisation),
+    AccessDenied, NotSupported, NoSpace, TooBig.
     """
     with no_fork:
         connection = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_CLOEXEC)
@@ -191,7 +193,7 @@ def shake_hands(address: bytes | str, max_message_size: int, named_user: int | N
             except BlockingIOError:
                 yield None
         server_uid = _check_listener(connection, named_user)
-        # Before the request goes out, so that the kernel adds our credentials to it and the server's to the response.
+        # Set this before sending, so that the kernel attaches credentials to both the request and the response.
         connection.setsockopt(socket.SOL_SOCKET, socket.SO_PASSCRED, 1)
         connection.sendall(REQUEST.pack(AUTHENTICATE, REQUEST.size, max(max_message_size, RESPONSE.size)), socket.MSG_NOSIGNAL)
         accepted = (yield from _receive_response(connection))._replace(server_uid=server_uid)
@@ -208,13 +210,13 @@ def shake_hands(address: bytes | str, max_message_size: int, named_user: int | N
 
 
 def listener_of(connection: socket.socket) -> tuple[int, int]:
-    """The pid and user id of the process that listens at the other end of a connected socket."""
+    """Return the pid and uid of the process that listens at the other end of a connected socket."""
     pid, uid, _ = CREDENTIALS.unpack(connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, CREDENTIALS.size))
     return pid, uid
 
 
 def _check_listener(connection: socket.socket, named_user: int | None) -> int:
-    """Return the server's owner. Raises SecurityError for one not accepted: anyone can listen on a dead daemon's names."""
+    """Return the server's uid, or raise SecurityError if it is untrusted. Any user can bind a stopped daemon's socket name."""
     pid, uid = listener_of(connection)
     if uid in (0, os.geteuid(), named_user):
         return uid
@@ -225,7 +227,7 @@ def _check_listener(connection: socket.socket, named_user: int | None) -> int:
 
 
 def _receive_response(connection: socket.socket) -> Generator[socket.socket, None, Accepted]:
-    """Read exactly the response: wake-up bytes may follow it at once."""
+    """Read the response and nothing more, since wake-up bytes may follow immediately."""
     received = bytearray()
     server_pid = 0
     while len(received) < RESPONSE.size:
@@ -244,7 +246,7 @@ def _receive_response(connection: socket.socket) -> Generator[socket.socket, Non
 
 
 def parse_response(response: bytes, server_pid: int) -> Accepted:
-    """Check a connection response and take it apart. Raises the error it carries, LibraryError when it is none."""
+    """Parse a connection response. Raises the error that it reports, or LibraryError if it is malformed."""
     identifier, size, error, transport, max_message_size, cookie, *prefixes = RESPONSE.unpack(response)
     if identifier != AUTHENTICATE or size != RESPONSE.size:
         raise LibraryError(f"the daemon's reply is not a connection response (id {identifier}, size {size})")
@@ -262,6 +264,6 @@ def parse_response(response: bytes, server_pid: int) -> Accepted:
 def connection_response(
     error: int, max_message_size: int = 0, cookie: int = 0, prefixes: tuple[bytes, bytes, bytes] = (b"", b"", b"")
 ) -> bytes:
-    """A server's answer: ``error`` 0 with the rings' prefixes, or a negative errno alone."""
+    """Encode a connection response: ``error`` is 0 with the ring buffers' prefixes, or a negative errno without them."""
     transport = SOCKET_TRANSPORT if error else SHARED_MEMORY_TRANSPORT
     return RESPONSE.pack(AUTHENTICATE, RESPONSE.size, error, transport, max_message_size, cookie, *prefixes)

@@ -1,6 +1,7 @@
-"""What the client libraries share: a blocking connection, and the operations that it and that of ``async_library`` carry out.
+"""The base class of the blocking client libraries, and the operations that they share with the asyncio variants.
 
-An *operation* is a generator without I/O that yields ``Call``, ``OneWay`` and ``Sleep``; ``call`` is the one of a single request.
+An *operation* is a generator that does no I/O itself, but yields ``Call``, ``OneWay`` and ``Sleep`` steps for a connection to
+run.
 
 Source: docs/protocol/client-api.md §1.3 and §1.4; the dispatch flags of corotypes.h.
 """
@@ -38,7 +39,7 @@ LONGEST_PAUSE = 0.01
 
 
 class Dispatch(IntEnum):
-    """How long ``dispatch`` goes on (cs_dispatch_flags_t)."""
+    """When ``dispatch`` returns (cs_dispatch_flags_t)."""
 
     ONE = 1
     ALL = 2
@@ -47,7 +48,7 @@ class Dispatch(IntEnum):
 
 
 class Call(NamedTuple):
-    """Send the request and come back with its response, whatever its status."""
+    """A step that sends a request. The operation resumes with the response, regardless of its status."""
 
     request: bytes
     flow_limit: int = 1
@@ -56,21 +57,21 @@ class Call(NamedTuple):
 
 
 class OneWay(NamedTuple):
-    """Send a request that has no response."""
+    """A step that sends a request without a response."""
 
     request: bytes
     flow_limit: int = 1
 
 
 class Sleep(NamedTuple):
-    """Come back after this many seconds."""
+    """A step that pauses the operation."""
 
     seconds: float
 
 
 Step = Call | OneWay | Sleep
 Operation = Generator[Step, bytes, R]
-"""What a client does in one or several steps. It has no I/O: a connection, blocking or not, carries the steps out."""
+"""A client call as a sequence of steps, which either a blocking or an asyncio connection can run."""
 
 
 @overload
@@ -78,9 +79,9 @@ def call(request: tuple[Any, ...], answer: None = None, flow_limit: int = 1) -> 
 @overload
 def call(request: tuple[Any, ...], answer: type[M], flow_limit: int = 1) -> Operation[M]: ...
 def call(request: tuple[Any, ...], answer: type[M] | None = None, flow_limit: int = 1) -> Operation[M | None]:
-    """Send a request and return its response, a message of the kind ``answer``; None for one that has only a status.
+    """Send a request and return its response, decoded as ``answer``. Without ``answer``, only check the status.
 
-    Raises the error that the status stands for, and MessageError where the response is too short.
+    Raises the exception for the response's status, and MessageError if the response is too short.
     """
     response = yield Call(encode(request), flow_limit)
     status = status_of(response)
@@ -90,7 +91,7 @@ def call(request: tuple[Any, ...], answer: type[M] | None = None, flow_limit: in
 
 
 class Deadline:
-    """The time limit of one operation, and the growing pauses between its attempts."""
+    """The time limit of one operation, with exponential backoff between its attempts."""
 
     def __init__(self, service: str, timeout: float) -> None:
         if not timeout >= 0:
@@ -119,7 +120,7 @@ def was_refused(step: Step, response: bytes) -> bool:
 
 
 class BlockingLibrary(Generic[E]):
-    """One connection to a service of the daemon, blocking. Several threads may call, and close; events are for one thread."""
+    """A blocking connection to one service. Any thread may make calls or close it, but only one should read events."""
 
     timeout: float | None
     """Seconds that each call may take, initially the constructor's ``timeout``. It does not apply to waiting for events.
@@ -139,10 +140,10 @@ class BlockingLibrary(Generic[E]):
         timeout: float | None = None,
         **daemon: Unpack[Daemon],
     ) -> None:
-        """Connect. ``event`` says what an event message means to the program, None for one that it does not see.
+        """Connect to ``service``. Raises LibraryError, TryAgain, TimedOut, AccessDenied.
 
-        ``opening`` and ``closing`` are the first and the last operation; ``max_message_size`` (bytes) bounds requests, responses
-        and events. Raises LibraryError, TryAgain, TimedOut, AccessDenied.
+        ``event`` decodes an event message, or returns None to hide it from the application. ``opening`` runs after connecting and
+        ``closing`` before disconnecting. ``max_message_size`` limits requests, responses and events, in bytes.
         """
         self._event = event
         self._closing = closing
@@ -194,7 +195,7 @@ class BlockingLibrary(Generic[E]):
                 yield event
 
     def _iterate(self, start: Callable[[], int], follow: Callable[[int], R], end: Callable[[int], None]) -> Iterator[R]:
-        """Yield what an iteration lists: ``start`` returns its handle, ``follow`` raises NoSections behind the last entry."""
+        """Run a daemon-side iteration. ``start`` returns its handle, and ``follow`` raises NoSections after the last entry."""
         handle = start()
         try:
             with suppress(NoSections):
@@ -212,7 +213,7 @@ class BlockingLibrary(Generic[E]):
         """
         if mode not in (Dispatch.ONE, Dispatch.ALL, Dispatch.BLOCKING, Dispatch.ONE_NONBLOCKING):
             raise InvalidParameter(f"dispatch mode {mode}")
-        self.fileno()  # Raises BadHandle; ``events`` only ends.
+        self.fileno()  # Raise BadHandle if closed, which ``events`` would suppress.
         waits = mode in (Dispatch.ONE, Dispatch.BLOCKING)
         count = 0
         for event in self.events(None if waits else 0.0):
@@ -236,16 +237,14 @@ class BlockingLibrary(Generic[E]):
         except BadOperation:
             self._caller.flush(limit)
         except CorosyncError:
-            pass  # The daemon has gone or is under pressure, or this is the second call; the connection ends all the same.
+            pass  # The daemon is gone or overloaded, or the connection is already closed. Close it regardless.
         finally:
             self._caller.close()
 
     def __enter__(self) -> Self:
-        """The connection itself; ``close`` follows at the end of the block."""
         return self
 
     def __exit__(self, *unused: object) -> None:
-        """Close."""
         self.close()
 
     def _take(self, step: Step) -> bytes:
@@ -288,13 +287,13 @@ class BlockingLibrary(Generic[E]):
             result: R = end.value
             return result
         finally:
-            operation.close()  # What it holds must not wait until an exception is forgotten that has passed by it.
+            operation.close()  # Release its resources now: a traceback could keep the generator alive.
 
 
 def on_demand(package: str, name: str) -> Callable[[str], Any]:
-    """A package's ``__getattr__`` (PEP 562), which loads ``name`` from the package's ``async_api`` when it is first used.
+    """Return a package ``__getattr__`` (PEP 562) that imports ``name`` from the package's ``async_api`` on first use.
 
-    asyncio takes longer to load than a command has to answer.
+    Importing asyncio eagerly would dominate the run time of the command-line tools.
     """
 
     def load(wanted: str) -> Any:

@@ -1,4 +1,4 @@
-"""Whether the process at the other end, or the one that left files behind, still runs."""
+"""Checks whether a process is still running, such as an IPC peer or the creator of leftover files."""
 
 from __future__ import annotations
 
@@ -9,10 +9,9 @@ from coroipc.syscalls import pidfd_open
 
 
 def is_dead(pid: int) -> bool:
-    """Whether no process with that pid runs: there is none, or one that has ended and that nobody has reaped.
+    """Return whether ``pid`` does not exist or is a zombie. The number is untrusted: it may come from a file name.
 
-    The number may come from a file's name, which anybody could have chosen.
-    PID 1 of many containers never reaps what it inherits, and a killed executive's engines are inherited by it.
+    Zombies count as dead because PID 1 of many containers never reaps orphans, such as the engines of a killed executive.
     """
     try:
         os.kill(pid, 0)
@@ -25,9 +24,9 @@ def is_dead(pid: int) -> bool:
     except ProcessLookupError:
         return True
     except OSError:
-        return False  # A kernel or a sandbox without process descriptors: better alive than swept.
+        return False  # The kernel or sandbox lacks pidfds. Assume that it is alive, so that its files are kept.
     poll = select.poll()
     poll.register(descriptor, select.POLLIN)
-    ended = bool(poll.poll(0))  # Of all its threads: pidfd_open(2).
+    ended = bool(poll.poll(0))  # Readable once all threads have exited; see pidfd_open(2).
     os.close(descriptor)
     return ended

@@ -1,4 +1,4 @@
-"""What the configuration map's engine and its clients share: the types of values and the kinds of change, as numbers on the wire.
+"""The value types and change types of the configuration map, shared by the cmap engine and its clients.
 
 Source: cmap_keys(8), cmap_track_add(3), docs/protocol/client-api.md §2.2 and §2.3.
 """
@@ -41,7 +41,7 @@ FORMATS: Final[dict[int, struct.Struct]] = {
     ValueType.FLOAT: struct.Struct("=f"),
     ValueType.DOUBLE: struct.Struct("=d"),
 }
-"""Every type of a fixed size; the others are STRING and BINARY."""
+"""The formats of all fixed-size types, that is, all but STRING and BINARY."""
 
 
 class Track(IntFlag):

@@ -1,6 +1,6 @@
-"""Headers that every message between a library and an engine begins with.
+"""The headers of IPC messages between a client library and an engine.
 
-Padding is garbage when a C peer sends it: only the declared bytes are read, and zero is written.
+C peers leave padding uninitialised, so it is ignored when reading and zeroed when writing.
 
 Source: docs/protocol/ipc.md §4.1, docs/protocol/client-api.md §1.1 and §1.4.
 """
@@ -12,32 +12,32 @@ from struct import Struct
 from coroipc.errors import LibraryError, Status
 
 REQUEST_HEADER = Struct("<i4xi4x")
-"""id, size of the whole message."""
+"""The message id and total size."""
 
 RESPONSE_HEADER = Struct("<i4xi4xi4x")
-"""id, size of the whole message, status. Events begin with the same."""
+"""The message id, total size and status. Events have the same header."""
 
 AUTHENTICATE = -1
-"""Id of a connection request and its answer."""
+"""The id of the connection request and of its response."""
 
 DISCONNECT = -3
-"""Id of a request that ends the connection."""
+"""The id of the request that closes the connection."""
 
 _STATUS = Struct("<16xi")
 
 
 def request(identifier: int, body: bytes = b"") -> bytes:
-    """A request: its header, then ``body``."""
+    """Prepend a request header to ``body``."""
     return REQUEST_HEADER.pack(identifier, REQUEST_HEADER.size + len(body)) + body
 
 
 def response(identifier: int, status: int = Status.OK, body: bytes = b"") -> bytes:
-    """A response or an event: its header, then ``body``."""
+    """Prepend a response or event header to ``body``."""
     return RESPONSE_HEADER.pack(identifier, RESPONSE_HEADER.size + len(body), status) + body
 
 
 def status_of(message: bytes | bytearray | memoryview) -> int:
-    """The status of a response. Raises LibraryError when the message is too short to have one."""
+    """Return a response's status. Raises LibraryError if the message is shorter than a header."""
     if len(message) < RESPONSE_HEADER.size:
         raise LibraryError(f"a response of {len(message)} bytes")
     status: int = _STATUS.unpack_from(message)[0]

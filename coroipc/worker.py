@@ -16,7 +16,7 @@ _Calls = SimpleQueue[tuple[Future[Any], Callable[[], object]] | None]
 
 
 class Worker(Executor):
-    """Runs calls in order. The thread starts with the first, and ends after ``shutdown`` or with this object."""
+    """Runs calls in order. The thread starts on the first call, and exits on ``shutdown`` or when the worker is collected."""
 
     def __init__(self, name: str) -> None:
         self._calls: _Calls = SimpleQueue()
