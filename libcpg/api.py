@@ -1,4 +1,4 @@
-"""The cpg library: ``Cpg`` blocks, ``AsyncCpg`` is for asyncio.
+"""The blocking cpg client.
 
 Source: cpg_overview(8), docs/protocol/client-api.md §3.
 """

@@ -1,4 +1,4 @@
-"""Putting the fragments of large messages together again, a sender at a time.
+"""Reassembly of fragmented messages, per sender.
 
 Source: docs/protocol/client-api.md §3.5.
 """
@@ -8,26 +8,26 @@ from __future__ import annotations
 from libcpg.messages import Deliver, Fragment, PartialDeliver
 
 ASSEMBLY_LIMIT = 256 * 1024 * 1024
-"""Bytes of the longest message put together, unless a connection is told otherwise."""
+"""The default size limit for a reassembled message, in bytes."""
 
 
 class Assembly:
-    """Unfinished messages of a connection, keyed by (nodeid, pid).
+    """A connection's partially received messages, keyed by (nodeid, pid).
 
-    Memory grows with what has arrived, never with what a sender announces. A message that breaks its own announcement
-    or the limit is dropped and counted.
+    Memory is allocated as data arrives, not from the declared length. A message that contradicts its declared length or exceeds
+    the limit is dropped and counted.
     """
 
     __slots__ = ("_limit", "_parts", "dropped")
 
     def __init__(self, limit: int = ASSEMBLY_LIMIT) -> None:
-        """``limit`` in bytes of one message."""
+        """``limit`` is the maximum size of a message in bytes."""
         self._limit = limit
         self._parts: dict[tuple[int, int], bytearray] = {}
         self.dropped = 0
 
     def add(self, part: PartialDeliver) -> Deliver | None:
-        """The whole message when ``part`` completes it. A continuation without a beginning is ignored."""
+        """Add a fragment, and return the message if it is complete. Fragments of a message whose start was missed are ignored."""
         sender = (part.nodeid, part.pid)
         if part.fragment == Fragment.FIRST:
             self._parts[sender] = bytearray()
@@ -46,5 +46,5 @@ class Assembly:
         return Deliver(part.group, part.nodeid, part.pid, bytes(data))
 
     def discard(self, nodeid: int, pid: int) -> None:
-        """The sender has left: what it began will not be finished."""
+        """Discard the partial message of a sender that has left."""
         self._parts.pop((nodeid, pid), None)

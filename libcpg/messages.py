@@ -1,4 +1,4 @@
-"""The cpg library's messages, both directions.
+"""The IPC requests, responses and events of the cpg service.
 
 Source: cpg_overview(8), docs/protocol/client-api.md §3.1, §3.2 and §11.
 """
@@ -25,15 +25,15 @@ from coroipc.layouts import (
 )
 
 GROUP_NAME_LIMIT: Final = 128
-"""Bytes of a group name (CPG_MAX_NAME_LENGTH)."""
+"""The maximum length of a group name in bytes (CPG_MAX_NAME_LENGTH)."""
 MEMBERSHIP_SLOTS: Final = 384
-"""Addresses in a membership response, always all of them."""
+"""The fixed number of address slots in a membership response."""
 LIST_LIMIT: Final = 128
-"""Addresses that a C client holds for each list of a configuration change (CPG_MEMBERS_MAX)."""
+"""The capacity of each address list of a configuration change in a C client (CPG_MEMBERS_MAX)."""
 ATOMIC_MESSAGE_LIMIT: Final = 1048576 - 1024
-"""Longest message, or fragment of one, that travels in one request (bytes)."""
+"""The maximum size of an unfragmented message, or of one fragment, in bytes."""
 PING_MAGIC: Final = int.from_bytes(b"cpg ping", "little")
-"""Tells a ping from a request that a later Corosync may give the same id."""
+"""Distinguishes a ping from any request to which a future Corosync assigns the same id."""
 
 
 class Request(IntEnum):
@@ -53,11 +53,11 @@ class Request(IntEnum):
     ZERO_COPY_EXECUTE = 11
     PARTIAL_MCAST = 12
     PING = 13
-    """Only corosyncd has it."""
+    """A corosyncd extension."""
 
 
 class Response(IntEnum):
-    """Response and event ids, one enumeration of their own."""
+    """Response and event ids, numbered independently of the requests."""
 
     JOIN = 0
     LEAVE = 1
@@ -97,7 +97,7 @@ class Reason(IntEnum):
 
 
 class Iteration(IntEnum):
-    """What an iteration lists."""
+    """The scope of an iteration: group names, one group's members, or all members."""
 
     NAME_ONLY = 1
     ONE_GROUP = 2
@@ -105,7 +105,7 @@ class Iteration(IntEnum):
 
 
 class Fragment(IntEnum):
-    """Place of a fragment in its message."""
+    """A fragment's position in its message."""
 
     FIRST = 1
     CONTINUED = 2
@@ -113,10 +113,10 @@ class Fragment(IntEnum):
 
 
 class JoinFlag(IntEnum):
-    """Bits of a join request."""
+    """The flags of a join request."""
 
     INITIAL_TOTEM_CONFIGURATION = 1
-    """One totem configuration right after the first configuration change (CPG_MODEL_V1_DELIVER_INITIAL_TOTEM_CONF)."""
+    """Deliver a totem configuration after the first configuration change (CPG_MODEL_V1_DELIVER_INITIAL_TOTEM_CONF)."""
 
 
 def _unpack_name(length: int, value: bytes) -> bytes:
@@ -127,7 +127,7 @@ def _unpack_name(length: int, value: bytes) -> bytes:
 
 GroupName = Annotated[bytes, Field("I4x128s", lambda name: (len(name), name), _unpack_name)]
 GuaranteeField = Annotated[int, Field("8xI4x")]
-"""A Guarantee. The header in front of it is as long as a response's."""
+"""A Guarantee, preceded by padding because these requests use a response-sized header."""
 
 
 def _unpack_unsure(length: int, value: bytes) -> bytes | None:
@@ -135,7 +135,7 @@ def _unpack_unsure(length: int, value: bytes) -> bytes | None:
 
 
 UnsureName = Annotated[bytes | None, Field("I4x128s", lambda name: (len(name), name), _unpack_unsure)]
-"""A name that C programs leave uninitialised when it does not count: None where its length is impossible."""
+"""A group name that C clients leave uninitialised when it is unused. It decodes as None if its length is invalid."""
 
 
 class Address(NamedTuple):
@@ -169,7 +169,7 @@ class LeaveRequest(NamedTuple):
 
 @message(REQUEST, Request.MCAST, "cpg_mcast_joined", order=("guarantee", "data"))
 class McastRequest(NamedTuple):
-    """Send a message of one piece. It has no response."""
+    """Multicast an unfragmented message. There is no response."""
 
     data: Data
     guarantee: GuaranteeField = Guarantee.AGREED
@@ -187,7 +187,7 @@ class PartialMcastRequest(NamedTuple):
 
 @message(REQUEST, Request.MEMBERSHIP_GET, "cpg_membership_get")
 class MembershipRequest(NamedTuple):
-    """Ask for the processes of a group."""
+    """Request the members of a group."""
 
     group: GroupName
 
@@ -206,7 +206,7 @@ def _unpack_slots(count: int, slots: bytes) -> tuple[Address, ...]:
 
 @message(RESPONSE, Response.MEMBERSHIP_GET, "cpg_membership_get")
 class MembershipResponse(NamedTuple):
-    """The present processes of a group. All slots travel, also on error; members past the last are left out."""
+    """The current members of a group, truncated to MEMBERSHIP_SLOTS. The response has a fixed size, even on error."""
 
     members: Annotated[
         tuple[Address, ...], Field(f"I4x{MEMBERSHIP_SLOTS * _ADDRESSES.element_size}s", _pack_slots, _unpack_slots)
@@ -215,7 +215,7 @@ class MembershipResponse(NamedTuple):
 
 @message(REQUEST, Request.LOCAL_GET, "cpg_local_get")
 class LocalRequest(NamedTuple):
-    """Ask for the daemon's node id."""
+    """Request the local node id."""
 
 
 @message(RESPONSE, Response.LOCAL_GET, "cpg_local_get")
@@ -227,21 +227,21 @@ class LocalResponse(NamedTuple):
 
 @message(REQUEST, Request.PING, "cpg ping")
 class PingRequest(NamedTuple):
-    """Have the daemon send a test message of its own, unless one is in flight."""
+    """Make the daemon multicast a test message, unless one is already in flight."""
 
     magic: U64 = PING_MAGIC
 
 
 @message(RESPONSE, Response.PING, "cpg ping")
 class PingResponse(NamedTuple):
-    """How many of the daemon's test messages the ring has delivered."""
+    """The number of the daemon's test messages that the ring has delivered."""
 
     delivered: U64 = 0
 
 
 @message(REQUEST, Request.ITERATION_INITIALIZE, "cpg_iteration_initialize")
 class IterationRequest(NamedTuple):
-    """Open an iteration of ``kind``, an Iteration. The group counts for ONE_GROUP only."""
+    """Open an iteration. ``kind`` is an Iteration, and ``group`` applies only to ONE_GROUP."""
 
     group: UnsureName
     kind: U32
@@ -249,21 +249,21 @@ class IterationRequest(NamedTuple):
 
 @message(RESPONSE, Response.ITERATION_INITIALIZE, "cpg_iteration_initialize")
 class IterationResponse(NamedTuple):
-    """The handle that the next two requests name."""
+    """The handle of the new iteration."""
 
     handle: U64 = 0
 
 
 @message(REQUEST, Request.ITERATION_NEXT, "cpg_iteration_next")
 class IterationNextRequest(NamedTuple):
-    """Ask for the next process of an iteration."""
+    """Request an iteration's next entry."""
 
     handle: U64
 
 
 @message(RESPONSE, Response.ITERATION_NEXT, "cpg_iteration_next")
 class IterationNextResponse(NamedTuple):
-    """One process; ``nodeid`` and ``pid`` are 0 where only names are listed."""
+    """A group member. ``nodeid`` and ``pid`` are 0 in an iteration over group names."""
 
     group: GroupName = b""
     nodeid: PackedU32 = 0
@@ -288,7 +288,7 @@ class IterationFinalizeRequest(NamedTuple):
 
 @message(REQUEST, Request.FINALIZE, "cpg_finalize")
 class FinalizeRequest(NamedTuple):
-    """Announce the end of the connection."""
+    """Notify the daemon that the client is about to disconnect."""
 
 
 @message(RESPONSE, Response.CONFIGURATION_CHANGE, "cpg confchg event", order=("group", "members", "joined", "left"))
@@ -321,7 +321,7 @@ class Deliver(NamedTuple):
 
     @property
     def transitional(self) -> bool:
-        """Whether this is a safe message that the ring changed under, so that some nodes of the old ring may not have it."""
+        """Whether this is a safe message that was delivered during a ring change, so that some of the old nodes may lack it."""
         return isinstance(self, TransitionalDeliver)
 
     def encode(self) -> bytes:
@@ -335,7 +335,10 @@ class Deliver(NamedTuple):
 
 
 class TransitionalDeliver(Deliver):
-    """A marked Deliver. The mark is a subclass rather than a field, so that unpacking a Deliver still gives four values."""
+    """A Deliver with ``transitional`` set.
+
+    It is a subclass rather than a field, so that a Deliver still unpacks to four values.
+    """
 
     __slots__ = ()
 
@@ -376,6 +379,6 @@ WireEvent = ConfigurationChange | Deliver | TotemConfiguration | PartialDeliver
 
 
 def decode_event(octets: Buffer) -> WireEvent:
-    """One event of the event ring; MessageError where the id is unknown or the message short."""
+    """Decode an event. Raises MessageError if its id is unknown or it is truncated."""
     event: WireEvent = decode_event_of((ConfigurationChange, Deliver, TotemConfiguration, PartialDeliver), octets)
     return event

@@ -6,13 +6,13 @@ from coroipc.layouts import RESPONSE, U32, Buffer, layout, message
 from libcpg.messages import Addresses, GroupName, Response
 
 SAFE_DELIVERY_FLAG: Final = 1 << 16
-"""In ``JoinRequest.flags``: the client understands the messages of this module."""
+"""Set in ``JoinRequest.flags`` by clients that understand this module's messages."""
 TRANSITIONAL_EVENT: Final = 1000
-"""Far above Corosync's own event ids."""
+"""Chosen far above Corosync's event ids to avoid collisions."""
 
 
 def asks_for_safe_delivery(flags: int) -> bool:
-    """Whether a join's flags come from such a client. The whole upper half must match: C clients pass any flags through."""
+    """Return whether join flags request safe delivery. All upper 16 bits must match, since C clients can pass arbitrary flags."""
     return flags & 0xFFFF0000 == SAFE_DELIVERY_FLAG
 
 
@@ -24,7 +24,7 @@ class SafeJoinResponse(NamedTuple):
 
 
 def offers_safe_delivery(response: Buffer) -> bool:
-    """Whether a join reply comes from a daemon that implements safe delivery."""
+    """Return whether a join reply comes from a daemon that implements safe delivery."""
     joined = layout(SafeJoinResponse)
     return len(response) >= joined.size and bool(joined.decode(response).flags & SAFE_DELIVERY_FLAG)
 

@@ -1,4 +1,4 @@
-"""A cpg connection without I/O: its events, and the operations of more than one request.
+"""The I/O-free part of a cpg connection: event decoding and multi-step operations.
 
 Source: cpg_join(3), cpg_leave(3), cpg_mcast_joined(3), docs/protocol/client-api.md §3.3 and §3.5.
 """
@@ -29,22 +29,22 @@ from libcpg.messages import (
 from libcpg.safe_delivery import SAFE_DELIVERY_FLAG, TransitionalConfiguration, offers_safe_delivery
 
 Group = str | bytes
-"""A group's name: bytes, or text that is taken as UTF-8."""
+"""A group name. Text is encoded as UTF-8."""
 
 BUSY_RETRIES: Final = 1000
-"""How often join and leave are repeated while an earlier one is under way (the C library: for ever)."""
+"""The retry limit for a join or leave while an earlier one is in progress. The C library retries indefinitely."""
 NO_ROOM_RETRIES: Final = 100
-"""How often a fragment or the finalize is repeated while the daemon has no room."""
+"""The retry limit for a fragment or a finalize request while the daemon is congested."""
 RETRY_SECONDS: Final = 0.01
-"""Between two repetitions."""
+"""The pause between retries."""
 MCAST_FLOW_LIMIT: Final = 2
-"""Multicasts are stopped by either value of the flow-control word, other requests by 1 alone."""
+"""Flow-control values 1 and 2 both block multicasts. Only 1 blocks other requests."""
 
 Event = ConfigurationChange | Deliver | TotemConfiguration | TransitionalConfiguration
-"""What a program sees: fragments are put together before."""
+"""The events that an application receives. Fragments have already been reassembled."""
 
 FLOW_CONTROL_DISABLED: Final = 0
-"""The only state that cpg_flow_control_state_get knows."""
+"""The only state that cpg_flow_control_state_get returns."""
 
 _GUARANTEES: Final = tuple(Guarantee)
 _WIRE_EVENTS: Final = (Deliver, ConfigurationChange, TotemConfiguration, PartialDeliver, TransitionalConfiguration)
@@ -55,15 +55,12 @@ class SafeDeliveryWarning(RuntimeWarning):
 
 
 class Session:
-    """State of one connection: the flags of its join, and large messages that are not complete."""
+    """The state of one connection: its join flags, membership and partially received messages."""
 
     def __init__(
         self, *, initial_totem_configuration: bool = False, assembly_limit: int = ASSEMBLY_LIMIT, pid: int | None = None
     ) -> None:
-        """``initial_totem_configuration``: one TotemConfiguration right after the first ConfigurationChange.
-
-        ``pid`` is what groups know this program by, where that is not the process that runs here (a simulated program).
-        """
+        """See ``Cpg`` for the parameters. ``pid`` overrides the process id, for simulated clients."""
         self._pid = pid
         self.flags = messages.JoinFlag.INITIAL_TOTEM_CONFIGURATION if initial_totem_configuration else 0
         self.assembly = Assembly(assembly_limit)
@@ -72,13 +69,13 @@ class Session:
         self._join_unanswered = False
         self._warned = False
         self._transitional: TransitionalConfiguration | None = None
-        """The one reported last. The daemon repeats it before each message that it applies to."""
+        """The last one reported. The daemon repeats it before each message that it applies to."""
         self._mark_next = False
-        # Receivers know the fragments of a message by their sender alone: only one message of a connection may be under way.
+        # Receivers match fragments by sender only, so a connection can send just one fragmented message at a time.
         self._fragmenting = threading.Lock()
 
     def event(self, message: bytes) -> Event | None:
-        """None for a fragment that does not complete its message, and for a repeated event. Raises MessageError."""
+        """Decode an event. Return None for a non-final fragment or a repeated transitional configuration. Raises MessageError."""
         event: Event | PartialDeliver = decode_event_of(_WIRE_EVENTS, message)
         if isinstance(event, Deliver) and not self._mark_next:
             return event
@@ -99,7 +96,7 @@ class Session:
         return event
 
     def join(self, group: Group) -> Operation[None]:
-        """Join a group, once an earlier join or leave of this connection is through."""
+        """Join a group, retrying while an earlier join or leave is in progress."""
         request = messages.JoinRequest(group_name(group), self._pid or os.getpid(), self.flags | SAFE_DELIVERY_FLAG)
         try:
             response = yield from _repeat(request, Busy, BUSY_RETRIES)
@@ -117,19 +114,19 @@ class Session:
             self._warned = True
 
     def leave(self, group: Group) -> Operation[None]:
-        """Leave a group, once the join is through."""
+        """Leave a group, retrying while the join is in progress."""
         yield from _repeat(messages.LeaveRequest(group_name(group), self._pid or os.getpid()), Busy, BUSY_RETRIES)
         self._join_unanswered = self._in_group = False
 
     def mcast(self, data: Buffer | Sequence[Buffer], guarantee: int = Guarantee.AGREED) -> Operation[None]:
-        """Send a message, in fragments where it is longer than ``ATOMIC_MESSAGE_LIMIT``."""
+        """Multicast a message, in fragments if it exceeds ``ATOMIC_MESSAGE_LIMIT``."""
         if guarantee not in _GUARANTEES:
             raise InvalidParameter(f"cpg_mcast_joined: guarantee {guarantee}")
         pieces = [data] if isinstance(data, (bytes, bytearray, memoryview)) else list(data)
         total = sum(map(_length, pieces))
         if total <= ATOMIC_MESSAGE_LIMIT:
             if not self._in_group:
-                # The daemon does not answer these: it drops the message, and the C library reports success.
+                # The daemon would silently drop the message. The C library reports success in this case.
                 raise NotExist("cpg_mcast_joined: this connection has not joined a group")
             yield OneWay(encode(messages.McastRequest(b"".join(pieces), guarantee)), MCAST_FLOW_LIMIT)
             return
@@ -148,12 +145,12 @@ class Session:
             self._fragmenting.release()
 
     def finalize(self) -> Operation[None]:
-        """The last operation: no more events, and everything multicast before is on its way when it is answered."""
+        """Stop events before disconnecting. The reply confirms that the daemon has accepted all earlier multicasts."""
         yield from _repeat(messages.FinalizeRequest(), TryAgain, NO_ROOM_RETRIES)
 
 
 class LocalAnswers:
-    """What ``Cpg`` and ``AsyncCpg`` know without asking the daemon."""
+    """The properties of ``Cpg`` and ``AsyncCpg`` that need no request to the daemon."""
 
     _session: Session
 
@@ -164,7 +161,7 @@ class LocalAnswers:
 
     @property
     def flow_control_state(self) -> int:
-        """Always 0, disabled: real back pressure is TryAgain (C: cpg_flow_control_state_get)."""
+        """Always 0 (disabled); back pressure is reported as TryAgain instead (C: cpg_flow_control_state_get)."""
         return FLOW_CONTROL_DISABLED
 
     @property
@@ -179,7 +176,7 @@ class LocalAnswers:
 
 
 def group_name(group: Group) -> bytes:
-    """The bytes of a group's name. Raises NameTooLong past 128."""
+    """Encode a group name. Raises NameTooLong if it exceeds 128 bytes."""
     name = group.encode() if isinstance(group, str) else bytes(group)
     if len(name) > messages.GROUP_NAME_LIMIT:
         raise NameTooLong(f"cpg group name of {len(name)} bytes, at most {messages.GROUP_NAME_LIMIT}")
@@ -187,7 +184,7 @@ def group_name(group: Group) -> bytes:
 
 
 def open_iteration(kind: int, group: Group) -> Operation[int]:
-    """Open a snapshot of all groups and return its handle."""
+    """Open an iteration over a snapshot of the groups, and return its handle."""
     if bool(group) != (kind == messages.Iteration.ONE_GROUP):
         raise InvalidParameter("cpg iteration: a group is given for ONE_GROUP and for no other kind")
     return (yield from call(messages.IterationRequest(group_name(group), kind), messages.IterationResponse)).handle
@@ -198,7 +195,7 @@ def _length(piece: Buffer) -> int:
 
 
 def _repeat(request: tuple[Any, ...], error: type[CorosyncError], retries: int, flow_limit: int = 1) -> Operation[bytes]:
-    """Send a request, and again as long as that error is its answer. Return the successful response."""
+    """Send a request and return its response, retrying up to ``retries`` times on ``error``."""
     step = Call(encode(request), flow_limit)
     while True:
         try:
@@ -214,7 +211,7 @@ def _repeat(request: tuple[Any, ...], error: type[CorosyncError], retries: int, 
 
 
 def _cut(pieces: list[Buffer]) -> Iterator[memoryview]:
-    """Fragments of at most the limit, none of which spans two pieces, as the C library sends them."""
+    """Split buffers into fragments of at most ATOMIC_MESSAGE_LIMIT bytes. As in the C library, no fragment spans two buffers."""
     for piece in pieces:
         view = memoryview(piece).cast("B")
         for start in range(0, len(view), ATOMIC_MESSAGE_LIMIT):

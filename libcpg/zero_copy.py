@@ -1,7 +1,7 @@
-"""Zero-copy buffers: the file that a program shares with its daemon, and the requests about it.
+"""The file layout and IPC requests of zero-copy buffers, which a client shares with the daemon.
 
-The file begins with its size, as the program has it, and an address that the daemon chose and that later requests name; a whole
-mcast request follows, and the message behind it is what the program writes.
+The file holds its size (written by the client), an address (chosen by the daemon, and used as a handle in later requests), an
+mcast request header, and then the application's message.
 
 Source: docs/protocol/client-api.md §3.1 and §3.7.
 """
@@ -14,21 +14,21 @@ from libcpg.messages import Request
 
 DIRECTORY: Final = "/dev/shm"
 FILE_PREFIX: Final = "corosync_zerocopy-"
-"""Of the file's name; six letters and digits follow."""
+"""The start of the file name. Six alphanumeric characters follow."""
 PATH_LIMIT: Final = 128
-"""Bytes of a path in the request, its NUL included."""
+"""The size of the request's path field, including the NUL."""
 
 SIZE: Final = struct.Struct("=i")
 ADDRESS: Final = struct.Struct("=Q")
 ADDRESS_OFFSET: Final = 8
 MESSAGE_OFFSET: Final = 16
 DATA_OFFSET: Final = MESSAGE_OFFSET + 40
-"""Behind the header and the fixed part of an McastRequest."""
+"""The message follows the header and fixed fields of an McastRequest."""
 
 
 @message(REQUEST, Request.ZERO_COPY_ALLOCATE, "cpg_zcb_alloc")
 class AllocateRequest(NamedTuple):
-    """Offer a buffer to the daemon; ``size`` is the whole file's."""
+    """Register a buffer with the daemon. ``size`` is the size of the whole file."""
 
     size: U64
     path: Annotated[bytes, Field(f"{PATH_LIMIT}s", lambda path: (path,), lambda field: field.split(b"\0", 1)[0])]
@@ -36,7 +36,7 @@ class AllocateRequest(NamedTuple):
 
 @message(REQUEST, Request.ZERO_COPY_FREE, "cpg_zcb_free")
 class FreeRequest(NamedTuple):
-    """Give a buffer back."""
+    """Unregister a buffer."""
 
     size: U64
     address: U64
@@ -44,6 +44,6 @@ class FreeRequest(NamedTuple):
 
 @message(REQUEST, Request.ZERO_COPY_EXECUTE, "cpg_zcb_mcast_joined")
 class ExecuteRequest(NamedTuple):
-    """Send the message that the buffer at this address holds."""
+    """Multicast the message in the buffer with this address."""
 
     address: U64

@@ -1,6 +1,6 @@
-"""A program's side of zero-copy buffers: the file, and the operations that offer it to the daemon, send from it and give it back.
+"""The client side of zero-copy buffers: the shared file, and the operations that allocate, send and free it.
 
-Source: cpg_zcb_alloc and its siblings in cpg.h, docs/protocol/client-api.md §3.7. Newer upstream daemons refuse buffers.
+Source: cpg_zcb_alloc and related functions in cpg.h, docs/protocol/client-api.md §3.7. Newer Corosync releases refuse buffers.
 """
 
 from __future__ import annotations
@@ -40,7 +40,10 @@ class ZeroCopyBuffer:
     """
 
     def __init__(self, size: int) -> None:
-        """Use ``zero_copy_allocate`` of a connection. Raises CorosyncError by errno: NoSpace where /dev/shm is full."""
+        """Do not construct this directly; use ``zero_copy_allocate``.
+
+        Raises CorosyncError, such as NoSpace if /dev/shm is full.
+        """
         self._file_size = DATA_OFFSET + size
         try:
             self.path, descriptor = _make_file()
@@ -55,7 +58,7 @@ class ZeroCopyBuffer:
         except OSError as error:
             raise error_for(status_from_errno(error.errno or 0), f"a zero-copy buffer of {size} bytes") from error
         self.data = memoryview(self._memory)[DATA_OFFSET:]
-        """The message's place, writable."""
+        """A writable view of the message area."""
         SIZE.pack_into(self._memory, 0, self.file_size)
         self._freed = False
         detach_in_child(self, ZeroCopyBuffer.close)
@@ -77,12 +80,12 @@ class ZeroCopyBuffer:
         request.head.pack_into(self._memory, MESSAGE_OFFSET, request.identifier, request.size + length, guarantee, length)
 
     def require_open(self, what: str) -> None:
-        """Raises BadHandle once the buffer is free."""
+        """Raise BadHandle if the buffer has been freed."""
         if self._freed:
             raise BadHandle(what)
 
     def unlink(self) -> None:
-        """Remove the file's name, if the daemon has not."""
+        """Unlink the file, unless the daemon has already done so."""
         with suppress(FileNotFoundError):
             os.unlink(self.path)
 
@@ -95,7 +98,7 @@ class ZeroCopyBuffer:
 
 
 def _make_file() -> tuple[str, int]:
-    """A new file with a name that mkstemp(3) could have made: daemons take no other."""
+    """Create a file and return its path and descriptor. The daemon accepts only names in the format of mkstemp(3)."""
     for _ in range(_ATTEMPTS):
         path = f"{DIRECTORY}/{FILE_PREFIX}{os.urandom(3).hex()}"
         with suppress(FileExistsError):
@@ -104,13 +107,13 @@ def _make_file() -> tuple[str, int]:
 
 
 def allocate(size: int) -> Operation[ZeroCopyBuffer]:
-    """Make a buffer and offer it to the daemon."""
+    """Create a buffer and register it with the daemon."""
     if size < 0:
         raise InvalidParameter(f"cpg_zcb_alloc({size})")
     buffer = ZeroCopyBuffer(size)
     try:
         response = yield Call(encode(AllocateRequest(buffer.file_size, os.fsencode(buffer.path))), has_status=False)
-        # An upstream daemon's answer has no status: its success is the address.
+        # Corosync leaves the reply's status uninitialised, so only a non-zero address indicates success.
         if not buffer.address:
             check(status_of(response), f"cpg_zcb_alloc({size})")
             raise LibraryError(f"cpg_zcb_alloc({size}): the daemon did not accept the buffer")
@@ -123,7 +126,7 @@ def allocate(size: int) -> Operation[ZeroCopyBuffer]:
 
 
 def mcast(buffer: ZeroCopyBuffer, length: int | None, guarantee: int) -> Operation[None]:
-    """Send what the buffer holds."""
+    """Multicast the buffer's contents."""
     what = f"cpg_zcb_mcast_joined({length} bytes)"
     buffer.require_open(what)
     if length is None:
@@ -137,11 +140,11 @@ def mcast(buffer: ZeroCopyBuffer, length: int | None, guarantee: int) -> Operati
 
 
 def free(buffer: ZeroCopyBuffer) -> Operation[None]:
-    """Give a buffer back."""
+    """Close a buffer and unregister it."""
     buffer.require_open("cpg_zcb_free")
     request = encode(FreeRequest(buffer.file_size, buffer.address))
     buffer.close()
-    # An upstream daemon's answer has no status; one that says "try again" and does not mean it does no harm.
+    # Corosync leaves the reply's status uninitialised. If it happens to read as TRY_AGAIN, the retry is harmless.
     for _ in range(NO_ROOM_RETRIES):
         if status_of((yield Call(request, has_status=False))) != Status.TRY_AGAIN:
             return

@@ -238,7 +238,7 @@ class Core:
         return sent_at == -math.inf or (now - sent_at >= self._interval and not self.congested)
 
     def _is_lost(self, sent_at: float, now: float) -> bool:
-        """Return whether a request to the leader will never be answered. If it is merely overdue, find out."""
+        """Return whether a request to the leader was lost. If it is only overdue, probe the leader to find out."""
         if sent_at < self._echo.settled:
             return True
         if self._is_overdue(sent_at, now) and (probe := self._echo.probe(self._log.last, now)):
@@ -328,7 +328,7 @@ class Core:
         self._ballot = ballot if ballot.candidate == self._incarnation else None
         self._flags &= ~wire.READY
         if ballot.creates and not self._log_epoch:
-            self._history = ballot.creates  # It has nothing to forget in a history that begins now.
+            self._history = ballot.creates  # No replica can have forgotten anything in a history that begins now.
         self._peers.clear_outbox()
         self._backlog.clear()
         self._retransmit()
@@ -487,7 +487,7 @@ class Core:
         present = {**peers, self._node: self._report()}
         nomination = self._quorums.nominate(present)
         if nomination is None or not nomination.creates:
-            self._flags &= ~wire.FORCE  # The consent was for a situation that has passed.
+            self._flags &= ~wire.FORCE  # The situation for which recovery was forced is over.
         if not self._peers.joined:
             return State.DISCONNECTED
         if len(present) < self._quorums.majority:

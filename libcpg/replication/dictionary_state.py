@@ -23,7 +23,10 @@ _COMMAND: Final = struct.Struct("<Hii")
 _ABSENT: Final = -1
 _ANY: Final = -2
 _ESCAPE: Final = _COMMAND.pack(1, _ANY, _ABSENT) + b"\xff"
-"""Begins an extended command. Versions up to 0.6 take it for a key that is not UTF-8, and fail without changing anything."""
+"""The prefix of an extended command.
+
+Versions up to 0.6 parse it as a key that is not UTF-8, and fail without changing anything.
+"""
 _EXTENDED: Final = struct.Struct("<BIQQQ")
 """Operation, an owner, a request number, and an epoch or revision. A lock's name or a plain command follows."""
 NOT_UPGRADED: Final = "locks, revisions and ephemeral keys need all replicas to have run this version at the same time"
@@ -34,7 +37,7 @@ class Operation(IntEnum):
 
     UPGRADE = 0
     WRITE = 1
-    """With an owner, the key becomes ephemeral. With the number 1, it must have the revision."""
+    """A write. An owner makes the key ephemeral, and request number 1 makes the write conditional on the key's revision."""
     ACQUIRE = 2
     RELEASE = 3
     EXPIRE = 4
@@ -45,7 +48,7 @@ class Entry(NamedTuple):
 
     value: bytes
     revision: int
-    """That of the Change that wrote it. Keys written before all replicas were upgraded share the revision of that moment."""
+    """The revision of the last write. Keys written before all replicas were upgraded share the revision of the upgrade."""
     owner: int | None
     """The node of an ephemeral key's replica; None for an ordinary key."""
 
@@ -77,7 +80,7 @@ def extended_command(operation: Operation, owner: Owner, number: int, counter: i
 
 
 def encode_key(key: str) -> bytes:
-    """Raises TypeError, NameTooLong."""
+    """Encode a key. Raises TypeError, NameTooLong."""
     if not isinstance(key, str):
         raise TypeError(f"expected a key as str, got {type(key).__name__}")
     name = key.encode()
@@ -105,7 +108,7 @@ class DictionaryState:
         self.revision = 0
         self.observers: tuple[Callable[[Change], object], ...] = ()
         self.upgraded = False
-        """Whether the rest is in use. Until then, commands and snapshots are those of version 0.6."""
+        """Whether extended commands are enabled. Until then, commands and snapshots use the format of version 0.6."""
         self.locks = LockTable()
         self.ephemeral: dict[Owner, set[str]] = {}
         self._owners: dict[str, Owner] = {}

@@ -1,8 +1,8 @@
-"""Tells a lost request from a slow one, so that a congested ring does not get the same large message again and again.
+"""Distinguishes a lost request from a slow one, so that large messages are not retransmitted needlessly on a congested ring.
 
-The group delivers each sender's messages in order, and the leader answers in order. So once it has answered a small probe,
-whatever was sent to it earlier has been answered or lost. The probe fetches entries far beyond the end of the log, which a leader
-of any version answers with an empty list.
+The group delivers each sender's messages in order, and the leader replies in order. So once it has replied to a small probe,
+every earlier request has been either answered or lost. The probe fetches entries far beyond the end of the log, to which a leader
+of any version replies with an empty list.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ class Echo:
 
     def __init__(self, node: int, interval: float) -> None:
         self.settled = -math.inf
-        """What was sent before this time has been answered or lost."""
+        """Every request sent before this time has been either answered or lost."""
         self._interval = interval
         self._number = node * 4099  # Other followers see the answers too.
         self._probes: dict[int, float] = {}

@@ -17,7 +17,7 @@ from typing import NamedTuple
 from libcpg.replication.wire import CREATE, FORCE, NUMBER, RESTARTED, VOTER, Report
 
 Reports = Mapping[int, Report]
-"""By node id."""
+"""Replicas' reports, by node id."""
 
 
 class Ballot(NamedTuple):
@@ -25,7 +25,7 @@ class Ballot(NamedTuple):
 
     epoch: int
     candidate: int
-    """Its incarnation."""
+    """The candidate's incarnation."""
     creates: int
     """The id of a new history, or 0 to continue the candidate's."""
     voters: dict[int, tuple[int, int]]

@@ -21,7 +21,7 @@ from libcpg.replication.managed_state import ManagedState, Request
 
 
 class _Lock:
-    """What both kinds of lock share."""
+    """The base class of ``Lock`` and ``AsyncLock``."""
 
     def __init__(self, replica: AsyncReplica[Any], name: str, grace: float | None, on_lost: Callable[[], object] | None) -> None:
         encode_key(name)
@@ -112,10 +112,12 @@ class Lock(_Lock):
         grace: float | None = None,
         on_lost: Callable[[], object] | None = None,
     ) -> None:
-        """Locks of the same name exclude each other, also within a process. Their names are separate from the keys.
+        """Create a lock without acquiring it. Raises InvalidParameter, NameTooLong.
 
-        The holder gives up after ``grace`` seconds without word from a majority; the default is the ``failure_timeout``.
-        ``on_lost`` runs in the replica's thread, and must not block. Raises InvalidParameter, NameTooLong.
+        :param dictionary: The dictionary that stores the lock.
+        :param name: Locks of the same name exclude each other, even within a process. Lock names are separate from keys.
+        :param grace: Seconds without contact with a majority after which the holder gives up. Default: the ``failure_timeout``.
+        :param on_lost: Called in the replica's thread when the lock is lost. It must not block.
         """
         super().__init__(dictionary._replica, name, grace, on_lost)
         self._dictionary = dictionary
@@ -154,7 +156,7 @@ class Lock(_Lock):
         return token
 
     def _wait(self, condition: Callable[[], bool], timeout: float | None, poll: float) -> bool:
-        """It polls too, since the replica's thread may be stuck, and another waiter may take the signal."""
+        """Wait for a signal, but also poll: the replica's thread may be stuck, or another waiter may consume the signal."""
         deadline = deadline_after(timeout)
         while not condition():
             self._dictionary._check_may_wait()
@@ -184,7 +186,7 @@ class AsyncLock(_Lock):
         grace: float | None = None,
         on_lost: Callable[[], object] | None = None,
     ) -> None:
-        """Takes the same arguments as ``Lock``."""
+        """The parameters are those of :class:`Lock`."""
         super().__init__(dictionary, name, grace, on_lost)
         self._event = asyncio.Event()
 

@@ -58,7 +58,7 @@ class Log:
         self.digest = 0
         self._diverged = False
         self._suspect: Exception | None = None
-        """An exception from ``apply`` that may have been this replica's alone."""
+        """An exception from ``apply`` that may have occurred only on this replica."""
         self.sessions: dict[int, Session] = {}
         self._machine = machine
         self._applied: deque[bytes] = deque()

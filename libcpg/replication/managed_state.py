@@ -1,7 +1,7 @@
-"""A dictionary's state together with what its own replica does for it: upgrading it, taking locks, expiring dead owners.
+"""A dictionary's state, with the local replica's housekeeping: upgrading the format, acquiring locks and expiring dead owners.
 
-Each turn compares what this replica wants with the replicated state, and submits the difference. So a command that was lost,
-failed or rolled back by a forced recovery needs no special handling. Nothing here does I/O.
+Each turn compares the desired state with the replicated state, and submits the difference. So a command that was lost, failed or
+rolled back by a forced recovery needs no special handling. This module does no I/O.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from libcpg.replication.submissions import Internal, Outcome
 from libcpg.replication.wire import NUMBER
 
 REQUEST_LIMIT: Final = 1024
-"""Locks that one replica holds or awaits."""
+"""The maximum number of locks that one replica can hold or wait for."""
 _TRANSIENT: Final = (State.READY, State.RECOVERING, State.NO_MAJORITY)
 
 

@@ -1,4 +1,4 @@
-"""What a replica knows about the others, and its queue of messages to them."""
+"""A replica's view of its peers, and its queue of outgoing messages."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ OUTBOX_LIMIT: Final = 16 << 20
 
 
 def check_settings(replicas: Collection[int], failure_timeout: float) -> None:
-    """Raise InvalidParameter unless these are valid."""
+    """Raise InvalidParameter unless the replica list and the failure timeout are valid."""
     valid = isinstance(replicas, Collection) and all(isinstance(node, int) and 0 < node < 1 << 32 for node in replicas)
     if not valid or not 0 < len(replicas) == len(set(replicas)) <= REPLICA_LIMIT:
         raise InvalidParameter(f"replicas: expected 1 to {REPLICA_LIMIT} distinct node ids, such as [1, 2, 3], got {replicas!r}")
@@ -46,7 +46,7 @@ class Peers:
         self._heard: dict[int, tuple[int, float]] = {}
         """The pid behind each report, and when it arrived."""
         self._spoke: dict[int, float] = {}
-        """The same times, without excuses."""
+        """The actual arrival times, which restarting the failure timers does not change."""
         self._members: set[tuple[int, int]] = set()
         self._predecessors: set[tuple[int, int]] = set()
         self._warned: set[tuple[int, int]] = set()
@@ -67,7 +67,7 @@ class Peers:
         return len(self.reports) >= len(self._replicas) // 2
 
     def majority_heard(self, now: float) -> float:
-        """Return since when a majority, this replica included, has been heard."""
+        """Return the latest time at or after which a majority, including this replica, was heard from."""
         times = sorted([now, *self._spoke.values()], reverse=True)
         return times[len(self._replicas) // 2] if len(times) > len(self._replicas) // 2 else -math.inf
 

@@ -1,4 +1,4 @@
-"""What a replica reports to its application."""
+"""The status that a replica reports to its application."""
 
 from enum import Enum
 from typing import NamedTuple

@@ -17,11 +17,11 @@ from libcpg.replication.log import Failure, logger
 from libcpg.replication.wire import pack_list
 
 COMMAND_LIMIT: Final = 512 << 10
-"""Bytes of one command."""
+"""The maximum size of a command in bytes."""
 QUEUED_COMMANDS_LIMIT: Final = 65536
 QUEUED_BYTES_LIMIT: Final = 64 << 20
 _EXPIRY_RESOLUTION: Final = 0.01
-"""Seconds between two scans for timeouts, at least."""
+"""The minimum interval between scans for timeouts, in seconds."""
 
 Outcome = bytes | CorosyncError
 """A command's result, or the reason why there is none."""
@@ -64,7 +64,7 @@ class Submissions:
     def __init__(self) -> None:
         self.batch: list[Submission] = []
         self.number = 0
-        """Of the latest batch."""
+        """The sequence number of the latest batch."""
         self.expiry = math.inf
         """No submission times out before this."""
         self.finished: deque[tuple[Submission, Outcome]] = deque()
@@ -86,7 +86,7 @@ class Submissions:
             self.expiry = submission.deadline
 
     def add_internal(self, submission: Internal) -> None:
-        """Queue it behind its own kind, but ahead of the application's commands."""
+        """Queue an internal command after other internal commands, but ahead of the application's."""
         place = next((place for place, each in enumerate(self._queue) if not isinstance(each, Internal)), len(self._queue))
         self._queue.insert(place, submission)
         self._queued_bytes += len(submission.command)

@@ -9,7 +9,7 @@ from libcpg.replication.log import ENTRY_OVERHEAD, Log, logger
 from libcpg.replication.wire import CHUNK, FETCH
 
 SNAPSHOT_LIMIT: Final = 1 << 30
-"""Bytes of a snapshot."""
+"""The maximum size of a snapshot in bytes."""
 _SNAPSHOT_LIFETIME: Final = 5
 """Failure timeouts for which an unused snapshot is kept. It outlasts the election that a slow ``snapshot`` can cause."""
 
@@ -28,7 +28,7 @@ class Sizes(NamedTuple):
     log: int = 16 << 20
     """Applied entries kept for replicas that fall behind."""
     log_during_transfer: int = 256 << 20
-    """The same while a snapshot is transferred; also the new entries that a receiver keeps meanwhile."""
+    """The log size kept during a snapshot transfer. It also limits the new entries that a receiver buffers meanwhile."""
 
 
 class SnapshotSource:

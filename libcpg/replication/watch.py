@@ -20,7 +20,7 @@ _CHANGE_OVERHEAD: Final = 200
 
 
 class Subscription:
-    """What both kinds of watch share. The replica writes to it, and one consumer reads."""
+    """The base class of ``Watch`` and ``AsyncWatch``. The replica writes to it, and one consumer reads."""
 
     initial: dict[str, bytes]
     """The matching items at the start of the watch. The changes continue from exactly this state."""

@@ -36,14 +36,14 @@ CHUNK: Final = struct.Struct("<IQQQQ")
 _COUNT: Final = struct.Struct("<I")
 
 MALFORMED: Final = (ValueError, struct.error)
-"""What decoding raises."""
+"""The exceptions that decoding can raise."""
 
 
 class Kind(IntEnum):
-    """What follows the header."""
+    """The message type, which determines the body."""
 
     REPORT = 0
-    """Nothing."""
+    """No body."""
     ELECT = 1
     """The id of the history to create, or 0, then a VOTER for each participant."""
     REQUEST = 2
