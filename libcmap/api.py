@@ -1,4 +1,4 @@
-"""The cmap library: ``Cmap`` blocks, ``AsyncCmap`` is for asyncio.
+"""The blocking cmap client.
 
 Source: cmap_overview(8), docs/protocol/client-api.md §2.
 """

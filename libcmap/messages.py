@@ -1,4 +1,4 @@
-"""The cmap library's messages, both directions.
+"""The IPC requests, responses and events of the cmap service.
 
 Source: cmap_overview(8), docs/protocol/client-api.md §2.1 to §2.3 and §11.
 """
@@ -64,7 +64,7 @@ class Response(IntEnum):
 
 
 RESPONSE_IDS: Final[dict[int, int]] = {request: Response[request.name] for request in Request}
-"""The response id that answers each request."""
+"""The response id for each request id."""
 
 
 class Map(IntEnum):
@@ -88,16 +88,16 @@ def _checked_step(step: int) -> int:
 
 
 Key = Annotated[str, Field("H6x256s", _pack_key, lambda length, text: decode_text(text))]
-"""A key name: it ends with its NUL, whatever the length says."""
+"""A key name. It is NUL-terminated, and the length field is ignored."""
 Prefix = Annotated[str, Field("H6x256s", _pack_key, lambda length, text: decode_text(text) if length else "")]
-"""A key name or the beginning of one; empty where the length is 0."""
+"""A key name or prefix. It is empty if the length field is 0."""
 Step = Annotated[int, Field("i4x", lambda step: (_checked_step(step),))]
 Value = Annotated[bytes, ListField(number_of_elements("Q"), 1, bytes, bytes)]
 
 
 @message(REQUEST, Request.SET, "cmap_set", order=("key", "value", "kind"))
 class SetRequest(NamedTuple):
-    """Store a value: ``kind`` is a value type, ``value`` its bytes (a string's without NUL)."""
+    """Set a key. ``kind`` is a ValueType, and ``value`` the encoded value (without a NUL for strings)."""
 
     key: Key
     kind: U8
@@ -113,7 +113,7 @@ class DeleteRequest(NamedTuple):
 
 @message(REQUEST, Request.GET, "cmap_get")
 class GetRequest(NamedTuple):
-    """Ask for a value: ``room`` is the caller's buffer in bytes; 0 asks for type and length only."""
+    """Request a value. ``room`` is the caller's buffer size in bytes; 0 requests only the type and length."""
 
     key: Key
     room: U64
@@ -121,7 +121,7 @@ class GetRequest(NamedTuple):
 
 @message(RESPONSE, Response.GET, "cmap_get", order=("length", "kind", "value"))
 class GetResponse(NamedTuple):
-    """A value of ``length`` bytes. On success ``value`` is as long as the caller's buffer, filled up with zeros."""
+    """A value of ``length`` bytes. On success, ``value`` is zero-padded to the caller's buffer size."""
 
     kind: U8 = 0
     length: U64 = 0
@@ -138,28 +138,28 @@ class AdjustRequest(NamedTuple):
 
 @message(REQUEST, Request.ITERATION_INITIALIZE, "cmap_iter_init")
 class IterationRequest(NamedTuple):
-    """Open an iteration; an empty prefix is every key."""
+    """Open an iteration. An empty prefix matches every key."""
 
     prefix: Prefix
 
 
 @message(RESPONSE, Response.ITERATION_INITIALIZE, "cmap_iter_init")
 class IterationResponse(NamedTuple):
-    """The handle that the next two requests name."""
+    """The handle of the new iteration."""
 
     handle: U64 = 0
 
 
 @message(REQUEST, Request.ITERATION_NEXT, "cmap_iter_next")
 class IterationNextRequest(NamedTuple):
-    """Ask for the next key of an iteration."""
+    """Request an iteration's next key."""
 
     handle: U64
 
 
 @message(RESPONSE, Response.ITERATION_NEXT, "cmap_iter_next")
 class IterationNextResponse(NamedTuple):
-    """A key, its value's length and type."""
+    """A key, with the length and type of its value."""
 
     key: Key = ""
     length: U64 = 0
@@ -184,7 +184,7 @@ class IterationFinalizeRequest(NamedTuple):
 
 @message(REQUEST, Request.TRACK_ADD, "cmap_track_add")
 class TrackAddRequest(NamedTuple):
-    """Open a tracker: ``kind`` is Track bits, ``instance`` the client's own handle, echoed in each notification."""
+    """Add a tracker. ``kind`` holds Track bits, and ``instance`` is the client's handle, which each notification echoes."""
 
     key: Prefix
     kind: I32
@@ -193,28 +193,28 @@ class TrackAddRequest(NamedTuple):
 
 @message(RESPONSE, Response.TRACK_ADD, "cmap_track_add")
 class TrackAddResponse(NamedTuple):
-    """The daemon's handle, which ends the tracker."""
+    """The daemon's handle for the tracker, which is needed to delete it."""
 
     handle: U64 = 0
 
 
 @message(REQUEST, Request.TRACK_DELETE, "cmap_track_delete")
 class TrackDeleteRequest(NamedTuple):
-    """End a tracker."""
+    """Delete a tracker."""
 
     handle: U64
 
 
 @message(RESPONSE, Response.TRACK_DELETE, "cmap_track_delete")
 class TrackDeleteResponse(NamedTuple):
-    """The client's own handle of the ended tracker."""
+    """The client's handle for the deleted tracker."""
 
     instance: U64 = 0
 
 
 @message(REQUEST, Request.SET_CURRENT_MAP, "cmap_initialize_map")
 class SetCurrentMapRequest(NamedTuple):
-    """Choose the map that the connection looks at, a Map."""
+    """Select the Map that the connection accesses."""
 
     map_id: I32
 
@@ -226,7 +226,7 @@ class SetCurrentMapRequest(NamedTuple):
     order=("instance", "key", "event", "new_kind", "old_kind", "new_value", "old_value"),
 )
 class Notification(NamedTuple):
-    """One change of a key. ``event`` is Track.ADD, DELETE or MODIFY; a missing side has type 0 and no bytes."""
+    """A change to a key. ``event`` is Track.ADD, DELETE or MODIFY. An absent old or new value is empty and has type 0."""
 
     instance: U64
     key: Key
@@ -239,15 +239,15 @@ class Notification(NamedTuple):
 
 _HANDLE: Final = struct.Struct("=Q")
 _INSTANCE: Final = struct.calcsize(RESPONSE)
-"""Where an encoded notification has its tracker's handle."""
+"""The offset of the tracker's handle in an encoded notification."""
 
 
 def readdressed(notification: bytes, instance: int) -> bytes:
-    """The same encoded notification for another tracker: much cheaper than to encode it again."""
+    """Return a copy of an encoded notification for another tracker. This is much cheaper than re-encoding it."""
     return b"".join((notification[:_INSTANCE], _HANDLE.pack(instance), memoryview(notification)[_INSTANCE + _HANDLE.size :]))
 
 
 def decode_event(octets: Buffer) -> Notification:
-    """One event of the event ring; MessageError where the id is unknown or the message short."""
+    """Decode an event. Raises MessageError if its id is unknown or it is truncated."""
     event: Notification = decode_event_of((Notification,), octets)
     return event

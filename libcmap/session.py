@@ -1,4 +1,4 @@
-"""A cmap connection without I/O: its trackers and their events, and the operations of more than one request.
+"""The I/O-free part of a cmap connection: trackers, their events and multi-step operations.
 
 Source: cmap_get(3), cmap_track_add(3), docs/protocol/client-api.md §2.1 and §2.3.
 """
@@ -15,20 +15,20 @@ from libcmap.values import Plain, Value, guess_type, pack_value, unpack_value
 ANY_CHANGE: Final = Track.ADD | Track.MODIFY | Track.DELETE
 
 FIRST_ROOM: Final = 256
-"""Bytes asked for at first: nearly every value fits, so that one request is enough."""
+"""The initial buffer size for a get. Nearly every value fits, so one request usually suffices."""
 GET_ATTEMPTS: Final = 8
-"""How often a value that grows between two requests is asked for again."""
+"""The maximum number of attempts to get a value that keeps outgrowing the buffer."""
 
 
 class Tracker(NamedTuple):
     """A subscription, returned by ``track`` and passed to ``untrack``."""
 
     instance: int
-    """Names the tracker in its events."""
+    """Identifies the tracker in its events."""
     key: str
     kind: Track
     handle: int
-    """The daemon's own name for it."""
+    """The daemon's handle for the tracker."""
 
 
 class KeyChange(NamedTuple):
@@ -45,7 +45,7 @@ class KeyChange(NamedTuple):
 
 
 class Session:
-    """State of one connection: the trackers that are open."""
+    """The state of one connection: its map and its open trackers."""
 
     def __init__(self, map_id: int) -> None:
         """``map_id`` is a Map."""
@@ -54,7 +54,7 @@ class Session:
         self._open: set[int] = set()
 
     def event(self, message: bytes) -> KeyChange | None:
-        """None for a tracker that has ended: its last events may still be under way. Raises MessageError."""
+        """Decode an event. Return None for one that was still queued when its tracker was deleted. Raises MessageError."""
         event = decode_event(message)
         if event.instance not in self._open:
             return None
@@ -62,17 +62,17 @@ class Session:
         return KeyChange(event.instance, event.key, Track(event.event), new, old)
 
     def choose_map(self) -> Operation[None]:
-        """The first operation on a connection: choose the map it looks at. Raises NotExist."""
+        """Select the map after connecting. Raises NotExist."""
         if self.map_id != Map.ICMAP:
             yield from call(messages.SetCurrentMapRequest(self.map_id))
 
     def get(self, key: str) -> Operation[Value]:
-        """Return the value of a key; one that has grown between two requests is asked for again."""
+        """Return the value of a key, retrying with a larger buffer if necessary."""
         room = FIRST_ROOM
         for _ in range(GET_ATTEMPTS):
             try:
                 found = yield from call(messages.GetRequest(key, room), messages.GetResponse)
-            except InvalidParameter:  # The room was too small: nothing else about this request can be invalid.
+            except InvalidParameter:  # For this request, it can only mean that the buffer was too small.
                 room = (yield from call(messages.GetRequest(key, 0), messages.GetResponse)).length
             else:
                 if found.length > len(found.value):
@@ -81,11 +81,11 @@ class Session:
         raise TryAgain(f"cmap_get({key!r})")
 
     def track(self, key: str, kind: Track, *, prefix: bool) -> Operation[Tracker]:
-        """Open a tracker of a key, or of every key that starts with it."""
+        """Add a tracker for a key or a prefix."""
         kind = Track(kind | Track.PREFIX) if prefix else Track(kind)
         self._last_instance += 1
         instance = self._last_instance
-        self._open.add(instance)  # Before the request: an event may overtake the response.
+        self._open.add(instance)  # Register it first: an event may arrive before the response.
         try:
             answer = yield from call(messages.TrackAddRequest(key, kind, instance), messages.TrackAddResponse)
             return Tracker(instance, key, kind, answer.handle)
@@ -94,13 +94,13 @@ class Session:
             raise
 
     def untrack(self, tracker: Tracker) -> Operation[None]:
-        """End a tracker."""
+        """Delete a tracker."""
         yield from call(messages.TrackDeleteRequest(tracker.handle))
         self._open.discard(tracker.instance)
 
 
 def set_value(key: str, value: Plain, kind: int | None) -> Operation[None]:
-    """Store a value, as ``kind`` or as the type that its Python type suggests."""
+    """Set a key. If ``kind`` is None, infer the type from the value."""
     kind = guess_type(value) if kind is None else kind
     yield from call(messages.SetRequest(key, kind, pack_value(value, kind)))
 

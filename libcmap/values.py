@@ -1,4 +1,4 @@
-"""Typed values of the configuration map as Python objects, and their bytes.
+"""Conversion between Python objects and the configuration map's typed values.
 
 Source: cmap_overview(8), docs/protocol/client-api.md §2.2.
 """
@@ -12,7 +12,7 @@ from coroipc.layouts import decode_text
 from coroipc.map_values import FORMATS, ValueType
 
 Plain = int | float | str | bytes
-"""What a value is in Python."""
+"""The Python types of map values."""
 
 
 class Value(NamedTuple):
@@ -23,9 +23,9 @@ class Value(NamedTuple):
 
 
 def guess_type(value: Plain) -> ValueType:
-    """The type a value gets when none is given: the narrowest of u32, i32, u64, i64 for integers, u8 for booleans.
+    """Infer a value's type. Integers get the first of u32, i32, u64 and i64 that fits, and booleans get u8.
 
-    Raises InvalidParameter for integers past 64 bits and for other objects.
+    Raises InvalidParameter for integers over 64 bits and for unsupported objects.
     """
     match value:
         case bool():
@@ -46,7 +46,7 @@ def guess_type(value: Plain) -> ValueType:
 
 
 def pack_value(value: Plain, kind: int) -> bytes:
-    """The bytes of a value as a client sends them (strings without NUL). Raises InvalidParameter where it does not fit."""
+    """Encode a value for a request; strings have no NUL. Raises InvalidParameter if the value does not fit the type."""
     form = FORMATS.get(kind)
     try:
         if form is not None:
@@ -61,9 +61,9 @@ def pack_value(value: Plain, kind: int) -> bytes:
 
 
 def unpack_value(data: bytes, kind: int) -> Plain:
-    """The value that the daemon's bytes stand for; bytes of unknown types stay bytes.
+    """Decode a value from the daemon. Values of unknown types are returned as bytes.
 
-    Raises MessageError where their number is not the type's.
+    Raises MessageError if the length does not match the type.
     """
     form = FORMATS.get(kind)
     if form is not None:
