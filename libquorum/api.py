@@ -1,4 +1,4 @@
-"""The quorum library: ``Quorum`` blocks, ``AsyncQuorum`` is for asyncio.
+"""The blocking quorum client.
 
 Source: quorum_overview(3), docs/protocol/client-api.md §4.
 """
@@ -12,7 +12,7 @@ from libquorum.messages import Event, Model, Provider, Track, decode_event
 
 
 class Session:
-    """A quorum connection without I/O: its event model and what the daemon said about the provider."""
+    """The state of a quorum connection: its event model and the provider that the daemon reported."""
 
     def __init__(self, model: int) -> None:
         """``model`` is a Model."""
@@ -20,7 +20,7 @@ class Session:
         self.provider: int = Provider.FREE
 
     def choose_model(self) -> Operation[None]:
-        """The first operation on a connection. Raises InvalidParameter for an unknown model."""
+        """Select the event model after connecting. Raises InvalidParameter for an unknown model."""
         if self.model == Model.V0:
             self.provider = (yield from call(messages.GettypeRequest(), messages.GettypeResponse)).provider
         else:

@@ -1,4 +1,4 @@
-"""The quorum library's messages, both directions.
+"""The IPC requests, responses and events of the quorum service.
 
 Source: quorum_overview(3), docs/protocol/client-api.md §4 and §11.
 """
@@ -69,50 +69,50 @@ class Track(IntFlag):
 
 @message(REQUEST, Request.GETQUORATE, "quorum_getquorate")
 class GetquorateRequest(NamedTuple):
-    """Ask whether this part of the cluster is quorate."""
+    """Ask whether the local partition is quorate."""
 
 
 @message(RESPONSE, Response.GETQUORATE, "quorum_getquorate")
 class GetquorateResponse(NamedTuple):
-    """The last decision."""
+    """The latest quorum decision."""
 
     quorate: Flag = False
 
 
 @message(REQUEST, Request.TRACKSTART, "quorum_trackstart")
 class TrackstartRequest(NamedTuple):
-    """Ask for events; ``flags`` are Track bits."""
+    """Subscribe to events. ``flags`` are Track bits."""
 
     flags: U32
 
 
 @message(REQUEST, Request.TRACKSTOP, "quorum_trackstop")
 class TrackstopRequest(NamedTuple):
-    """Ask for no more events."""
+    """Unsubscribe from events."""
 
 
 @message(REQUEST, Request.GETTYPE, "quorum_initialize")
 class GettypeRequest(NamedTuple):
-    """Ask for the provider; the connection gets events of model 0."""
+    """Request the provider type, and select event model 0."""
 
 
 @message(RESPONSE, Response.GETTYPE, "quorum_initialize")
 class GettypeResponse(NamedTuple):
-    """Whether a quorum provider decides, a Provider."""
+    """The Provider value, which shows whether a quorum provider is configured."""
 
     provider: U32 = 0
 
 
 @message(REQUEST, Request.MODEL_GETTYPE, "quorum_model_initialize")
 class ModelGettypeRequest(NamedTuple):
-    """Ask for the provider, and for events of ``model``, a Model."""
+    """Request the provider type, and select the event Model."""
 
     model: U32
 
 
 @message(RESPONSE, Response.MODEL_GETTYPE, "quorum_model_initialize")
 class ModelGettypeResponse(NamedTuple):
-    """Whether a quorum provider decides, a Provider."""
+    """The Provider value, which shows whether a quorum provider is configured."""
 
     provider: U32 = 0
 
@@ -156,7 +156,7 @@ class QuorumNotification(NamedTuple):
 
 @message(RESPONSE, Response.NODELIST, "quorum nodelist", size=64)
 class NodeListNotification(NamedTuple):
-    """Model 1: a ring's members, before the quorum decision about it is known."""
+    """Model 1: a ring's members, sent before its quorum decision."""
 
     ring_nodeid: U32
     ring_sequence: U64
@@ -178,6 +178,6 @@ Event = QuorumNotificationV0 | QuorumNotification | NodeListNotification
 
 
 def decode_event(octets: Buffer) -> Event:
-    """One event of the event ring; MessageError where the id is unknown or the message short."""
+    """Decode an event. Raises MessageError if its id is unknown or it is truncated."""
     event: Event = decode_event_of((QuorumNotificationV0, QuorumNotification, NodeListNotification), octets)
     return event
