@@ -1,4 +1,4 @@
-"""The votequorum library: ``Votequorum`` blocks, ``AsyncVotequorum`` is for asyncio.
+"""The blocking votequorum client.
 
 Source: votequorum_overview(3), docs/protocol/client-api.md §5.
 """
@@ -124,16 +124,17 @@ class Votequorum(BlockingLibrary[Event]):
         self._run(call(messages.QdeviceMasterWinsRequest(name, allow)))
 
     def set_qdevice_extra_info(self, data: bytes) -> None:
-        """Share up to 4096 bytes of the local quorum device with all nodes; empty data clears them.
+        """Share up to 4096 bytes of quorum device data with all nodes. Empty data clears it.
 
-        From then on all local trackers get ExtraInfoNotification, which C libraries up to 3.1.10 reject.
+        From then on, all local trackers receive ExtraInfoNotification events, which C libraries up to 3.1.10 reject.
+
         C: votequorum_set_qdevice_extra_info. Raises NotExist (no device registered), InvalidParameter (too long, or the daemon is
         Corosync 3.1.10 or earlier), AccessDenied (no quorum device is allowed), LibraryError.
         """
         self._run(call(messages.SetExtraInfoRequest(data)))
 
     def get_qdevice_extra_info(self, nodeid: int) -> bytes:
-        """Return what a node's quorum device has shared; empty if nothing.
+        """Return the data that a node's quorum device has shared, which is empty if there is none.
 
         C: votequorum_get_qdevice_extra_info. Raises NotExist (unknown node), InvalidParameter (the daemon is Corosync 3.1.10 or
         earlier), AccessDenied (no quorum device is allowed), LibraryError.

@@ -1,4 +1,4 @@
-"""``AsyncVotequorum``: the votequorum library for asyncio. A module of its own, since asyncio takes long to load."""
+"""The asyncio votequorum client. It is a separate module because asyncio is slow to import."""
 
 from __future__ import annotations
 

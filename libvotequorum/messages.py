@@ -1,4 +1,4 @@
-"""The votequorum library's messages, both directions.
+"""The IPC requests, responses and events of the votequorum service.
 
 Source: votequorum_overview(3), docs/protocol/client-api.md §5 and §11.
 """
@@ -30,11 +30,11 @@ from coroipc.layouts import (
 )
 
 QDEVICE_NAME_SIZE: Final = 255
-"""Bytes of a quorum device's name with its NUL (VOTEQUORUM_QDEVICE_MAX_NAME_LEN)."""
+"""The size of a quorum device's name field, including the NUL (VOTEQUORUM_QDEVICE_MAX_NAME_LEN)."""
 EXTRA_INFO_SIZE: Final = 4096
-"""Most bytes of a quorum device's extra information (VOTEQUORUM_QDEVICE_EXTRA_NODEINFO_MAXSIZE)."""
+"""The maximum size of a quorum device's extra information in bytes (VOTEQUORUM_QDEVICE_EXTRA_NODEINFO_MAXSIZE)."""
 PackedData = Annotated[bytes, ListField(number_of_elements("I"), 1, bytes, bytes)]
-"""Bytes that directly follow their length."""
+"""Length-prefixed bytes, without padding."""
 
 
 class Request(IntEnum):
@@ -84,7 +84,7 @@ class Track(IntFlag):
 
 
 class InfoFlag(IntFlag):
-    """Bits of getinfo's flags: the first six describe the local daemon, the rest the node asked for."""
+    """The flags of an Info. The first six describe the local daemon, and the rest describe the requested node."""
 
     TWO_NODE = 1
     QUORATE = 2
@@ -111,7 +111,7 @@ QdeviceName = Annotated[str, Field("255sx", _pack_name, decode_text)]
 
 @message(REQUEST, Request.GETINFO, "votequorum_getinfo")
 class GetinfoRequest(NamedTuple):
-    """Ask for a node's votes; nodeid 0 is the local node."""
+    """Request a node's votes; nodeid 0 is the local node."""
 
     nodeid: U32
 
@@ -133,7 +133,7 @@ class SetvotesRequest(NamedTuple):
 
 @message(REQUEST, Request.TRACKSTART, "votequorum_trackstart")
 class TrackstartRequest(NamedTuple):
-    """Ask for events; ``context`` is echoed in each, ``flags`` are Track bits."""
+    """Subscribe to events. Each echoes ``context``; ``flags`` are Track bits."""
 
     context: U64
     flags: U32
@@ -141,7 +141,7 @@ class TrackstartRequest(NamedTuple):
 
 @message(REQUEST, Request.TRACKSTOP, "votequorum_trackstop")
 class TrackstopRequest(NamedTuple):
-    """Ask for no more events."""
+    """Unsubscribe from events."""
 
 
 @message(REQUEST, Request.QDEVICE_REGISTER, "votequorum_qdevice_register")
@@ -153,14 +153,14 @@ class QdeviceRegisterRequest(NamedTuple):
 
 @message(REQUEST, Request.QDEVICE_UNREGISTER, "votequorum_qdevice_unregister")
 class QdeviceUnregisterRequest(NamedTuple):
-    """End a quorum device's registration."""
+    """Unregister a quorum device."""
 
     name: QdeviceName
 
 
 @message(REQUEST, Request.QDEVICE_UPDATE, "votequorum_qdevice_update")
 class QdeviceUpdateRequest(NamedTuple):
-    """Rename a quorum device. The names follow one another without padding."""
+    """Rename a quorum device. There is no padding between the names."""
 
     old_name: Annotated[str, Field("255s", _pack_name, decode_text)]
     new_name: Annotated[str, Field("255s2x", _pack_name, decode_text)]
@@ -168,7 +168,7 @@ class QdeviceUpdateRequest(NamedTuple):
 
 @message(REQUEST, Request.QDEVICE_POLL, "votequorum_qdevice_poll")
 class QdevicePollRequest(NamedTuple):
-    """Say that the device is alive. The ring id says for which membership it votes."""
+    """Report that the device is alive. The ring id identifies the membership that its vote applies to."""
 
     name: QdeviceName
     cast_vote: Flag
@@ -178,7 +178,7 @@ class QdevicePollRequest(NamedTuple):
 
 @message(REQUEST, Request.QDEVICE_MASTER_WINS, "votequorum_qdevice_master_wins")
 class QdeviceMasterWinsRequest(NamedTuple):
-    """Let the device's side win alone, or no longer."""
+    """Set whether the device's vote alone makes a partition quorate."""
 
     name: QdeviceName
     allow: Flag
@@ -286,7 +286,7 @@ class SetExtraInfoRequest(NamedTuple):
 
 @message(REQUEST, Request.GET_EXTRA_INFO, "votequorum_get_qdevice_extra_info")
 class GetExtraInfoRequest(NamedTuple):
-    """Ask for a node's extra information."""
+    """Request a node's extra information."""
 
     nodeid: U32
 
@@ -300,7 +300,7 @@ class ExtraInfoResponse(NamedTuple):
 
 @message(RESPONSE, Response.EXTRA_INFO, "votequorum extra info event")
 class ExtraInfoNotification(NamedTuple):
-    """A node's quorum device has set its extra information, or cleared it."""
+    """A node's quorum device has set or cleared its extra information."""
 
     context: U64
     nodeid: U32
@@ -311,7 +311,7 @@ Event = QuorumNotification | ExpectedVotesNotification | NodeListNotification | 
 
 
 def decode_event(octets: Buffer) -> Event:
-    """One event of the event ring; MessageError where the id is unknown or the message short."""
+    """Decode an event. Raises MessageError if its id is unknown or it is truncated."""
     event: Event = decode_event_of(
         (QuorumNotification, ExpectedVotesNotification, NodeListNotification, ExtraInfoNotification), octets
     )
