@@ -1,4 +1,4 @@
-"""The cfg library: ``Cfg`` blocks, ``AsyncCfg`` is for asyncio.
+"""The blocking cfg client.
 
 Source: corosync/cfg.h, docs/protocol/client-api.md §6.
 """
@@ -46,7 +46,8 @@ class Cfg(BlockingLibrary[ShutdownRequested]):
         )
 
     def ring_status(self) -> tuple[Interface, ...]:
-        """Return this node's links: number and address as name, and the state as text ("OK" for udp and udpu).
+        """Return this node's links. Each has its number and address as ``name``, and a textual ``status`` ("OK" for udp and
+        udpu).
 
         C: corosync_cfg_ring_status_get. Raises TryAgain, LibraryError.
         """

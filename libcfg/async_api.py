@@ -1,4 +1,4 @@
-"""``AsyncCfg``: the cfg library for asyncio. A module of its own, since asyncio takes long to load."""
+"""The asyncio cfg client. It is a separate module because asyncio is slow to import."""
 
 from __future__ import annotations
 

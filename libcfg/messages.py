@@ -1,4 +1,4 @@
-"""The cfg library's messages, both directions.
+"""The IPC requests, responses and events of the cfg service.
 
 Source: corosync/cfg.h, docs/protocol/client-api.md §6 and §11.
 """
@@ -31,16 +31,16 @@ from coroipc.layouts import (
 from coroipc.messages import status_of
 
 LINK_SLOTS: Final = 8
-"""Links in a node status, always all of them (CFG_MAX_LINKS)."""
+"""The fixed number of link slots in a node status (CFG_MAX_LINKS)."""
 INTERFACE_SLOTS: Final = 16
-"""Interfaces in a ring status, always all of them."""
+"""The fixed number of interface slots in a ring status."""
 AF_INET: Final = 2
 AF_INET6: Final = 10
-"""Address families as Linux numbers them; this module is also read by an engine, which imports no sockets."""
+"""Linux's address family numbers. They are defined here because engines use this module and must not import ``socket``."""
 REASON_LIMIT: Final = 255
-"""Longest reason of a kill in bytes, without its NUL."""
+"""The maximum length of a kill reason in bytes, excluding the NUL."""
 NODE_STATUS_VERSION: Final = 1
-"""The one version of the node status structure (CFG_NODE_STATUS_V1)."""
+"""The only version of the node status structure (CFG_NODE_STATUS_V1)."""
 
 
 class Request(IntEnum):
@@ -93,7 +93,7 @@ _ADDRESS_SIZE: Final = 16
 
 
 def _array(text: str, size: int) -> bytes:
-    """A character array that always ends with NUL."""
+    """Encode text as a fixed-size, NUL-terminated character array, truncating it if necessary."""
     return encode_text(text)[: size - 1].ljust(size, b"\0")
 
 
@@ -125,19 +125,19 @@ def _unpack_interfaces(count: int, names: bytes, states: bytes) -> tuple[Interfa
 
 @message(REQUEST, Request.RING_STATUS_GET, "corosync_cfg_ring_status_get")
 class RingStatusRequest(NamedTuple):
-    """Ask for the state of this node's links."""
+    """Request the status of this node's links."""
 
 
 @message(RESPONSE, Response.RING_STATUS_GET, "corosync_cfg_ring_status_get")
 class RingStatusResponse(NamedTuple):
-    """This node's links. All slots travel; interfaces past the last are left out."""
+    """This node's links, truncated to INTERFACE_SLOTS. The response has a fixed size."""
 
     interfaces: Annotated[tuple[Interface, ...], Field("I4x2048s8192s", _pack_interfaces, _unpack_interfaces)] = ()
 
 
 @message(REQUEST, Request.RING_REENABLE, "corosync_cfg_ring_reenable")
 class RingReenableRequest(NamedTuple):
-    """A request of the redundant rings of old."""
+    """Re-enable redundant rings (obsolete)."""
 
 
 def _pack_reason(reason: str) -> tuple[int, bytes]:
@@ -148,12 +148,12 @@ def _pack_reason(reason: str) -> tuple[int, bytes]:
 
 
 Reason = Annotated[str, Field("H256s6x", _pack_reason, lambda length, text: decode_text(text[:length]))]
-"""A text whose length counts its NUL."""
+"""A string whose length field includes the NUL."""
 
 
 @message(REQUEST, Request.KILL_NODE, "corosync_cfg_kill_node")
 class KillNodeRequest(NamedTuple):
-    """End the daemon of a member."""
+    """Kill a member's daemon."""
 
     nodeid: U32
     reason: Reason
@@ -175,7 +175,7 @@ class ReplytoShutdownRequest(NamedTuple):
 
 @message(REQUEST, Request.GET_NODE_ADDRS, "corosync_cfg_get_node_addrs")
 class GetNodeAddrsRequest(NamedTuple):
-    """Ask for a node's addresses; nodeid 0 is the local node."""
+    """Request a node's addresses; nodeid 0 is the local node."""
 
     nodeid: U32
 
@@ -186,22 +186,22 @@ def _split_addresses(data: bytes) -> tuple[bytes, ...]:
 
 @message(RESPONSE, Response.GET_NODE_ADDRS, "corosync_cfg_get_node_addrs")
 class GetNodeAddrsResponse(NamedTuple):
-    """A node's addresses, each in 16 bytes, all of one address family."""
+    """A node's addresses. Each occupies 16 bytes, and all have the same family."""
 
     family: PackedU32 = 0
     addresses: Annotated[tuple[bytes, ...], ListField(number_of_elements("I"), _ADDRESS_SIZE, b"".join, _split_addresses)] = ()
 
     @classmethod
     def from_text(cls, addresses: tuple[str, ...]) -> Self:
-        """Of addresses as text; the family is the first one's. Raises ValueError for what is no address."""
-        import ipaddress  # Only the engine needs it.
+        """Build a response from textual addresses, using the family of the first. Raises ValueError for an invalid address."""
+        import ipaddress  # Imported lazily to keep client startup fast.
 
         parsed = [ipaddress.ip_address(text) for text in addresses]
         family = AF_INET6 if parsed and parsed[0].version == 6 else AF_INET
         return cls(family if parsed else 0, tuple(address.packed.ljust(_ADDRESS_SIZE, b"\0") for address in parsed))
 
     def as_text(self) -> tuple[str, ...]:
-        """The addresses as text. Raises MessageError for a family that is neither IPv4 nor IPv6."""
+        """Return the addresses as text. Raises MessageError if the family is neither IPv4 nor IPv6."""
         length = {AF_INET: 4, AF_INET6: 16}.get(self.family)
         if length is None and self.addresses:
             raise MessageError(f"corosync_cfg_get_node_addrs: unknown address family {self.family}")
@@ -212,7 +212,7 @@ class GetNodeAddrsResponse(NamedTuple):
 
 @message(REQUEST, Request.LOCAL_GET, "corosync_cfg_local_get")
 class LocalGetRequest(NamedTuple):
-    """Ask for the daemon's node id."""
+    """Request the local node id."""
 
 
 @message(RESPONSE, Response.LOCAL_GET, "corosync_cfg_local_get")
@@ -224,17 +224,17 @@ class LocalGetResponse(NamedTuple):
 
 @message(REQUEST, Request.RELOAD_CONFIG, "corosync_cfg_reload_config")
 class ReloadConfigRequest(NamedTuple):
-    """Make every node read its configuration file again."""
+    """Make every node reload its configuration file."""
 
 
 @message(REQUEST, Request.REOPEN_LOG_FILES, "corosync_cfg_reopen_log_files")
 class ReopenLogFilesRequest(NamedTuple):
-    """Make this node's daemon open its log files anew."""
+    """Make the local daemon reopen its log files."""
 
 
 @message(REQUEST, Request.NODE_STATUS_GET, "corosync_cfg_node_status_get")
 class NodeStatusRequest(NamedTuple):
-    """Ask how this node sees another one."""
+    """Request this node's view of another node."""
 
     nodeid: U32
     version: U32 = NODE_STATUS_VERSION
@@ -276,7 +276,7 @@ def _unpack_version(version: int) -> int:
     order=("version", "nodeid", "reachable", "remote", "external", "onwire_minimum", "onwire_maximum", "onwire_version", "links"),
 )
 class NodeStatus(NamedTuple):
-    """How this node sees another one. ``links`` always has eight records."""
+    """This node's view of another node. ``links`` always has eight entries."""
 
     nodeid: PackedU32 = 0
     reachable: PackedFlag = False
@@ -300,19 +300,19 @@ class NodeStatus(NamedTuple):
 
 @message(RESPONSE, Response.NODE_STATUS_GET, "corosync_cfg_node_status_get", size=32)
 class NodeStatusError(NamedTuple):
-    """What answers a node status request that fails."""
+    """The response to a failed node status request."""
 
 
 @message(REQUEST, Request.TRACKSTART, "corosync_cfg_trackstart")
 class TrackstartRequest(NamedTuple):
-    """Have a say in shutdowns. The flags are ignored."""
+    """Subscribe to shutdown requests. The flags are ignored."""
 
     flags: U8 = 0
 
 
 @message(REQUEST, Request.TRACKSTOP, "corosync_cfg_trackstop")
 class TrackstopRequest(NamedTuple):
-    """Have no say in shutdowns any more."""
+    """Unsubscribe from shutdown requests."""
 
 
 @message(RESPONSE, Response.TEST_SHUTDOWN, "corosync_cfg shutdown event")
@@ -321,7 +321,7 @@ class ShutdownRequested(NamedTuple):
 
     flags: U32
     status: Annotated[int, Field("", lambda status: (), lambda: Status.OK)] = Status.OK
-    """From the header. TIMEOUT means that the vote has ended without this client's reply."""
+    """The status from the header. TIMEOUT means that the vote has ended without this client's reply."""
 
     def encode(self) -> bytes:
         """Return the IPC message."""
@@ -334,6 +334,6 @@ class ShutdownRequested(NamedTuple):
 
 
 def decode_event(octets: Buffer) -> ShutdownRequested:
-    """One event of the event ring; MessageError where the id is unknown or the message short."""
+    """Decode an event. Raises MessageError if its id is unknown or it is truncated."""
     event: ShutdownRequested = decode_event_of((ShutdownRequested,), octets)
     return event._replace(status=status_of(bytes(octets)))
