@@ -1,6 +1,6 @@
-"""The calls of the simple availability manager, on one object: ``Sam``.
+"""``Sam``, the application's interface to the simple availability manager.
 
-Source: sam_overview(3) and its pages, docs/protocol/client-api.md §7.
+Source: sam_overview(3) and related pages, docs/protocol/client-api.md §7.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ class Sam:
         :param server_user: Name or uid of the daemon's user, if neither root nor the caller. Default: ``COROSYNC_SERVER_USER``.
         """
         self._options = Options(timeout=timeout, instance=instance, socket_directory=socket_directory, server_user=server_user)
-        self._lock = threading.RLock()  # Reentrant: the handler of the warning signal may call too.
+        self._lock = threading.RLock()  # Reentrant, because the handler of the warning signal may make calls too.
         self._state = State.NEW
         self._settings = Settings(0, Policy.QUIT)
         self._quorum: QuorumWatch | None = None
@@ -206,7 +206,10 @@ class Sam:
 
     @contextmanager
     def _call(self, name: str) -> Iterator[None]:
-        """Around a call: one at a time, and the program is in the call's next state when it has succeeded. Raises BadHandle."""
+        """Serialise an API call, and apply its state transition if it succeeds.
+
+        Raises BadHandle if the state forbids the call.
+        """
         if self._inherited():
             raise InheritedConnection(f"{name}: the supervised process is {self._supervised_pid}")
         with self._lock:
@@ -215,10 +218,10 @@ class Sam:
             if after is None:
                 raise BadHandle(f"{name}: the program is {before.value}")
             yield
-            if after != before:  # Else a signal's handler may have called too, and changed it.
+            if after != before:  # Otherwise keep the state, which a signal handler may have changed meanwhile.
                 self._state = after
 
     def _tell(self, message: Message) -> None:
-        """Tell the supervisor; before there is one, it is enough that this process knows."""
+        """Send a message to the supervisor. Before ``register`` there is none, and it later inherits the settings."""
         if self._program is not None:
             self._program.tell(message)

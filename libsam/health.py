@@ -1,4 +1,4 @@
-"""Event-driven health checking: a thread that sends the heartbeats as long as a callback says that the program is well.
+"""Event-driven health checking: a thread sends heartbeats for as long as a callback reports that the process is healthy.
 
 Source: sam_hc_callback_register(3), docs/protocol/client-api.md §7.2.
 """
@@ -12,17 +12,20 @@ from typing import Final
 from coroipc.errors import BadHandle, LibraryError
 
 HealthCheck = Callable[[], bool]
-"""True while the program is well (in C: 0). False, or an exception, ends the heartbeats for good."""
+"""Returns True while the process is healthy (0 in C). Returning False or raising stops the heartbeats permanently."""
 
 HEARTBEATS_PER_INTERVAL: Final = 4
-"""The callback is asked once in so many heartbeats, that is, once an interval."""
+"""Heartbeats sent per interval. The callback runs once per interval."""
 
 
 class HeartbeatThread:
-    """Sends heartbeats while it is told to, and asks the callback."""
+    """A thread that sends heartbeats and periodically runs the health check."""
 
     def __init__(self, interval: float, send: Callable[[], object], check: HealthCheck) -> None:
-        """``interval``: seconds of the longest silence; ``send``: one heartbeat. Nothing is sent before ``resume``."""
+        """Start the thread, paused.
+
+        ``interval`` is the longest permitted silence in seconds, and ``send`` sends one heartbeat.
+        """
         self._pause_seconds = interval / HEARTBEATS_PER_INTERVAL
         self._send = send
         self._check = check
@@ -32,15 +35,15 @@ class HeartbeatThread:
         self._thread.start()
 
     def resume(self) -> None:
-        """Health is checked from now on."""
+        """Start or resume health checking."""
         self._sending.set()
 
     def pause(self) -> None:
-        """Health is not checked any more."""
+        """Suspend health checking."""
         self._sending.clear()
 
     def end(self) -> None:
-        """No more heartbeats, ever. Does not wait for the thread, which may be in the callback that called this."""
+        """Stop permanently. This does not join the thread, because the callback itself may be the caller."""
         self._ended.set()
         self._sending.set()
 
@@ -50,9 +53,9 @@ class HeartbeatThread:
             try:
                 self._send()
             except BadHandle:
-                continue  # Stopped meanwhile.
+                continue  # Health checking was stopped in the meantime.
             except LibraryError:
-                return  # The supervisor has gone: nobody listens.
+                return  # The supervisor has exited.
             sent += 1
             if sent % HEARTBEATS_PER_INTERVAL == 0 and not self._check():
                 return

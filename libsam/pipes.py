@@ -1,7 +1,7 @@
-"""What a program and its supervisor say to each other, over two pipes.
+"""The protocol between a supervised process and its supervisor, over two pipes.
 
-The supervisor answers all commands but heartbeats and marks of failure with one byte, exactly once. One answer comes unasked,
-when the supervisor is ready for the program. Both ends are this library, so that the layout is its own affair.
+The supervisor acknowledges every command except HEARTBEAT and MARK_FAILED with one byte. It also sends one unsolicited byte when
+it is ready. Both ends use this library, so the format need not match the C library's.
 
 Source: docs/protocol/client-api.md §7.2, docs/protocol/services.md §7.
 """
@@ -18,11 +18,11 @@ from coroipc.errors import Busy, LibraryError, MessageError
 from libsam.policy import DATA_LIMIT
 
 READ_SIZE: Final = 1 << 20
-"""Bytes of one read: more than the pipe holds, so that one read empties it."""
+"""Larger than the pipe's capacity, so that one read drains it."""
 
 
 class Command(IntEnum):
-    """What a program says."""
+    """The commands that a supervised process sends."""
 
     START = 0
     STOP = 1
@@ -35,36 +35,35 @@ class Command(IntEnum):
 UNANSWERED: Final = frozenset({Command.HEARTBEAT, Command.MARK_FAILED})
 
 _HEAD: Final = struct.Struct("=Biq")
-"""The command, the signal's number, and the length of the data, which follow."""
+"""The command, the signal number, and the length of the data that follows."""
 _NO_DATA: Final = -1
-"""The length where there are none."""
+"""The length that encodes None."""
 _ANSWER: Final = b"\0"
 
 
 class Message(NamedTuple):
-    """A command with what belongs to it."""
+    """A command with its arguments."""
 
     command: Command
     data: bytes | None = None
-    """DATA_STORE: what to keep; None: nothing any more."""
+    """For DATA_STORE: the data to store, or None to clear it."""
     signal: int = 0
-    """WARN_SIGNAL: the signal's number."""
+    """For WARN_SIGNAL: the signal number."""
 
     def encode(self) -> bytes:
-        """The bytes on the pipe."""
+        """Encode the message for the pipe."""
         length = _NO_DATA if self.data is None else len(self.data)
         return _HEAD.pack(self.command, self.signal, length) + (self.data or b"")
 
 
 class Reader:
-    """Puts commands together from what the reads of a pipe return."""
+    """An incremental parser for the command stream."""
 
     def __init__(self) -> None:
-        """Nothing is read yet."""
         self._buffer = bytearray()
 
     def feed(self, received: bytes) -> list[Message]:
-        """The commands that are whole now. Raises MessageError for what is no command or too long."""
+        """Add received bytes and return the completed commands. Raises MessageError for an unknown or oversized command."""
         self._buffer += received
         messages = []
         while len(self._buffer) >= _HEAD.size:
@@ -81,17 +80,17 @@ class Reader:
 
 
 class ProgramEnd:
-    """The program's ends of the two pipes, which stay open as long as it lives."""
+    """The supervised process's ends of the two pipes. They stay open until it exits."""
 
     def __init__(self, commands: int, replies: int) -> None:
-        """``commands`` is written, ``replies`` read; both descriptors belong to this object."""
+        """Take ownership of the write end of the command pipe and the read end of the reply pipe."""
         self._commands = commands
         self._replies = replies
         self._answered: Command | None = None
         self._broken = False
 
     def admitted(self) -> bool:
-        """Wait for the first answer, which nothing has asked for: the supervisor is ready. False: there will be none."""
+        """Wait for the supervisor to signal that it is ready. Return False if it has closed the pipe instead."""
         try:
             self._await_answer()
         except OSError:
@@ -99,10 +98,10 @@ class ProgramEnd:
         return True
 
     def tell(self, message: Message) -> None:
-        """Send a command and take its answer, if it has one.
+        """Send a command and wait for its acknowledgement, if it has one.
 
-        A handler of a signal may call this in the middle of another call: what has no answer passes, unless data are on their
-        way; the rest is Busy. Raises LibraryError (no supervisor, or an exception broke off an earlier call), Busy.
+        A signal handler that interrupts another call may send only unacknowledged commands, and none at all during DATA_STORE.
+        Raises Busy otherwise, and LibraryError if the supervisor has exited or an exception aborted an earlier call.
         """
         if message.command not in UNANSWERED or self._answered == Command.DATA_STORE:
             self.check_idle(message.command)
@@ -115,14 +114,14 @@ class ProgramEnd:
             raise LibraryError(f"the supervisor has exited: {error}") from error
 
     def check_idle(self, command: Command) -> None:
-        """Raise Busy in the middle of a call that waits for its answer, LibraryError after one that was broken off."""
+        """Raise Busy if another call is awaiting its acknowledgement, and LibraryError if one was aborted."""
         if self._broken:
             raise LibraryError(f"{command.name}: an exception interrupted an earlier call")
         if self._answered is not None:
             raise Busy(f"{command.name} in the middle of {self._answered.name}")
 
     def close(self) -> None:
-        """Close both, which only the supervisor does with its copies."""
+        """Close both descriptors. Only the supervisor does this, with its copies."""
         os.close(self._commands)
         os.close(self._replies)
 
@@ -132,7 +131,7 @@ class ProgramEnd:
             self._write(message.encode())
             self._await_answer()
         except BaseException:
-            self._broken = True  # Half a command, or an answer, may still be on its way.
+            self._broken = True  # A partial command or an acknowledgement may still be in a pipe.
             raise
         finally:
             self._answered = None
@@ -151,20 +150,20 @@ class SupervisorEnd:
     """The supervisor's ends of the two pipes."""
 
     def __init__(self, commands: int, replies: int) -> None:
-        """``commands`` is read, ``replies`` written; both descriptors belong to this object."""
+        """Take ownership of the read end of the command pipe and the write end of the reply pipe."""
         os.set_blocking(commands, False)
         self._commands = commands
         self._replies = replies
         self._reader = Reader()
         self.at_end = False
-        """Whether the program has closed its side; no command can come any more."""
+        """Whether the supervised process has closed the command pipe."""
 
     def fileno(self) -> int:
-        """The descriptor that is readable when commands wait."""
+        """Return a descriptor that is readable while commands are pending."""
         return self._commands
 
     def commands(self) -> list[Message]:
-        """The commands that wait. Raises MessageError for what is none."""
+        """Return the pending commands. Raises MessageError for an invalid one."""
         try:
             received = os.read(self._commands, READ_SIZE)
         except BlockingIOError:
@@ -173,18 +172,18 @@ class SupervisorEnd:
         return self._reader.feed(received)
 
     def answer(self) -> None:
-        """Answer a command; nobody hears it where the program has gone."""
+        """Acknowledge a command. Does nothing if the supervised process has exited."""
         with contextlib.suppress(BrokenPipeError):
             os.write(self._replies, _ANSWER)
 
     def close(self) -> None:
-        """Close both."""
+        """Close both descriptors."""
         os.close(self._commands)
         os.close(self._replies)
 
 
 def open_pipes() -> tuple[ProgramEnd, SupervisorEnd]:
-    """Both ends, of which each process keeps one. Raises LibraryError."""
+    """Create the pipes and return both ends; each process keeps one after the fork. Raises LibraryError."""
     try:
         read_commands, write_commands = os.pipe()
         try:

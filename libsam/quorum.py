@@ -1,4 +1,4 @@
-"""The supervisor's view of quorum: a connection that is made again when the daemon comes back. No daemon is no quorum.
+"""The supervisor's view of quorum. It reconnects after a daemon restart, and assumes no quorum while disconnected.
 
 Source: sam_overview(3), docs/protocol/client-api.md §7.2.
 """
@@ -13,33 +13,33 @@ from coroipc.errors import CorosyncError
 from libquorum import Quorum, QuorumNotification, QuorumNotificationV0, Track
 
 RECONNECT_SECONDS: Final = 1.0
-"""How long after a loss, or an attempt in vain, the daemon is asked again."""
+"""The delay before reconnecting after a disconnection or a failed attempt."""
 
 
 def _notified(quorum: Quorum) -> Iterator[bool]:
-    """The states in the queued notifications, oldest first."""
+    """Yield the quorum state from each queued notification, oldest first."""
     for event in quorum.events(0.0):
         if isinstance(event, (QuorumNotification, QuorumNotificationV0)):
             yield event.quorate
 
 
 class QuorumWatch:
-    """Whether the partition is quorate, as far as this process can know."""
+    """Tracks whether the local partition is quorate."""
 
     def __init__(self, connect: Callable[[], Quorum]) -> None:
         """Connect. Raises LibraryError, TryAgain, AccessDenied."""
         self._connect = connect
         self.connection: Quorum | None = None
-        """The connection, if there is one now."""
+        """None while disconnected."""
         self.quorate = False
         self.deadline: float | None = None
-        """When ``look`` has something to do even if nothing is readable."""
+        """The time of the next reconnection attempt, if one is scheduled."""
         self._open()
 
     def look(self, now: float) -> list[bool]:
-        """Take what waits, or try to connect when it is time to; how ``quorate`` changed, in order.
+        """Process pending events or reconnect if due, and return the successive changes of ``quorate``.
 
-        Quorum that was lost and is back already is two changes: others may have acted in between.
+        Quorum that was lost and has already returned counts as two changes, since other nodes may have acted in between.
         """
         changes: list[bool] = []
         before = self.quorate
@@ -58,7 +58,7 @@ class QuorumWatch:
         return changes
 
     def close(self) -> None:
-        """End the connection."""
+        """Close the connection."""
         self.quorate = False
         if self.connection is not None:
             self.connection.close()
@@ -67,7 +67,7 @@ class QuorumWatch:
     def _open(self) -> None:
         self.connection = quorum = self._connect()
         try:
-            quorum.trackstart(Track.CHANGES)  # Before the question, so that no change falls between the two.
+            quorum.trackstart(Track.CHANGES)  # Subscribe before querying, so that no change is missed.
             self.quorate = quorum.getquorate()
             # Queued notifications may predate that reply. Read later, they would look like a loss of quorum.
             for quorate in _notified(quorum):

@@ -52,7 +52,7 @@ class supervised:  # noqa: N801  As with the standard library's context managers
         self._sam = Sam(**self._options)
 
     def __enter__(self) -> Sam:
-        """Initialise, register and start. Raises what these raise; BadHandle when entered again."""
+        """Initialise, register and start. Raises the errors of those calls, and BadHandle if entered twice."""
         sam = self._sam
         sam.initialize(self._interval_ms, self._policy)
         if self._warn_signal is not None:
@@ -64,12 +64,12 @@ class supervised:  # noqa: N801  As with the standard library's context managers
         return sam
 
     def __exit__(self, kind: type[BaseException] | None, *unused: object) -> None:
-        """Finalise, unless an exception leaves the block or the block has done it."""
+        """Finalise, unless the block raised an exception or has already finalised."""
         if kind is None and self._sam.state != State.FINALIZED:
             self._sam.finalize()
 
     def __call__(self, function: Callable[Concatenate[Sam, P], R]) -> Callable[P, R]:
-        """Decorate: each call of the function is a supervised block of its own."""
+        """Wrap a function so that each call runs in its own supervised block."""
 
         @functools.wraps(function)
         def run(*args: P.args, **kwargs: P.kwargs) -> R:

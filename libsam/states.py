@@ -1,6 +1,6 @@
-"""Which call is possible in which state of a program: one table.
+"""The state machine that determines which API calls are allowed.
 
-Source: sam_overview(3) and its pages, docs/protocol/client-api.md §7.1.
+Source: sam_overview(3) and related pages, docs/protocol/client-api.md §7.1.
 """
 
 from __future__ import annotations
@@ -39,4 +39,4 @@ TRANSITIONS: Final[dict[str, dict[State, State]]] = {
     "sam_mark_failed": _same(State.REGISTERED, State.STARTED),
     "sam_finalize": dict.fromkeys(_LIVE, State.FINALIZED),
 }
-"""The state after each call, by its C name and the state before it; the pairs that are missing are BadHandle."""
+"""The next state, by C function name and current state. A call in any other state raises BadHandle."""

@@ -1,6 +1,6 @@
-"""What the configuration map shows of a supervised program: four keys below ``resources.process.<pid>.``
+"""Publishes a supervised process's status as four keys under ``resources.process.<pid>.`` in the configuration map.
 
-A map that goes away while the program runs is no reason to end it: all keys are written anew when the map is back.
+Losing the connection to the daemon does not affect the process. All keys are rewritten after reconnecting.
 
 Source: sam_overview(3), docs/protocol/client-api.md §7.3.
 """
@@ -22,12 +22,12 @@ STATES: Final[dict[Phase, str]] = {
     Phase.WAITING: "waiting for quorum",
     Phase.RUNNING: "running",
 }
-"""The key ``state``; the other phases leave it as it is."""
+"""The value of the ``state`` key for each phase. Other phases leave it unchanged."""
 FAILED: Final = "failed"
 
 
 class StatusKeys:
-    """The keys of one program, written by its supervisor."""
+    """The status keys of one process, written by its supervisor."""
 
     def __init__(self, connect: Callable[[], Cmap], pid: int) -> None:
         """Connect; ``pid`` is the supervisor's. Raises LibraryError, TryAgain, AccessDenied."""
@@ -35,10 +35,10 @@ class StatusKeys:
         self._prefix = f"resources.process.{pid}."
         self._values: dict[str, Plain] = {}
         self.connection: Cmap | None = connect()
-        """The connection, if there is one now."""
+        """None while disconnected."""
 
     def register(self, settings: Settings) -> None:
-        """The first instance is about to be forked. Raises what cmap_set raises."""
+        """Write the initial keys before the first instance is forked. Raises the errors of ``Cmap.set``."""
         self._values = {
             "recovery": "restart" if settings.policy & Policy.RESTART else "quit",
             "poll_period": settings.interval_ms,
@@ -49,23 +49,23 @@ class StatusKeys:
         self._write(self.connection, self._values)
 
     def touch(self) -> None:
-        """The program has said something."""
+        """Set ``last_updated`` to the current time."""
         self._update("last_updated", time.monotonic_ns())
 
     def show(self, state: str) -> None:
-        """The program has another state."""
+        """Set the ``state`` key if it has changed."""
         if self._values.get("state") != state:
             self._update("state", state)
 
     def remove(self) -> None:
-        """The program has ended as it should."""
+        """Delete the keys, ignoring errors."""
         with contextlib.suppress(CorosyncError):
             self.connection = self.connection or self._connect()
             for name in self._values:
                 self.connection.delete(self._prefix + name)
 
     def close(self) -> None:
-        """End the connection; the keys stay."""
+        """Close the connection, leaving the keys in place."""
         if self.connection is not None:
             self.connection.close()
             self.connection = None
@@ -77,12 +77,12 @@ class StatusKeys:
                 self._write(self.connection, {name: value})
                 return
             except CorosyncError:
-                self.close()  # The daemon has gone, and may be back already.
+                self.close()  # The daemon has stopped, but may already have restarted.
         try:
             self.connection = self._connect()
             self._write(self.connection, self._values)
         except CorosyncError:
-            self.close()  # The next update tries again, with all keys.
+            self.close()  # The next update retries with all keys.
 
     def _write(self, cmap: Cmap, values: dict[str, Plain]) -> None:
         for name, value in values.items():

@@ -1,7 +1,7 @@
-"""When a program is warned, killed, started again or let go: one table, without I/O or a clock.
+"""The supervisor's state machine, which decides when to warn, kill or restart a process. It uses no I/O and no clock.
 
-Where this differs from the C library, it is on purpose: a program that was warned because quorum was lost cannot put off its end
-with heartbeats; without an interval it gets WARNED_SECONDS; and checks that are started again begin afresh.
+It deliberately differs from the C library in three ways. Heartbeats cannot postpone the kill that follows a loss of quorum.
+Without an interval, that kill comes after WARNED_SECONDS. Restarting health checks clears an earlier warning.
 
 Source: sam_overview(3), docs/protocol/client-api.md §7.2, docs/protocol/services.md §7.
 """
@@ -14,11 +14,11 @@ from typing import Final
 from libsam.policy import Policy, Settings
 
 WARNED_SECONDS: Final = 1.0
-"""How long a program that lost quorum may live on after its warning, where no interval says it."""
+"""The grace period between the warning and the kill after a loss of quorum, if no interval is set."""
 
 
 class Phase(Enum):
-    """What the supervisor knows of one instance of the program."""
+    """The supervision state of one instance."""
 
     STOPPED = "its health is not checked"
     WAITING = "its start waits for quorum"
@@ -29,7 +29,7 @@ class Phase(Enum):
 
 
 class Input(Enum):
-    """What happens to an instance."""
+    """The events that drive the state machine."""
 
     START = "it asks for checks"
     STOP = "it asks for no more checks"
@@ -43,7 +43,7 @@ class Input(Enum):
 
 
 class Action(Enum):
-    """What the supervisor has to do."""
+    """The action that the supervisor must take after a transition."""
 
     NOTHING = "nothing"
     REPLY = "answer the command"
@@ -52,7 +52,7 @@ class Action(Enum):
 
 
 class Verdict(Enum):
-    """What follows the end of an instance."""
+    """The supervisor's response to an instance's exit."""
 
     RESTART = "the next instance"
     QUIT = "the end: the program had no checks on"
@@ -64,7 +64,7 @@ _CHECKED: Final = (Phase.RUNNING, Phase.WARNED, Phase.LEAVING)
 
 TABLE: Final[dict[tuple[Phase, Input], tuple[Phase, Action]]] = {
     (Phase.STOPPED, Input.START): (Phase.WAITING, Action.NOTHING),
-    # The handler of a signal may send one while ``stop`` waits for its answer.
+    # A signal handler may send a heartbeat while ``stop`` is awaiting its acknowledgement.
     (Phase.STOPPED, Input.HEARTBEAT): (Phase.STOPPED, Action.NOTHING),
     (Phase.STOPPED, Input.QUORATE): (Phase.STOPPED, Action.NOTHING),
     (Phase.STOPPED, Input.NOT_QUORATE): (Phase.STOPPED, Action.NOTHING),
@@ -83,26 +83,26 @@ TABLE: Final[dict[tuple[Phase, Input], tuple[Phase, Action]]] = {
     **{(phase, each): (Phase.KILLED, Action.KILL) for phase in Phase for each in (Input.MARK_FAILED, Input.BREACH)},
     **{(Phase.KILLED, each): (Phase.KILLED, Action.NOTHING) for each in Input},
 }
-"""What each input leads to. A command that is missing for a phase is a breach."""
+"""The transition table. A command that is not listed for a phase is a protocol violation (BREACH)."""
 
 _SIGNS_OF_LIFE: Final = frozenset({Input.START, Input.STOP, Input.HEARTBEAT, Input.SETTING})
 _REARMED: Final = (Phase.RUNNING, Phase.WARNED)
 
 
 class Supervision:
-    """The supervisor's view of one instance, from its fork to its end."""
+    """The state machine for one instance, from its fork to its exit."""
 
     def __init__(self, settings: Settings, *, quorate: bool) -> None:
-        """``quorate``: the partition's state; without the policy QUORUM it does not matter."""
+        """``quorate`` is the initial quorum state. It is ignored without the QUORUM policy."""
         self._settings = settings
         self._marked_failed = False
         self.quorate = quorate or not settings.policy & Policy.QUORUM
         self.phase = Phase.STOPPED
         self.deadline: float | None = None
-        """When TIMEOUT is due, on the clock of ``step``."""
+        """The time at which TIMEOUT is due, on the clock passed to ``step``."""
 
     def step(self, happened: Input, now: float) -> Action:
-        """Take an input at the time ``now`` (seconds)."""
+        """Process an input at time ``now`` (in seconds), and return the action to take."""
         if happened in (Input.QUORATE, Input.NOT_QUORATE):
             self.quorate = happened == Input.QUORATE
         self._marked_failed |= happened == Input.MARK_FAILED
@@ -115,7 +115,7 @@ class Supervision:
         return action
 
     def verdict(self) -> Verdict:
-        """What follows, now that the instance has ended."""
+        """Decide what to do after the instance has exited."""
         if self.phase in (Phase.STOPPED, Phase.WAITING):
             return Verdict.QUIT
         restart = self._settings.policy & Policy.RESTART and not self._marked_failed

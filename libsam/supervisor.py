@@ -1,7 +1,7 @@
-"""The supervisor: it forks the program, waits for what the program, quorum and the clock say, and forks the next instance.
+"""The supervisor process, which forks the application, monitors it and restarts it on failure.
 
-It sleeps in one place, a poll of the command pipe, the program's pidfd and the quorum connection. The end of the program is what
-the pidfd says: other processes may hold copies of the pipes.
+It blocks in a single poll of the command pipe, the child's pidfd and the quorum connection. It detects the child's exit through
+the pidfd, because other processes may hold the pipes open.
 
 Source: sam_overview(3), docs/protocol/client-api.md §7.2.
 """
@@ -28,9 +28,9 @@ from libsam.status_keys import FAILED, STATES, StatusKeys
 from libsam.supervision import Action, Input, Phase, Supervision, Verdict
 
 KILLED_STATUS: Final = 128
-"""A program that a signal ended gives this plus the signal's number, as in a shell (the C library: 0, a success)."""
+"""Added to the signal number for the exit status of a killed child, as in a shell. The C library exits with 0 instead."""
 SUPERVISOR_FAILURE: Final = 70
-"""Exit status of a supervisor that could not go on (sysexits' "internal software error")."""
+"""The exit status after an internal error in the supervisor (EX_SOFTWARE)."""
 
 _INPUTS: Final[dict[Command, Input]] = {
     Command.START: Input.START,
@@ -44,7 +44,7 @@ _INPUTS: Final[dict[Command, Input]] = {
 
 @dataclass(frozen=True, slots=True)
 class _Instance:
-    """A running instance, as its supervisor holds it."""
+    """The supervisor's handles for a running instance."""
 
     pid: int
     pidfd: int
@@ -52,22 +52,22 @@ class _Instance:
 
 
 class Supervisor:
-    """What stays behind in ``sam_register``."""
+    """The parent side of ``sam_register``."""
 
     def __init__(self, settings: Settings, quorum: QuorumWatch | None, record: StatusKeys | None) -> None:
-        """``quorum`` and ``record`` are there when the policy asks for them."""
+        """``quorum`` and ``record`` are None unless the policy includes QUORUM and CMAP respectively."""
         self._settings = settings
         self._quorum = quorum
         self._status_keys = record
 
     def register(self) -> ProgramEnd:
-        """Fork the program, again after each failure. Returns in the instances only: the supervisor ends with the last of them.
+        """Fork the application, and again after each failure. Only the children return; the supervisor exits with the last one.
 
-        Raises LibraryError when the first fork is not possible, and what the map's errors stand for.
+        Raises LibraryError if the first fork fails, and any error from writing the status keys.
         """
         if self._status_keys is not None:
             self._status_keys.register(self._settings)
-        # A handler that raises between a fork and the guard in ``_supervise`` would let the supervisor run the program.
+        # Block signals: if a handler raised between the fork and the try in ``_supervise``, the parent would run the application.
         mask = signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
         try:
             pipes, instance = self._fork()
@@ -79,7 +79,10 @@ class Supervisor:
             signal.pthread_sigmask(signal.SIG_SETMASK, mask)
 
     def _supervise(self, instance: _Instance, mask: set[signal.Signals | int]) -> ProgramEnd:
-        """Attend one instance after the other. No exception leaves the supervisor: its caller lives in another process now."""
+        """Supervise successive instances.
+
+        No exception may propagate in the parent, since the calling code now runs in the child.
+        """
         try:
             while True:
                 signal.pthread_sigmask(signal.SIG_SETMASK, mask)
@@ -105,11 +108,11 @@ class Supervisor:
         os._exit(SUPERVISOR_FAILURE)
 
     def _fork(self) -> tuple[ProgramEnd, _Instance | None]:
-        """The next instance: its end of the pipes and, in the supervisor alone, what is needed to attend it."""
+        """Fork an instance. Return its end of the pipes, and its handles in the parent or None in the child."""
         for stream in (sys.stdout, sys.stderr):
             with contextlib.suppress(OSError, ValueError):
                 if stream is not None:
-                    stream.flush()  # What is buffered here would be written by both.
+                    stream.flush()  # Otherwise both processes would write the buffered output.
         program, supervisor = open_pipes()
         settings = self._settings
         before, pid = settings.instance, 0
@@ -124,7 +127,7 @@ class Supervisor:
             program.close()
             supervisor.close()
             if pid > 0:
-                os.waitpid(pid, 0)  # It was not admitted, and ends at once.
+                os.waitpid(pid, 0)  # The child exits as soon as it sees the closed pipe.
             settings.instance = before
             raise LibraryError(f"sam_register: {error}") from error
         program.close()
@@ -132,7 +135,7 @@ class Supervisor:
         return program, instance
 
     def _enter(self, program: ProgramEnd, supervisor: SupervisorEnd) -> None:
-        """In an instance: become the program, once the supervisor is ready."""
+        """Wait in the child until the supervisor is ready, and exit if it has failed."""
         try:
             supervisor.close()
             admitted = program.admitted()
@@ -142,7 +145,7 @@ class Supervisor:
             os._exit(SUPERVISOR_FAILURE)
 
     def _attend(self, instance: _Instance) -> tuple[Verdict, int]:
-        """From an instance's fork to its end: what follows, and the exit status that it stands for."""
+        """Monitor an instance until it exits. Return the verdict and its exit status."""
         supervision = Supervision(self._settings, quorate=self._quorum is not None and self._quorum.quorate)
         try:
             while instance.pidfd not in self._wait(instance, supervision):
@@ -152,14 +155,14 @@ class Supervisor:
                     self._step(instance, supervision, Input.TIMEOUT)
                 for quorate in self._quorum.look(now) if self._quorum is not None else ():
                     self._step(instance, supervision, Input.QUORATE if quorate else Input.NOT_QUORATE)
-            self._hear(instance, supervision)  # Its final messages, such as STOP, decide what its end means.
+            self._hear(instance, supervision)  # Its final messages, such as STOP, determine whether the exit is a failure.
             return supervision.verdict(), _exit_status(instance.pid)
         finally:
             os.close(instance.pidfd)
             instance.pipes.close()
 
     def _wait(self, instance: _Instance, supervision: Supervision) -> set[int]:
-        """Sleep until something is readable or due; the descriptors that are readable."""
+        """Wait for input or the next deadline, and return the readable descriptors."""
         poll = select.poll()
         poll.register(instance.pidfd, select.POLLIN)
         if not instance.pipes.at_end:
@@ -174,7 +177,7 @@ class Supervisor:
         return {descriptor for descriptor, _ in poll.poll(timeout)}
 
     def _hear(self, instance: _Instance, supervision: Supervision) -> None:
-        """Take the commands that wait."""
+        """Process the pending commands."""
         try:
             for message in instance.pipes.commands():
                 self._keep(message)
@@ -185,7 +188,7 @@ class Supervisor:
             self._step(instance, supervision, Input.BREACH)
 
     def _keep(self, message: Message) -> None:
-        """The next instance inherits it."""
+        """Record a changed setting for the next instance to inherit."""
         if message.command == Command.DATA_STORE:
             self._settings.data = message.data
         elif message.command == Command.WARN_SIGNAL:
@@ -194,7 +197,8 @@ class Supervisor:
     def _step(self, instance: _Instance, supervision: Supervision, happened: Input) -> None:
         action = supervision.step(happened, time.monotonic())
         if self._status_keys is not None and supervision.phase in STATES:
-            self._status_keys.show(STATES[supervision.phase])  # Before the answer: whoever was answered finds it in the map.
+            # Update the map before replying, so that the caller sees the new state.
+            self._status_keys.show(STATES[supervision.phase])
         if action == Action.REPLY:
             instance.pipes.answer()
         elif action == Action.WARN:
@@ -203,7 +207,7 @@ class Supervisor:
             pidfd_send_signal(instance.pidfd, signal.SIGKILL)
 
     def _part(self, verdict: Verdict) -> None:
-        """Send the final messages to the daemon."""
+        """Remove the status keys or mark them as failed, and disconnect from the daemon."""
         if self._quorum is not None:
             self._quorum.close()
         if verdict == Verdict.QUIT:
@@ -213,16 +217,16 @@ class Supervisor:
             self._status_keys.close()
 
     def _forget(self) -> None:
-        """Nothing in the map is left of a program that has not failed."""
+        """Remove the status keys and close the map connection."""
         if self._status_keys is not None:
             self._status_keys.remove()
             self._status_keys.close()
 
 
 def _exit_status(pid: int) -> int:
-    """Reap an instance that has ended."""
+    """Reap an instance and return its exit status."""
     try:
         status = os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
     except ChildProcessError:
-        return SUPERVISOR_FAILURE  # The program ignores SIGCHLD, so that the kernel keeps no status for its parent.
+        return SUPERVISOR_FAILURE  # The application ignores SIGCHLD, so the kernel has discarded the status.
     return status if status >= 0 else KILLED_STATUS - status
