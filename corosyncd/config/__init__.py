@@ -1,1 +1,1 @@
-"""Configuration files: read, checked whole, turned into typed keys."""
+"""Parses and validates configuration files, and converts them to typed keys."""

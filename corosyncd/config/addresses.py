@@ -13,12 +13,12 @@ INTERFACE_UP = 1
 
 
 def default_ip_version(transport: str) -> str:
-    """What applies without ``totem.ip_version``."""
+    """Return the default of ``totem.ip_version`` for a transport."""
     return "ipv4" if transport == "udp" else "ipv6-4"
 
 
 def unusable(address: str) -> tuple[str, str] | None:
-    """Why no node can have this numeric address, and what is allowed instead."""
+    """If a numeric address is unusable for a node, return the error message and a description of what is allowed."""
     numeric = ip_address(address.partition("%")[0])
     if numeric.is_link_local and numeric.version == 6 and "%" not in address:
         return f"{address} is valid on one interface only; name it, as in {address}%eth0", "an address with its interface"
@@ -28,7 +28,7 @@ def unusable(address: str) -> tuple[str, str] | None:
 
 
 def is_elsewhere(address: str) -> bool:
-    """Whether a numeric address belongs to no interface of this host, so that nothing can be bound to it."""
+    """Return whether a numeric address cannot be bound because no local interface has it."""
     (family, kind, _, _, target), *_ = socket.getaddrinfo(address, 0, type=socket.SOCK_DGRAM, flags=socket.AI_NUMERICHOST)
     with socket.socket(family, kind) as sock:
         try:
@@ -39,13 +39,13 @@ def is_elsewhere(address: str) -> bool:
 
 
 class _SocketAddress(ctypes.Structure):
-    """The start of struct sockaddr_in or sockaddr_in6."""
+    """The leading fields of struct sockaddr_in or sockaddr_in6."""
 
     _fields_ = (("family", ctypes.c_ushort), ("data", ctypes.c_ubyte * 26))
 
 
 class _InterfaceAddress(ctypes.Structure):
-    """The start of struct ifaddrs, getifaddrs(3)."""
+    """The leading fields of struct ifaddrs; see getifaddrs(3)."""
 
 
 _InterfaceAddress._fields_ = (
@@ -55,28 +55,28 @@ _InterfaceAddress._fields_ = (
     ("address", ctypes.POINTER(_SocketAddress)),
 )
 
-# Where sockaddr_in and sockaddr_in6 keep the address, behind their family.
+# The address's position in sockaddr_in and sockaddr_in6, relative to the end of the family field.
 _PLACES: dict[int, slice] = {socket.AF_INET: slice(2, 6), socket.AF_INET6: slice(6, 22)}
 _SCOPE = slice(22, 26)
-"""Where sockaddr_in6 keeps the interface of a link-local address."""
+"""The position of sin6_scope_id, which identifies a link-local address's interface."""
 
 
 def interface_addresses() -> list[str]:
-    """The numeric addresses of all interfaces that are up, in the kernel's order; link-local ones as ``fe80::1%eth0``."""
+    """Return the addresses of all interfaces that are up, in kernel order. Link-local ones look like ``fe80::1%eth0``."""
     return [address for _interface, address in _interfaces()]
 
 
 def interface_of(address: str) -> int:
-    """The number of the interface that is up and has this numeric address; 0 where none has."""
+    """Return the index of the active interface that has this numeric address, or 0 if there is none."""
     name = next((interface for interface, text in _interfaces() if text == address), None)
     try:
-        return socket.if_nametoindex(name.partition(":")[0]) if name else 0  # An address may have a label, as in eth0:1.
+        return socket.if_nametoindex(name.partition(":")[0]) if name else 0  # Strip a label such as eth0:1.
     except OSError:
-        return 0  # It has gone meanwhile.
+        return 0  # The interface has just been removed.
 
 
 def _interfaces() -> list[tuple[str, str]]:
-    """Name and address, for every address of an interface that is up."""
+    """Return (interface name, address) for every address of every interface that is up."""
     libc = ctypes.CDLL(None, use_errno=True)
     first = ctypes.POINTER(_InterfaceAddress)()
     if libc.getifaddrs(ctypes.byref(first)) != 0:

@@ -1,7 +1,7 @@
-"""A corosync.conf as a tree, and a tree as a corosync.conf.
+"""Parser and writer for the corosync.conf format.
 
-The grammar is that of Corosync 3.1 with all its quirks (docs/protocol/configuration.md §1). Corosync stops at the first line that
-it does not understand; here each is reported.
+The grammar is Corosync 3.1's, including its quirks (docs/protocol/configuration.md §1). Corosync stops at the first syntax error,
+whereas this parser reports them all.
 """
 
 from __future__ import annotations
@@ -16,9 +16,9 @@ from corosyncd.config.problems import Place, Problems
 from corosyncd.config.tree import MAXIMUM_ENTRIES, NOWHERE, TOO_MANY_ENTRIES, Mapping, Node, Scalar, Sequence, Span
 
 LONGEST_LINE = 510
-"""Bytes, without the end of the line."""
+"""In bytes, excluding the newline."""
 PATH_LIMIT = 255
-"""A name and those of the sections around it stay below it; so sections cannot be nested without end either."""
+"""The limit on the length of a key's full dotted path. It also bounds the nesting depth."""
 _BLANKS = " \t"
 _ENTRY = re.compile(rb"^[ \t]*+[^#\r\n]", re.MULTILINE)
 _BYTE_ORDER_MARK = b"\xef\xbb\xbf"
@@ -26,19 +26,19 @@ _BYTE_ORDER_MARK = b"\xef\xbb\xbf"
 
 @dataclass(slots=True)
 class _Section:
-    """A section that is being read."""
+    """A section that is still open."""
 
     name: Scalar
     path: str
     without_brace: bool = False
-    """It was opened by its name alone."""
+    """Whether its opening line lacked the brace."""
     entries: dict[str, list[tuple[Scalar, Node]]] = field(default_factory=dict)
 
     def add(self, key: Scalar, node: Node) -> None:
         self.entries.setdefault(key.text, []).append((key, node))
 
     def mapping(self, span: Span = NOWHERE) -> Mapping:
-        """What is given more than once becomes a list."""
+        """Convert the section to a Mapping. Repeated keys become a Sequence."""
         entries = []
         for given in self.entries.values():
             key, node = given[0]
@@ -47,7 +47,7 @@ class _Section:
 
 
 def parse(path: str, data: bytes, problems: Problems) -> Mapping:
-    """The tree of a file's bytes. What is wrong goes to ``problems``."""
+    """Parse a file's contents into a tree, reporting errors to ``problems``."""
     root = _Section(Scalar("", Place(path, 1, 1)), "")
     stack = [root]
     if any(islice(_ENTRY.finditer(data), MAXIMUM_ENTRIES, None)):
@@ -70,13 +70,13 @@ def parse(path: str, data: bytes, problems: Problems) -> Mapping:
 
 
 def _lines(path: str, data: bytes, problems: Problems) -> Iterator[tuple[int, int, str]]:
-    """Lines that say something, with their numbers and offsets."""
+    """Yield the number, offset and text of each line, skipping blank lines and comments."""
     end = 0
     for number, line in enumerate(data.split(b"\n"), 1):
         text = line.decode("utf-8", "surrogateescape")
         offset, end = end, end + len(text) + 1
         if not line or line.startswith(b"\0"):
-            continue  # What a power failure leaves at the end of a file; Corosync takes it for an empty line.
+            continue  # A power failure can leave NULs at the end of a file. Corosync treats them as an empty line.
         if b"\0" in line:
             problems.error(Place(path, number, 1), "", "the line contains NUL bytes; save the file as plain text")
             continue
@@ -90,12 +90,12 @@ def _lines(path: str, data: bytes, problems: Problems) -> Iterator[tuple[int, in
 
 
 def _read_line(line: str, start: Place, offset: int, stack: list[_Section], problems: Problems) -> None:
-    """The first '{' counts, else the first ':', else a '}': wherever they stand."""
+    """Parse one line. As in Corosync, a '{' anywhere in the line takes precedence over ':', and ':' over '}'."""
     section = stack[-1]
     if "{" in line:
         name, rest = _split(line, "{", start, offset)
         if not name.text and section.without_brace:
-            section.without_brace = False  # An error already.
+            section.without_brace = False  # The missing brace was reported on the previous line.
             return
         if not name.text:
             problems.error(start, section.path, "the section has no name; write it before '{', as in 'totem {'")
@@ -131,10 +131,10 @@ def _read_line(line: str, start: Place, offset: int, stack: list[_Section], prob
 
 
 def _split(line: str, mark: str, start: Place, offset: int) -> tuple[Scalar, Scalar]:
-    """What stands before and behind the first ``mark``, with their places."""
+    """Split a line at the first ``mark``, and return both parts with their positions."""
     at = line.index(mark)
     behind = line[at + 1 :].lstrip(_BLANKS)
-    # Corosync cuts the line behind the blanks that follow the mark: without a name, the mark itself is left as one.
+    # Corosync cuts the line after the blanks that follow the mark, so if the name is missing, the mark becomes the name.
     end = len(line) - len(behind) - 1
     before = line[:end].lstrip(_BLANKS)
     column = start.column + end - len(before)
@@ -149,7 +149,7 @@ def _split(line: str, mark: str, start: Place, offset: int) -> tuple[Scalar, Sca
 
 
 def _path(section: _Section, name: Scalar, problems: Problems) -> str:
-    """The name of a key or section with those around it."""
+    """Return the dotted path of a key or section, reporting an error if it is too long."""
     if len(os.fsencode(section.path + name.text)) + 1 >= PATH_LIMIT:
         message = f"the full path of this key has {PATH_LIMIT} or more characters; shorten it"
         problems.error(name.place, section.path, message)
@@ -158,7 +158,7 @@ def _path(section: _Section, name: Scalar, problems: Problems) -> str:
 
 
 def _close(stack: list[_Section], end: int) -> None:
-    """Put the innermost section under its parent; ``a.b {`` is ``b`` within ``a``."""
+    """Close the innermost section and add it to its parent. ``a.b {`` opens section ``b`` within ``a``."""
     section = stack.pop()
     node = section.mapping((section.name.span[0], end))
     first, *inner = section.name.text.split(".")
@@ -168,7 +168,7 @@ def _close(stack: list[_Section], end: int) -> None:
 
 
 def write(tree: Mapping, problems: Problems) -> str:
-    """A tree as the text of a corosync.conf. A value that the format cannot hold is left out, with a warning."""
+    """Format a tree as corosync.conf. Values that the format cannot represent are omitted with a warning."""
     text = "".join(f"{line}\n" for line in _section_lines(tree, "", "", problems))
     return text.replace("\n}\n", "\n}\n\n").rstrip("\n") + "\n"
 
@@ -191,7 +191,7 @@ def _section_lines(section: Mapping, path: str, indent: str, problems: Problems)
 
 
 def _fault(value: str, line: str) -> str:
-    """What about a value does not fit into a line; "" where it does."""
+    """Return why a value cannot be written to corosync.conf, or "" if it can."""
     if "{" in value:
         return "with '{'"
     if any(letter in value for letter in "\n\r\0"):

@@ -1,7 +1,7 @@
-"""Reads the whole document: every section into keys of the map, and the lists that need more than keys.
+"""Converts a parsed file to map keys, and collects the lists that need further processing.
 
-Nodes, links, loggers, users and loadable engines are lists in the file; their names in the map follow their positions,
-numbers or names (docs/protocol/configuration.md §4, §5, §7, §11 and §16).
+Nodes, links, loggers, users and loadable engines are lists in the file. Their map keys contain each entry's position, number or
+name (docs/protocol/configuration.md §4, §5, §7, §11 and §16).
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ _RING_ADDRESS = re.compile(r"ring([0-9]{1,3})_addr", re.ASCII)
 
 @dataclass(slots=True)
 class NodeEntry:
-    """One node of the nodelist as written; ``addresses`` by link number."""
+    """A nodelist entry as written in the file. ``addresses`` is keyed by link number."""
 
     position: int
     fields: Fields
@@ -35,34 +35,34 @@ class NodeEntry:
 
     @property
     def name(self) -> str:
-        """The node's name, "" where it has none."""
+        """The node's name, or "" if it has none."""
         return self.fields.text("name")
 
     @property
     def node_id(self) -> int:
-        """The node id as written; 0 stands for none."""
+        """The configured node id, or 0 if there is none."""
         return self.fields.number("nodeid")
 
 
 @dataclass(slots=True)
 class Document(Reader):
-    """The configuration as read, before the rules between its parts."""
+    """The configuration as read, before any cross-key validation."""
 
     nodes: list[NodeEntry] = field(default_factory=list)
     links: dict[int, Place] = field(default_factory=dict)
-    """Links that have keys of their own in ``totem.interface``, and where."""
+    """The position of each link's ``totem.interface`` section, if it sets any keys."""
     engines: list[EngineSettings] = field(default_factory=list)
     users: list[tuple[str, Scalar]] = field(default_factory=list)
     """("uid" or "gid", name or number) in file order."""
 
     @property
     def is_corosync_conf(self) -> bool:
-        """Whether it is written in that format, whose defaults are upstream's."""
+        """Whether the file is in corosync.conf format, and so gets Corosync's defaults."""
         return self.whole.file in self.problems.corosync_confs
 
 
 def _wants_strict(tree: Mapping) -> bool:
-    """Whether the file itself asks for ``system.strict``."""
+    """Return whether the file enables ``system.strict``."""
     for key, node in tree.entries:
         if key.text == "system" and isinstance(node, Mapping):
             return any(name.text == "strict" and isinstance(v, Scalar) and v.text in ("yes", "true") for name, v in node.entries)
@@ -102,12 +102,12 @@ def read_document(tree: Mapping, problems: Problems) -> Document:
 
 
 def _owner(key: str) -> str:
-    """The section that has this key; "" where none has."""
+    """Return the top-level section that defines this key, or "" if there is none."""
     return next((name for name in schema.TOP if name not in schema.LISTS and key in schema.SECTIONS[name].kinds()), "")
 
 
 def read_users(document: Document, node: Node) -> None:
-    """``uidgid``: who may connect; a key may hold a list."""
+    """Read the users and groups that may connect from a ``uidgid`` section. Each key may hold a list."""
     for mapping in document.mappings(node, "uidgid"):
         for key, value in mapping.entries:
             if key.text in ("uid", "gid"):
@@ -174,7 +174,7 @@ def _read_nodes(document: Document, node: Node) -> None:
 
 
 def _is_high_link(document: Document, key: Scalar, path: str) -> bool:
-    """Report an address on a link that cannot exist."""
+    """Return whether ``key`` is the address of an out-of-range link, and report an error if so."""
     match = _RING_ADDRESS.fullmatch(key.text)
     if match is None or int(match[1]) < MAXIMUM_LINKS:
         return False
@@ -217,7 +217,7 @@ def _read_logging_daemons(document: Document, node: Node) -> None:
 
 
 def _read_engines(document: Document, node: Node) -> None:
-    """``engines``: checked here for what the daemon needs to start them; stored under ``system.engines.<position>.``."""
+    """Validate the ``engines`` list and store it under ``system.engines.<position>.``."""
     mappings = document.mappings(node, "engines")
     if len(mappings) > MAXIMUM_ENGINES:
         message = f"at most {MAXIMUM_ENGINES} engines can be loaded"
@@ -247,12 +247,14 @@ def _read_engines(document: Document, node: Node) -> None:
 
 
 def grant(document: Document, identifiers: dict[str, Callable[[str], int]]) -> None:
-    """Store ``uidgid.config.<uid|gid>.<number>``; ``identifiers`` turns a user's or a group's name into its number, or raises
-    KeyError."""
+    """Store a ``uidgid.config.<uid|gid>.<number>`` key for each permitted user and group.
+
+    ``identifiers`` maps "uid" and "gid" to functions that resolve a name or raise KeyError.
+    """
     for kind, scalar in document.users:
         try:
             number = int(scalar.text) if re.fullmatch(r"[0-9]{1,10}", scalar.text, re.ASCII) else identifiers[kind](scalar.text)
-        except (KeyError, ValueError):  # ValueError: a NUL in the name.
+        except (KeyError, ValueError):  # A NUL in the name raises ValueError.
             number = None
         if number is None or number >= 1 << 32:
             what = "user" if kind == "uid" else "group"

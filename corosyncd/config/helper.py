@@ -1,4 +1,4 @@
-"""Starts the process that reads the configuration, and decodes its answer. Imports nothing heavy: for long-lived processes."""
+"""Loads the configuration in a helper process, so that the long-lived daemon never imports the parsers."""
 
 from __future__ import annotations
 
@@ -23,31 +23,31 @@ from corosyncd.icmap.values import Value
 from corosyncd.spawning import NOT_EXECUTED, Child
 
 TIMEOUT_SECONDS = 60.0
-"""For name servers that do not answer."""
+"""The helper's time limit, which allows for unresponsive name servers."""
 TOO_SLOW = f"the configuration was not checked within {TIMEOUT_SECONDS:.0f} s; does name resolution work?"
 REQUESTS = frozenset({signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2})
-"""Signals that ask a daemon for something and should end nobody."""
+"""The daemon's control signals. A helper that is killed by one of them is restarted."""
 NOT_STARTED = "the process that checks the configuration cannot be started: {}"
 KEY_WRITER = "COROSYNCD_KEY_DESCRIPTOR"
-"""Names the descriptor for the key. A running daemon of an earlier release expects the key in the answer."""
+"""The environment variable that holds the descriptor for the key. Daemons of earlier releases expect the key in the result."""
 
 
 def command(path: str, strict: bool, local_node: str) -> list[str]:
-    """The helper's command line: this module, with the arguments of ``_answer``."""
+    """Return the helper's command line, which runs this module with the arguments of ``_answer``."""
     return [sys.executable, "-P", "-m", "corosyncd.config.helper", path, "strict" if strict else "", local_node]
 
 
 def environment() -> dict[str, str]:
-    """The helper's environment: it finds this package, and nothing relative to the working directory."""
+    """Return the helper's environment. Its PYTHONPATH includes this package and no relative directories."""
     root = str(Path(__file__).resolve().parents[2])
     paths = [root, *filter(os.path.isabs, os.environ.get("PYTHONPATH", "").split(os.pathsep))]
     return os.environ | {"PYTHONPATH": os.pathsep.join(paths)}
 
 
 def decode(path: str, answer: bytes, status: int = 0) -> Outcome:
-    """The helper's answer; one that cannot be read becomes one error, which ends with the answer's last line.
+    """Decode the helper's output. Malformed output becomes a single error that quotes its last line.
 
-    ``status`` is the helper's exit status, or minus the number of the signal that killed it.
+    ``status`` is the helper's exit status, or the negated number of the signal that killed it.
     """
     try:
         document = dict(msgpack.unpackb(answer, unicode_errors="surrogateescape", strict_map_key=False))
@@ -65,20 +65,19 @@ def decode(path: str, answer: bytes, status: int = 0) -> Outcome:
 
 
 def failed(path: str, message: str) -> Outcome:
-    """The outcome of a helper that could not do its work."""
+    """Return an outcome that reports a failure of the helper itself."""
     return Outcome(errors=[Problem(path, 0, 0, "", "", "", message, STATUS_CONFIGURATION)])
 
 
 async def run_beside(path: str, strict: bool = False, local_node: str = "") -> Outcome:
-    """As ``run``, for a process with a running event loop, which goes on meanwhile.
+    """Like ``run``, but without blocking the event loop.
 
-    Signals that ask the daemon for something are often sent to all of its processes: a helper that one of them has ended is
-    started again.
+    Control signals are often sent to all of the daemon's processes, so the helper is restarted if one of them kills it.
     """
     with closing(KeyPipe()) as key_pipe:
         while (outcome := await _attempt(path, strict, local_node, key_pipe)) is None:
             pass
-        if not outcome.errors and not outcome.knet_key:  # After a downgrade on disk, the answer has the key.
+        if not outcome.errors and not outcome.knet_key:  # After a downgrade on disk, the helper's result contains the key.
             outcome.knet_key = key_pipe.take()
     return outcome
 
@@ -90,7 +89,7 @@ async def _attempt(path: str, strict: bool, local_node: str, key_pipe: KeyPipe) 
                 outputs = (answer.fileno(), complaint.fileno(), key_writer)
                 child = Child(command(path, strict, local_node), environment() | {KEY_WRITER: "3"}, outputs)
             async with child, asyncio.timeout(TIMEOUT_SECONDS):
-                status = await child.wait(urgent=True)  # A node with a key holds the token meanwhile.
+                status = await child.wait(urgent=True)  # With encryption, the node holds the token during this wait.
             answer.seek(0)
             complaint.seek(0)
             said = answer.read() or complaint.read()
@@ -106,10 +105,10 @@ async def _attempt(path: str, strict: bool, local_node: str, key_pipe: KeyPipe) 
 def run(
     path: str, strict: bool = False, local_node: str = "", *, starting: bool = False, key_pipe: KeyPipe | None = None
 ) -> Outcome:
-    """Read a configuration file in a process of its own: a fork, so call it before there is a loop or a thread.
+    """Load a configuration file in a forked child. Call this before starting an event loop or a thread.
 
-    Blocks, at most TIMEOUT_SECONDS; whatever goes wrong is an error in the outcome, not an exception.
-    ``starting`` is that of ``load``. With a ``key_pipe``, the key is left there instead of in the outcome.
+    Blocks for at most TIMEOUT_SECONDS. Failures are reported in the outcome rather than raised. See ``load`` for ``starting``.
+    With a ``key_pipe``, the encryption key goes to the pipe instead of the outcome.
     """
     try:
         with key_pipe.writer() if key_pipe else nullcontext(-1) as key_writer:
@@ -122,7 +121,10 @@ def run(
 
 
 def in_child(work: Callable[[], bytes]) -> tuple[bytes, int]:
-    """Run ``work`` in a fork, so that nothing it reads stays in this process. Return its result and status. Raises OSError."""
+    """Run ``work`` in a forked child, so that its data never enters this process. Return its result and exit status.
+
+    Raises OSError.
+    """
     reader, writer = os.pipe()
     try:
         pid = os.fork()
@@ -134,7 +136,7 @@ def in_child(work: Callable[[], bytes]) -> tuple[bytes, int]:
         try:
             os.close(reader)
             core_dumps.forbid()
-            signal.signal(signal.SIGALRM, signal.SIG_DFL)  # It ends the process.
+            signal.signal(signal.SIGALRM, signal.SIG_DFL)  # The default action terminates the process.
             signal.setitimer(signal.ITIMER_REAL, TIMEOUT_SECONDS)
             with open(writer, "wb") as file:
                 file.write(work())
@@ -144,7 +146,7 @@ def in_child(work: Callable[[], bytes]) -> tuple[bytes, int]:
     try:
         with open(reader, "rb") as file:
             answer = file.read()
-    except BaseException:  # A signal handler has ended the wait.
+    except BaseException:  # A signal handler raised an exception.
         os.kill(pid, signal.SIGKILL)
         raise
     finally:
@@ -153,9 +155,9 @@ def in_child(work: Callable[[], bytes]) -> tuple[bytes, int]:
 
 
 def _answer(path: str, strict: bool, local_node: str, starting: bool = False, key_writer: int = -1) -> bytes:
-    """In the helper: what ``decode`` takes, or a traceback in its place."""
+    """Load the configuration in the helper, and return the encoded outcome or a traceback."""
     try:
-        # Here, since nothing of it belongs into the daemon's process.
+        # Imported here to keep the parsers out of the daemon's process.
         from corosyncd.config.load import load
 
         document = asdict(load(path, strict=strict, hint=local_node, starting=starting))

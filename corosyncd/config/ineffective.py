@@ -1,6 +1,6 @@
-"""Warnings about settings that are accepted but have no effect, or not the one written.
+"""Warnings about settings that are accepted but ignored or adjusted.
 
-None of them is an error, even with ``system.strict``: Corosync starts with these files.
+They are never errors, even with ``system.strict``, because Corosync starts with these files.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from corosyncd.totem.config import derive
 
 
 def check(document: Document, settings: DaemonSettings) -> None:
-    """Warn once about each such key. ``settings`` is ``Outcome.settings`` of a document without errors."""
+    """Warn once about each ineffective setting. ``settings`` must come from a document without errors."""
     reported = {problem.key for problem in document.problems.warnings}
     for key, reason in (*_declared(document, settings["transport"]), *_overridden(document, settings)):
         if key in document.values and key not in reported:
@@ -39,7 +39,7 @@ def _declared(document: Document, transport: str) -> Iterator[tuple[str, str]]:
 
 
 def _overridden(document: Document, settings: DaemonSettings) -> Iterator[tuple[str, str]]:
-    """Yield the keys that other settings make pointless, whether or not the file has them."""
+    """Yield each key that other settings make irrelevant, with the reason, whether or not the file sets it."""
     if knet.encryption(document)[1] == "none":
         yield "totem.key", "encryption is off"
     elif "totem.keyfile" in document.values:

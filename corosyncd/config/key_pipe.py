@@ -1,4 +1,4 @@
-"""Carries the key from the process that reads the configuration to the executive, apart from the rest of the answer.
+"""Passes the encryption key from the configuration helper to the executive, separately from the rest of the result.
 
 The key stays in the kernel until the executive has forked the fork server, and then exists as one copy that can be erased.
 """
@@ -13,7 +13,7 @@ from corosyncd.knet.key import LARGEST_KEY, erase
 
 
 class KeyPipe:
-    """Holds the key of the latest reading. A pipe has room for the largest key, so the writer never blocks."""
+    """Holds the key from the latest load. The largest key fits in a pipe's buffer, so the writer never blocks."""
 
     def __init__(self) -> None:
         self.reader = -1
@@ -33,7 +33,7 @@ class KeyPipe:
         buffer = bytearray(LARGEST_KEY)
         try:
             key = buffer[: os.readv(self.reader, [buffer])]
-        except BlockingIOError:  # Another child that is just starting still has the other end.
+        except BlockingIOError:  # Another child that is just starting still holds the write end.
             key = bytearray()
         erase(buffer)
         self.close()

@@ -1,6 +1,6 @@
-"""Kinds of settings: how the text of a scalar becomes a typed value of the map, and what the user may write.
+"""The value types of settings. Each validates a scalar, converts it to a map value, and describes the permitted input.
 
-The sections in ``schema`` are tables of them.
+``schema`` assigns one to every key.
 """
 
 from __future__ import annotations
@@ -21,30 +21,27 @@ RANGES: dict[ValueType, tuple[int, int]] = {
     ValueType.UINT64: (0, 0xFFFFFFFFFFFFFFFF),
 }
 
-# As strtoll reads it: leading blanks, a sign, decimal digits only; 010 is ten.
+# The syntax of strtoll in base 10: leading blanks, a sign and digits. 010 is ten.
 _DECIMAL = re.compile(r"[ \t]*[+-]?[0-9]+", re.ASCII)
 _BOOLEANS = {"true": 0, "True": 0, "TRUE": 0, "false": 1, "False": 1, "FALSE": 1}
 
 
 class Kind:
-    """Base of the kinds.
-
-    ``parse`` turns a scalar into a value of the map or raises ValueError; ``allowed`` says what may stand there.
-    """
+    """The base class of value types. ``allowed`` describes the valid input for error messages."""
 
     allowed: str
     upstream_checks: bool = True
-    """False where Corosync takes any other value for the default, without a message."""
+    """False if Corosync silently uses the default for an invalid value."""
     booleans: tuple[str, str] | None = None
-    """The words that an unquoted true and false stand for; None where they are texts like others."""
+    """The words that unquoted true and false translate to, or None to leave them as text."""
 
     def parse(self, scalar: Scalar) -> Value:
-        """The typed value of a scalar."""
+        """Convert a scalar to a map value. Raises ValueError if it is invalid."""
         raise NotImplementedError
 
 
 def translated(scalar: Scalar, booleans: tuple[str, str] | None) -> str:
-    """The scalar's text; an unquoted true or false becomes the word that this flag uses for it."""
+    """Return the scalar's text, translating an unquoted true or false to the corresponding word of ``booleans``."""
     if booleans is not None and scalar.plain and scalar.text in _BOOLEANS:
         return booleans[_BOOLEANS[scalar.text]]
     return scalar.text
@@ -52,7 +49,7 @@ def translated(scalar: Scalar, booleans: tuple[str, str] | None) -> str:
 
 @dataclass(frozen=True)
 class Whole(Kind):
-    """A whole number of a fixed-size type, perhaps in a narrower range."""
+    """A fixed-size integer, optionally restricted to a narrower range."""
 
     stored: ValueType
     minimum: int | None = None
@@ -62,7 +59,7 @@ class Whole(Kind):
 
     @property
     def allowed(self) -> str:  # type: ignore[override]
-        """The range in words."""
+        """A description of the valid range."""
         low, high = self._range()
         if self.booleans:
             return "0 or 1"
@@ -74,10 +71,10 @@ class Whole(Kind):
         return (low if self.minimum is None else self.minimum, high if self.maximum is None else self.maximum)
 
     def parse(self, scalar: Scalar) -> Value:
-        """Decimal digits only, within the range."""
+        """Parse a decimal integer and check its range."""
         word = translated(scalar, self.booleans)
         low, high = self._range()
-        # Longer than any number of the widest type: not converted, since that takes time that grows with the square.
+        # Check the length first, because converting a long string to int takes quadratic time.
         if len(word) > 64 or _DECIMAL.fullmatch(word) is None or not low <= int(word) <= high:
             raise ValueError(self.allowed)
         return number(self.stored, int(word))
@@ -94,11 +91,11 @@ class Choice(Kind):
 
     @property
     def allowed(self) -> str:  # type: ignore[override]
-        """The words."""
+        """A list of the valid words."""
         return "one of: " + ", ".join(self.words) if len(self.words) > 1 else self.words[0]
 
     def parse(self, scalar: Scalar) -> Value:
-        """Exactly one of the words, kept as written."""
+        """Accept one of the words, preserving its case."""
         word = translated(scalar, self.booleans)
         if (word.lower() if self.any_case else word) not in self.words:
             raise ValueError(self.allowed)
@@ -107,7 +104,7 @@ class Choice(Kind):
 
 @dataclass(frozen=True)
 class Text(Kind):
-    """Any text of limited length (bytes of UTF-8), perhaps of a certain form."""
+    """A string with a maximum length in UTF-8 bytes, optionally constrained by a pattern."""
 
     maximum: int = MAXIMUM_VALUE_LENGTH - 1
     pattern: str = ""
@@ -116,11 +113,11 @@ class Text(Kind):
 
     @property
     def allowed(self) -> str:  # type: ignore[override]
-        """The form in words."""
+        """A description of the valid strings."""
         return self.described or f"a string of at most {self.maximum} bytes"
 
     def parse(self, scalar: Scalar) -> Value:
-        """The text as it is; a NUL would end it early in the map."""
+        """Check the length and the pattern. NULs are rejected because they would truncate the value in the map."""
         word = scalar.text
         fits = len(word.encode("utf-8", "surrogateescape")) <= self.maximum and "\0" not in word
         if not fits or (self.pattern and re.fullmatch(self.pattern, word, re.ASCII) is None):
@@ -142,7 +139,7 @@ class Dscp(Kind):
     allowed = "a number from 0 to 63 (decimal, 0x hexadecimal, 0 octal), or one of: cs0 to cs7, af11 to af43, ef"
 
     def parse(self, scalar: Scalar) -> Value:
-        """A name in any case, or a number in C notation."""
+        """Parse a case-insensitive name, or a number in C notation."""
         word = scalar.text.lower()
         if word in _DSCP_NAMES:
             return number(ValueType.UINT8, _DSCP_NAMES[word])

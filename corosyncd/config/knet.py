@@ -1,4 +1,4 @@
-"""The knet transport's part of the configuration: encryption and its key, compression.
+"""Validation of knet's encryption, key and compression settings.
 
 Source: corosync.conf(5); docs/protocol/configuration.md §3, §4 and §13, docs/protocol/knet.md §5.1.
 """
@@ -15,25 +15,25 @@ from corosyncd.knet.key import KEY_FILE, LARGEST_KEY, SMALLEST_KEY
 
 NODE_ID_LIMIT: Final = 1 << 16
 ENCRYPTION_KEYS: Final = frozenset(("totem.crypto_cipher", "totem.crypto_hash", "totem.secauth"))
-"""Without any of them a corosync.conf asks for no encryption, and a YAML file is refused."""
+"""If none of these is set, a corosync.conf is unencrypted and a YAML file is rejected."""
 _LIBRARIES: Final = {"lz4": "lz4", "lz4hc": "lz4", "zstd": "zstandard"}
 _OTHERS: Final = stat.S_IRWXG | stat.S_IRWXO
 
 
 def used(document: Document) -> bool:
-    """Whether the file asks for knet, which is the default; not where it asks for something that does not exist."""
+    """Return whether the transport is knet, the default. An invalid transport does not count as knet."""
     return document.text("totem.transport", "knet") == "knet" and not document.problems.refused("totem.transport")
 
 
 def encryption(document: Document) -> tuple[str, str]:
-    """Cipher and hash; ``secauth`` stands for aes256 and sha256 where they are not given."""
+    """Return the cipher and the hash. ``secauth: on`` makes them default to aes256 and sha256."""
     text = document.text
     cipher, digest = ("aes256", "sha256") if text("totem.secauth") == "on" else ("none", "none")
     return text("totem.crypto_cipher", cipher), text("totem.crypto_hash", digest)
 
 
 def check(document: Document) -> None:
-    """The rules of keys that only knet has."""
+    """Validate the settings that are specific to knet."""
     cipher, digest = encryption(document)
     if not ENCRYPTION_KEYS & document.values.keys() and not document.is_corosync_conf:
         message = (
@@ -63,13 +63,13 @@ def check(document: Document) -> None:
 
 
 def read_key(document: Document) -> bytes:
-    """The key of the ring; empty without encryption, and where it is refused."""
+    """Return the encryption key. It is empty if encryption is off or the key cannot be read."""
     if encryption(document)[1] == "none":
         return b""
     if "totem.keyfile" in document.values or "totem.key" not in document.values:
         key = _read_key_file(document, document.text("totem.keyfile", KEY_FILE))
     else:
-        key = os.fsencode(document.text("totem.key")) + b"\0"  # Corosync takes the text with the zero that ends it.
+        key = os.fsencode(document.text("totem.key")) + b"\0"  # Corosync includes the terminating NUL in the key.
     if key is not None and not SMALLEST_KEY <= len(key) <= LARGEST_KEY:
         message = f"the key has {len(key)} bytes; create one with corosync-keygen and copy it to every node"
         allowed, accepted = f"{SMALLEST_KEY} to {LARGEST_KEY} bytes", len(key) > LARGEST_KEY

@@ -70,5 +70,5 @@ def _link(keys: Mapping[str, Value], link: int, token_ms: int) -> dict[str, int]
 
 
 def _number(keys: Mapping[str, Value], name: str, default: int, maximum: int = _LARGEST) -> int:
-    """As in Corosync, 0 selects the default. A client may have stored any integer type."""
+    """Return an integer key's value, capped at ``maximum``. As in Corosync, 0 selects the default."""
     return min(max(integer_of(keys.get(name), 0), 0) or default, maximum)

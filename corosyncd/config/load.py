@@ -1,6 +1,6 @@
-"""From the configuration file to everything that the daemon needs: keys of the map, this node, its peers, settings of the host.
+"""Loads a configuration file: its map keys, the local node, its peers and the daemon's settings.
 
-The order of the steps is that of an upstream daemon (docs/protocol/configuration.md §14), but every step reports all it finds.
+The steps run in Corosync's order (docs/protocol/configuration.md §14), but each reports all of its errors instead of the first.
 """
 
 from __future__ import annotations
@@ -32,14 +32,14 @@ USERS_DIRECTORY = "uidgid.d"
 
 @dataclass(frozen=True, slots=True)
 class HostFacts:
-    """What the configuration is held against; the defaults ask the real host."""
+    """The host queries that validation needs. The defaults use the real host; tests replace them."""
 
     name: Callable[[], str] = socket.gethostname
     addresses: Callable[[], list[str]] = interface_addresses
     is_elsewhere: Callable[[str], bool] = is_elsewhere
     resolver: Callable[[str], Resolver] = SystemResolver
     user_id: Callable[[str], int] = lambda name: pwd.getpwnam(name).pw_uid
-    """Raises KeyError for a name that nobody has, like the next one."""
+    """Raises KeyError for an unknown name, as does ``group_id``."""
     group_id: Callable[[str], int] = lambda name: grp.getgrnam(name).gr_gid
     state_directory: Callable[[], str] = default_state_directory
 
@@ -48,10 +48,10 @@ THIS_HOST = HostFacts()
 
 
 def load(path: str = "", *, strict: bool = False, hint: str = "", host: HostFacts = THIS_HOST, starting: bool = False) -> Outcome:
-    """Read, check and resolve a configuration file; without a path the one that ``source.choose`` finds.
+    """Read, validate and resolve a configuration file. Without a path, ``source.choose`` selects the file.
 
-    ``hint`` says which node is local and overrides ``system.local_node``.
-    ``starting``: names and addresses that may still appear are no errors; see ``Outcome.awaited``.
+    ``hint`` selects the local node, overriding ``system.local_node``. With ``starting``, names and addresses that may still
+    become available are reported in ``Outcome.awaited`` rather than as errors.
     """
     problems = Problems(strict=strict, starting=starting)
     path, other = source.choose(path)
@@ -82,7 +82,7 @@ def load(path: str = "", *, strict: bool = False, hint: str = "", host: HostFact
     settings = _settings(document, state_directory, nodes, port, multicast)
     if not problems.errors:
         ineffective.check(document, settings)
-    document.values.pop("totem.key", None)  # Programs may read the map.
+    document.values.pop("totem.key", None)  # Clients can read the map.
     errors, warnings = problems.finished()
     return Outcome(
         keys=list(document.values.items()),
@@ -98,7 +98,7 @@ def load(path: str = "", *, strict: bool = False, hint: str = "", host: HostFact
 
 
 def _compare(document: Document, path: str, other: str) -> None:
-    """Refuse a second file that says something else: whoever edits the wrong one would wait for an effect in vain."""
+    """Report an error if the other default file differs, since edits to the unused one would silently have no effect."""
     problems = Problems()
     second = read_document(source.read(other, problems), problems)
     found = differences(comparable(document), comparable(second))
@@ -110,7 +110,10 @@ def _compare(document: Document, path: str, other: str) -> None:
 
 
 def _read_users_directory(document: Document, path: str) -> None:
-    """``uidgid.d`` beside the file: every file there may hold uidgid sections and nothing else, in either format."""
+    """Read the ``uidgid.d`` directory next to the file.
+
+    Its files can be in either format, but may contain only uidgid sections.
+    """
     directory = Path(path).absolute().parent / USERS_DIRECTORY
     problems = document.problems
     try:
@@ -130,7 +133,7 @@ def _read_users_directory(document: Document, path: str) -> None:
 
 
 def _find_local(document: Document, nodes: list[RingNode], hint: str, host: HostFacts, resolver: Resolver) -> RingNode | None:
-    """This host's node, written into the map too."""
+    """Identify the local node, and store the map keys that describe it."""
     if not any(entry.addresses for entry in document.nodes):
         return None
     running = bool(hint)
@@ -138,7 +141,7 @@ def _find_local(document: Document, nodes: list[RingNode], hint: str, host: Host
     if hint:
         position = _find_hinted(document, nodes, hint)
         missing = f'no node has the name, address or node id "{hint}" that selects the local node'
-        # A node whose id is derived from an unresolved name may be the one.
+        # The hint may refer to a node whose id is derived from a name that is still unresolved.
         temporary = f'the node "{hint}"' if document.problems.awaited and len(nodes) < len(document.nodes) else ""
     else:
         entries = [
@@ -149,7 +152,7 @@ def _find_local(document: Document, nodes: list[RingNode], hint: str, host: Host
         temporary = f'this host, "{host.name()}", to get a name or an address that is in the nodelist'
     if position is None:
         if any(problem.key.endswith("_addr") for problem in document.problems.errors):
-            return None  # Perhaps one of the addresses that are refused already.
+            return None  # The local address may be one that was already rejected.
         place = document.place("system.local_node" if "system.local_node" in document.values else "nodelist")
         message = f"{missing}; add it, or select a node with system.local_node"
         document.problems.error(
@@ -162,8 +165,8 @@ def _find_local(document: Document, nodes: list[RingNode], hint: str, host: Host
             place = document.nodes[position].fields.place
             message = "this node is the local one, and it has no address; add its ring0_addr"
             document.problems.error(place, f"nodelist.node.{position}.ring0_addr", message)
-        return None  # its address or node id is refused already
-    if not running:  # A daemon that runs knows who it is, and an interface that is down now does not matter to it.
+        return None  # Its address or node id was already rejected.
+    if not running:  # On a reload the node is already known, and an interface that is down is not an error.
         _check_own_addresses(document, node, nodes, hint, host)
     written = {link: address.text for link, address in sorted(document.nodes[position].addresses.items())}
     for name, value in runtime_keys.local_node(position, written):
@@ -172,7 +175,7 @@ def _find_local(document: Document, nodes: list[RingNode], hint: str, host: Host
 
 
 def _find_hinted(document: Document, nodes: list[RingNode], hint: str) -> int | None:
-    """The entry that ``system.local_node`` names: by name, else by an address as written, else by node id."""
+    """Return the position of the node that ``hint`` refers to, matching by name, then configured address, then node id."""
     made_ids = {node.position: node.node_id for node in nodes}
     names = [[entry.name] for entry in document.nodes]
     addresses = [[scalar.text for scalar in entry.addresses.values()] for entry in document.nodes]
@@ -181,7 +184,7 @@ def _find_hinted(document: Document, nodes: list[RingNode], hint: str) -> int | 
 
 
 def _check_own_addresses(document: Document, node: RingNode, nodes: list[RingNode], hint: str, host: HostFacts) -> None:
-    """Warn of addresses that this host does not have yet; an error where it has another node's in their place."""
+    """Warn about local addresses that this host does not have yet. It is an error if it has another node's address instead."""
     missing = [link for link, address in node.links.items() if host.is_elsewhere(address)]
     if not missing:
         return
@@ -208,7 +211,7 @@ def _check_own_addresses(document: Document, node: RingNode, nodes: list[RingNod
 def _settings(
     document: Document, state_directory: str, nodes: list[RingNode], port: int, multicast: MulticastSettings | None
 ) -> DaemonSettings:
-    """What the daemon needs before it has a map, with defaults filled in."""
+    """Return the settings that the daemon needs before the map exists, with defaults applied."""
     text, number = document.text, document.number
     node_count = nodes_on_link_0(document)
     return {
@@ -239,7 +242,7 @@ def _settings(
 
 
 def _knet_settings(document: Document, nodes: list[RingNode], node_count: int) -> KnetSettings | None:
-    """None with another transport."""
+    """Return the knet settings, or None for another transport or an invalid configuration."""
     if not knet.used(document) or not nodes or document.problems.errors:
         return None
     ports = {link: port_of_link(document, link) for link in sorted(document.nodes[nodes[0].position].addresses)}

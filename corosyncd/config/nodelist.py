@@ -1,4 +1,4 @@
-"""The rules of the nodelist, and the nodes with their resolved addresses and node ids.
+"""Validates the nodelist, resolves its addresses and assigns node ids.
 
 Source: docs/protocol/configuration.md §5 and §13.
 """
@@ -29,27 +29,26 @@ Lookup = Callable[[str], str | None]
 
 
 def ip_version(document: Document) -> str:
-    """The address families that names may resolve to."""
+    """Return the effective ``totem.ip_version``."""
     return document.text("totem.ip_version", default_ip_version(document.text("totem.transport")))
 
 
 def port_of_link(document: Document, link: int) -> int:
-    """``totem.interface.<link>.mcastport``; 0 or nothing stands for 5405 and the link's number, twice that with broadcast."""
+    """Return a link's ``mcastport``. The default is 5405 plus the link number, or plus twice the link number with broadcast."""
     step = 2 if udp.broadcasts(document, link) else 1
     return document.number(f"totem.interface.{link}.mcastport") or DEFAULT_PORT + link * step
 
 
 def nodes_on_link_0(document: Document) -> int:
-    """The node count that the token timeout grows with."""
+    """Return the node count that scales the token timeout."""
     return sum(1 for node in document.nodes if 0 in node.addresses)
 
 
 def ring_nodes(document: Document, lookup: Lookup, lookup_ipv4: Lookup) -> list[RingNode]:
-    """Check the nodelist whole; the nodes that have an address, as far as they are free of errors.
+    """Validate the nodelist, and return the nodes that have an address and no errors.
 
-    At startup, a node lacks the links whose names do not resolve yet, and may have none.
-
-    ``lookup_ipv4`` is for node ids, which are derived from IPv4 addresses whatever ``ip_version`` is.
+    At startup, links whose names do not resolve yet are omitted, so a node may have none. ``lookup_ipv4`` is used for generated
+    node ids, which derive from IPv4 addresses regardless of ``ip_version``.
     """
     links = _check_links(document)
     if not links:
@@ -73,7 +72,7 @@ def ring_nodes(document: Document, lookup: Lookup, lookup_ipv4: Lookup) -> list[
 
 
 def _check_links(document: Document) -> tuple[int, ...]:
-    """The numbers of the links that all nodes use; none where they are wrong."""
+    """Return the link numbers in use, or an empty tuple if there are none or the transport cannot support them."""
     used = {link for node in document.nodes for link in node.addresses}
     if not used:
         if not any(problem.key.startswith("nodelist") for problem in document.problems.errors):
@@ -97,7 +96,7 @@ def _check_links(document: Document) -> tuple[int, ...]:
 
 
 def _check_every_link(document: Document, used: set[int]) -> None:
-    """With several links every node needs an address on each, and a name."""
+    """Check that every node has an address on every link, and a name if there are several links."""
     for node in document.nodes:
         path = f"nodelist.node.{node.position}"
         for link in sorted(used - node.addresses.keys()) if node.addresses else ():
@@ -111,19 +110,19 @@ def _check_every_link(document: Document, used: set[int]) -> None:
 def _ring_node(
     document: Document, entry: NodeEntry, links: tuple[int, ...], lookup: Lookup, lookup_ipv4: Lookup
 ) -> RingNode | None:
-    """One node, with its addresses on all links and its id."""
+    """Resolve a node's addresses and id. Return None if it has errors or its id cannot be determined yet."""
     resolved = {link: _resolve(document, entry, link, lookup) for link in links if link in entry.addresses}
     addresses = {link: address for link, address in resolved.items() if address is not None}
     if any(document.problems.refused(f"nodelist.node.{entry.position}.ring{link}_addr") for link in resolved.keys() - addresses):
         return None
     if not addresses and not entry.node_id and not knet.used(document):
-        return None  # Its id is derived from its address.
+        return None  # Its id would be derived from the unresolved address.
     node_id = _node_id(document, entry, links[0], addresses.get(links[0], ""), lookup_ipv4)
     return None if node_id is None else RingNode(entry.position, node_id, entry.name, addresses)
 
 
 def _resolve(document: Document, entry: NodeEntry, link: int, lookup: Lookup) -> str | None:
-    """The numeric address of a node on a link; None where it is refused or awaited."""
+    """Return a node's numeric address on a link, or None if it is invalid or does not resolve yet."""
     key = f"nodelist.node.{entry.position}.ring{link}_addr"
     written = entry.addresses[link]
     if fault := address_fault(written.text):
@@ -144,13 +143,13 @@ def _resolve(document: Document, entry: NodeEntry, link: int, lookup: Lookup) ->
     if objection := unusable(resolved):
         document.error(key, *objection)
         return None
-    if fault:  # Corosync starts with it.
+    if fault:  # Only a warning, because Corosync accepts it.
         document.warning(key, fault, found=written.text)
     return resolved
 
 
 def _awaited(text: str) -> str:
-    """What has to happen for this text to resolve; "" if it never will."""
+    """Describe what the daemon must wait for before this address can resolve. Return "" if it never can."""
     if is_numeric(text):
         interface = text.partition("%")[2]
         return f"the interface {quoted(interface)}" if interface and ":" in text else ""
@@ -158,7 +157,7 @@ def _awaited(text: str) -> str:
 
 
 def _node_id(document: Document, entry: NodeEntry, link: int, address: str, lookup_ipv4: Lookup) -> int | None:
-    """The node's id; without one it is made from an IPv4 address, but for knet, whose packets have room for 16 bits."""
+    """Return the node's id, deriving it from the IPv4 address if it is not set. knet needs an explicit id that fits 16 bits."""
     key = f"nodelist.node.{entry.position}.nodeid"
     written = entry.addresses[link]
     node_id = entry.node_id
@@ -188,7 +187,7 @@ def _node_id(document: Document, entry: NodeEntry, link: int, address: str, look
 
 
 def _unresolved(document: Document, address: str) -> str:
-    """Why an address leads nowhere, and what to write."""
+    """Return the error message for an address that does not resolve."""
     host, _, interface = address.partition("%")
     if interface and interface not in (name for _, name in socket.if_nameindex()):
         return f"{host} is to be reached through the interface {quoted(interface)}, which this host does not have"
@@ -210,7 +209,7 @@ def _is_new_id(document: Document, node: RingNode, ids: dict[int, NodeEntry], en
 
 
 def _check_loopback(document: Document, nodes: list[RingNode], link: int) -> None:
-    """Warn of a node with a loopback address among others: no other host reaches it, and it reaches no other host."""
+    """Warn about a loopback address on a link that also has other addresses, since those nodes cannot reach each other."""
     loopback = [node for node in nodes if ip_address(node.links[link].partition("%")[0]).is_loopback]
     if len(loopback) == len(nodes):
         return
@@ -225,7 +224,7 @@ def _check_loopback(document: Document, nodes: list[RingNode], link: int) -> Non
 
 
 def _check_families(document: Document, nodes: list[RingNode], link: int) -> None:
-    """One address family on a link; a warning where two nodes share an address."""
+    """Check that a link's addresses are unique and of the same family."""
     seen: dict[str, RingNode] = {}
     with_link = [node for node in nodes if link in node.links]
     for node in with_link:
@@ -243,7 +242,7 @@ def _check_families(document: Document, nodes: list[RingNode], link: int) -> Non
 
 
 def _check_names(document: Document) -> None:
-    """A host that finds its name twice would take the first entry, and with it another node's id."""
+    """Check that node names are unique. A host would match the first duplicate, and could take another node's id."""
     seen: dict[str, NodeEntry] = {}
     for node in document.nodes:
         first = seen.setdefault(node.name, node)

@@ -1,8 +1,8 @@
 """Decides whether a node may start although some names in the nodelist do not resolve.
 
-The map keeps the whole nodelist, so expected votes and timeouts are unaffected. The ring is not told of a node that has no
-address: if the other members can reach that node, this one has the differing node list and stands aside, instead of making the
-ring choose between the two (docs/internals/membership.md, "Node lists that differ").
+The map keeps the whole nodelist, so expected votes and timeouts are unaffected. A node without an address is omitted from the
+ring's node list. If the other members can reach that node, the local node's list differs from theirs and it stays out of the
+ring, rather than forcing the ring to choose between the two (docs/internals/membership.md, "Node lists that differ").
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from corosyncd.config.rules import expects_too_few_votes
 
 
 def unresolved_links(document: Document, nodes: list[RingNode]) -> list[UnresolvedLink]:
-    """Return the addresses that the file has and ``nodes`` lacks."""
+    """Return the configured addresses that are missing from ``nodes``."""
     return [
         UnresolvedLink(node.position, node.node_id, node.name, link, written.text)
         for node in nodes
@@ -27,7 +27,7 @@ def unresolved_links(document: Document, nodes: list[RingNode]) -> list[Unresolv
 
 
 def is_safe(document: Document, nodes: list[RingNode], local: RingNode | None, unresolved: list[UnresolvedLink]) -> bool:
-    """Whether the local node may start without the ``unresolved`` links."""
+    """Return whether the local node may start without the ``unresolved`` links."""
     if local is None or not local.links or len(document.problems.awaited) > len(unresolved):
         return False
     if _has_fallback_address(document, local):
@@ -37,24 +37,27 @@ def is_safe(document: Document, nodes: list[RingNode], local: RingNode | None, u
     if all(node.links for node in nodes):
         return True
     if udp.used(document):
-        return False  # The peer would hear this node's multicasts and never be answered, which stalls its ring again and again.
+        return False  # The peer would receive our multicasts but never a reply, which would repeatedly stall its ring.
     return document.text("totem.nodelist_check") != "no" and not _could_split(document)
 
 
 def needs_own_address(document: Document) -> bool:
-    """Whether the local node must wait for its address. With knet it need not, because Corosync starts without it too."""
+    """Return whether the local node must wait for its own address. With knet it need not, as Corosync also starts without it."""
     return not knet.used(document) and len(document.nodes) > 1 and _could_split(document)
 
 
 def _has_fallback_address(document: Document, local: RingNode) -> bool:
-    """Whether an own name has resolved as it does through nss-myhostname while DNS is down. A running node keeps its address."""
+    """Return whether a local name resolved to a loopback or link-local address, as nss-myhostname does while DNS is down.
+
+    Starting would be unsafe, because a running node never changes its address.
+    """
     written = document.nodes[local.position].addresses
     named = [ip_address(address.partition("%")[0]) for link, address in local.links.items() if not is_numeric(written[link].text)]
     return any(address.is_loopback or address.is_link_local for address in named)
 
 
 def _could_split(document: Document) -> bool:
-    """Whether a node that starts cut off from a quorate partition could become quorate too, or in its place."""
+    """Return whether a node that starts in isolation could become quorate alongside, or instead of, the quorate partition."""
     number = document.number
     if not document.text("quorum.provider"):
         return True

@@ -1,4 +1,4 @@
-"""What is wrong or doubtful in a configuration: collected whole, each with its place and what to do about it."""
+"""Configuration errors and warnings, each with its position and a suggested fix, and the result of loading a file."""
 
 from __future__ import annotations
 
@@ -12,29 +12,29 @@ STATUS_LOGGING = 7
 STATUS_CONFIGURATION = 8
 STATUS_TOTEM = 15
 STATUS_STATE_DIRECTORY = 16
-"""Exit statuses of the daemon, docs/protocol/configuration.md §19.2."""
+"""The daemon's exit statuses; see docs/protocol/configuration.md §19.2."""
 
 MAXIMUM_PROBLEMS = 200
-"""Errors, and warnings, that are kept one by one; what follows is counted."""
+"""The limit on recorded errors, and separately on warnings. Further ones are only counted."""
 
 
 class Place(NamedTuple):
-    """Where in which file; lines and columns count from 1, 0 where the whole file is meant."""
+    """A position in a file. Lines and columns start at 1; line 0 refers to the whole file."""
 
     file: str
     line: int = 0
     column: int = 0
 
     def __str__(self) -> str:
-        """``file:line:column`` as editors understand it."""
+        """Format the position as ``file:line:column``."""
         return f"{self.file}:{self.line}:{self.column}" if self.line else self.file
 
 
 @dataclass(frozen=True, slots=True)
 class Problem:
-    """One error or warning.
+    """An error or a warning.
 
-    ``message`` says what is wrong and what to do; ``status`` is the daemon's exit status, 0 for a warning.
+    ``message`` describes the problem and its fix. ``status`` is the daemon's exit status, or 0 for a warning.
     """
 
     file: str
@@ -47,7 +47,7 @@ class Problem:
     status: int
 
     def __str__(self) -> str:
-        """``file:line:column: key: message``."""
+        """Format the problem as ``file:line:column: key: message``."""
         place = str(Place(self.file, self.line, self.column))
         line = f"{place}: {self.key}: {self.message}" if self.key else f"{place}: {self.message}"
         return "".join(letter if letter.isprintable() else ascii(letter)[1:-1] for letter in line)
@@ -55,18 +55,18 @@ class Problem:
 
 @dataclass(frozen=True, slots=True)
 class RingNode:
-    """A node of the ring."""
+    """A cluster node with its resolved addresses."""
 
     position: int
-    """In the nodelist."""
+    """The node's index in the nodelist."""
     node_id: int
     name: str
     links: dict[int, str]
-    """Its numeric address on every link, the first link first."""
+    """The numeric address on each link, in link order."""
 
     @property
     def address(self) -> str:
-        """That of its first link."""
+        """The address on the node's first link."""
         return next(iter(self.links.values()))
 
 
@@ -76,29 +76,29 @@ class UnresolvedLink(NamedTuple):
     position: int
     node_id: int
     name: str
-    """The node's."""
+    """The node's name."""
     link: int
     host: str
-    """What is to be resolved."""
+    """The host name to resolve."""
 
 
 @dataclass(slots=True)
 class Outcome:
-    """What a configuration file says. With errors the rest is what could be made out, for a report only."""
+    """The result of loading a configuration file. If there are errors, the other fields are partial and only for reporting."""
 
     keys: list[tuple[str, Value]] = field(default_factory=list)
     warnings: list[Problem] = field(default_factory=list)
     errors: list[Problem] = field(default_factory=list)
     local: RingNode | None = None
-    """The one that is this host."""
+    """The local node."""
     nodes: list[RingNode] = field(default_factory=list)
-    """Every node of the ring, in the order of the nodelist."""
+    """All nodes, in nodelist order."""
     settings: DaemonSettings = field(default_factory=lambda: cast(DaemonSettings, {}))
     """Empty if the file could not be parsed."""
     knet_key: bytes | bytearray = field(default=b"", repr=False)
-    """The ring's key; apart from the settings, which are handed to engines. The daemon erases it once it is loaded."""
+    """The encryption key. It is kept out of ``settings``, which engines receive, and the daemon erases it after loading it."""
     awaited: list[Problem] = field(default_factory=list)
-    """At startup only: the errors that time may cure. If they leave ``local`` unset, the daemon waits."""
+    """At startup only: errors that may resolve themselves. If they leave ``local`` unset, the daemon waits."""
     unresolved: list[UnresolvedLink] = field(default_factory=list)
     """At startup only: the links that ``nodes`` lacks. A node without any resolved link is absent from ``nodes``."""
 
@@ -110,7 +110,7 @@ class Outcome:
 
     @property
     def addresses(self) -> dict[int, str]:
-        """Node id to address, for every node of the ring."""
+        """Each node's first address, by node id."""
         return {node.node_id: node.address for node in self.nodes}
 
     @property
@@ -120,23 +120,23 @@ class Outcome:
 
     @property
     def exit_status(self) -> int:
-        """What the daemon ends with if it cannot go on: that of the first error in the file; 0 without errors."""
+        """The exit status of the first error in the file, or 0 if there are no errors."""
         return self.errors[0].status if self.errors else 0
 
 
 class Problems:
-    """Errors and warnings in the order in which they were found."""
+    """Collects errors and warnings in the order in which they are found."""
 
     def __init__(self, *, strict: bool = False, starting: bool = False) -> None:
-        """None yet. ``strict``: what Corosync accepts is no excuse, not even in a corosync.conf.
+        """With ``strict``, errors are not downgraded to warnings even if Corosync accepts them.
 
-        ``starting``: temporary errors go to ``awaited`` instead of ``errors``.
+        With ``starting``, temporary errors go to ``awaited`` instead of ``errors``.
         """
         self.strict = strict
         self.starting = starting
         self.awaited: list[Problem] = []
         self.corosync_confs: set[str] = set()
-        """Files in the format of corosync.conf: what Corosync 3.1 starts with is no error there."""
+        """The files in corosync.conf format. In these, mistakes that Corosync 3.1 tolerates are only warnings."""
         self.invisible: dict[tuple[str, int], str] = {}
         """The first invisible character of each line that has one, by file and line number."""
         self.errors: list[Problem] = []
@@ -155,10 +155,11 @@ class Problems:
         upstream_accepts: bool = False,
         temporary: str = "",
     ) -> None:
-        """The configuration cannot be used.
+        """Record an error.
 
-        What ``upstream_accepts``, and what does not endanger quorum, is a warning in a corosync.conf.
-        If the error may go away without a change to the file, ``temporary`` says what a starting daemon waits for.
+        ``upstream_accepts`` marks a mistake that Corosync tolerates and that cannot endanger quorum; in a corosync.conf it
+        becomes a warning. If the error may clear without editing the file, ``temporary`` describes what a starting daemon should
+        wait for.
         """
         if temporary and self.starting:
             self.awaited.append(Problem(*place, key, found, allowed, temporary, status))
@@ -175,7 +176,7 @@ class Problems:
             self._uncounted["errors"] += 1
 
     def warning(self, place: Place, key: str, message: str, *, found: str = "", allowed: str = "") -> None:
-        """The configuration can be used, though perhaps not as meant."""
+        """Record a warning: the configuration is usable, but may not do what was intended."""
         if len(self.warnings) < MAXIMUM_PROBLEMS:
             self.warnings.append(Problem(*place, key, found, allowed, message, 0))
         else:
@@ -187,11 +188,11 @@ class Problems:
         return any(self._uncounted.values())
 
     def refused(self, key: str) -> bool:
-        """Whether there is an error of this key: then what follows from it is not reported."""
+        """Return whether this key already has an error, so that follow-on errors can be suppressed."""
         return any(problem.key == key for problem in self.errors)
 
     def finished(self) -> tuple[list[Problem], list[Problem]]:
-        """Errors and warnings, each in the order of the file, with a last line for those beyond the limit."""
+        """Return the errors and the warnings, each in file order and followed by a count of any beyond the limit."""
         answer = []
         for kind, problems in (("errors", self.errors), ("warnings", self.warnings)):
             ordered = sorted(problems, key=lambda problem: (problem.file, problem.line, problem.column))

@@ -1,7 +1,7 @@
-"""Reads sections of the tree against their models, and keeps the typed keys with their places.
+"""Validates sections of the parse tree against the schema, and collects their typed keys and positions.
 
-Every problem of a section is reported at once. An unknown key is stored as text, as an upstream daemon does, with a warning that
-names the nearest known key.
+All problems in a section are reported together. As in Corosync, an unknown key is stored as a string. It also gets a warning that
+suggests the closest known key.
 """
 
 from __future__ import annotations
@@ -19,54 +19,54 @@ from corosyncd.icmap.config_map import MAXIMUM_NAME_LENGTH, is_valid_name
 from corosyncd.icmap.values import Value, integer_of
 
 _DECISIVE = ("quorum", "nodelist", "node")
-"""Sections that decide who has quorum."""
+"""The sections that affect quorum."""
 
 
 @dataclass(slots=True)
 class Fields:
-    """What one mapping holds: typed values by key, those of unknown keys as text, and what is nested."""
+    """The contents of one section: its typed values (strings for unknown keys) and its nested sections."""
 
     section: str
-    """Its name in the schema."""
+    """The section's name in the schema."""
     path: str
-    """Its name in messages, which may have a number."""
+    """The section's name in messages, which may include a list position."""
     place: Place
     values: dict[str, tuple[Value, Scalar]] = field(default_factory=dict)
     nested: dict[str, tuple[Scalar, Node]] = field(default_factory=dict)
 
     def text(self, key: str, default: str = "") -> str:
-        """A known key's value as text."""
+        """Return a key's value as text."""
         return str(self.values[key][0].python()) if key in self.values else default
 
     def number(self, key: str, default: int = 0) -> int:
-        """A known integer key's value."""
+        """Return an integer key's value."""
         return integer_of(self.values[key][0], default) if key in self.values else default
 
     def place_of(self, key: str) -> Place:
-        """Where a key's value stands, else where the section begins."""
+        """Return the position of a key's value, or of the section if the key is absent."""
         return self.values[key][1].place if key in self.values else self.place
 
 
 def status_of(path: str) -> int:
-    """The exit status that an error in this key ends the start with."""
+    """Return the daemon's exit status for an error in this key."""
     return STATUS_LOGGING if path == "logging" or path.startswith("logging.") else STATUS_CONFIGURATION
 
 
 @dataclass(slots=True)
 class Reader:
-    """Collects the keys of the map from sections of the tree."""
+    """Collects map keys from the sections of a parse tree."""
 
     problems: Problems
     whole: Place
-    """Stands for the file."""
+    """The position that refers to the whole file."""
     values: dict[str, Value] = field(default_factory=dict)
-    """In file order."""
+    """The map keys, in file order."""
     places: dict[str, Place] = field(default_factory=dict)
-    """Where each key stands."""
+    """Each key's position in the file."""
     sections: dict[str, Place] = field(default_factory=dict)
 
     def store(self, name: str, value: Value, place: Place) -> None:
-        """Put one key into the map's contents; a later one replaces an earlier one."""
+        """Store a map key, replacing any earlier value. An invalid name is reported as an error."""
         if not is_valid_name(name):
             message = f"this name cannot be a key of the map: letters, digits and . _ / : - up to {MAXIMUM_NAME_LENGTH} in all"
             self.error(name, message, found=name, place=place)
@@ -75,15 +75,15 @@ class Reader:
         self.places[name] = place
 
     def text(self, name: str, default: str = "") -> str:
-        """The stored value of a key as text."""
+        """Return a stored key's value as text."""
         return str(self.values[name].python()) if name in self.values else default
 
     def number(self, name: str, default: int = 0) -> int:
-        """The stored value of an integer key; one that is stored as a text, under a name with dots, does not count."""
+        """Return a stored integer key's value. A key written with a dotted name is stored as text, and yields ``default``."""
         return integer_of(self.values.get(name), default)
 
     def place(self, name: str) -> Place:
-        """Where a key stands; where it is missing, its section, or the file as a whole."""
+        """Return a key's position, falling back to its closest enclosing section and then to the whole file."""
         if name in self.places:
             return self.places[name]
         section, _, _ = name.rpartition(".")
@@ -100,9 +100,9 @@ class Reader:
         upstream_accepts: bool = False,
         temporary: str = "",
     ) -> None:
-        """Report that a key's value cannot be used, or that the key is missing.
+        """Report an invalid or missing key.
 
-        ``found`` and ``place`` are those of the stored value, unless they are given.
+        ``found`` and ``place`` default to the stored value and its position.
         """
         found = self.text(key, "nothing") if found is None else found
         self.problems.error(
@@ -117,11 +117,11 @@ class Reader:
         )
 
     def warning(self, key: str, message: str, found: str = "", place: Place | None = None) -> None:
-        """Report that a key, or its absence, may not do what it seems to."""
+        """Report that a key, or its absence, may not have the intended effect."""
         self.problems.warning(place or self.place(key), key, message, found=found)
 
     def mappings(self, node: Node, path: str) -> list[Mapping]:
-        """A section as the list of its occurrences: a list of mappings, one mapping, or nothing."""
+        """Return the occurrences of a section, which may be written as a list, as one mapping or as an empty value."""
         if isinstance(node, Scalar) and node.plain and not node.text:
             return []
         items, expected = [node], "a section with keys below it"
@@ -133,7 +133,7 @@ class Reader:
         return [item for item in items if isinstance(item, Mapping)]
 
     def scalars(self, node: Node, path: str) -> list[Scalar]:
-        """A value, or a list of values: a key given more than once."""
+        """Return a key's values. There are several if the key is repeated or holds a list."""
         items = node.items if isinstance(node, Sequence) else [node]
         found = [item for item in items if isinstance(item, Scalar)]
         if len(found) < len(items):
@@ -141,7 +141,7 @@ class Reader:
         return found
 
     def fields(self, section: str, mapping: Mapping, path: str = "", *, first_wins: bool = False) -> Fields:
-        """Read one occurrence of a section, without storing; of a repeated key the last value counts, or the first."""
+        """Parse one occurrence of a section without storing it. For a repeated key the last value wins, unless ``first_wins``."""
         path = path or section
         fields = Fields(section, path, mapping.place)
         model = SECTIONS[section]
@@ -163,7 +163,7 @@ class Reader:
         return fields
 
     def section(self, section: str, node: Node) -> dict[str, list[Node]]:
-        """Read and store a section with all that is nested in it, but for the lists, which it returns by their names."""
+        """Parse and store a section and its subsections. Nested lists are not stored, but returned by name."""
         lists: dict[str, list[Node]] = {}
         for mapping in self.mappings(node, section):
             self.sections.setdefault(section, mapping.place)
@@ -179,7 +179,7 @@ class Reader:
         return lists
 
     def unknown_sections(self, fields: Fields, prefix: str) -> None:
-        """Report what is nested in a section and the schema does not have, and store it as texts under ``prefix``."""
+        """Report subsections that are not in the schema, and store their keys as strings under ``prefix``."""
         for name, (key, nested) in fields.nested.items():
             if f"{fields.section}.{name}" not in SECTIONS:
                 if not SECTIONS[fields.section].free:
@@ -187,12 +187,12 @@ class Reader:
                 self.strings(nested, f"{prefix}.{name}")
 
     def store_fields(self, fields: Fields, prefix: str) -> None:
-        """Store everything of a mapping but what is nested."""
+        """Store a section's values under ``prefix``, excluding its subsections."""
         for name, (value, scalar) in fields.values.items():
             self.store(prefix + name, value, scalar.place)
 
     def strings(self, node: Node, path: str) -> None:
-        """Store a section that nobody here knows, as texts."""
+        """Recursively store an unknown section's values as strings."""
         if isinstance(node, Scalar):
             value = self._parse(String, node, path)
             if value is not None:
@@ -205,7 +205,7 @@ class Reader:
                 self.strings(item, path)
 
     def judge_unknown_section(self, key: Scalar, path: str, known: Iterable[str]) -> None:
-        """Report a section that the schema lacks: an error, and in a corosync.conf a warning unless votes may depend on it."""
+        """Report an unknown section as an error. In a corosync.conf it is only a warning, unless it could affect quorum."""
         name, near = self._nearest(key, path, known)
         advice = f'did you mean "{near}"?' if near else "remove it, since nothing reads it"
         message = f"there is no section {quoted(key.text)} here; {advice}"
@@ -213,21 +213,21 @@ class Reader:
         self.error(name, message, near, found=key.text, place=key.place, upstream_accepts=harmless)
 
     def _judge_unknown_key(self, key: Scalar, path: str, known: Iterable[str]) -> None:
-        """Warn of a key that no section has; an error under strict, and where a misspelt one would change who has quorum."""
+        """Warn about an unknown key. It is an error in strict mode, or if it looks like a misspelt quorum setting."""
         name, near = self._nearest(key, path, known)
         advice = f'did you mean "{near}"?' if near else "it is stored as text and nothing in the daemon reads it"
         self.doubt(key, name, f"unknown key: {advice}", near, wrong=bool(near) and name.startswith("quorum."))
 
     def _nearest(self, key: Scalar, path: str, known: Iterable[str]) -> tuple[str, str]:
-        """The key's whole name, and the known one that it resembles most; "" where it resembles none."""
+        """Return the key's full path and the closest known name, which is "" if none is similar."""
         if self.problems.overflowing:
-            # The search is slow, and now matters only for the misspellings that are errors.
+            # Fuzzy matching is slow, so look only for the misspellings that would be errors.
             known = known if path.startswith("quorum") else [name for name in known if name in _DECISIVE]
         near = difflib.get_close_matches(key.text[:MAXIMUM_NAME_LENGTH], list(known), n=1)
         return f"{path}.{key.text}" if path else key.text, near[0] if near else ""
 
     def doubt(self, key: Scalar, name: str, message: str, allowed: str = "", *, wrong: bool = False) -> None:
-        """Warn of what has no effect; an error under strict, or where it is ``wrong``."""
+        """Warn about a key or section that has no effect. In strict mode, or with ``wrong``, report an error instead."""
         if self.problems.strict or wrong:
             self.error(name, message, allowed, found=key.text, place=key.place)
         else:
@@ -239,7 +239,7 @@ class Reader:
         self.error(path, message, expected, found=found, place=node.place, upstream_accepts=True)
 
     def _parse(self, kind: Kind, scalar: Scalar, path: str) -> Value | None:
-        """The typed value of a scalar; None where it is refused, which is reported."""
+        """Return a scalar's typed value, or report an error and return None."""
         try:
             return kind.parse(scalar)
         except ValueError:
@@ -252,13 +252,13 @@ class Reader:
 
 
 def _holds_values(node: Node) -> bool:
-    """Whether this is a key's value, or several of them, and not a section. An empty list is a section that never occurs."""
+    """Return whether a node holds values rather than sections. An empty list counts as a list of sections."""
     if isinstance(node, Sequence):
         return bool(node.items) and not any(isinstance(item, Mapping) for item in node.items)
     return isinstance(node, Scalar)
 
 
 def quoted(found: str) -> str:
-    """What the user wrote, for a message: in quotes, made printable and cut."""
+    """Quote user input for a message, truncating it and naming any unprintable characters."""
     printable = "".join(letter if letter.isprintable() else f"<{describe(letter)}>" for letter in found[:80])
     return f'"{printable}"' if printable else "nothing"

@@ -1,7 +1,9 @@
-"""The host's name resolution under the rules of ``ip_version``, which a name server that is down does not hold up for long.
+"""Name resolution according to ``ip_version``, with time limits for unresponsive name servers.
 
-Like upstream's totemip_parse, it makes one query per name. A separate IPv6 query would pass over an IPv4 entry in /etc/hosts
-and take the answer of the next source. Source: getaddrinfo(3), resolv.conf(5); docs/protocol/configuration.md §5.
+Like Corosync's totemip_parse, it makes one query per name. A separate IPv6 query would skip an IPv4 entry in /etc/hosts and use
+the next source's result instead.
+
+Source: getaddrinfo(3), resolv.conf(5); docs/protocol/configuration.md §5.
 """
 
 from __future__ import annotations
@@ -17,20 +19,23 @@ from queue import SimpleQueue
 from typing import Any, Final, Protocol
 
 PATIENCE_SECONDS: Final = 40.0
-"""Without any answer. Each of three silent name servers takes 10 s, after which /etc/hosts may still have the name."""
+"""How long to wait without any response.
+
+Three dead name servers take 10 s each, after which /etc/hosts may still have the name.
+"""
 SEARCH_PATIENCE_SECONDS: Final = 10.0
-"""The same for the queries that only help to find the local node."""
+"""The time limit for queries that only help to identify the local node."""
 LATER_PATIENCE_SECONDS: Final = 1.0
-"""Once a question was given up: enough for the host's own files."""
+"""The time limit once any query has timed out. It suffices for local files such as /etc/hosts."""
 MAXIMUM_THREADS: Final = 32
 RETRY_SECONDS: Final = 2.0
-"""Between a daemon's attempts to resolve what it waits for."""
+"""The interval between the daemon's attempts to resolve outstanding names."""
 
 _FAMILIES: Final = {"ipv4": socket.AF_INET, "ipv6": socket.AF_INET6, "ipv4-6": socket.AF_UNSPEC, "ipv6-4": socket.AF_UNSPEC}
 
 
 def lookup(name: str, ip_version: str) -> str | None:
-    """As ``Resolver.lookup``, without threads or a time limit. None also where no name server answers."""
+    """Like ``Resolver.lookup``, but without threads or a time limit. Also returns None if no name server responds."""
     try:
         return _preferred(_query(name, _FAMILIES[ip_version]), ip_version)
     except TimeoutError:
@@ -38,26 +43,26 @@ def lookup(name: str, ip_version: str) -> str | None:
 
 
 class Resolver(Protocol):
-    """Name resolution under one ``ip_version``."""
+    """Resolves names for a given ``ip_version``."""
 
     def prepare(self, names: Iterable[str]) -> None:
-        """Ask for all these names at the same time, so that many of them take no longer than one."""
+        """Start resolving these names concurrently, so that later lookups do not wait in sequence."""
 
     def lookup(self, name: str) -> str | None:
-        """The first numeric address of the preferred family, else of the other one; None where there is none.
+        """Return the first address of the preferred family, else of the other permitted family, else None.
 
-        Raises TimeoutError where no name server answers.
+        Raises TimeoutError if no name server responds.
         """
 
     def addresses(self, name: str) -> list[str]:
-        """Every address of a name, whatever ``ip_version`` is, as far as a name server answers."""
+        """Return all addresses of a name, regardless of ``ip_version``. The list is empty if no name server responds."""
 
     def reverse(self, address: str) -> str | None:
-        """The name of an address; None where it has none, or no name server answers."""
+        """Return the name of an address, or None if it has none or no name server responds."""
 
 
 class SystemResolver:
-    """Asks the host's resolver (files, DNS, whatever nsswitch.conf says). Blocks: for short-lived processes only."""
+    """Uses the system resolver, as configured in nsswitch.conf. It blocks, so use it only in short-lived processes."""
 
     def __init__(self, ip_version: str) -> None:
         """``ip_version`` is totem.ip_version: ipv4, ipv6, ipv4-6 or ipv6-4."""
@@ -91,7 +96,7 @@ class SystemResolver:
     def _answer(self, patience: float, question: Callable[..., list[str]], *arguments: Any) -> list[str]:
         future = self._ask(question, *arguments)
         patience = min(patience, self._patience)
-        # Another answer prolongs the patience.
+        # A response to any other query restarts the timeout.
         while not future.done() and (remaining := self._last_answer + patience - time.monotonic()) > 0:
             wait([future], remaining)
         if not future.done():
@@ -104,7 +109,7 @@ class SystemResolver:
         if key not in self._answers:
             future = self._answers[key] = Future()
             if is_numeric(arguments[0]) and question is _query:
-                future.set_result(question(*arguments))  # No server is asked.
+                future.set_result(question(*arguments))  # A numeric address needs no name server.
                 return future
             self._last_answer = time.monotonic()
             self._questions.put((future, question, arguments))
@@ -114,7 +119,7 @@ class SystemResolver:
         return self._answers[key]
 
     def _work(self) -> None:
-        """A thread: it ends with the process, whatever it waits for."""
+        """Serve queries forever. This runs in a daemon thread, so a stuck query cannot keep the process alive."""
         while True:
             future, question, arguments = self._questions.get()
             try:
@@ -125,9 +130,9 @@ class SystemResolver:
 
 
 def _query(name: str, family: socket.AddressFamily) -> list[str]:
-    """Raises TimeoutError where the C library has given up on the name servers."""
+    """Return a name's numeric addresses. Raises TimeoutError if the C library gives up on the name servers."""
     try:
-        host = name if name.isascii() else os.fsencode(name)  # Python would convert it to IDNA, which upstream does not.
+        host = name if name.isascii() else os.fsencode(name)  # Bytes avoid Python's IDNA encoding, which Corosync lacks.
         return [_numeric(*answer[4]) for answer in socket.getaddrinfo(host, None, family=family, type=socket.SOCK_DGRAM)]
     except (OSError, UnicodeError) as error:
         if isinstance(error, socket.gaierror) and error.errno == socket.EAI_AGAIN:
@@ -136,7 +141,7 @@ def _query(name: str, family: socket.AddressFamily) -> list[str]:
 
 
 def _preferred(addresses: list[str], ip_version: str) -> str | None:
-    """The first address of the preferred family, or else the first of the other."""
+    """Return the first address of the preferred family, or else the first of the other."""
     return min(addresses, key=lambda address: (":" in address) != ip_version.startswith("ipv6"), default=None)
 
 
@@ -148,7 +153,7 @@ def _reverse(address: str) -> list[str]:
 
 
 def is_numeric(name: str) -> bool:
-    """Whether this is an address, perhaps with an interface (``fe80::1%eth0``), and not a name."""
+    """Return whether this is a numeric address, optionally with an interface (``fe80::1%eth0``), rather than a host name."""
     try:
         ip_address(name.partition("%")[0])
     except ValueError:
@@ -157,5 +162,5 @@ def is_numeric(name: str) -> bool:
 
 
 def _numeric(address: str | int, _port: int | bytes, _flow: int = 0, scope: int = 0) -> str:
-    """A socket address as text, a link-local one with its interface: ``fe80::1%eth0``."""
+    """Format a socket address, appending the interface if it is link-local (``fe80::1%eth0``)."""
     return f"{address}%{socket.if_indextoname(scope)}" if scope else str(address)

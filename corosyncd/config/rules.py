@@ -1,7 +1,8 @@
-"""Rules between keys, and between the file and this host: transport, encryption, timers, links, files.
+"""Validation that involves several keys or the host: transport, encryption, timers, links and files.
 
-Source: docs/protocol/configuration.md §3.2, §4, §13 and §14. What contradicts itself in the quorum section is judged by the
-quorum engine at its start, which ends it with exit status 20.
+Conflicting quorum options are instead detected when the quorum engine starts, and result in exit status 20.
+
+Source: docs/protocol/configuration.md §3.2, §4, §13 and §14.
 """
 
 from __future__ import annotations
@@ -19,15 +20,15 @@ from corosyncd.totem import config
 
 SETTINGS = (*config.DEFAULTS, "token_retransmit", "hold", "consensus")
 FLAGS = {"block_unlisted_ips": "yes", "cancel_token_hold_on_retransmit": "no", **dict.fromkeys(config.EXTENSIONS, "yes")}
-"""Flags that are words in the file and numbers in force, with their defaults."""
+"""The flags that are yes or no in the file but 0 or 1 at run time, with their defaults."""
 
-# What the messages of ``config.derive`` begin with where a setting is too small or too large; others are about the token timeout.
+# Extracts the setting's name from a range error of ``config.derive``. Its other errors concern the token timeout.
 _SETTING = re.compile(r"The (.*?)(?: timeout)? parameter .* (?:less than|between) ")
 WATCHDOG_SECONDS = (2, 120)
 
 
 def totem_settings(document: Document) -> dict[str, int]:
-    """The totem section's numbers as ``config.derive`` takes them; what the file lacks is absent, flags are 0 or 1."""
+    """Return the totem settings as input for ``config.derive``. Unset numbers are omitted, and flags are 0 or 1."""
     settings = {
         name: document.number(f"totem.{name}") for name in SETTINGS if f"totem.{name}" in document.values and name not in FLAGS
     }
@@ -37,12 +38,12 @@ def totem_settings(document: Document) -> dict[str, int]:
     if document.text(config.DEVICE_KEY) and "totem.fast_failover" not in document.values:
         settings["fast_failover"] = 0
     if knet.used(document):
-        settings.setdefault("netmtu", config.MAXIMUM_NETMTU)  # Its messages are cut into fragments.
+        settings.setdefault("netmtu", config.MAXIMUM_NETMTU)  # knet fragments large frames itself.
     return settings
 
 
 def check(document: Document, node_count: int) -> None:
-    """Every rule that needs no look at the host."""
+    """Apply all rules that do not depend on the host."""
     _check_totem(document)
     _check_encryption(document)
     check_timers(document, totem_settings(document), node_count)
@@ -58,7 +59,7 @@ def _check_totem(document: Document) -> None:
 
 
 def _check_encryption(document: Document) -> None:
-    """Packets are encrypted and signed by knet only; a setting that would silently do nothing is refused."""
+    """Validate the encryption settings. Only knet can encrypt, so they are errors with any other transport."""
     if knet.used(document):
         knet.check(document)
         return
@@ -71,7 +72,7 @@ def _check_encryption(document: Document) -> None:
 
 
 def check_timers(document: Document, settings: Mapping[str, int], node_count: int) -> None:
-    """Derive the ring's parameters; each value that is refused is reported once and replaced by its default."""
+    """Validate the ring's timers. Each invalid value is reported and replaced by its default, so that checking can continue."""
     remaining = dict(settings)
     for _ in range(len(remaining) + 1):
         try:
@@ -94,7 +95,7 @@ def check_timers(document: Document, settings: Mapping[str, int], node_count: in
 
 
 def _check_links(document: Document) -> None:
-    """Keys of ``totem.interface`` that a transport does not have, and addresses that are none."""
+    """Reject ``totem.interface`` keys that the transport does not support, and a non-numeric ``bindnetaddr``."""
     transport = document.text("totem.transport", "knet")
     for link in sorted(document.links):
         prefix = f"totem.interface.{link}."
@@ -110,14 +111,14 @@ def _check_links(document: Document) -> None:
 
 
 def _check_quorum(document: Document) -> None:
-    """What would let two parts of the cluster have quorum at the same time."""
+    """Report settings that would allow two partitions to be quorate at the same time."""
     nodes = len(document.nodes)
     if document.number("quorum.two_node") and nodes > 2:
         message = (
             f"two_node is for clusters of two nodes, and this one has {nodes}: each partition would continue alone; remove "
             "two_node"
         )
-        tie_breaker = document.number("quorum.auto_tie_breaker") > 0  # it switches two_node off
+        tie_breaker = document.number("quorum.auto_tie_breaker") > 0  # It overrides two_node.
         document.error("quorum.two_node", message, "0", upstream_accepts=tie_breaker)
     if "quorum.provider" not in document.values and nodes > 1 and not document.problems.errors:
         message = "every partition of a split cluster has quorum; add 'provider: corosync_votequorum' to the quorum section"
@@ -128,7 +129,7 @@ def _check_quorum(document: Document) -> None:
 
 
 def expects_too_few_votes(document: Document) -> bool:
-    """Whether ``quorum.expected_votes`` lets two partitions have quorum."""
+    """Return whether ``quorum.expected_votes`` is low enough for two partitions to be quorate."""
     expected = document.number("quorum.expected_votes")
     return expected > 0 and 2 * (expected // 2 + 1) <= _votes(document)
 
@@ -138,7 +139,7 @@ def _votes(document: Document) -> int:
 
 
 def _warn(document: Document) -> None:
-    """Settings that are accepted and do not do what they seem to."""
+    """Warn about settings that are valid but misleading."""
     for link in sorted(document.links):
         key = f"totem.interface.{link}.bindnetaddr"
         if key in document.values and document.nodes:
@@ -155,7 +156,7 @@ def _warn(document: Document) -> None:
 
 
 def check_files(document: Document, state_directory: str) -> None:
-    """What the daemon must be able to open on this host: its state directory and the log files."""
+    """Check that the daemon can write to its state directory and its log files."""
     reason = _directory_fault(state_directory)
     if reason:
         place = document.place("system.state_dir")
@@ -172,14 +173,14 @@ def check_files(document: Document, state_directory: str) -> None:
 
 
 def _directory_fault(path: str) -> str:
-    """Why a directory cannot be worked in; "" where it can."""
+    """Return why a directory is unusable, or "" if it is usable."""
     if not os.path.isdir(path):
         return "it is not a directory" if os.path.lexists(path) else "it does not exist"
     return "" if os.access(path, os.W_OK | os.X_OK) else "it is not writable by this user"
 
 
 def _log_file_fault(path: str) -> str:
-    """Why a log file cannot be appended to; "" where it can. Nothing is created."""
+    """Return why a log file cannot be opened for appending, or "" if it can. This does not create the file."""
     if not path:
         return "it has no name"
     if os.path.isdir(path):

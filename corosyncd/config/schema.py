@@ -1,8 +1,9 @@
-"""Every section and key of the configuration file: types, ranges, and how each setting reloads.
+"""Every section and key of the configuration file, with its type, range and reload behaviour.
 
-The attributes of a section that are a ``Setting`` are its keys; ``SECTIONS`` has every section by its name. There are no
-defaults: a key that the file lacks is absent from the map, as with upstream. Source: corosync.conf(5),
-docs/protocol/configuration.md §3 to §11.
+A section's keys are its ``Setting`` attributes, and ``SECTIONS`` lists the sections by path. The schema has no defaults: as in
+Corosync, a key that is not in the file is not in the map.
+
+Source: corosync.conf(5), docs/protocol/configuration.md §3 to §11.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ from corosyncd.config.kinds import Choice, Dscp, Kind, Text, Whole
 from corosyncd.config.setting import Setting, ignored, live, refused, restart
 
 DEFAULT_PORT = 5405
-"""Of link 0; each further link takes the next port."""
+"""The port of link 0. Each further link uses the next port."""
 
 U8 = Whole(T.UINT8)
 U16 = Whole(T.UINT16)
@@ -46,24 +47,24 @@ COMPRESSION_MODELS = ("zlib", "lz4", "lz4hc", "lzo2", "lzma", "bzip2", "zstd")
 
 
 class Section:
-    """Base of the sections, which are tables and have no instances. A key that is a word of Python has ``_`` behind it here."""
+    """The base class of sections, which are never instantiated. A key that is a Python keyword gets a trailing underscore."""
 
     obsolete: ClassVar[dict[str, str]] = {}
-    """Keys that are accepted and do nothing, with what to know about them."""
+    """The obsolete keys that are still accepted, each with the advice for its warning."""
     free: ClassVar[bool] = False
-    """Subsections of any name belong to other programs and are stored without a warning."""
+    """Whether arbitrary subsections are allowed. They belong to other programs, and are stored without a warning."""
 
     @classmethod
     @cache
     def settings(cls) -> dict[str, Setting]:
-        """The declaration of every known key."""
+        """Return the declaration of each key, by name."""
         attributes = (item for base in reversed(cls.__mro__) for item in vars(base).items())
         return {name.rstrip("_"): setting for name, setting in attributes if isinstance(setting, Setting)}
 
     @classmethod
     @cache
     def kinds(cls) -> dict[str, Kind]:
-        """The kind of every known key."""
+        """Return the value type of each key, by name."""
         return {name: setting.kind for name, setting in cls.settings().items()}
 
 
@@ -133,7 +134,7 @@ class Totem(Section):
     fast_failover = live(YesNo)
     early_gather_wait = live(YesNo)
     quarantine = live(YesNo)
-    # Text, as Corosync stores a key that it does not know: the maps of a mixed ring stay equal.
+    # Stored as text, as Corosync stores unknown keys, so that all nodes of a mixed ring have the same map.
     quarantine_hold = live(Text(pattern="[0-9]{1,9}", described="an integer number of milliseconds from 0 to 999999999"))
     nodelist_check = live(YesNo)
     stall_recovery = live(YesNo)
@@ -165,7 +166,7 @@ class Interface(Section):
 
 
 class Member(Section):
-    """``totem.interface.member``: the node list of old udpu configurations."""
+    """``totem.interface.member``: the member list of legacy udpu configurations."""
 
     memberaddr = ignored(String)
 
@@ -190,7 +191,7 @@ class Node(Section):
 
 
 class Device(Section):
-    """``quorum.device``: the quorum device; its model's own sections are for the device's daemon."""
+    """``quorum.device``: the quorum device. Its model-specific subsections are read by corosync-qdevice."""
 
     free: ClassVar[bool] = True
 
@@ -202,11 +203,11 @@ class Device(Section):
 
 
 QUORUM_PROVIDERS = ("corosync_votequorum",)
-"""Corosync's other one, corosync_ykd, is not available."""
+"""Corosync's other provider, corosync_ykd, is not supported."""
 
 
 class Quorum(Section):
-    """``quorum``: values that contradict each other are judged by the quorum engine at its start."""
+    """``quorum``: the provider and its options. The quorum engine checks them for conflicts when it starts."""
 
     provider = restart(Choice(QUORUM_PROVIDERS))
     expected_votes = live(U32)
@@ -223,7 +224,7 @@ class Quorum(Section):
 
 
 class Subsystem(Section):
-    """``logging.logger_subsys``, and the keys that the logging section has for all subsystems."""
+    """The keys common to ``logging`` and ``logging.logger_subsys``."""
 
     obsolete: ClassVar[dict[str, str]] = {
         "to_file": "it was renamed; use to_logfile",
@@ -246,7 +247,7 @@ SUBSYSTEM = Text(maximum=63, pattern="[A-Za-z0-9._/-]+", described="a subsystem'
 
 
 class LoggerSubsystem(Subsystem):
-    """``logging.logger_subsys``: one subsystem's own values."""
+    """``logging.logger_subsys``: overrides for one subsystem."""
 
     subsys = live(SUBSYSTEM)
     to_stderr = ignored(Switch, "it can only be set for all subsystems, in the logging section")
@@ -254,13 +255,13 @@ class LoggerSubsystem(Subsystem):
 
 
 class LoggingDaemon(LoggerSubsystem):
-    """``logging.logging_daemon``: an old way to write the same for several daemons."""
+    """``logging.logging_daemon``: the legacy form of per-daemon logging settings."""
 
     name = live(String)
 
 
 class Logging(Subsystem):
-    """``logging``."""
+    """``logging``: the log format, and the defaults for all subsystems."""
 
     timestamp = live(Choice(("on", "off", "hires"), booleans=("on", "off")))
     fileline = live(OnOff)
@@ -273,7 +274,7 @@ INSTANCE = Text(pattern="[A-Za-z0-9._-]{1,32}", described="1 to 32 letters, digi
 
 
 class System(Section):
-    """``system``: how the daemon's processes run on this host. From ``instance`` on, the keys are this daemon's own."""
+    """``system``: how the daemon's processes run on this host. The keys from ``instance`` on are corosyncd extensions."""
 
     qb_ipc_type = ignored(Choice(("native", "shm", "socket")), "clients always connect through shared memory")
     sched_rr = restart(Choice(("auto", "yes", "no"), booleans=("yes", "no")))
@@ -297,7 +298,7 @@ class System(Section):
 
 
 class MemoryUsed(Section):
-    """``resources.system.memory_used``."""
+    """``resources.system.memory_used``: the memory monitor."""
 
     max = live(String)
     recovery = live(String)
@@ -305,7 +306,7 @@ class MemoryUsed(Section):
 
 
 class Load(Section):
-    """``resources.system.load_15min``: the period is a text there, as upstream stores it."""
+    """``resources.system.load_15min``: the load monitor. As in Corosync, ``poll_period`` is stored as a string."""
 
     max = live(String)
     recovery = live(String)
@@ -313,14 +314,14 @@ class Load(Section):
 
 
 class Resources(Section):
-    """``resources``: the watchdog and what it watches."""
+    """``resources``: the watchdog and the monitored resources."""
 
     watchdog_device = restart(String)
     watchdog_timeout = live(U32)
 
 
 class Nozzle(Section):
-    """``nozzle``: a network device through knet."""
+    """``nozzle``: a virtual network device on top of knet, which is not supported."""
 
     name = ignored(String)
     ipaddr = ignored(String)
@@ -329,7 +330,7 @@ class Nozzle(Section):
 
 
 class UidGid(Section):
-    """``uidgid``: who may connect."""
+    """``uidgid``: the users and groups that may connect."""
 
     uid = live(String)
     gid = live(String)
@@ -340,7 +341,7 @@ ENGINE_CLASS = Text(pattern=r"[A-Za-z_][\w.]{0,200}:[A-Za-z_]\w{0,100}", describ
 
 
 class LoadableEngine(Section):
-    """One entry of ``engines``: a service engine from a Python module of the user's."""
+    """An entry of ``engines``: a service engine loaded from a user's Python module."""
 
     name = restart(ENGINE_NAME)
     import_ = restart(ENGINE_CLASS)
@@ -374,13 +375,13 @@ LISTS = (
     *("totem.interface", "totem.interface.member", "nodelist.node", "logging.logger_subsys", "logging.logging_daemon"),
     *("uidgid", "engines"),
 )
-"""Sections that may occur more than once, each occurrence on its own."""
+"""The sections that can be repeated. Each occurrence is a separate entry."""
 WITHOUT_EFFECT = ("service", "aisexec", "amf", "compatibility", "cfg", "pload", "logger")
-"""Sections that upstream stores and nothing reads from the file."""
+"""The sections that Corosync stores in the map but never uses."""
 
 
 def names(section: str) -> list[str]:
-    """Every key and subsection of a section."""
+    """Return the names of a section's keys and subsections."""
     return [*SECTIONS[section].kinds(), *(path.rpartition(".")[2] for path in SECTIONS if path.rpartition(".")[0] == section)]
 
 

@@ -1,4 +1,4 @@
-"""The declaration of one setting: its type, how it reloads, and where it has an effect."""
+"""The declaration of a setting: its type, its reload behaviour, and the transports that it applies to."""
 
 from __future__ import annotations
 

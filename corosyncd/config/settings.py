@@ -17,14 +17,14 @@ class MulticastSettings(TypedDict):
     address: str
     ttl: int
     interface_check: float
-    """Seconds."""
+    """The interval between checks of the network interface, in seconds."""
 
 
 class KnetSettings(TypedDict):
     """Settings of the knet transport. Those derived from the running map have no ``cipher`` and ``hash``."""
 
     links: dict[int, dict[str, int]]
-    """By link number, then by the name of the ``totem.interface`` key."""
+    """Per-link settings, by link number and then by ``totem.interface`` key."""
     mode: str
     mtu: int
     pmtud_interval: int
@@ -66,7 +66,7 @@ class DaemonSettings(EngineProcessSettings):
     port: int
     """The UDP port of the first link."""
     totem: dict[str, int]
-    """By the name of the ``totem`` key."""
+    """The numeric ``totem`` settings, by key."""
     node_count: int
     knet: KnetSettings | None
     """None with another transport, or if the configuration has errors."""
@@ -75,5 +75,5 @@ class DaemonSettings(EngineProcessSettings):
 
 
 def default_state_directory() -> str:
-    """The state directory without ``system.state_dir``."""
+    """Return the default of ``system.state_dir``."""
     return os.environ.get("STATE_DIRECTORY", "").split(":")[0] or DEFAULT_STATE_DIRECTORY

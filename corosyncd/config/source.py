@@ -1,4 +1,4 @@
-"""Which file holds the configuration, in which of the two formats, and its tree."""
+"""Locates the configuration file, detects its format and parses it."""
 
 from __future__ import annotations
 
@@ -11,20 +11,20 @@ from corosyncd.config.problems import Place, Problems
 from corosyncd.config.tree import Mapping
 
 DEFAULT_FILES: Final = ("/etc/corosync/corosync.yaml", "/etc/corosync/corosync.conf")
-"""In the order of preference."""
+"""The default files, in order of preference."""
 FILE_VARIABLE: Final = "COROSYNC_MAIN_CONFIG_FILE"
-"""crmsh, too, takes its file from this variable."""
+"""crmsh uses the same variable."""
 MAXIMUM_FILE_SIZE = 4 << 20
-"""Bytes; 384 nodes with every key take less than 200 KiB."""
+"""In bytes. A file with 384 nodes and every key is under 200 KiB."""
 
 _SECTION = re.compile(rb"^[ \t]*[A-Za-z0-9._/-]+[ \t]*\{[ \t\r]*$", re.MULTILINE)
-"""A line that opens a section of corosync.conf, and that no YAML file has."""
+"""Matches a line that opens a corosync.conf section, which does not occur in YAML."""
 
 
 def choose(path: str = "") -> tuple[str, str]:
-    """The file to read, and another one that must say the same, "" where there is none.
+    """Return the file to read, and a second file that must be equivalent to it ("" if there is none).
 
-    ``path`` decides, else the environment, else what exists of DEFAULT_FILES.
+    The order of precedence is ``path``, the environment, and the first of DEFAULT_FILES that exists.
     """
     named = path or os.environ.get(FILE_VARIABLE, "")
     if named:
@@ -34,7 +34,7 @@ def choose(path: str = "") -> tuple[str, str]:
 
 
 def read(path: str, problems: Problems) -> Mapping:
-    """The tree of a file. What is wrong goes to ``problems``, and an empty mapping stands for a file that cannot be read."""
+    """Parse a file into a tree, reporting errors to ``problems``. An unreadable file gives an empty mapping."""
     nothing = Mapping([], Place(path))
     try:
         with open(path, "rb") as file:
@@ -55,12 +55,12 @@ def read(path: str, problems: Problems) -> Mapping:
     if is_corosync_conf(path, data):
         problems.corosync_confs.add(path)
         return conf_file.parse(path, data, problems)
-    from corosyncd.config import yaml_file  # a host with a corosync.conf spares the time of loading it
+    from corosyncd.config import yaml_file  # Imported lazily: PyYAML is slow to load, and corosync.conf does not need it.
 
     return yaml_file.parse(path, data, problems)
 
 
 def is_corosync_conf(path: str, data: bytes = b"") -> bool:
-    """Whether a file has the format of corosync.conf: by its name, where that says nothing by its content."""
+    """Return whether a file is in corosync.conf format, judging by its suffix or, failing that, by its content."""
     suffix = os.path.splitext(path)[1]
     return suffix == ".conf" or (suffix not in (".yaml", ".yml") and _SECTION.search(data) is not None)

@@ -1,4 +1,4 @@
-"""A configuration file as a tree of untyped scalars that know their line and column; both formats become one."""
+"""The parse tree common to both file formats. Its scalars are untyped, and every node records its position."""
 
 from __future__ import annotations
 
@@ -7,18 +7,18 @@ from dataclasses import dataclass, field
 from corosyncd.config.problems import Place
 
 MAXIMUM_ENTRIES = 25_000
-"""Values and sections in one file; 384 nodes with every key need fewer than 5,000."""
+"""The limit on values and sections per file. 384 nodes with every key need fewer than 5,000."""
 TOO_MANY_ENTRIES = f"the file has more than {MAXIMUM_ENTRIES} entries; is it a configuration?"
 
 Span = tuple[int, int]
-"""The offsets of a node's first character and of the one after its last, in the decoded file."""
+"""A node's start and exclusive end, as character offsets in the decoded file."""
 NOWHERE: Span = (0, 0)
 """The span of a node that has no text of its own."""
 
 
 @dataclass(frozen=True, slots=True)
 class Scalar:
-    """One word or number as written; ``plain`` is False where it was quoted, and for everything in a corosync.conf."""
+    """A value as written. ``plain`` is True only for unquoted YAML scalars."""
 
     text: str
     place: Place
@@ -28,13 +28,13 @@ class Scalar:
 
 @dataclass(frozen=True, slots=True)
 class Mapping:
-    """Keys and what stands under them, in file order; no key twice."""
+    """A section's entries in file order, with unique keys."""
 
     entries: list[tuple[Scalar, Node]]
     place: Place
     span: Span = field(default=NOWHERE, compare=False)
     flow: bool = False
-    """Whether it is written in YAML's braces."""
+    """Whether it uses YAML's flow style (braces)."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,14 +45,14 @@ class Sequence:
     place: Place
     span: Span = field(default=NOWHERE, compare=False)
     flow: bool = False
-    """Whether it is written in YAML's brackets."""
+    """Whether it uses YAML's flow style (brackets)."""
 
 
 Node = Scalar | Mapping | Sequence
 
 
 def find(node: Node, *path: str) -> Node | None:
-    """The first node at a path of keys, also in sections that are given more than once."""
+    """Return the first node at a path of keys, searching every occurrence of a repeated section."""
     if not path:
         return node
     if isinstance(node, Sequence):

@@ -35,7 +35,7 @@ def invisible_characters(path: str, data: bytes) -> Iterator[tuple[Place, str]]:
 
 
 def address_fault(text: str) -> str:
-    """Return what is wrong with a node's address, as a sentence without its subject; "" for a sound address or a host name."""
+    """Return what is wrong with a node's address, phrased to follow it in a message. Return "" for a valid address or name."""
     if is_numeric(text):
         address = ip_address(text.partition("%")[0])
         if isinstance(address, IPv6Address) and address.ipv4_mapped:

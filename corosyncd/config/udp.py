@@ -1,4 +1,4 @@
-"""The udp transport's part of the configuration: the address that multicasts go to.
+"""The multicast settings of the udp transport.
 
 Source: corosync.conf(5); docs/protocol/totem.md §4, docs/protocol/configuration.md §4.
 """
@@ -19,26 +19,26 @@ from corosyncd.totem.config import DEFAULTS
 
 
 def used(document: Document) -> bool:
-    """Whether the file asks for udp."""
+    """Return whether the transport is udp."""
     return document.text("totem.transport") == "udp"
 
 
 def broadcasts(document: Document, link: int = 0) -> bool:
-    """Whether what is for all nodes is a broadcast."""
+    """Return whether a link uses broadcast instead of multicast."""
     return used(document) and document.text(f"totem.interface.{link}.broadcast") == "yes"
 
 
 def group_of_cluster(name: str, family: int) -> str:
-    """The multicast address that upstream makes of the cluster's name; ``family`` is 4 or 6."""
+    """Derive the multicast address from the cluster name, as Corosync does. ``family`` is 4 or 6."""
     number = 0
     for byte in os.fsencode(name):
-        number = number * 2 + byte - (byte & 0x80) * 2  # C's char has a sign.
+        number = number * 2 + byte - (byte & 0x80) * 2  # C's char is signed.
     number &= 0xFFFF
     return f"ff15::{number:x}" if family == 6 else f"239.192.{number >> 8}.{number % 255}"
 
 
 def groups(document: Document, lookup: Callable[[str], str | None]) -> dict[int, str]:
-    """The valid ``mcastaddr`` settings as numeric addresses, by link. Upstream resolves them with every transport."""
+    """Return the valid ``mcastaddr`` settings as numeric addresses, by link. Corosync resolves them for every transport."""
     found = {}
     for link in sorted(document.links):
         key = f"totem.interface.{link}.mcastaddr"
@@ -59,9 +59,9 @@ def groups(document: Document, lookup: Callable[[str], str | None]) -> dict[int,
 
 
 def settings(document: Document, own_address: str, port: int, address: str) -> MulticastSettings:
-    """What the transport is made of, beside the nodes. As with upstream, the map shows the address and the port.
+    """Return the udp transport's settings. As in Corosync, the effective address and port are also stored in the map.
 
-    ``address`` is the configured group, if any.
+    ``address`` is the configured multicast group, if any.
     """
     prefix = "totem.interface.0."
     name, family = document.text("totem.cluster_name"), 6 if ":" in own_address else 4

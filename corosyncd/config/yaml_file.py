@@ -1,7 +1,7 @@
-"""A YAML file as a tree of untyped scalars that know their line and column.
+"""Parser and writer for the YAML format.
 
-Every scalar is text: ``no`` is the word "no", never a boolean (YAML 1.1 would make it one), and ``010`` stays ``010``. What a
-word means is for the schema to say. Anchors, tags and several documents are refused, so that the tree is a tree and bounded.
+Every scalar is parsed as text, and the schema decides its type: ``no`` does not become a boolean as in YAML 1.1, and ``010``
+stays ``010``. Aliases, tags and multiple documents are rejected, so the result is always a tree of bounded size.
 """
 
 from __future__ import annotations
@@ -17,17 +17,16 @@ from corosyncd.config.tree import MAXIMUM_ENTRIES, TOO_MANY_ENTRIES, Mapping, No
 
 MAXIMUM_DEPTH = 16
 LARGE_FILE = 128 << 10
-"""Characters. Larger files go to libyaml, which is much faster than the Python parser but explains errors less well."""
+"""In characters. Larger files are parsed by libyaml, which is much faster but has less helpful error messages."""
 _BLANKS = re.compile(r"[ \t]*")
 
-# A line that opens a section of corosync.conf, and one that closes it. YAML may contain either; a file that is not YAML and
-# has both is one.
+# The opening and closing lines of a corosync.conf section. A file that is invalid YAML and has both is probably a corosync.conf.
 _SECTION_OPEN = re.compile(r"^[ \t]*[A-Za-z0-9._/-]+[ \t:]*\{[ \t]*\r?$", re.MULTILINE)
 _SECTION_CLOSE = re.compile(r"^[ \t]*\}[ \t]*\r?$", re.MULTILINE)
 
 
 class _Refused(Exception):
-    """The document cannot become a tree; the problem is the message."""
+    """The document cannot be converted to a tree."""
 
     def __init__(self, place: Place, message: str) -> None:
         super().__init__(message)
@@ -64,7 +63,7 @@ class _Loader(yaml.BaseLoader):
 
 
 def parse(path: str, data: bytes, problems: Problems) -> Mapping:
-    """The tree of a file's bytes. What is wrong goes to ``problems``, and an empty mapping stands for a file that is not YAML."""
+    """Parse a file's contents into a tree, reporting errors to ``problems``. Invalid YAML gives an empty mapping."""
     try:
         root = _Builder(path, data.decode("utf-8"), problems).document()
         if isinstance(root, Scalar) and root.plain and not root.text:
@@ -110,7 +109,7 @@ class _Builder:
         self._uncounted = int(loader is not _Loader and text.startswith("\ufeff"))  # libyaml skips a byte order mark.
 
     def document(self) -> Node:
-        """The one document of the stream; an empty stream is an empty scalar."""
+        """Return the root of the stream's only document. An empty stream gives an empty scalar."""
         next(self._events)  # stream start
         if isinstance(next(self._events), yaml.StreamEndEvent):
             return Scalar("", Place(self._path, 1, 1))
@@ -125,12 +124,12 @@ class _Builder:
         return Place(self._path, event.start_mark.line + 1, event.start_mark.column + 1)
 
     def _span(self, event: Any) -> Span:
-        """Without the line breaks that end a block scalar."""
+        """Return an event's span, excluding the line breaks that end a block scalar."""
         start, end = event.start_mark.index + self._uncounted, event.end_mark.index + self._uncounted
         return start, start + len(self._text[start:end].rstrip(" \t\r\n"))
 
     def _collection_span(self, opening: Any, closing: Any, last: Node | None) -> Span:
-        """A block ends with its last value; its closing event lies behind the comments that follow."""
+        """Return a collection's span. A block ends at its last value, because its closing event comes after any comments."""
         return self._span(opening)[0], self._span(closing)[1] if opening.flow_style or last is None else last.span[1]
 
     def _node(self, event: Any, depth: int) -> Node:
@@ -185,14 +184,14 @@ class _Builder:
 
 
 class _Dumper(yaml.SafeDumper):
-    """Writes texts without quotes wherever they are read back as they are: this format has no other scalars."""
+    """Quotes strings only where the syntax requires it, since the parser reads every scalar as a string."""
 
     def increase_indent(self, flow: bool = False, indentless: bool = False) -> Any:
-        """Items of a list stand below their key, and not beside it."""
+        """Indent list items under their key."""
         return super().increase_indent(flow, False)
 
     def represent_text(self, text: str) -> yaml.ScalarNode:
-        """An unquoted true or false would stand for yes or no."""
+        """Quote true and false, which would otherwise be read as flags."""
         quoted = text.lower() in ("true", "false")
         return self.represent_scalar("tag:yaml.org,2002:str", text, style="'" if quoted else None)
 
@@ -202,13 +201,13 @@ _Dumper.add_representer(str, _Dumper.represent_text)
 
 
 def write(tree: Mapping, lists: Container[str]) -> str:
-    """A tree as YAML; sections whose paths are in ``lists`` are lists, also where there is one alone."""
+    """Format a tree as YAML. Sections whose paths are in ``lists`` are written as lists, even with a single entry."""
     sections = [{name: section} for name, section in _section(tree, "", lists).items()]
     return "\n".join(yaml.dump(each, Dumper=_Dumper, sort_keys=False, allow_unicode=True, width=1 << 30) for each in sections)
 
 
 def _plain(node: Node, path: str, lists: Container[str]) -> Any:
-    """A tree as the objects that the dumper takes."""
+    """Convert a tree to plain Python objects for the dumper."""
     if isinstance(node, Scalar):
         return node.text
     if isinstance(node, Sequence):
