@@ -1,1 +1,1 @@
-"""The map of typed keys (icmap): values, read-only rules, tracking order."""
+"""The configuration map (icmap): typed values, access rules and change tracking."""

@@ -1,4 +1,4 @@
-"""Changes of a map: requested ones, and those that were made.
+"""Requested and completed changes to the configuration map.
 
 Source: cmap_track_add(3), docs/protocol/client-api.md §2.3.
 """
@@ -15,7 +15,7 @@ FLAGS = EVENTS | Track.PREFIX
 
 
 class KeyChange(NamedTuple):
-    """``event`` is one of Track's ADD, MODIFY and DELETE; a missing side is ``NO_VALUE``."""
+    """A completed change to a key. ``event`` is Track.ADD, MODIFY or DELETE, and an absent old or new value is ``NO_VALUE``."""
 
     event: int
     name: str
@@ -24,9 +24,9 @@ class KeyChange(NamedTuple):
 
 
 class KeyOperation(NamedTuple):
-    """One requested change of the map: ``kind`` is "set", "delete" or "adjust" (``step`` added, wrapping).
+    """A requested change to a key. ``kind`` is "set", "delete" or "adjust", which adds ``step`` and wraps on overflow.
 
-    ``permission`` False is the daemon's own change: read-only rules do not apply to it.
+    ``permission`` is False for the daemon's own changes, which bypass the read-only rules.
     """
 
     kind: str

@@ -1,7 +1,7 @@
-"""The configuration map: typed keys in byte order, changed under the rules that every client can rely on.
+"""The configuration map: typed keys sorted in byte order, with validation, access rules and size limits.
 
-Statuses are numbers of coroipc.errors.Status. Sources: cmap_set(3), cmap_inc(3), cmap_keys(8),
-docs/protocol/client-api.md §2.2 and §2.3, docs/protocol/configuration.md §17, docs/protocol/services.md §6.1.
+Statuses are values of coroipc.errors.Status. Sources: cmap_set(3), cmap_inc(3), cmap_keys(8), docs/protocol/client-api.md §2.2
+and §2.3, docs/protocol/configuration.md §17, docs/protocol/services.md §6.1.
 """
 
 from __future__ import annotations
@@ -19,31 +19,32 @@ from corosyncd.icmap.values import NO_VALUE, Value
 MINIMUM_NAME_LENGTH = 3
 MAXIMUM_NAME_LENGTH = 255
 MAXIMUM_VALUE_LENGTH = 16384
-"""Bytes of one value as the caller gives it; a string stored without its NUL may so be one longer."""
+"""The size limit for a value as submitted, in bytes. A stored string can be one byte longer once its NUL is added."""
 MAXIMUM_KEYS = 65536
 MAXIMUM_BYTES = 32 << 20
-"""Bytes of all values together."""
+"""The size limit for all values together."""
 KEYS_FOR_DAEMON = 8192
 BYTES_FOR_DAEMON = 1 << 20
-"""What clients must leave free, so that a program filling the map cannot keep the daemon from naming its members."""
+"""Capacity reserved for the daemon, so that a client that fills the map cannot block updates such as the member keys."""
 
 _NAME = re.compile(f"[A-Za-z0-9._/:-]{{{MINIMUM_NAME_LENGTH},{MAXIMUM_NAME_LENGTH}}}")
 _AFTER_NAMES = "\x7f"
-"""Sorts behind every character that a name may hold, so ``prefix + _AFTER_NAMES`` ends the range of names with that prefix."""
+"""Sorts after every valid name character, so ``prefix + _AFTER_NAMES`` is an upper bound for the names with that prefix."""
 
 Outcome = tuple[int, KeyChange | None]
-"""A status, and the change to announce: None where nothing changed."""
+"""A status, and the change to notify trackers of, which is None if nothing changed."""
 
 
 def is_valid_name(name: str) -> bool:
-    """Whether a new key may have this name: 3 to 255 ASCII letters, digits and ``. _ - / :``."""
+    """Return whether a key name is valid: 3 to 255 ASCII letters, digits and ``. _ - / :``."""
     return _NAME.fullmatch(name) is not None
 
 
 def stored(value: Value) -> Value | None:
-    """The value as the map keeps it, or None where its length does not fit its type.
+    """Normalise a value for storage, or return None if its length is invalid for its type.
 
-    A string is cut at its NUL or gets one; bytes behind a NUL are refused. A type that does not exist has length 0.
+    A string gets a terminating NUL if it has none, and is invalid if data follows a NUL. A value of an unknown type must be
+    empty.
     """
     kind, data = value
     if len(data) > MAXIMUM_VALUE_LENGTH:
@@ -61,10 +62,10 @@ def stored(value: Value) -> Value | None:
 
 
 def added(value: Value, step: int) -> Value | None:
-    """An integer value plus ``step``, modulo the width of its type; None for types that cannot count."""
+    """Add ``step`` to an integer value, wrapping at its type's width. Return None for other types."""
     if not ValueType.INT8 <= value.type <= ValueType.UINT64:
         return None
-    # The bytes of the sum are the same for signed and unsigned numbers.
+    # Two's complement addition is the same for signed and unsigned integers.
     size = len(value.data)
     total = int.from_bytes(value.data, "little") + step
     return Value(value.type, (total % (1 << 8 * size)).to_bytes(size, "little"))
@@ -73,12 +74,11 @@ def added(value: Value, step: int) -> Value | None:
 class ConfigMap:
     """A map from key names to values.
 
-    ``client`` in the changing methods says on whose behalf: True applies the read-only rules and the clients' share of the
-    limits. ``service_keys`` are the exact names that running engines have made read-only.
+    Pass ``client=True`` for changes that a client requested, which applies the read-only rules and the clients' lower limits.
+    ``service_keys`` are additional names that running engines have made read-only.
     """
 
     def __init__(self, service_keys: Container[str] = VOTEQUORUM_READ_ONLY_KEYS) -> None:
-        """An empty map."""
         self._service_keys = service_keys
         self._values: dict[str, Value] = {}
         self._names: list[str] = []
@@ -91,13 +91,13 @@ class ConfigMap:
         return name in self._values
 
     def get(self, name: str) -> Value | None:
-        """The value of a key, None where there is none."""
+        """Return a key's value, or None if it does not exist."""
         return self._values.get(name)
 
     def items(self, prefix: str = "") -> Iterator[tuple[str, Value]]:
-        """Keys that begin with ``prefix``, in byte order of their names.
+        """Yield the keys that start with ``prefix`` and their values, in byte order.
 
-        The map may change meanwhile: keys deleted before their turn are left out, new ones may be.
+        The map may change during iteration. Keys that are deleted before they are reached are skipped, and so are new keys.
         """
         first = bisect_left(self._names, prefix)
         last = bisect_left(self._names, prefix + _AFTER_NAMES, first)
@@ -107,10 +107,10 @@ class ConfigMap:
                 yield name, value
 
     def set(self, name: str, value: Value, *, client: bool) -> Outcome:
-        """Create or change a key, which may change its type. An equal value is OK and announces nothing.
+        """Create or update a key, possibly changing its type. Setting the current value succeeds without a change.
 
-        ACCESS: read-only. INVALID_PARAM: the length does not fit the type. NAME_TOO_LONG: not a name. NO_MEMORY: the map
-        is full.
+        Fails with ACCESS (read-only), INVALID_PARAM (wrong length for the type), NAME_TOO_LONG (invalid name) or NO_MEMORY
+        (full).
         """
         if client and not writable_by_clients(name, self._service_keys):
             return Status.ACCESS, None
@@ -130,7 +130,7 @@ class ConfigMap:
         return Status.OK, KeyChange(Track.MODIFY, name, new, old)
 
     def delete(self, name: str, *, client: bool) -> Outcome:
-        """Remove a key. ACCESS: read-only. NOT_EXIST: no such key."""
+        """Delete a key. Fails with ACCESS (read-only) or NOT_EXIST."""
         if client and not writable_by_clients(name, self._service_keys):
             return Status.ACCESS, None
         old = self._values.get(name)
@@ -142,7 +142,7 @@ class ConfigMap:
     def adjust(self, name: str, step: int, *, client: bool) -> Outcome:
         """Add ``step`` to an integer key, wrapping at its width.
 
-        ACCESS: read-only. NOT_EXIST: no such key. INVALID_PARAM: not an integer.
+        Fails with ACCESS (read-only), NOT_EXIST or INVALID_PARAM (not an integer).
         """
         if client and not writable_by_clients(name, self._service_keys):
             return Status.ACCESS, None
@@ -156,7 +156,7 @@ class ConfigMap:
         return Status.OK, None if new == old else KeyChange(Track.MODIFY, name, new, old)
 
     def apply(self, changes: Iterable[tuple[int, str, Value, Value]]) -> None:
-        """Follow another map: take over changes that its owner has decided on. Deleting what is not there is ignored."""
+        """Apply the authoritative map's changes to this replica, without checks. Deleting a missing key does nothing."""
         for event, name, new, _ in changes:
             old = self._values.get(name)
             if event != Track.DELETE:
@@ -165,7 +165,7 @@ class ConfigMap:
                 self._remove(name, old)
 
     def _has_room(self, new: Value, old: Value | None, client: bool) -> bool:
-        """Whether the limits allow the change; a value that shrinks always may."""
+        """Return whether the change is within the limits. Shrinking a value is always allowed."""
         growth = len(new.data) - (len(old.data) if old is not None else 0)
         free_bytes = MAXIMUM_BYTES - self._bytes - (BYTES_FOR_DAEMON if client else 0)
         if growth > 0 and growth > free_bytes:

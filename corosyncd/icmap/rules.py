@@ -1,6 +1,7 @@
-"""Which keys clients may not set, adjust or delete; the daemon itself may change every key.
+"""Defines the keys that clients cannot set, adjust or delete. The daemon itself can change any key.
 
-The statistics map is read-only but for the keys that reset counters, and has trackers only of some kinds.
+The statistics map is read-only except for the keys that reset counters, and supports only some kinds of tracker.
+
 Source: cmap_keys(8), docs/protocol/client-api.md §2.4 and §2.5, docs/protocol/configuration.md §17.1.
 """
 
@@ -12,10 +13,9 @@ from coroipc.errors import Status
 from corosyncd.icmap.changes import Track
 
 EXPECTED_VOTES_BARRIER = "runtime.votequorum.ev_tracking_barrier"
-"""The highest expected votes ever seen. Stored on disk, and therefore not a client's to write, though it is on upstream nodes."""
+"""The highest expected votes ever seen. It is stored on disk, so clients cannot write it, although Corosync allows that."""
 EXPECTED_VOTES_TRACKING_KEYS = ("quorum.expected_votes_tracking", "quorum.allow_downscale")
-"""Either switches the tracking of expected votes on, since a cluster that may shrink must know its former size
-(votequorum(5))."""
+"""Either key enables expected-votes tracking, since a cluster that can shrink must remember its former size (votequorum(5))."""
 
 READ_ONLY_PREFIXES = (
     "internal_configuration.",
@@ -52,7 +52,7 @@ READ_ONLY_KEYS = frozenset(
     }
 )
 
-# votequorum adds these when it is the quorum provider; without it they are ordinary keys.
+# votequorum makes these keys read-only. Without that provider, they are writable.
 VOTEQUORUM_READ_ONLY_KEYS = frozenset(
     {
         "quorum.auto_tie_breaker",
@@ -66,7 +66,7 @@ VOTEQUORUM_READ_ONLY_KEYS = frozenset(
 )
 
 PROTECTION_KEY = "system.protect_settings"
-"""``no`` lets every program that may connect change what ``is_setting`` names (docs/howto/security.md)."""
+"""If ``no``, any client can change the keys that ``is_setting`` matches (docs/howto/security.md)."""
 _SETTINGS = (
     "cfg.",
     "config.",
@@ -84,20 +84,20 @@ _SETTINGS = (
     "uidgid.",
 )
 _PROGRAM_RESOURCES = "resources.process."
-"""What libsam writes for the programs that it supervises, whoever runs them."""
+"""The status keys of libsam, which supervised processes of any user must be able to write."""
 _RECOVERIES_OF_PROGRAMS = (b"restart\0", b"quit\0")
-"""The others restart the machine or switch it off at once."""
+"""The recovery actions that affect only the process. The others immediately reset or power off the machine."""
 
 
 def is_setting(name: str, value: bytes = b"") -> bool:
-    """Whether the key decides how the daemon runs, who may use it, or what happens to the machine; ``value`` is the new one."""
+    """Return whether setting the key to ``value`` affects the daemon's behaviour, its access control or the machine itself."""
     if name.startswith(_PROGRAM_RESOURCES):
         return name.endswith(".recovery") and bool(value) and value.rstrip(b"\0") + b"\0" not in _RECOVERIES_OF_PROGRAMS
     return name.startswith(_SETTINGS)
 
 
 def writable_by_clients(name: str, service_keys: Container[str] = VOTEQUORUM_READ_ONLY_KEYS) -> bool:
-    """Whether a client may change the key; ``service_keys`` are those that the running engines have protected."""
+    """Return whether a client may change the key. ``service_keys`` are those that running engines have made read-only."""
     return not (name.startswith(READ_ONLY_PREFIXES) or name in READ_ONLY_KEYS or name in service_keys)
 
 
@@ -108,7 +108,7 @@ CLEARABLE = frozenset({"knet", "ipc", "totem", "schedmiss", "all"})
 
 
 def cleared_by_set(name: str) -> tuple[int, str]:
-    """What setting this key resets: a status and one of CLEARABLE ("" where the status is not OK)."""
+    """Return the status of setting a statistics key, and the CLEARABLE counters that it resets ("" on failure)."""
     if not name.startswith(CLEAR_PREFIX):
         return Status.ACCESS, ""
     what = name[len(CLEAR_PREFIX) :]
@@ -116,12 +116,12 @@ def cleared_by_set(name: str) -> tuple[int, str]:
 
 
 def status_of_other_change(name: str) -> int:
-    """The answer to deleting or adjusting a statistics key: never possible."""
+    """Return the error status for deleting or adjusting a statistics key, which is never allowed."""
     return Status.NOT_SUPPORTED if name.startswith(CLEAR_PREFIX) else Status.ACCESS
 
 
 def status_of_tracker(flags: int) -> int:
-    """Whether a tracker of these flags can be had: a prefix only with ADD and DELETE together."""
+    """Return the status of adding a statistics tracker. A prefix tracker must include both ADD and DELETE."""
     both = Track.ADD | Track.DELETE
     if flags & Track.PREFIX and flags & both != both:
         return Status.NOT_SUPPORTED

@@ -1,6 +1,8 @@
-"""The keys that the daemon itself creates at its start and at membership changes.
+"""The keys that the daemon creates itself, at startup and on membership changes.
 
-Every function returns (name, value) pairs for the caller to set. Source: docs/protocol/configuration.md §17.3 and §17.4.
+The functions that return ``Keys`` leave it to the caller to set them.
+
+Source: docs/protocol/configuration.md §17.3 and §17.4.
 """
 
 from __future__ import annotations
@@ -18,7 +20,7 @@ RELOAD_ERROR = "config.reload_error_message"
 RELOAD_REPORTS = "runtime.reload."
 """Prefix of ``<nodeid>.status`` and ``<nodeid>.detail``: each member's result of the latest reload."""
 RELOAD_SUMMARY = RELOAD_REPORTS + "summary"
-"""What this node's last successful reload changed."""
+"""A summary of the changes that this node's last successful reload made."""
 FILE_RESOURCES = "runtime.config.resources"
 """The ``resources.`` keys that came from the file. A reload may delete only these; the others belong to clients and engines."""
 CLUSTER_MANAGER = "runtime.engines.cfg.cluster_manager"
@@ -28,7 +30,7 @@ RESOLVED = "runtime.config.nodelist."
 
 
 def totem_parameters(parameters: Mapping[str, int]) -> Keys:
-    """``runtime.config.totem.*``: the values in force, and knet's defaults, which upstream shows with every transport."""
+    """Return the effective ``runtime.config.totem.*`` keys, with the knet defaults that Corosync shows for every transport."""
     token = parameters["token"]
     values = {name: uint32(parameters[name]) for name in sorted(parameters)} | {
         "interface.0.knet_ping_interval": uint32(token // 4),
@@ -43,25 +45,25 @@ def totem_parameters(parameters: Mapping[str, int]) -> Keys:
 
 
 def engine_deaths(name: str) -> str:
-    """Name of the count of an engine's deaths since the node's start; the key appears with the first."""
+    """Return the name of the key that counts an engine's deaths since node startup. It exists only after the first death."""
     return f"runtime.engines.{name}.deaths"
 
 
 def triggers() -> Keys:
-    """Keys that clients set to make the daemon act: dump the flight recorder, dump state, form the ring anew."""
+    """Return the keys that clients set to dump the flight recorder, dump the state or force the ring to re-form."""
     idle = text("no")
     return [("runtime.blackbox.dump_flight_data", idle), ("runtime.blackbox.dump_state", idle), ("runtime.force_gather", idle)]
 
 
 def local_node(position: int, link_addresses: Mapping[int, str]) -> Keys:
-    """Where this node stands in the nodelist, and the address it binds on each link."""
+    """Return the keys for the local node's nodelist position and its bind address on each link."""
     keys = [("nodelist.local_node_pos", uint32(position))]
     keys += [(f"totem.interface.{link}.bindnetaddr", text(address)) for link, address in link_addresses.items()]
     return keys
 
 
 def reload_progress(totem_reading: bool, reloading: bool) -> Keys:
-    """The two flags that listeners watch while a reload runs."""
+    """Return the two flags that show trackers that a reload is in progress."""
     return [
         ("config.totemconfig_reload_in_progress", uint8(totem_reading)),
         ("config.reload_in_progress", uint8(reloading)),

@@ -1,7 +1,9 @@
-"""Which trackers a change concerns, and in what order they fire: from the most to the least specific.
+"""Matches key changes to trackers, which fire from the most to the least specific.
 
-Exact names come first, newest tracker first; then prefixes, longer before shorter and oldest first on the same prefix; trackers
-of everything come last. Source: docs/protocol/services.md §6.1, docs/protocol/client-api.md §2.3.
+Trackers of the exact name fire first, newest first. Prefix trackers follow, longest prefix first and then oldest first, so
+trackers of the whole map fire last.
+
+Source: docs/protocol/services.md §6.1, docs/protocol/client-api.md §2.3.
 """
 
 from __future__ import annotations
@@ -12,19 +14,18 @@ from coroipc.errors import Status
 from corosyncd.icmap.changes import FLAGS, Track
 
 MAXIMUM_TRACKERS = 65536
-"""Of all clients together."""
+"""The limit for all clients together."""
 
 
 class Trackers:
-    """Trackers by identifier; the caller chooses identifiers and keeps what belongs to them."""
+    """An index of trackers. The caller assigns their identifiers and holds any associated state."""
 
     def __init__(self) -> None:
-        """No trackers."""
         self._places: dict[int, tuple[dict[str, dict[int, int]], str]] = {}
-        # name -> identifier -> wanted events; dictionaries keep the order of addition.
+        # name -> identifier -> event mask, in insertion order.
         self._exact: dict[str, dict[int, int]] = {}
         self._prefixes: dict[str, dict[int, int]] = {}
-        # Distinct lengths of the tracked prefixes, longest first (one lookup for each finds every match), and how many have them.
+        # The distinct prefix lengths, longest first, and the number of prefixes of each. Matching needs one lookup per length.
         self._lengths: list[int] = []
         self._of_length: Counter[int] = Counter()
 
@@ -35,10 +36,10 @@ class Trackers:
         return identifier in self._places
 
     def add(self, identifier: int, name: str | None, flags: int) -> int:
-        """Track a key, or with PREFIX every key that begins with ``name``; no name with PREFIX tracks everything.
+        """Track a key or, with PREFIX, every key that starts with ``name``. Return a status.
 
-        No name without PREFIX is accepted and never fires. Returns a status: INVALID_PARAM for unknown flags, NO_RESOURCES at
-        the limit. Raises ValueError where the identifier is in use.
+        An empty name matches every key with PREFIX, and none without. Fails with INVALID_PARAM (unknown flags) or NO_RESOURCES
+        (too many trackers). Raises ValueError if the identifier is in use.
         """
         if identifier in self._places:
             raise ValueError(f"tracker {identifier} already exists")
@@ -55,7 +56,7 @@ class Trackers:
         return Status.OK
 
     def remove(self, identifier: int) -> bool:
-        """Forget a tracker; False where there is none."""
+        """Remove a tracker, and return whether it existed."""
         found = self._places.pop(identifier, None)
         if found is None:
             return False
@@ -68,7 +69,7 @@ class Trackers:
         return True
 
     def matching(self, name: str, event: int) -> list[int]:
-        """Identifiers of the trackers that a change of this key fires, in firing order; ``event`` is ADD, MODIFY or DELETE."""
+        """Return the identifiers of the trackers that match a change, in firing order. ``event`` is ADD, MODIFY or DELETE."""
         exact = self._exact.get(name)
         fired = [identifier for identifier, events in reversed(exact.items()) if events & event] if exact and name else []
         for length in self._lengths:
@@ -79,13 +80,13 @@ class Trackers:
         return fired
 
     def count(self, name: str) -> int:
-        """How many trackers there are of this key, whatever changes they want: without looking at each."""
+        """Count the trackers that cover this key, regardless of their event masks and without iterating over them."""
         lengths = (length for length in self._lengths if length <= len(name))
         return len(self._exact.get(name, ())) + sum(len(self._prefixes.get(name[:length], ())) for length in lengths)
 
     def _count_length(self, length: int, step: int) -> None:
-        """One prefix of this length more, or less."""
+        """Add ``step`` (1 or -1) to the number of tracked prefixes of this length."""
         self._of_length[length] += step
-        if self._of_length[length] in (0, step):  # the last one has gone, or the first one has come
+        if self._of_length[length] in (0, step):  # The last prefix of this length was removed, or the first was added.
             self._of_length = +self._of_length
             self._lengths = sorted(self._of_length, reverse=True)
