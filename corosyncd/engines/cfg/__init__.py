@@ -1,1 +1,1 @@
-"""The configuration service: link status, kills, orderly shutdown, reload."""
+"""The cfg service: link status, killing nodes, clean shutdown and configuration reload."""

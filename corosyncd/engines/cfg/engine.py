@@ -1,4 +1,4 @@
-"""The cfg service engine: the state of links and nodes, kills, orderly shutdown, reload.
+"""The cfg service engine: link and node status, killing nodes, clean shutdown and configuration reload.
 
 Sources: corosync/cfg.h; docs/protocol/client-api.md §6, docs/protocol/services.md §6.4.
 """
@@ -23,14 +23,14 @@ from libcfg import messages
 from libcfg.messages import NODE_STATUS_VERSION, Interface, Request, Response, ShutdownFlag
 
 NO_CONNECTION = 0
-"""Stands for the operator, who requested a reload by a signal."""
+"""The connection id of a reload that was requested by a signal rather than by a client."""
 KILLED_STATUS = 255
-"""Exit status of a node that another one has killed."""
+"""The exit status of a node that was killed by a cfg request."""
 
 REQUESTS_OPEN = 32
-"""Requests of one client that wait for an answer; libcfg never has more than one, and a client past this is disconnected."""
+"""The limit on a client's outstanding requests, beyond which it is disconnected. libcfg never has more than one."""
 READ_ONLY_REQUESTS_OPEN = 2
-"""The same for a read-only client. Each request makes the executive send all statistics."""
+"""The limit for a read-only client. It is lower because each request makes the executive send all statistics."""
 
 _VOTE_TIMER = "shutdown vote"
 CPG_DEATHS = engine_deaths("cpg")
@@ -42,7 +42,7 @@ class Connection:
 
     client: Client
     tracks: bool = False
-    """Whether it is asked before this node stops."""
+    """Whether the client is consulted before this node shuts down."""
     open_requests: int = 0
 
 
@@ -66,13 +66,13 @@ class CfgEngine(Engine):
     )
 
     def __init__(self, host: Host, saved_state: bytes | None = None) -> None:
-        """There is no state to restore: a vote ends with its clients' connections."""
+        """There is no state to restore: a restart disconnects all clients, which cancels any shutdown vote."""
         super().__init__(host, saved_state)
         self._connections: dict[Client, Connection] = {}
         self._vote: Vote | None = None
         self._reports = ReloadReports(host)
         self._reload_sent_for: list[Connection] = []
-        """Requesters of a reload whose message was not delivered yet; they share it."""
+        """The clients whose reload request has not been delivered yet. They share one ring message."""
         self._requests: dict[int, tuple[type[Any], Callable[[Connection, Any], bytes | None]]] = {
             Request.RING_STATUS_GET: (messages.RingStatusRequest, self._ring_status_get),
             Request.RING_REENABLE: (messages.RingReenableRequest, self._ring_reenable),
@@ -91,30 +91,29 @@ class CfgEngine(Engine):
     # Clients.
 
     def client_connected(self, client: Client) -> None:
-        """A connection that does not track shutdown."""
         client.state = self._connections[client] = Connection(client)
 
     def client_gone(self, client: Client) -> None:
-        """Cancel the vote that it requested; a vote that it had to answer goes on without it."""
+        """Cancel the shutdown vote if this client requested it. If it was a voter, count it as agreeing."""
         del self._connections[client]
         if self._vote is not None and self._vote.requester is client:
             self._end_vote()
         self._stop_tracking(client.state)
 
     def keys_changed(self, changes: list[KeyChange]) -> None:
-        """Close the connections that track shutdown if the cpg engine has died.
+        """Pass membership changes to the reload reports, and disconnect the shutdown trackers if the cpg engine has died.
 
-        pacemakerd may wait for that before it restarts the daemons that have lost cpg.
+        pacemakerd may wait for that disconnection before it restarts the daemons that have lost cpg.
         """
         self._reports.keys_changed(changes)
         if any(change.name == CPG_DEATHS for change in changes):
             for connection in list(self._connections.values()):
                 if connection.tracks:
-                    connection.tracks = False  # It has not stopped by choice, so CLUSTER_MANAGER stays set.
+                    connection.tracks = False  # The client is expected back, so CLUSTER_MANAGER stays set.
                     self.host.disconnect(connection.client, "the cpg engine has died")
 
     def request(self, client: Client, request_id: int, body: bytes) -> None:
-        """Answer now, or when the vote, the reload or the statistics are there."""
+        """Handle a request. A handler returns None to defer its reply until a vote, a reload or the statistics complete."""
         connection: Connection = client.state
         limit = READ_ONLY_REQUESTS_OPEN if client.read_only else REQUESTS_OPEN
         if connection.open_requests >= limit:
@@ -134,14 +133,14 @@ class CfgEngine(Engine):
     # Nodes and links.
 
     def _with_link_states(self, connection: Connection, answer: Callable[[Mapping[str, Value]], bytes]) -> bytes | None:
-        """knet's links have states, which are statistics; on the other transports there is nothing to ask for."""
+        """Build a reply with ``answer``. With knet, defer it until the statistics that hold the link states arrive."""
         if not nodes.uses_knet(self.host):
             return answer({})
         self.host.request_statistics((connection, answer))
         return None
 
     def statistics(self, token: Hashable, values: Mapping[str, Value]) -> None:
-        """The link states that a client's answer waits for."""
+        """Send the reply that was waiting for these statistics."""
         assert isinstance(token, tuple)
         connection, answer = token
         self._answer(connection, answer(values))
@@ -164,7 +163,7 @@ class CfgEngine(Engine):
         addresses = list(nodes.link_addresses(self.host, node_id).values())
         if not addresses:
             return encode(messages.GetNodeAddrsResponse(), Status.NOT_EXIST)
-        # The answer has one address family for all.
+        # The reply has a single address family.
         same_family = tuple(address for address in addresses if (":" in address) == (":" in addresses[0]))
         return encode(messages.GetNodeAddrsResponse.from_text(same_family))
 
@@ -193,13 +192,13 @@ class CfgEngine(Engine):
     # Reload and logs.
 
     def _reload_config(self, connection: Connection, request: messages.ReloadConfigRequest) -> None:
-        """Every node reloads when the message comes round; this one's result is the answer."""
+        """Request a reload on all nodes. The client's reply is the local node's result."""
         if not self._reload_sent_for:
             self._multicast_reload(connection.client.identifier)
         self._reload_sent_for.append(connection)
 
     def reload_requested(self) -> None:
-        """As for a client, but nobody waits for the answer."""
+        """Request a reload on all nodes in response to a signal."""
         self._multicast_reload(NO_CONNECTION)
 
     def _multicast_reload(self, connection: int) -> None:
@@ -214,7 +213,7 @@ class CfgEngine(Engine):
         self.host.reload_configuration((reload, requesters))
 
     def reloaded(self, token: Hashable, status: int) -> None:
-        """This node has read its configuration again."""
+        """Report the result of the local reload to the ring and to the clients that requested it."""
         assert isinstance(token, tuple)
         reload, requesters = token
         self._reports.finish(reload, status)
@@ -257,7 +256,7 @@ class CfgEngine(Engine):
         return status_response(Response.REPLYTO_SHUTDOWN)
 
     def _trackstart(self, connection: Connection, request: messages.TrackstartRequest) -> bytes:
-        """A program that begins to track during a vote is asked too."""
+        """Subscribe a client to shutdown requests, including one that is in progress."""
         if not connection.tracks:
             connection.tracks = True
             self._publish_cluster_manager()
@@ -270,7 +269,7 @@ class CfgEngine(Engine):
         return status_response(Response.TRACKSTOP)
 
     def _stop_tracking(self, connection: Connection) -> None:
-        """A program that stops tracking, or disconnects, counts as agreeing."""
+        """Unsubscribe a client, and count it as agreeing to a shutdown that it has not voted on."""
         if connection.tracks:
             connection.tracks = False
             self._publish_cluster_manager()
@@ -283,9 +282,9 @@ class CfgEngine(Engine):
         self.host.change_keys([KeyOperation("set", CLUSTER_MANAGER, uint8(present), permission=False)])
 
     def timer(self, token: Hashable) -> None:
-        """Programs that have not answered the vote by now count as refusing.
+        """End the shutdown vote, counting missing replies as vetoes.
 
-        The upstream daemon also means to tell them so, but its event reaches nobody; programs cannot expect it.
+        Late voters are not notified. Corosync tries to, but its event never reaches them, so clients cannot depend on it.
         """
         if self._vote is not None:
             self._vote.expire()
@@ -306,13 +305,13 @@ class CfgEngine(Engine):
         self.host.cancel(_VOTE_TIMER)
 
     def _announce_shutdown(self) -> None:
-        """The node stops when its own message comes round, behind everything that it sent before."""
+        """Multicast SHUTDOWN. The node stops when that is delivered, which is after all of its earlier messages."""
         self.host.multicast(Function.SHUTDOWN, ())
 
     # The ring.
 
     def deliver(self, source: int, function: int, message: bytes) -> None:
-        """A node is killed, stops, or asks all to reload."""
+        """Handle a kill, shutdown or reload message."""
         if function == Function.KILL_NODE:
             kill = wire.decode(KillNode, message)
             if kill.node_id == self.host.node_id:
@@ -326,7 +325,7 @@ class CfgEngine(Engine):
         elif function == Function.RELOAD_CONFIG:
             self._reload_delivered(source, wire.decode(Reload, message))
         elif function == Function.CRYPTO_RECONFIG:
-            # A node acts on its own phases alone. This engine sends none, so every phase is another node's.
+            # Nodes act only on their own phase messages, and this engine sends none. Just validate it.
             wire.decode(CryptoPhase, message)
         elif function == Function.RING_REENABLE:
             if len(message) >= layout(ReloadReport).size:  # The obsolete message is shorter.

@@ -1,6 +1,7 @@
-"""What the map says about the cluster's nodes and the links to them.
+"""Derives node and link status from the configuration map and the statistics.
 
-Addresses come from ``runtime.members.<id>.ip``, where the ring put the resolved ones, or else from the node list.
+Addresses come from ``runtime.members.<id>.ip``, which holds the resolved ones, or else from the nodelist.
+
 Sources: docs/protocol/services.md §6.4, docs/protocol/tools.md §3.
 """
 
@@ -17,14 +18,14 @@ from libcfg.messages import LINK_SLOTS, LinkStatus, NodeStatus
 
 DEFAULT_NETMTU = 1500
 UDP_OVERHEAD = 90
-"""Bytes of each datagram that totem cannot use on the udp and udpu transports."""
+"""The bytes of each datagram that are unavailable to Totem on the udp and udpu transports."""
 
 _NODE_ID_KEY = re.compile(r"nodelist\.node\.(\d+)\.nodeid")
 _LINK_ADDRESS = re.compile(r"r\((\d+)\) ip\(([^)]+)\)")
 
 
 def positions(host: Host) -> dict[int, int]:
-    """Where each node stands in the node list, by node id."""
+    """Return each node's position in the nodelist, by node id."""
     found = {}
     for name, value in host.keys("nodelist.node."):
         match = _NODE_ID_KEY.fullmatch(name)
@@ -37,17 +38,17 @@ def positions(host: Host) -> dict[int, int]:
 
 
 def uses_knet(host: Host) -> bool:
-    """Whether links have states of their own; udp and udpu have one link that is as good as the membership."""
+    """Return whether the transport is knet. Only knet tracks link state; udp and udpu infer it from the membership."""
     return text_of(host.key("totem.transport")) not in ("udp", "udpu")
 
 
 def joined(host: Host, node_id: int) -> bool:
-    """Whether the node is on our ring."""
+    """Return whether the node is a member of the current ring."""
     return text_of(host.key(f"runtime.members.{node_id}.status")) == "joined"
 
 
 def link_addresses(host: Host, node_id: int) -> dict[int, str]:
-    """The node's address on each link, by link number; empty for an unknown node."""
+    """Return a node's addresses by link number. An unknown node has none."""
     resolved = dict(_LINK_ADDRESS.findall(text_of(host.key(f"runtime.members.{node_id}.ip"))))
     found = {int(link): address for link, address in resolved.items() if _is_address(address)}
     position = positions(host).get(node_id)
@@ -61,7 +62,10 @@ def link_addresses(host: Host, node_id: int) -> dict[int, str]:
 
 
 def udp_node_status(host: Host, node_id: int) -> NodeStatus:
-    """One link, whose "source" is the peer's address, and none to a node that is not listed: as upstream shows it."""
+    """Return a node's status on udp or udpu.
+
+    As in Corosync, there is one link, whose ``source`` is the peer's address. A node that is not in the nodelist has no links.
+    """
     if node_id not in positions(host):
         return NodeStatus(node_id)
     reachable = joined(host, node_id)
@@ -71,7 +75,7 @@ def udp_node_status(host: Host, node_id: int) -> NodeStatus:
 
 
 def knet_node_status(host: Host, node_id: int, statistics: Mapping[str, Value]) -> NodeStatus:
-    """Every link between the two nodes, with the state that knet counts for it."""
+    """Return a node's status on knet, with the state of each link to it."""
     own = link_addresses(host, host.node_id)
     links = {}
     for number, address in link_addresses(host, node_id).items():
@@ -82,7 +86,7 @@ def knet_node_status(host: Host, node_id: int, statistics: Mapping[str, Value]) 
 
 
 def knet_link_flags(host: Host, link: int, statistics: Mapping[str, Value]) -> str:
-    """One character a node in id order: ``n`` this node, else 1 (enabled) + 2 (connected)."""
+    """Return a link's status as one character per node, in id order: ``n`` for this node, else 1 (enabled) + 2 (connected)."""
     flags = ""
     for node_id in sorted(positions(host)):
         enabled, connected, _ = _knet_link(statistics, node_id, link)

@@ -1,7 +1,7 @@
 """Each member's result of the latest reload, exchanged on the ring and published under ``runtime.reload.<nodeid>.``.
 
-A node reports twice: when it starts to read its file, and with the result. The first report tells a slow corosyncd node from an
-upstream node, which never reports.
+A node reports twice: when it starts to read its file, and with the result. The first report distinguishes a slow corosyncd node
+from a Corosync node, which never reports.
 """
 
 from __future__ import annotations
@@ -21,14 +21,14 @@ _MEMBER_STATUS: Final = re.compile(r"runtime\.members\.(\d+)\.status")
 
 
 class ReloadReports:
-    """Sends this node's reports and publishes everyone's."""
+    """Sends this node's reports and publishes those of all nodes."""
 
     def __init__(self, host: Host) -> None:
         """A restarted engine ignores the reports of a reload that began before it."""
         self._host = host
         self._latest: Reload | None = None
         self._reporters: set[int] = set()
-        """Published by this process; the engine's replica of the map may not show them yet."""
+        """The nodes whose reports this process has published. The map replica may not show them yet."""
 
     def begin(self, reload: Reload) -> None:
         """Discard the previous results, and report that this node is reading its file."""

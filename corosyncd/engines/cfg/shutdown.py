@@ -1,7 +1,8 @@
-"""The vote on stopping this node: the programs that track shutdown are asked, and may refuse.
+"""The shutdown vote, in which clients that track shutdown can veto stopping this node.
 
-Source: corosync_cfg_try_shutdown(3), docs/protocol/client-api.md §6 (shutdown handshake). Unlike the upstream daemon, an answer
-of a program that was not asked does not count, nor does a second one.
+Unlike Corosync, it ignores duplicate replies and replies from clients that were not asked.
+
+Source: corosync_cfg_try_shutdown(3), docs/protocol/client-api.md §6 (shutdown handshake).
 """
 
 from __future__ import annotations
@@ -13,20 +14,19 @@ DEFAULT_TIMEOUT_MS = 5000
 
 
 class Vote:
-    """One shutdown request under way."""
+    """A shutdown vote in progress."""
 
     def __init__(self, requester: Client, flags: int) -> None:
-        """Nobody was asked yet."""
         self.requester = requester
         self.flags = flags
         self._answers: dict[Client, bool | None] = {}
 
     def ask(self, voter: Client) -> None:
-        """This program's answer is expected."""
+        """Add a voter whose reply is required."""
         self._answers.setdefault(voter, None)
 
     def answer(self, voter: Client, agrees: bool) -> bool:
-        """Note an answer; False where this program was not asked."""
+        """Record a voter's first reply. Return False if the client is not a voter."""
         if voter not in self._answers:
             return False
         if self._answers[voter] is None:
@@ -34,11 +34,11 @@ class Vote:
         return True
 
     def expire(self) -> None:
-        """No answer in time is a refusal."""
+        """Count all missing replies as vetoes."""
         self._answers = {voter: bool(agrees) for voter, agrees in self._answers.items()}
 
     def outcome(self) -> bool | None:
-        """Whether the node stops; None while answers are missing."""
+        """Return whether the shutdown may proceed, or None while replies are missing."""
         if None in self._answers.values():
             return None
         return self.flags == ShutdownFlag.REGARDLESS or all(self._answers.values())

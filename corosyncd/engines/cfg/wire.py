@@ -10,7 +10,7 @@ from corosyncd.engines import wire
 
 SERVICE_ID = 1
 MAXIMUM_DETAIL = 1100
-"""Bytes of text in a ``ReloadReport``."""
+"""The maximum size of a ``ReloadReport``'s text in bytes."""
 
 
 class Function(IntEnum):
@@ -25,13 +25,13 @@ class Function(IntEnum):
 
 
 def _pack_reason(reason: str) -> tuple[int, bytes]:
-    """Cut at 255 bytes; the length counts the NUL behind them."""
+    """Truncate the reason to 255 bytes. The length field includes the NUL."""
     text = encode_text(reason)[: wire.NAME_MAX - 1]
     return len(text) + 1, text
 
 
 def _unpack_reason(length: int, value: bytes) -> str:
-    """The reason ends at its first NUL, or at its length."""
+    """Decode the reason, up to its length or its first NUL."""
     if length > wire.NAME_MAX:
         raise ValueError(f"name length {length}")
     return decode_text(value[:length])
@@ -39,7 +39,7 @@ def _unpack_reason(length: int, value: bytes) -> str:
 
 @message(wire.MESSAGE, SERVICE_ID << 16 | Function.KILL_NODE, "cfg KILL_NODE")
 class KillNode(NamedTuple):
-    """Which node ends, and what its log will say."""
+    """Kill a node's daemon, which logs the reason."""
 
     node_id: U32
     reason: Annotated[str, Field("H6x256s", _pack_reason, _unpack_reason)]
@@ -47,7 +47,7 @@ class KillNode(NamedTuple):
 
 @message(wire.MESSAGE, SERVICE_ID << 16 | Function.RELOAD_CONFIG, "cfg RELOAD_CONFIG")
 class Reload(NamedTuple):
-    """Every node reads its configuration again. Who asked for it: the node, and the client's identifier on that node."""
+    """Reload the configuration on every node. The fields identify the requesting node and client."""
 
     node_id: U32
     connection: U64
@@ -55,11 +55,11 @@ class Reload(NamedTuple):
 
 @message(wire.MESSAGE, SERVICE_ID << 16 | Function.CRYPTO_RECONFIG, "cfg CRYPTO_RECONFIG")
 class CryptoPhase(NamedTuple):
-    """1: its sender has read the new key; 2: it has no use for the old one any more."""
+    """A step of a key change: 1 when the sender has loaded the new key, and 2 when it no longer needs the old one."""
 
     phase: U32
     mark: Rest = b""
-    """Tells the key from others. Upstream nodes send none, and do not mind it."""
+    """Identifies the key. Corosync nodes omit this field, and ignore it on receipt."""
 
 
 class ReloadState(IntEnum):
