@@ -1,1 +1,1 @@
-"""The quorum service: tells programs which nodes are members and whether they may act; a provider takes the decision."""
+"""The quorum service, which reports membership and quorum to clients. A provider, such as votequorum, decides quorum."""

@@ -1,4 +1,4 @@
-"""The last quorum decision and the membership that sync rounds have settled: the quorum service's whole state.
+"""The quorum service's state: the latest quorum decision and the last synchronised membership.
 
 Source: docs/protocol/services.md §5.1.
 """
@@ -12,7 +12,7 @@ from corosyncd.totem.events import NO_RING, RingId
 
 
 class Decision(NamedTuple):
-    """What the provider decided for a ring. Until it has: not quorate, no members."""
+    """The provider's decision for a ring. Before the first one, the node is inquorate and has no members."""
 
     quorate: bool = False
     members: tuple[int, ...] = ()
@@ -20,7 +20,7 @@ class Decision(NamedTuple):
 
 
 class MembershipChange(NamedTuple):
-    """A new ring's members, and how they differ from those of the last ring whose round came to its activation."""
+    """A new ring's members, and the differences from the last ring that completed synchronisation."""
 
     members: tuple[int, ...]
     joined: tuple[int, ...]
@@ -28,9 +28,10 @@ class MembershipChange(NamedTuple):
 
 
 def compare(last_synced: tuple[int, ...], transitional: frozenset[int], members: tuple[int, ...]) -> MembershipChange:
-    """Who joined and who left; ``transitional`` came along all the way from the settled ring.
+    """Compute the joined and left nodes. ``transitional`` holds the nodes that have been members continuously since the last
+    sync.
 
-    A node that went and came back within one change counts as both: its programs began anew.
+    A node that left and rejoined in between appears in both lists, because it may have restarted.
     """
     left = tuple(node for node in last_synced if node not in transitional or node not in members)
     joined = tuple(node for node in members if node not in last_synced or node in left)
@@ -38,11 +39,11 @@ def compare(last_synced: tuple[int, ...], transitional: frozenset[int], members:
 
 
 def encode(decision: Decision, last_synced: tuple[int, ...]) -> bytes:
-    """The state to save."""
+    """Serialise the state for an engine restart."""
     return json.dumps([*decision, last_synced]).encode()
 
 
 def decode(blob: bytes) -> tuple[Decision, tuple[int, ...]]:
-    """The previous process's decision and settled members. Raises ValueError or TypeError for a blob of something else."""
+    """Restore the decision and the synchronised members. Raises ValueError or TypeError if the blob is malformed."""
     quorate, members, ring_id, last_synced = json.loads(blob)
     return Decision(quorate, tuple(members), RingId(*ring_id)), tuple(last_synced)

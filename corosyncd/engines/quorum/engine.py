@@ -1,4 +1,4 @@
-"""The quorum engine: membership and quorum for programs, in the two models that libquorum knows.
+"""The quorum engine, which serves membership and quorum to clients in both of libquorum's event models.
 
 Source: quorum_overview(3), docs/protocol/services.md §5.1, docs/protocol/client-api.md §4.
 """
@@ -22,19 +22,19 @@ from libquorum.messages import Model, Provider, Request, Response, Track
 PROVIDER_KEY: Final = "quorum.provider"
 PROVIDER: Final = "corosync_votequorum"
 LOG_LIST_WIDTH: Final = 256
-"""Characters of node ids on one line of the log; longer lists continue on the next."""
+"""The maximum width of a node list on one log line. Longer lists are wrapped."""
 
 
 @dataclass(slots=True)
 class _Connection:
-    """What the engine knows of a client; one that never asks for a model has model 0."""
+    """Per-client state. A client uses model 0 unless it selects another."""
 
     model: Model = Model.V0
     tracking: bool = False
 
 
 class QuorumEngine(Engine):
-    """Service 3. It has no ring messages: configurations and the provider's decision are all it needs."""
+    """The quorum service. It sends no ring messages, and depends only on configuration changes and the provider's decisions."""
 
     description: ClassVar[Description] = Description(
         name="quorum",
@@ -52,7 +52,7 @@ class QuorumEngine(Engine):
         super().__init__(host, saved_state)
         self._decision, self._last_synced = decision.decode(saved_state) if saved_state is not None else (Decision(), ())
         self._transitional = frozenset(self._last_synced)
-        # Settled members that came along in every change since: rounds that were begun and not completed count too.
+        # _transitional holds the synchronised members that have stayed through every ring change since, even aborted rounds.
         self._has_provider = False
         self._change = MembershipChange(self._last_synced, (), ())
         self._ring_id = self._decision.ring_id
@@ -66,7 +66,7 @@ class QuorumEngine(Engine):
         }
 
     def start(self) -> None:
-        """Raises ConfigurationError for a provider that does not exist. Without one this node is always quorate."""
+        """Check the provider, raising ConfigurationError if it is unknown. Without a provider, the node is always quorate."""
         value = self.host.key(PROVIDER_KEY)
         if value is None:
             self._decision = self._decision._replace(quorate=True)
@@ -80,7 +80,7 @@ class QuorumEngine(Engine):
     # Rounds and decisions ---------------------------------------------------------------------------------------------------
 
     def configuration_changed(self, transitional: tuple[int, ...], members: tuple[int, ...], ring_id: RingId) -> None:
-        """Compare with the members of the last settled ring."""
+        """Compute and log the changes since the last synchronised ring."""
         self._transitional &= frozenset(transitional)
         self._change = decision.compare(self._last_synced, self._transitional, members)
         self._ring_id = ring_id
@@ -91,7 +91,7 @@ class QuorumEngine(Engine):
             self._log_list("Sync left", self._change.left)
 
     def sync_activate(self) -> bool:
-        """Model 1 clients learn the members now, before quorum is decided for them."""
+        """Commit the membership and notify model 1 clients of it, ahead of the quorum decision."""
         self._last_synced = self._change.members
         self._transitional = frozenset(self._last_synced)
         event = self._node_list(self._change)
@@ -99,13 +99,13 @@ class QuorumEngine(Engine):
             if connection.model is Model.V1:
                 self.host.notify(client, event)
         if not self._has_provider:
-            # Nobody else decides; the decision comes back as quorum_changed, as a provider's would.
+            # Without a provider, decide here. The decision returns through quorum_changed, as a provider's would.
             self.host.set_quorate(True, self._change.members, self._ring_id)
         self._keep()
         return True
 
     def quorum_changed(self, quorate: bool, members: tuple[int, ...], ring_id: RingId) -> None:
-        """A decision, for a new ring or by a change of votes: log it, then tell every tracker in its model."""
+        """Record and log a quorum decision, which follows a new ring or a change of votes, and notify the trackers."""
         if quorate != self._decision.quorate:
             self.host.logger.notice("quorum_gained" if quorate else "quorum_lost", ring=str(ring_id), nodes=members)
         self._decision = Decision(quorate, members, ring_id)
@@ -123,15 +123,13 @@ class QuorumEngine(Engine):
     # Clients ----------------------------------------------------------------------------------------------------------------
 
     def client_connected(self, client: Client) -> None:
-        """A model 0 connection until it says otherwise."""
         self._clients[client] = _Connection()
 
     def client_gone(self, client: Client) -> None:
-        """It is told nothing more."""
         self._clients.pop(client, None)
 
     def request(self, client: Client, request_id: int, body: bytes) -> None:
-        """One request; one that is shorter than its layout gets the generic error."""
+        """Handle a request. If it is truncated, the host turns the MessageError into an INVALID_PARAM reply."""
         kind, handle = self._calls[request_id]
         self.host.respond(client, handle(client, self._clients[client], decode(kind, body)))
 
@@ -150,7 +148,7 @@ class QuorumEngine(Engine):
         return status_response(Response.TRACKSTART)
 
     def _trackstop(self, _client: Client, connection: _Connection, request: messages.TrackstopRequest) -> bytes:
-        # OK also for a client that does not track: upstream's answer, which programs rely on when they clean up.
+        # As in Corosync, this succeeds even if the client is not tracking. Clients rely on that during cleanup.
         connection.tracking = False
         return status_response(Response.TRACKSTOP)
 
@@ -183,7 +181,7 @@ class QuorumEngine(Engine):
 
 
 def list_lines(title: str, nodes: Sequence[int]) -> list[str]:
-    r"""``title[n]: 1 2 3`` in as many lines as it takes; all but the last end with ``\``."""
+    r"""Format ``title[n]: 1 2 3``, wrapped as needed. Every line but the last ends with ``\``."""
     rows = wrap(" ".join(map(str, nodes)), LOG_LIST_WIDTH, initial_indent=" ", subsequent_indent=" ") or [""]
     head = f"{title}[{len(nodes)}]:"
     return [f"{head}{row}\\" for row in rows[:-1]] + [head + rows[-1]]
