@@ -1,1 +1,1 @@
-"""The resource monitor: memory and load of this host as keys, and whether they are above their limits."""
+"""The resource monitor, which publishes the host's memory use and load, and checks them against their limits."""

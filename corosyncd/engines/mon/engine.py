@@ -1,6 +1,6 @@
-"""The mon service engine: readings of memory and load go into the map; one above its ``max`` makes the resource fail.
+"""The mon service engine. It samples memory use and load into the map, and marks a resource as failed above its ``max``.
 
-What follows from a failure is wd's part. Source: docs/protocol/services.md §6.5.
+The wd engine acts on failures. Source: docs/protocol/services.md §6.5.
 """
 
 from __future__ import annotations
@@ -20,12 +20,12 @@ SYSTEM: Final = f"{PREFIX}system."
 
 @dataclass(slots=True)
 class Resource:
-    """One reading, and how it is watched now; without a ``limit`` it is not."""
+    """A resource and its monitoring state. It is monitored only if it has a ``limit``."""
 
     name: str
     read: Callable[[], float]
     first: ValueType
-    """The type of ``current`` before the first reading; ``kind`` is that afterwards."""
+    """The type of the ``current`` key before the first sample. Samples have the type ``kind``."""
     kind: ValueType
     limit: float | None = None
     period_ms: int = PERIOD_MS
@@ -33,12 +33,12 @@ class Resource:
 
     @property
     def prefix(self) -> str:
-        """Of its keys."""
+        """The prefix of the resource's keys."""
         return f"{SYSTEM}{self.name}."
 
 
 class MonEngine(Engine):
-    """Reads each resource that has a limit once in its period."""
+    """Samples each resource that has a limit, once per poll period."""
 
     description: ClassVar[Description] = Description(
         name="mon",
@@ -49,7 +49,7 @@ class MonEngine(Engine):
     )
 
     def __init__(self, host: Host, saved_state: bytes | None = None) -> None:
-        """A restarted engine begins anew: there is no state to save."""
+        """There is no saved state: a restarted engine starts from scratch."""
         super().__init__(host, saved_state)
         self._resources = [
             Resource("memory_used", host.machine.memory_used, ValueType.INT32, ValueType.UINT32),
@@ -57,7 +57,7 @@ class MonEngine(Engine):
         ]
 
     def start(self) -> None:
-        """Every resource has its keys, whether it is monitored or not."""
+        """Create the keys of every resource, monitored or not."""
         for resource in self._resources:
             prefix = resource.prefix
             pairs = [(prefix + "current", number(resource.first, 0)), (prefix + "last_updated", uint64(0))]
@@ -67,20 +67,20 @@ class MonEngine(Engine):
             self._configure(resource)
 
     def keys_changed(self, changes: list[KeyChange]) -> None:
-        """Another limit or period holds at once."""
+        """Apply a changed limit or poll period immediately."""
         changed = {change.name for change in changes}
         for resource in self._resources:
             if changed & {resource.prefix + "max", resource.prefix + "poll_period"}:
                 self._configure(resource)
 
     def timer(self, token: Hashable) -> None:
-        """Time for a reading."""
+        """Sample the resource whose timer has expired."""
         for resource in self._resources:
             if resource.name == token:
                 self._poll(resource)
 
     def _configure(self, resource: Resource) -> None:
-        """A changed limit or period is the only thing that lets a failed resource run again, as in upstream."""
+        """Apply a resource's limit and poll period. As in Corosync, only a change to one of them clears a failure."""
         period = poll_period(self.host, resource.prefix, resource.period_ms)
         limit = leading_number(self.host.key(resource.prefix + "max"))
         if (limit, period) == (resource.limit, resource.period_ms):
