@@ -1,1 +1,1 @@
-"""The watchdog service: it keeps the machine's watchdog quiet as long as this node and the watched resources are well."""
+"""The watchdog service, which feeds the host's watchdog for as long as the node and its monitored resources are healthy."""

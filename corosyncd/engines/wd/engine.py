@@ -1,8 +1,10 @@
-"""The wd service engine: it watches resources that others report on, and recovers the machine when one has failed.
+"""The wd service engine, which checks the monitored resources and runs a recovery action when one fails.
 
-A resource is a set of keys ``resources.<type>.<name>.*`` with a ``state``: mon writes those of this host, libsam those of
-supervised programs. It has failed when its reporter says so or has said nothing for one and a half of its periods; what then
-happens stands in its key ``recovery``. Source: docs/protocol/services.md §6.7.
+A resource is a set of ``resources.<type>.<name>.*`` keys that includes ``state``. mon maintains those of the host, and libsam
+those of supervised processes. A resource fails if its state is "failed" or it has not been updated for 1.5 poll periods. Its
+``recovery`` key selects the action.
+
+Source: docs/protocol/services.md §6.7.
 """
 
 from __future__ import annotations
@@ -22,27 +24,29 @@ from corosyncd.totem.events import RingId
 
 PERIOD_MS: Final = 6000
 FIRST_CHECK_MS: Final = 6000
-"""A new resource gets at least this long before it is looked at: its reporter has to begin."""
+"""The minimum delay before a new resource's first check, which gives its reporter time to start."""
 GRACE: Final = 1.5
-"""Periods without an update that are tolerated."""
+"""The number of poll periods that a resource may go without an update."""
 DEVICE_KEY: Final = "resources.watchdog_device"
 TIMEOUT_KEY: Final = "resources.watchdog_timeout"
 NOT_CHECKED: Final = (STOPPED, "waiting for quorum")
-"""States in which nobody reports. Upstream checks a program that waits for quorum, and resets the machine of one that waits
-long."""
+"""The states in which no updates are expected.
+
+Corosync does check a process that is waiting for quorum, and resets the machine if the wait is long.
+"""
 DISABLED: Final = "disabled"
 
 _ARMED: Final = b"armed"
 _RESOURCE = re.compile(r"resources\.([^.]+)\.([^.]+)\.([^.]+)")
 _TYPES_AT_RUN_TIME: Final = ("process", "system")
-"""Resources of other types are found at the start only, as in upstream."""
+"""The resource types that can be added at run time. As in Corosync, others are discovered only at startup."""
 _SILENT_LEAVES: Final = ("last_updated", "current")
-"""Keys that change all the time and say nothing about how to watch."""
+"""The keys that change with every report, and do not affect how a resource is monitored."""
 
 
 @dataclass(slots=True)
 class Resource:
-    """One watched resource. While there is something to check, a timer with its ``prefix`` for a token runs."""
+    """A monitored resource. While it is being checked, it has a timer whose token is its ``prefix``."""
 
     prefix: str
     name: str
@@ -50,7 +54,7 @@ class Resource:
 
 
 class WdEngine(Engine):
-    """Watches every resource, and the executive behind the watchdog device."""
+    """Monitors all resources, and feeds the watchdog device while the executive is responsive."""
 
     description: ClassVar[Description] = Description(
         name="wd",
@@ -61,8 +65,10 @@ class WdEngine(Engine):
     )
 
     def __init__(self, host: Host, saved_state: bytes | None = None) -> None:
-        """``saved_state``: whether the watchdog was armed, or must reset the host. In that case the device stays closed: opening
-        it restarts its timer."""
+        """``saved_state`` records that the watchdog was armed, or that it was left to expire.
+
+        In the latter case the device stays closed, since opening it would restart its timer.
+        """
         super().__init__(host, saved_state)
         self._may_arm = saved_state is None
         self._was_armed = saved_state == _ARMED
@@ -97,7 +103,7 @@ class WdEngine(Engine):
         self._watchdog.disarm()
 
     def keys_changed(self, changes: list[KeyChange]) -> None:
-        """Resources come and go, and their keys change."""
+        """Apply changes to the watchdog timeout, and add, update or remove resources."""
         for change in changes:
             if change.name == TIMEOUT_KEY:
                 if change.event != Track.DELETE:
@@ -114,11 +120,11 @@ class WdEngine(Engine):
                 self._add(kind, name)
 
     def keys_changed_result(self, token: Hashable, statuses: list[int]) -> None:
-        """The executive works: see ``WatchdogTimer``."""
+        """Handle the executive's reply to a liveness probe; see ``WatchdogTimer``."""
         self._watchdog.answered(token)
 
     def timer(self, token: Hashable) -> None:
-        """The watchdog is to be fed, or a resource is to be checked."""
+        """Probe the executive or check a resource, depending on the timer."""
         if token == ASK:
             self._watchdog.ask()
             return
@@ -128,7 +134,7 @@ class WdEngine(Engine):
         else:
             self._fail(resource)
 
-    # The timeout of the device.
+    # The watchdog timeout.
 
     def _read_timeout(self) -> None:
         value = self.host.key(TIMEOUT_KEY)
@@ -160,7 +166,7 @@ class WdEngine(Engine):
             self._check_in(resource, max(2 * resource.period_ms, FIRST_CHECK_MS))
 
     def _changed(self, resource: Resource, leaf: str, event: int) -> None:
-        """Any change of what is not a report starts the watching anew, also of a failed resource."""
+        """Handle a change to a resource's state or settings. This restarts its monitoring, even after a failure."""
         if event == Track.DELETE:
             if leaf == "state":
                 self.host.logger.warning("resource_deleted", resource=resource.name)
@@ -176,7 +182,7 @@ class WdEngine(Engine):
             self._check_in(resource, max(before, resource.period_ms))
 
     def _may_run(self, resource: Resource) -> bool:
-        """Whether there is something to check; otherwise the watching stops."""
+        """Return whether a resource should be checked. If not, cancel its timer."""
         state = self._text(resource, "state")
         if self._text(resource, "recovery") is None:
             self.host.logger.warning("resource_without_recovery", resource=resource.name)
@@ -195,7 +201,7 @@ class WdEngine(Engine):
             return False
         stamp = int.from_bytes(updated.data, "little")
         if not stamp:
-            return True  # nothing was reported yet
+            return True  # There has been no report yet.
         late_ms = self.host.now() * 1000 - stamp * 1000 / NANOSECONDS - GRACE * resource.period_ms
         if late_ms > 0:
             self.host.logger.error("resource_late", resource=resource.name, late_ms=late_ms, period_ms=resource.period_ms)

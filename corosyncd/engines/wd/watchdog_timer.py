@@ -1,7 +1,9 @@
-"""The watchdog device: opened as configured, and fed only while the executive answers.
+"""The watchdog device, which is fed only while the executive is responsive.
 
-A sign of life of this process would prove nothing about the node: before each one the executive is asked, and an answer to a
-question that is older than half the timeout counts for nothing. Source: docs/protocol/services.md §6.7.
+This process being alive says nothing about the node, so each keepalive follows a round trip to the executive. A reply that takes
+longer than half the timeout is ignored.
+
+Source: docs/protocol/services.md §6.7.
 """
 
 from __future__ import annotations
@@ -16,15 +18,14 @@ from corosyncd.icmap.values import Value
 DEFAULT_TIMEOUT: Final = 6
 TIMEOUTS: Final = range(2, 121)
 ASK: Final = "watchdog"
-"""The timer's token."""
+"""The token of the probe timer."""
 _OFF: Final = ("", "off")
 
 
 class WatchdogTimer:
-    """At most one device. ``timeout`` is the configured one in seconds; the device may insist on another."""
+    """Manages the watchdog device, if any. ``timeout`` is the configured value in seconds; the device may use another."""
 
     def __init__(self, host: Host, timeout: int) -> None:
-        """No device is open."""
         self._host = host
         self._device: Watchdog | None = None
         self._feeding = True
@@ -32,7 +33,7 @@ class WatchdogTimer:
         self._half = timeout / 2
 
     def open(self, configured: Value | None) -> None:
-        """Open the device that ``resources.watchdog_device`` names. Without one the node runs all the same, as upstream does."""
+        """Open the device named by ``resources.watchdog_device``. As in Corosync, the node runs even if there is none."""
         path = "" if configured is None else str(configured.python())
         if path in _OFF:
             self._host.logger.warning("watchdog_off", explicit=configured is not None)
@@ -48,7 +49,7 @@ class WatchdogTimer:
         self.set_timeout(self.timeout)
 
     def set_timeout(self, seconds: int) -> None:
-        """Another timeout holds from now on."""
+        """Change the timeout, with immediate effect."""
         self.timeout = seconds
         self._half = seconds / 2
         if self._device is None:
@@ -60,13 +61,13 @@ class WatchdogTimer:
         self.ask()
 
     def ask(self) -> None:
-        """The time of a sign of life: let the executive show that it works."""
+        """Probe the executive with an empty key change, and schedule the next probe."""
         if self._device is not None and self._feeding:
             self._host.change_keys([], (ASK, self._host.now()))
             self._host.after(self._half, ASK)
 
     def answered(self, token: Hashable) -> None:
-        """The executive has answered the question of that token."""
+        """Feed the watchdog if the executive's reply to this probe came in time."""
         assert isinstance(token, tuple)
         if self._device is None or not self._feeding:
             return
@@ -80,14 +81,14 @@ class WatchdogTimer:
             self._host.logger.error("watchdog_keepalive_failed", reason=error.strerror)
 
     def stop_feeding(self) -> None:
-        """Give no sign of life any more: the device, if there is one, resets the machine."""
+        """Stop sending keepalives, so that the device, if there is one, resets the machine."""
         if self._feeding:
             self._feeding = False
             self._host.cancel(ASK)
             self._host.logger.alert("watchdog_keepalive_stopped")
 
     def disarm(self) -> None:
-        """The node stops as it should."""
+        """Disarm and close the device for a clean shutdown."""
         if self._device is not None:
             device, self._device = self._device, None
             try:
