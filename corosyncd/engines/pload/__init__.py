@@ -1,1 +1,1 @@
-"""The load generator of the upstream daemon: a given number of messages from every node, then the end of every daemon."""
+"""Corosync's load generator: every node sends a given number of messages, and then every daemon exits."""

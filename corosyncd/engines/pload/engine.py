@@ -1,7 +1,9 @@
-"""The pload service engine: every node sends a number of messages as fast as the ring takes them, then every daemon ends.
+"""The pload service engine: every node multicasts messages as fast as the ring allows, and then every daemon exits.
 
-It is upstream's own load test, and does what it does there: nobody starts it by accident, for its key must have a value that says
-what it does to the cluster. Source: docs/protocol/services.md §6.6.
+This reproduces Corosync's built-in load test. To prevent accidents, the key that starts it must be set to a phrase that spells
+out the consequences.
+
+Source: docs/protocol/services.md §6.6.
 """
 
 from __future__ import annotations
@@ -22,13 +24,13 @@ DEFAULT_COUNT: Final = 1_500_000
 DEFAULT_SIZE: Final = 300
 EXIT_STATUS: Final = 99
 BURST: Final = 256
-"""Messages sent before the engine's other work gets its turn."""
+"""The number of messages sent before yielding to the engine's other work."""
 RETRY_SECONDS: Final = 0.002
-"""When the ring had no room, or a burst was sent: tried again so much later."""
+"""The delay before sending resumes after a burst or a full send queue."""
 
 
 class PloadEngine(Engine):
-    """Idle until a START is delivered; only one test in the life of a daemon."""
+    """The load test service. It is idle until START is delivered, and runs at most one test."""
 
     description: ClassVar[Description] = Description(
         name="pload",
@@ -41,7 +43,7 @@ class PloadEngine(Engine):
     )
 
     def __init__(self, host: Host, saved_state: bytes | None = None) -> None:
-        """A restarted engine takes no part in a test that the previous process had begun."""
+        """A restarted engine does not resume a test that was in progress."""
         super().__init__(host, saved_state)
         self._test: Start | None = None
         self._message = b""
@@ -50,7 +52,10 @@ class PloadEngine(Engine):
         self._first_at = 0.0
 
     def keys_changed(self, changes: list[KeyChange]) -> None:
-        """Any change below ``pload.`` starts the test if the key says so; what stands there at the daemon's start does not."""
+        """Start the test if any ``pload.`` key changes while START_KEY has START_VALUE.
+
+        Values present at startup do not start it.
+        """
         value = self.host.key(START_KEY)
         if self._test is not None or value is None or value.python() != START_VALUE:
             return
@@ -63,7 +68,7 @@ class PloadEngine(Engine):
         self.host.multicast_raw(encode(start))
 
     def deliver(self, source: int, function: int, message: bytes) -> None:
-        """START begins the test, unless one runs; each MCAST of any node counts."""
+        """Begin the test on the first START, and count the MCAST messages of all nodes."""
         if function == Function.START:
             start = decode(Start, message)
             if self._test is None:
@@ -76,7 +81,7 @@ class PloadEngine(Engine):
             self._finish(self._test)
 
     def timer(self, token: Hashable) -> None:
-        """The ring may have room again."""
+        """Resume sending."""
         self._send()
 
     def _begin(self, source: int, start: Start) -> None:

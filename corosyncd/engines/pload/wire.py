@@ -1,4 +1,4 @@
-"""pload's messages on the ring (docs/protocol/services.md §6.6)."""
+"""The ring messages of the pload service. Layouts: docs/protocol/services.md §6.6."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from corosyncd.engines.wire import HEADER_SIZE, MESSAGE, header
 
 SERVICE_ID: Final = 4
 SIZE_MAXIMUM: Final = 1024 * 1024
-"""Bytes of one message."""
+"""The maximum size of a test message in bytes."""
 
 
 class Function(IntEnum):
@@ -22,12 +22,12 @@ class Function(IntEnum):
 
 @message(MESSAGE, SERVICE_ID << 16 | Function.START, "pload START")
 class Start(NamedTuple):
-    """Every node is to send so many ``messages`` of ``size`` bytes."""
+    """Start the test: every node sends ``messages`` messages of ``size`` bytes."""
 
     messages: PackedU32
     size: PackedU32
 
 
 def load_message(size: int) -> bytes:
-    """A message of ``size`` bytes (at least a header), whose header claims one header more, as upstream's does."""
+    """Build a test message of ``size`` bytes, or just a header. As in Corosync, its size field is too large by one header."""
     return header(SERVICE_ID, Function.MCAST, HEADER_SIZE + size) + bytes(max(0, size - HEADER_SIZE))
