@@ -1,7 +1,7 @@
 """Test doubles for service engines: a host that records its engine's calls, and an in-memory cluster of such hosts.
 
-``FakeHost`` stands alone: nothing that the engine multicasts goes anywhere unless the test says so. ``Cluster`` carries the
-multicasts of several nodes' engines (one service) in one order and runs synchronisation rounds as the executive does.
+``FakeHost`` only records multicasts, and leaves their delivery to the test. ``Cluster`` runs one service on several nodes,
+delivers their multicasts in total order, and drives synchronisation rounds as the executive does.
 """
 
 from __future__ import annotations
@@ -68,7 +68,7 @@ class FakeHost:
         self.quorate: list[tuple[bool, tuple[int, ...], RingId]] = []
         self.majority: tuple[dict[int, int], int] = ({}, 0)
         self.said: list[str] = []
-        """Parameterless calls, by name: sync_process_done, sync_activated, reopen_logs."""
+        """The names of the parameterless calls made so far: sync_process_done, sync_activated and reopen_logs."""
         self.saved_state: bytes | None = None
         self.statistics_requests: list[Hashable] = []
         self.cleared: list[str] = []
@@ -178,22 +178,22 @@ class FakeHost:
         self.logged.append(event)
         self.lines.append((event.level, event.text))
 
-    # What a test does with the records.
+    # Helpers for tests.
 
     def take_responses(self, client: Client) -> list[bytes]:
-        """The responses to one client since the previous call."""
+        """Remove and return the responses recorded for a client."""
         taken = [response for to, response in self.responses if to is client]
         self.responses = [(to, response) for to, response in self.responses if to is not client]
         return taken
 
     def take_events(self, client: Client) -> list[bytes]:
-        """The events of one client since the previous call."""
+        """Remove and return the events recorded for a client."""
         taken = [event for to, event in self.events if to is client]
         self.events = [(to, event) for to, event in self.events if to is not client]
         return taken
 
     def take_multicasts(self) -> list[tuple[MulticastClass, bytes]]:
-        """The ring messages since the previous call."""
+        """Remove and return the recorded multicasts."""
         taken, self.multicasts = self.multicasts, []
         return taken
 
@@ -234,7 +234,7 @@ def answers(engine: Engine, host: FakeHost, client: Client, body: bytes) -> list
 
 
 class Node:
-    """One node of a ``Cluster``: an engine and its host; clients get identifiers from 1 up."""
+    """A node of a ``Cluster``: an engine and its host. Its clients are numbered from 1."""
 
     def __init__(
         self, engine_class: type[Engine], node_id: int, keys: Mapping[str, Value] | None = None, saved_state: bytes | None = None
@@ -245,7 +245,7 @@ class Node:
         self.engine.start()
         self.node_id = node_id
         self.previous: tuple[int, ...] = ()
-        """Members of the last ring, for the transitional configuration; empty before the first one."""
+        """The members of the node's previous ring, which determine the transitional configuration. Initially empty."""
         self._clients = 0
 
     def connect(self, pid: int = 1000, uid: int = 0, gid: int = 0) -> Client:
@@ -278,26 +278,26 @@ class Ring:
 
 
 class Cluster:
-    """Several nodes' engines of one service, on one ring or split over several."""
+    """Runs one service's engine on several nodes, which form one ring or several partitions."""
 
     def __init__(
         self, engine_class: type[Engine], node_ids: Sequence[int], keys: Mapping[int, Mapping[str, Value]] | None = None
     ) -> None:
-        """Every node of ``node_ids`` starts and they form their first ring together (none: the test starts and forms)."""
+        """Start the nodes in ``node_ids`` and form their first ring. If it is empty, call ``start`` and ``form`` yourself."""
         self.engine_class = engine_class
         self.keys = dict(keys or {})
         self.nodes: dict[int, Node] = {}
         self.rings: list[Ring] = []
         self.sequence = 0
         self.delivered: list[tuple[int, bytes]] = []
-        """Every message that went over a ring: (source, message), in order."""
+        """The (source, message) of every multicast delivered so far, in order."""
         for node_id in node_ids:
             self.start(node_id)
         if node_ids:
             self.form(node_ids)
 
     def start(self, node_id: int) -> Node:
-        """A (new) node with its engine; it belongs to no ring until ``form``."""
+        """Start or restart a node. It is not in any ring until ``form`` is called."""
         node = Node(self.engine_class, node_id, self.keys.get(node_id))
         self.nodes[node_id] = node
         for ring in self.rings:
@@ -305,7 +305,7 @@ class Cluster:
         return node
 
     def replace_engine(self, node_id: int) -> Node:
-        """The node's engine process died and is restarted; the node itself stays on its ring."""
+        """Simulate an engine crash and restart from its saved state. The node stays in its ring."""
         old = self.nodes[node_id]
         node = Node(self.engine_class, node_id, self.keys.get(node_id), old.host.saved_state)
         node.previous = old.previous
@@ -318,7 +318,7 @@ class Cluster:
         return self.nodes[node_id]
 
     def install(self, node_ids: Sequence[int]) -> Ring:
-        """Install a ring of these nodes (they leave their old ones); the round is left for the caller."""
+        """Move these nodes to a new ring and deliver the configuration change, without running the synchronisation round."""
         self.sequence += 4
         members = tuple(sorted(node_ids))
         ring = Ring([self.nodes[node_id] for node_id in members], RingId(members[0], self.sequence))
@@ -351,7 +351,7 @@ class Cluster:
         self.run(ring)
 
     def sync_steps(self, ring: Ring, until: int | None = None) -> None:
-        """All nodes send their data and it is delivered; with ``until`` only the data of the first nodes."""
+        """Run ``sync_process`` on every node, or on the first ``until`` nodes, and deliver the synchronisation messages."""
         for node in ring.nodes[:until]:
             _require_done(node.engine.sync_process(), "sync_process")
         for node in ring.nodes:
@@ -370,7 +370,7 @@ class Cluster:
             node.previous = ring.members
 
     def run(self, ring: Ring | None = None) -> None:
-        """Deliver until no messages remain (all rings unless one is named)."""
+        """Deliver multicasts until none remain, on ``ring`` or by default on all rings."""
         for each in [ring] if ring is not None else list(self.rings):
             queue: deque[tuple[int, bytes]] = deque()
             while True:
@@ -381,7 +381,7 @@ class Cluster:
                 self._deliver(each, *queue.popleft())
 
     def _deliver(self, ring: Ring, source: int, message: bytes) -> None:
-        """Hand one message to every node of the ring, as the executive routes it."""
+        """Deliver a message to every node of the ring, as the executive does."""
         self.delivered.append((source, message))
         function = wire.HEADER.unpack_from(message)[0] & 0xFFFF
         for node in ring.nodes:
