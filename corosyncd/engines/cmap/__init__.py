@@ -1,1 +1,1 @@
-"""The configuration map's face to clients, and the agreement on one configuration version in the cluster."""
+"""The cmap service: client access to the configuration map, and the cluster-wide check of the configuration version."""

@@ -1,4 +1,4 @@
-"""What one cmap client has open, and the request of it that is being worked on."""
+"""The per-client state of the cmap engine: iterations, trackers and queued requests."""
 
 from __future__ import annotations
 
@@ -13,19 +13,19 @@ from libcmap.messages import Map
 
 
 class KeyIteration:
-    """Sees keys that are added ahead of it, and survives the deletion of the key that it stands on."""
+    """An iterator over a changing map. It sees keys added after its position, and survives the deletion of its current key."""
 
     __slots__ = ("_get", "_last", "_names", "_prefix")
 
     def __init__(self, names: Sequence[str], get: Callable[[str], Value | None], prefix: str) -> None:
-        """``names`` are the map's, in byte order; they change below the iteration."""
+        """``names`` is the map's sorted key list, which may change during the iteration."""
         self._names = names
         self._get = get
         self._prefix = prefix
         self._last: str | None = None
 
     def next(self) -> tuple[str, Value] | None:
-        """The next key and its value; None at the end, again and again."""
+        """Return the next key and its value, or None at the end."""
         names = self._names
         position = bisect_left(names, self._prefix) if self._last is None else bisect_right(names, self._last)
         while position < len(names) and names[position].startswith(self._prefix):
@@ -39,20 +39,19 @@ class KeyIteration:
 
 
 class Snapshot:
-    """The statistics as they were when somebody asked; iterations that begin together share one.
+    """A point-in-time copy of the statistics, shared by iterations that start together.
 
-    Their values are computed: asking again at each step would cost a round trip through the executive for each key.
+    Statistics are computed on demand, so fetching them at each step would cost one round trip to the executive per key.
     """
 
     __slots__ = ("_names", "values")
 
     def __init__(self, values: Mapping[str, Value]) -> None:
-        """``values`` as the executive has sent them."""
         self.values = values
         self._names: list[str] | None = None
 
     def iterate(self, prefix: str) -> KeyIteration:
-        """An iteration over the keys with this prefix."""
+        """Return an iteration over the keys that start with ``prefix``."""
         if self._names is None:
             self._names = sorted(self.values)
         return KeyIteration(self._names, self.values.get, prefix)
@@ -66,11 +65,11 @@ class Connection:
     map: Map = Map.ICMAP
     iterations: dict[int, KeyIteration] = field(default_factory=dict)
     trackers: dict[int, int] = field(default_factory=dict)
-    """Our handle -> the client's."""
+    """Maps the daemon's tracker handles to the client's."""
     outstanding: bool = False
-    """Its request waits for the executive."""
+    """Whether the client's current request is waiting for the executive."""
     waiting: deque[tuple[int, bytes]] = field(default_factory=deque)
     gone: bool = False
     listed: tuple[str, Value] | None = None
-    """The key that an iteration returned last, at ``listed_at``. A client that lists keys reads its value next."""
+    """The entry that an iteration last returned, at ``listed_at``. It is cached because clients usually get its value next."""
     listed_at: float = 0.0

@@ -1,7 +1,7 @@
-"""The cmap service engine: clients read, change, walk and track the map, or look at the statistics.
+"""The cmap service engine, through which clients read, modify, iterate and track the configuration map and the statistics.
 
-The executive owns the map. Reads are served from the host's replica; a change goes to the executive and is answered when every
-engine that tracks the key has confirmed it. Statistics are asked for.
+The executive owns the map, and reads are served from the host's replica. A change is sent to the executive, and the client gets
+its reply once every engine that tracks the key has acknowledged it. Statistics are fetched from the executive on demand.
 
 Sources: cmap_overview(8); docs/protocol/client-api.md §2, docs/protocol/services.md §6.
 """
@@ -34,30 +34,30 @@ from libcmap.messages import RESPONSE_IDS, Map, Request, Response
 ITERATIONS_OF_ONE_CLIENT = 256
 ITERATIONS_OF_ONE_USER = 1024
 SNAPSHOTS_OF_ONE_USER = 16
-"""Iterations over the statistics: each may hold a copy of all values."""
+"""The limit on a user's iterations over the statistics, each of which may hold a full copy."""
 REQUESTS_WAITING = 32
-"""Requests sent ahead of an answer that is still open; libcmap never does that, and a client past this limit is disconnected."""
+"""The limit on a client's pipelined requests, beyond which it is disconnected. libcmap never pipelines."""
 REFRESH_SECONDS = 1.5
-"""How often trackers of single statistics compare values."""
+"""The interval at which tracked statistics are checked for changes."""
 LISTED_SECONDS = 1.0
-"""How long the statistic that an iteration has just returned is read from that iteration's snapshot."""
+"""How long a get may use the cached statistic that an iteration has just returned."""
 REUSE_SECONDS_PER_KEY = 50e-6
 """A snapshot serves reads for a time proportional to its cost, so reading every key takes a constant number of snapshots."""
 GET_ROOM_MAX = 1048576 - 40
-"""The largest buffer whose answer, filled up to it, still fits a client's ring."""
+"""The largest get buffer for which the padded reply still fits a client's ring buffer."""
 
 _REFRESH = "refresh statistics"
-"""Token of the statistics that trackers are compared with, and of the timer that asks for them."""
+"""The token for the trackers' statistics requests, and for the timer that triggers them."""
 
 _ASK = "statistics for clients"
-"""Token of the statistics that clients wait for."""
+"""The token for statistics requests made on behalf of clients."""
 
 WithStatistics = Callable[[Snapshot], bytes]
-"""Makes a client's answer when the statistics are there."""
+"""Builds a client's reply from a statistics snapshot."""
 
 
 class CmapEngine(Engine):
-    """The configuration map's service."""
+    """The cmap service."""
 
     description: ClassVar[Description] = Description(
         name="cmap",
@@ -82,18 +82,18 @@ class CmapEngine(Engine):
     )
 
     def __init__(self, host: Host, saved_state: bytes | None = None) -> None:
-        """``saved_state``: whether the one check of the configuration version was made."""
+        """``saved_state`` is set if a previous process has already checked the configuration version."""
         super().__init__(host, saved_state)
         self._names: list[str] = []
-        """The map's, sorted, for iterations to walk."""
+        """The map's key names, sorted for iteration."""
         self._version_check = VersionCheck(done=saved_state is not None)
         self._notifier = Notifier(host)
         self._tracking = {Map.ICMAP: Tracking(host, self._notifier), Map.STATS: Tracking(host, self._notifier)}
         self._iterations = {Map.ICMAP: Quota(ITERATIONS_OF_ONE_USER), Map.STATS: Quota(SNAPSHOTS_OF_ONE_USER)}
-        # What the trackers of statistics were told last; None until the first snapshot.
+        # The snapshot that statistics trackers were last notified of; None before the first.
         self._statistics: Mapping[str, Value] | None = None
         self._handles = count(1)
-        # Requests that wait for statistics: for the snapshot under way, and for the next one.
+        # The requests that wait for the snapshot in progress, and those that wait for the next one.
         self._asked: list[tuple[Connection, WithStatistics]] = []
         self._asking: list[tuple[Connection, WithStatistics]] = []
         self._recent: Mapping[str, Value] = {}
@@ -113,17 +113,16 @@ class CmapEngine(Engine):
         }
 
     def start(self) -> None:
-        """The replica is there."""
+        """Index the keys of the map replica."""
         self._names = [name for name, _ in self.host.keys("")]
 
     # Clients.
 
     def client_connected(self, client: Client) -> None:
-        """A connection to the icmap."""
         client.state = Connection(client)
 
     def client_gone(self, client: Client) -> None:
-        """Trackers and iterations end with their connection."""
+        """Release the client's trackers and iterations."""
         connection: Connection = client.state
         connection.gone = True
         connection.waiting.clear()
@@ -133,7 +132,7 @@ class CmapEngine(Engine):
         connection.iterations.clear()
 
     def request(self, client: Client, request_id: int, body: bytes) -> None:
-        """Answer now, or when the executive has; requests of one client are answered in their order."""
+        """Serve a request, or queue it behind the client's outstanding one so that replies stay in order."""
         connection: Connection = client.state
         if not connection.outstanding:
             self._serve(connection, request_id, body)
@@ -154,14 +153,14 @@ class CmapEngine(Engine):
             self.host.respond(connection.client, response)
 
     def _answer(self, connection: Connection, response: bytes) -> None:
-        """Answer the request that was open, then serve those that waited behind it."""
+        """Reply to the outstanding request, then serve the queued ones."""
         connection.outstanding = False
         self.host.respond(connection.client, response)
         while connection.waiting and not connection.outstanding:
             self._serve(connection, *connection.waiting.popleft())
 
     def _change(self, connection: Connection, request: Request, operation: KeyOperation) -> bytes | None:
-        """Ask the executive, unless the key is a setting and the client no administrator's."""
+        """Forward a change to the executive. Protected settings can be changed only by administrators."""
         if not connection.client.administrator and rules.is_setting(operation.name, operation.value.data):
             protection = self.host.key(rules.PROTECTION_KEY)
             if protection is None or protection.python() != "no":
@@ -170,14 +169,17 @@ class CmapEngine(Engine):
         return None
 
     def keys_changed_result(self, token: Hashable, statuses: list[int]) -> None:
-        """Answer a client's change: the executive has decided, and every engine that tracks the key has confirmed."""
+        """Reply to a change, which the executive has processed and every engine that tracks the key has acknowledged."""
         assert isinstance(token, tuple)
         connection, response_id = token
         response = status_response(response_id, statuses[0])
         self._notifier.afterwards(connection.client.account, lambda: self._answer(connection, response))
 
     def _ask_statistics(self, connection: Connection, answer: WithStatistics) -> None:
-        """Clients that ask while a snapshot is on its way share the next one: that one may be older than a reset of theirs."""
+        """Queue a request for the next snapshot.
+
+        One that is already in progress could predate the client's reset of a counter.
+        """
         self._asking.append((connection, answer))
         self._request_statistics()
 
@@ -267,7 +269,7 @@ class CmapEngine(Engine):
             status = rules.status_of_tracker(flags)
             if status != Status.OK:
                 return encode(messages.TrackAddResponse(), status)
-            # Unknown flags are ignored here, and values compared for single keys alone: a prefix tells of keys that come and go.
+            # Unknown flags are ignored. Prefix trackers report only added and deleted keys, not modified values.
             flags &= int(FLAGS & ~Track.MODIFY if flags & Track.PREFIX else FLAGS)
         handle = next(self._handles)
         status = self._tracking[connection.map].add(connection, handle, request.key, flags, request.instance)
@@ -293,7 +295,7 @@ class CmapEngine(Engine):
         return status_response(Response.SET_CURRENT_MAP)
 
     def keys_changed(self, changes: list[KeyChange]) -> None:
-        """Tell the trackers, change by change; a new configuration version goes round the ring."""
+        """Notify the trackers of each change, and multicast a new configuration version."""
         for change in changes:
             if change.event == Track.ADD:
                 insort(self._names, change.name)
@@ -306,7 +308,7 @@ class CmapEngine(Engine):
     # Statistics.
 
     def statistics(self, token: Hashable, values: Mapping[str, Value]) -> None:
-        """A snapshot has come: for clients' requests, or for the trackers."""
+        """Handle a statistics snapshot that was requested for clients or for trackers."""
         if token == _REFRESH:
             self._compare_statistics(values)
             return
@@ -320,7 +322,7 @@ class CmapEngine(Engine):
         self._request_statistics()
 
     def connection_changed(self, added: bool, values: Mapping[str, Value]) -> None:
-        """Trackers are told at once: a program may come and go between two comparisons."""
+        """Report a connection's statistics keys immediately, since a short-lived client could fall between refreshes."""
         if self._tracking[Map.STATS]:
             for name, value in values.items():
                 sides = (value, NO_VALUE) if added else (NO_VALUE, value)
@@ -337,7 +339,7 @@ class CmapEngine(Engine):
         self.host.after(REFRESH_SECONDS, _REFRESH)
 
     def timer(self, token: Hashable) -> None:
-        """Time to compare the statistics again, or for the next notifications."""
+        """Send the next batch of notifications, or refresh the tracked statistics."""
         if token == CONTINUE:
             self._notifier.go_on()
         else:
@@ -346,12 +348,12 @@ class CmapEngine(Engine):
     # The ring.
 
     def configuration_changed(self, transitional: tuple[int, ...], members: tuple[int, ...], ring_id: RingId) -> None:
-        """The own version is the one that the peers' are compared with."""
+        """Discard the cached statistics, and start comparing the peers' configuration versions with ours."""
         self._forget_statistics()
         self._version_check.begin(_number(self.host.key(CONFIG_VERSION)), bool(transitional))
 
     def sync_process(self) -> bool:
-        """Every node says its version."""
+        """Multicast the local configuration version."""
         self._send_version(MulticastReason.SYNC, MulticastClass.SYNC)
         return True
 
@@ -361,7 +363,7 @@ class CmapEngine(Engine):
         self.host.multicast(Function.MCAST, (wire.encode(reason, {CONFIG_VERSION: item}),), kind)
 
     def deliver(self, source: int, function: int, message: bytes) -> None:
-        """A node's configuration version."""
+        """Record and publish a node's configuration version."""
         item = wire.decode(message).get(CONFIG_VERSION)
         if item is None:
             return
@@ -372,7 +374,7 @@ class CmapEngine(Engine):
         self.host.change_keys([KeyOperation("set", name, uint64(version), permission=False)])
 
     def sync_activate(self) -> bool:
-        """A node with an older configuration than the cluster's stops."""
+        """Shut down if this node has joined with an older configuration than the cluster's."""
         complaint = self._version_check.conclude()
         if complaint is not None:
             self.host.logger.error("config_version_mismatch", reason=complaint)
@@ -383,7 +385,7 @@ class CmapEngine(Engine):
 
 
 def _get_response(value: Value | None, room: int) -> bytes:
-    """Room 0 asks for type and length alone."""
+    """Encode the reply to a get with a buffer of ``room`` bytes. A size of 0 requests only the type and length."""
     if value is None:
         return encode(messages.GetResponse(), Status.NOT_EXIST)
     length = len(value.data)
@@ -393,7 +395,7 @@ def _get_response(value: Value | None, room: int) -> bytes:
 
 
 def _number(value: Value | None) -> int:
-    """A u64 key's number; 0 for a missing key or one of another type."""
+    """Return a u64 key's value, or 0 if it is missing or has another type."""
     if value is None or value.type != ValueType.UINT64:
         return 0
     return int(value.python())

@@ -1,8 +1,7 @@
-"""Notifications in slices: a change with thousands of trackers holds up neither the engine nor other users' programs.
+"""Sends notifications in batches, so that a change with thousands of trackers delays neither the engine nor other users.
 
-What one user's programs are to be sent waits in one queue, in order, and users take turns.
-The answer to a change waits there too, behind the notifications that came before it: a program whose change was answered has been
-told of it, as with upstream.
+Each user has a FIFO queue, and the queues are served round-robin. The reply to a change goes through the same queue, so that, as
+in Corosync, a client has been notified of its own change by the time it gets the reply.
 """
 
 from __future__ import annotations
@@ -14,15 +13,15 @@ from typing import Final
 from corosyncd.engines.engine import Host
 
 TURN_BYTES: Final = 512 << 10
-"""Bytes of notifications sent before the engine's other work has its turn: 10 to 20 ms."""
+"""The bytes of notifications sent before yielding to the engine's other work. This takes 10 to 20 ms."""
 SHARE_BYTES: Final = 64 << 10
-"""Bytes of them for one user before the next one has its turn."""
+"""The bytes of notifications sent to one user before moving on to the next."""
 CONTINUE: Final = "continue notifying"
-"""Token of the timer that brings the next slice."""
+"""The token of the timer that sends the next batch."""
 
 
 class _Queue:
-    """One user's notifications: how many wait, and the steps that send them. A step gives the bytes of each as it sends it."""
+    """One user's pending notifications. Each step is a generator that sends notifications and yields their sizes."""
 
     __slots__ = ("steps", "waiting")
 
@@ -32,31 +31,30 @@ class _Queue:
 
 
 class Notifier:
-    """The notifications that have not been sent yet, by user."""
+    """The pending notifications of all users."""
 
     def __init__(self, host: Host) -> None:
-        """Nothing waits."""
         self._host = host
         self._queues: dict[int, _Queue] = {}
         self._turn = -1.0
         self._left = 0
 
     def add(self, account: int, count: int, step: Iterator[int]) -> int:
-        """Queue ``count`` notifications for programs of a user; how many wait for them now."""
+        """Queue a step that sends ``count`` notifications to a user's clients. Return the user's total backlog."""
         queue = self._queues.setdefault(account, _Queue())
         queue.steps.append((count, step))
         queue.waiting += count
         return queue.waiting
 
     def afterwards(self, account: int, act: Callable[[], None]) -> None:
-        """Act when all that waits for the user's programs has been sent: now, if nothing does."""
+        """Call ``act`` once the user's pending notifications have been sent, or immediately if there are none."""
         if account in self._queues:
             self.add(account, 0, _acting(act))
         else:
             act()
 
     def send(self) -> None:
-        """Send what this turn of the engine has time for."""
+        """Send notifications up to this turn's budget, and schedule the rest."""
         now = self._host.now()
         if now != self._turn:
             self._turn, self._left = now, TURN_BYTES
@@ -70,13 +68,13 @@ class Notifier:
             self._host.after(0.0, CONTINUE)
 
     def go_on(self) -> None:
-        """The timer has expired: other work has had its turn."""
+        """Resume sending with a fresh budget, after the engine has done its other work."""
         self._turn = -1.0
         self.send()
 
 
 def _send_share(queue: _Queue) -> int:
-    """The bytes sent."""
+    """Send about SHARE_BYTES from one queue, and return the number of bytes sent."""
     sent = 0
     while queue.steps and sent < SHARE_BYTES:
         count, step = queue.steps[0]

@@ -20,17 +20,16 @@ from libcmap.messages import Notification, readdressed
 TRACKERS_OF_ONE_CLIENT = 1024
 TRACKERS_OF_ONE_USER = 2048
 NOTIFICATIONS_OF_ONE_USER = 1 << 20
-"""That wait to be sent. More of them than programs can be told of at this rate: those that track are disconnected."""
+"""The limit on a user's notification backlog. Beyond it, that user's tracking clients are disconnected."""
 _NOT_COMPARED = ("stats.ipcs.service", "stats.schedmiss.")
 _SEARCH_BYTES = 1024
-"""What finding the trackers of a change counts for in the notifier's slices."""
+"""The cost of finding a change's trackers, charged to the notifier's byte budget."""
 
 
 class Tracking:
     """The trackers of all clients on one map."""
 
     def __init__(self, host: Host, notifier: Notifier) -> None:
-        """Nobody tracks."""
         self._host = host
         self._notifier = notifier
         self._by_user: dict[int, Trackers] = {}
@@ -41,9 +40,9 @@ class Tracking:
         return len(self._owners)
 
     def add(self, connection: Connection, handle: int, name: str, flags: int, instance: int) -> int:
-        """Track for a client; each ``handle`` is larger than those before.
+        """Add a client's tracker and return a status. Handles must increase from call to call.
 
-        INVALID_PARAM for unknown flags, NO_RESOURCES at a limit.
+        Fails with INVALID_PARAM for unknown flags, and NO_RESOURCES at a limit.
         """
         account = connection.client.account
         trackers = self._by_user.get(account) or Trackers()
@@ -62,7 +61,7 @@ class Tracking:
         return status
 
     def remove(self, connection: Connection, handle: int) -> int | None:
-        """End one tracker of the client; its own handle for it, None where there is none."""
+        """Remove a client's tracker. Return the client's handle for it, or None if it does not exist."""
         instance = connection.trackers.pop(handle, None)
         if instance is not None:
             trackers = self._by_user[connection.client.account]
@@ -73,7 +72,7 @@ class Tracking:
         return instance
 
     def changed(self, change: tuple[int, str, Value, Value]) -> None:
-        """Tell the trackers of a change, in firing order; as far as this turn has time for it, and the rest in later ones."""
+        """Queue notifications of a change in firing order, and send as many as this turn's budget allows."""
         told = False
         for account, trackers in list(self._by_user.items()):
             count = trackers.count(change[1])
@@ -85,7 +84,9 @@ class Tracking:
             self._notifier.send()
 
     def _notify(self, trackers: Trackers, change: tuple[int, str, Value, Value], last: int) -> Iterator[int]:
-        """Send a change to the trackers that there were when it happened, as far as they still are; the bytes of each step."""
+        """Notify the remaining trackers that existed when the change happened (handles up to ``last``), yielding each step's
+        cost.
+        """
         event, name, new, old = change
         yield _SEARCH_BYTES
         notification = b""
@@ -108,10 +109,10 @@ class Tracking:
 
 
 def statistics_changes(before: Mapping[str, Value], after: Mapping[str, Value]) -> Iterator[KeyChange]:
-    """What trackers of the statistics can be told of, in byte order of the names.
+    """Yield the differences between two statistics snapshots, in key order.
 
-    A modified value is given as both sides, as the upstream daemon does. Keys of connections and of delays come and go without a
-    word here: the former are told when it happens, the latter never, as in upstream.
+    As in Corosync, a modification carries the new value as both old and new, and added or deleted schedmiss keys are not
+    reported. Added or deleted connection keys are skipped because ``connection_changed`` reports them.
     """
     for name in sorted(before.keys() | after.keys()):
         old, new = before.get(name), after.get(name)

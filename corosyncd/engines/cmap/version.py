@@ -1,33 +1,35 @@
-"""Which configuration version the cluster runs: a node with an older one stops when it first meets a newer.
+"""The configuration version check: a node shuts down if it joins a cluster that has a newer version.
 
-Only the first synchronisation with a node's own past counts: later differences come from a reload that is still on its way.
-A node without a version (0) never stops. Source: docs/protocol/services.md §6.2.
+The check runs once, in the first synchronisation after the node's initial ring, because later differences can come from a reload
+in progress. A node without a version (0) never shuts down.
+
+Source: docs/protocol/services.md §6.2.
 """
 
 from __future__ import annotations
 
 
 class VersionCheck:
-    """The versions seen in one round after the other."""
+    """Compares the local version with the highest one seen in a synchronisation round."""
 
     def __init__(self, done: bool = False) -> None:
-        """``done``: the previous process has made the one check already."""
+        """``done`` is True if a previous engine process has already made the check."""
         self.done = done
         self._own = 0
         self._highest = 0
         self._came_along = False
 
     def begin(self, own: int, came_along: bool) -> None:
-        """A round begins. ``came_along``: somebody (at least this node) has a common past: not so on a node's first ring."""
+        """Start a round. ``came_along`` is False only on the node's first ring, whose transitional membership is empty."""
         self._own = self._highest = own
         self._came_along = came_along
 
     def seen(self, version: int) -> None:
-        """Another node's version."""
+        """Record another node's version."""
         self._highest = max(self._highest, version)
 
     def conclude(self) -> str | None:
-        """All versions were seen: why this node must stop, if it must."""
+        """Finish the round. Return the reason why this node must shut down, or None."""
         if not self._came_along or self.done:
             return None
         self.done = True

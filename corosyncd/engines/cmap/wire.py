@@ -1,6 +1,6 @@
-"""The one ring message of the cmap service: keys of the sender that its peers compare.
+"""The cmap service's only ring message, which carries keys for the sender's peers to compare.
 
-Layout: docs/protocol/services.md §6.2. The only key ever sent is the configuration version, but any item is read.
+Only the configuration version is ever sent, but any key can be decoded. Layout: docs/protocol/services.md §6.2.
 """
 
 from __future__ import annotations
@@ -32,13 +32,13 @@ class MulticastReason(IntEnum):
 
 
 _HEAD = struct.Struct("<B7xB7x16x")
-"""reason, item count, two reserved fields."""
+"""The reason, the item count and two reserved fields."""
 _ITEM = struct.Struct("<H6x256sB7xQ")
-"""name length, name, value type, value length; the value follows, rounded up to eight bytes."""
+"""The name's length, the name, and the value's type and length. The value follows, padded to a multiple of eight bytes."""
 
 
 def encode(reason: int, items: Mapping[str, Value]) -> bytes:
-    """What follows the header. ``NO_VALUE`` says that the sender lacks the key."""
+    """Encode the message body. ``NO_VALUE`` means that the sender does not have the key."""
     pieces = [_HEAD.pack(reason, len(items))]
     for name, value in items.items():
         pieces.append(_ITEM.pack(len(name), name.encode("ascii"), value.type, len(value.data)))
@@ -47,7 +47,7 @@ def encode(reason: int, items: Mapping[str, Value]) -> bytes:
 
 
 def decode(message: bytes) -> dict[str, Value]:
-    """The items of a whole message. ValueError or struct.error where lengths, counts and types do not agree."""
+    """Decode the items of a message, which includes its header. Raises ValueError or struct.error if it is malformed."""
     _, count = _HEAD.unpack_from(message, wire.HEADER_SIZE)
     if count > ITEMS_MAX:
         raise ValueError(f"cmap message of {count} items")
