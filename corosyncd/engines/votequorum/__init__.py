@@ -1,1 +1,1 @@
-"""The vote quorum service: nodes have votes, and the part of the cluster that holds a majority of them may act."""
+"""The votequorum service: nodes have votes, and a partition that holds a majority of them is quorate."""

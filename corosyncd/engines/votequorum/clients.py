@@ -1,7 +1,8 @@
-"""The requests of votequorum's clients, one of which may be this node's quorum device.
+"""Handles votequorum's client requests, including those of the local quorum device.
 
-Source: votequorum_overview(3), docs/protocol/client-api.md §5, docs/protocol/services.md §4.8. All but getinfo and trackstart's
-events get the status response: id 0 and a status.
+Every request except GETINFO and GET_EXTRA_INFO gets the generic status response, whose id is 0.
+
+Source: votequorum_overview(3), docs/protocol/client-api.md §5, docs/protocol/services.md §4.8.
 """
 
 from __future__ import annotations
@@ -42,15 +43,16 @@ DEVICE_TIMER: Final = "device"
 
 
 class Device:
-    """This node's quorum device: its registration, its polls, and the time it may stay silent.
+    """The local quorum device: its registration, its polls and its timeout.
 
-    A device is a program that casts this node's extra vote. ``name`` is the cluster's, under which every node's device registers;
-    it is empty where none is known. Source: votequorum_qdevice_register(3) and its neighbours, docs/protocol/services.md §4.4,
-    §4.5 and §4.7.
+    A device is a client that casts additional votes for this node. All nodes' devices register under the same ``name``, which is
+    empty until one has registered.
+
+    Source: votequorum_qdevice_register(3) and related pages, docs/protocol/services.md §4.4, §4.5 and §4.7.
     """
 
     def __init__(self, host: Host, vote_count: VoteCount, name: str = "") -> None:
-        """``name`` is the device's name that the previous process had saved."""
+        """``name`` is the device name saved by a previous engine process."""
         self.name = name
         self._host = host
         self._vote_count = vote_count
@@ -67,10 +69,10 @@ class Device:
         """Whether a device is registered on this node."""
         return self._vote_count.votes.us.has(NodeFlag.DEVICE_REGISTERED)
 
-    # Requests of the device's program ---------------------------------------------------------------------------------------
+    # Requests from the device -----------------------------------------------------------------------------------------------
 
     def register(self, client: Client, request: messages.QdeviceRegisterRequest) -> Status | None:
-        """Register; None: the answer comes when the registration has gone round the ring."""
+        """Register the device. Return None to defer the reply until the registration has been delivered."""
         if not wire.name_fits(request.name):
             return Status.INVALID_PARAM
         if not self._vote_count.settings.device_usable:
@@ -84,7 +86,7 @@ class Device:
         return None
 
     def unregister(self, _client: Client, request: messages.QdeviceUnregisterRequest) -> Status:
-        """End the registration; a round that waits for a poll goes on."""
+        """Unregister the device, releasing any synchronisation round that is waiting for its poll."""
         if (refusal := self._refusal(request.name)) is not None:
             return refusal
         if self._vote_count.votes.us.has(NodeFlag.DEVICE_EXTRA_INFO):
@@ -97,7 +99,7 @@ class Device:
         return Status.OK
 
     def rename(self, _client: Client, request: messages.QdeviceUpdateRequest) -> Status:
-        """Give the device another name on all nodes."""
+        """Rename the device on all nodes."""
         if not wire.name_fits(request.new_name):
             return Status.INVALID_PARAM
         if (refusal := self._refusal(request.old_name)) is not None:
@@ -106,7 +108,7 @@ class Device:
         return Status.OK
 
     def poll(self, client: Client, request: messages.QdevicePollRequest) -> Status:
-        """A sign of life and a vote, for the ring that the device knows."""
+        """Record a heartbeat and a vote from the device. It must refer to the current ring."""
         if not self._vote_count.settings.device_usable:
             return Status.ACCESS
         if not self.registered:
@@ -124,7 +126,7 @@ class Device:
         return Status.OK
 
     def master_wins(self, _client: Client, request: messages.QdeviceMasterWinsRequest) -> Status:
-        """Whether the device's vote beats the count of nodes."""
+        """Set whether the device's vote alone makes a partition quorate."""
         if not self._vote_count.settings.device_usable:
             return Status.ACCESS
         if (refusal := self._refusal(request.name)) is not None:
@@ -141,24 +143,27 @@ class Device:
         return None if name == self.name else Status.INVALID_PARAM
 
     def client_gone(self, client: Client) -> None:
-        """A registration that is still under way is void; one that has succeeded outlives its program."""
+        """Cancel the client's pending registration. A completed one outlives its client.
+
+        If an engine's death disconnected the polling client, its vote lapses immediately.
+        """
         if self._registering is not None and self._registering[0] is client:
             self._registering = None
         if client is self._poller and client.orphaned:
             self._poller = None
             self.timed_out()
 
-    # What the ring says -----------------------------------------------------------------------------------------------------
+    # Ring messages ----------------------------------------------------------------------------------------------------------
 
     def registration(self, source: int, message: wire.DeviceRegistration) -> None:
-        """QDEVICE_REG: a device was registered or unregistered somewhere."""
+        """Handle QDEVICE_REG: some node has registered or unregistered its device."""
         if not message.register:
             if not any(node.has(NodeFlag.DEVICE_REGISTERED) for node in self._vote_count.votes.voters):
                 self.name = ""
         elif source != self._vote_count.votes.own_id:
             self.name = self.name or message.name
         elif not self.registered and self._registering is not None and self._registering[1] == message.name:
-            # Any other message of this node repeats the name for a new ring and answers nobody.
+            # This completes a pending registration. Our other QDEVICE_REG messages only repeat the name for a new ring.
             client, name = self._registering
             self._registering = None
             self._host.respond(client, status_response(messages.Response.STATUS, self._registered_as(name)))
@@ -173,16 +178,16 @@ class Device:
         return Status.OK
 
     def renamed(self, message: wire.DeviceRename) -> None:
-        """QDEVICE_RECONFIGURE."""
+        """Handle QDEVICE_RECONFIGURE, which renames the device."""
         if message.old == self.name:
             self.name = message.new
 
-    # Rounds and time --------------------------------------------------------------------------------------------------------
+    # Synchronisation and timeouts -------------------------------------------------------------------------------------------
 
     def ring_changed(self) -> None:
-        """A new ring: a live device votes for it, or is silent for the time it has in a synchronisation.
+        """Wait for a live device to vote on the new ring, up to its sync timeout.
 
-        A device that an engine's death has disconnected cannot return before the round ends, so its vote lapses instead.
+        A device that was disconnected by an engine's death cannot reconnect during the round, so its vote lapses immediately.
         """
         self._step_open = False
         if self._poller is None:
@@ -192,16 +197,16 @@ class Device:
             self._awaits_poll = True
 
     def sync_process(self) -> bool:
-        """Whether this node's barrier may go out now; later, ``host.sync_process_done`` says so."""
+        """Return whether the sync step is complete. If not, the device's poll or timeout completes it later."""
         self._step_open = self.registered and self._awaits_poll
         return not self._step_open
 
     def sync_abort(self) -> None:
-        """The step is void."""
+        """Abandon the pending sync step."""
         self._step_open = False
 
     def timed_out(self) -> None:
-        """The device was silent for too long: its vote no longer counts; it stays registered."""
+        """Withdraw the vote of a device that has stopped polling. It stays registered."""
         if self._vote_count.votes.us.has(NodeFlag.DEVICE_ALIVE):
             self._host.logger.info("quorum_device_lost", device=self.name)
             self._vote_count.set_own_flags(0, NodeFlag.DEVICE_ALIVE | NodeFlag.DEVICE_CASTS_VOTE)
@@ -219,12 +224,11 @@ class Device:
 
 
 class Library:
-    """Answers requests. What changes the cluster's state goes out as a ring message; the answer does not wait for it."""
+    """Dispatches client requests. Cluster-wide changes are multicast, and most replies do not wait for their delivery."""
 
     def __init__(
         self, host: Host, vote_count: VoteCount, device: Device, notifier: QuorumNotifier, extra_info: ExtraInfo
     ) -> None:
-        """Everything that a client can ask for."""
         self._host = host
         self._vote_count = vote_count
         self._device = device
@@ -246,7 +250,7 @@ class Library:
         }
 
     def answer(self, client: Client, request_id: int, body: bytes) -> None:
-        """One request; one that is shorter than its layout gets INVALID_PARAM."""
+        """Handle a request. A truncated one gets INVALID_PARAM."""
         try:
             kind, handle = self._calls[request_id]
             status = handle(client, decode(kind, body))
@@ -271,7 +275,7 @@ class Library:
         quorum, total = calculate(votes, allow_decrease=True, expected=wanted)
         if wanted < total or (votes.quorate and quorum > total):
             return Status.INVALID_PARAM
-        # Also here at once: whoever gets the answer and asks sees the new number, before the ring has brought it.
+        # Apply it locally too, so that the client sees the new value as soon as it has the reply.
         self._vote_count.votes = votes.with_expected(wanted)
         self._vote_count.send(wire.Reconfigure(votes.own_id, wanted, wire.Parameter.EXPECTED_VOTES))
         return Status.OK
@@ -311,7 +315,7 @@ class Library:
 
 
 def node_information(votes: Votes, node: Node, device_name: str) -> messages.Info:
-    """What getinfo tells of a node: its own numbers, and the local daemon's view of the whole."""
+    """Build the getinfo reply: a node's votes and flags, and the local view of the cluster's quorum."""
     voters = votes.voters
     total = sum(voter.votes for voter in voters)
     if node.has(NodeFlag.DEVICE_CASTS_VOTE):

@@ -1,6 +1,6 @@
-"""The keys of votequorum(5): read, checked against each other, and turned into rules.
+"""Reads and validates the settings of votequorum(5).
 
-The order of the checks and their texts are part of the interface: operators know them from upstream daemons.
+The order of the checks and their messages follow Corosync, because operators know them from there.
 
 Source: votequorum(5), docs/protocol/services.md §4.6, docs/protocol/configuration.md §6.
 """
@@ -21,26 +21,26 @@ DEFAULT_WINDOW_MS = 10000
 DEFAULT_DEVICE_TIMEOUT_MS = 10000
 DEFAULT_DEVICE_SYNC_TIMEOUT_MS = 30000
 ABSENT = -1
-"""Stands for the votes of a device that has no such key."""
+"""The device's votes if ``quorum.device.votes`` is not set."""
 PREFIXES = ("quorum.", "nodelist.")
 CANCEL_WAITING_KEY = "quorum.cancel_wait_for_all"
-"""Below one of the prefixes, but an order to the running node, not configuration."""
+"""Although it is under ``quorum.``, this key is a command to the running node rather than a setting."""
 _NODE_PREFIX = "nodelist.node."
 
 
 class Keys(Protocol):
-    """Where the configuration is read from: the engine's replica of the map."""
+    """Read access to the configuration keys, normally the engine's replica of the map."""
 
     def key(self, name: str) -> Value | None:
-        """One key's value."""
+        """Return a key's value, or None."""
 
     def keys(self, prefix: str = "") -> Iterator[tuple[str, Value]]:
-        """All keys below a prefix, in byte order."""
+        """Yield the keys that start with ``prefix`` and their values, in byte order."""
 
 
 @dataclass(frozen=True, slots=True)
 class StaticKeys:
-    """``Keys`` for judging a configuration outside the engine."""
+    """An implementation of ``Keys`` for validating a configuration outside the engine."""
 
     values: Mapping[str, Value]
 
@@ -53,42 +53,45 @@ class StaticKeys:
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """A configuration that passed its checks."""
+    """A validated votequorum configuration."""
 
     votes: int
-    """Of the local node."""
+    """The local node's votes."""
     expected_votes: int
     rules: Rules
     initial_tie_breaker: TieBreaker
-    """As configured at start: each later reading begins with it again, since odd and even vote sums come and go."""
+    """The tie breaker as configured at startup.
+
+    Each reload starts from it, since an odd vote total disables it only temporarily.
+    """
     waiting_follows_two_node: bool
-    """wait_for_all was never configured: it is on exactly while two_node is."""
+    """Whether wait_for_all is unset, and therefore follows two_node."""
     device_configured: bool
     device_usable: bool
-    """Programs may register a quorum device and vote through it."""
+    """Whether clients may register a quorum device and cast its vote."""
     device_votes: int
     window_ms: int = DEFAULT_WINDOW_MS
     device_timeout_ms: int = DEFAULT_DEVICE_TIMEOUT_MS
     device_sync_timeout_ms: int = DEFAULT_DEVICE_SYNC_TIMEOUT_MS
     fingerprint: int = 0
-    """Of the keys read: a restarted engine sees whether they have changed since."""
+    """A checksum of the keys, from which a restarted engine detects changes that it missed."""
 
 
 @dataclass(frozen=True, slots=True)
 class Reading:
-    """What a reading gives: the settings and what the operator is to be told (upstream priority word, text)."""
+    """The result of reading the configuration: the settings, and the (priority, text) of each message to log."""
 
     settings: Settings
     notices: tuple[tuple[str, str], ...]
 
 
 class Conflict(ConfigurationError):
-    """The configuration contradicts itself; refuses a start, and leaves the data of a running node as they are."""
+    """The configuration is inconsistent. This prevents startup; a running node keeps its previous settings."""
 
 
 @dataclass(frozen=True, slots=True)
 class _NodeList:
-    """The votes in ``nodelist``."""
+    """The nodelist's node count, its total votes, and the local node's votes."""
 
     count: int = 0
     total: int = 0
@@ -97,9 +100,9 @@ class _NodeList:
 
 @dataclass(slots=True)
 class _Reader:
-    """One pass over the keys, in the order of section 4.6; ``previous`` is None at the node's start.
+    """One pass over the keys, in the order of docs/protocol/services.md §4.6. ``_previous`` is None at startup.
 
-    At run time a conflict with the device does not refuse the configuration: the device is put out of use instead.
+    At run time, a conflict that involves the quorum device disables the device instead of rejecting the configuration.
     """
 
     _keys: Keys
@@ -110,7 +113,7 @@ class _Reader:
     notices: list[tuple[str, str]] = field(default_factory=list)
 
     def read(self, tracking_barrier: int) -> Settings:
-        """All checks; raises Conflict."""
+        """Read and validate all settings. Raises Conflict."""
         nodelist = self._nodelist()
         device_configured = text_of(self._keys.key("quorum.device.model")) != ""
         expected = self._number("quorum.expected_votes", 0)
@@ -145,7 +148,7 @@ class _Reader:
 
     def _number(self, name: str, default: int) -> int:
         number = integer_of(self._keys.key(name), default)
-        # Clients may write any number here; what no vote or time can be counts as absent.
+        # Clients can store any number. Treat values outside the u32 range as unset.
         return number if 0 <= number <= LARGEST_NUMBER else default
 
     def _flag(self, name: str) -> bool:
@@ -168,7 +171,7 @@ class _Reader:
         return _NodeList(len(positions), total, own)
 
     def _rules(self, two_node: bool) -> tuple[Rules, bool]:
-        """The options; those that cannot change at run time come from the previous settings, where there are any."""
+        """Return the rules, and whether wait_for_all follows two_node. Options that are fixed at startup keep their values."""
         if self._previous is None:
             rules, follows = self._rules_at_start(), self._keys.key("quorum.wait_for_all") is None
         else:
@@ -227,7 +230,10 @@ class _Reader:
         return True
 
     def _tie_breaker_allowed(self, rules: Rules, nodelist: _NodeList) -> Rules:
-        """An isolated majority of an odd cluster and the tie breaker's half could both be quorate, unless all must meet first."""
+        """Disable the tie breaker if the vote total is odd, unless wait_for_all is on.
+
+        Otherwise the majority and the minority that holds the tie breaker could both be quorate.
+        """
         if rules.tie_breaker is TieBreaker.NONE or nodelist.total % 2 == 0 or rules.wait_for_all:
             return rules
         if rules.last_man_standing:
@@ -236,7 +242,7 @@ class _Reader:
         return replace(rules, tie_breaker=TieBreaker.NONE)
 
     def _device_votes(self, rules: Rules, nodelist: _NodeList, expected: int) -> tuple[int, int]:
-        """The device's votes, and what the nodelist makes of expected_votes."""
+        """Return the device's votes, and the expected votes derived from the nodelist."""
         votes = self._number("quorum.device.votes", ABSENT)
         for option in ("last_man_standing", "auto_tie_breaker", "allow_downscale"):
             on = rules.tie_breaker is not TieBreaker.NONE if option == "auto_tie_breaker" else getattr(rules, option)
@@ -251,15 +257,15 @@ class _Reader:
         elif expected and expected - votes < 2:
             self._refuse_device("configuration error: quorum.device.votes is too high or expected_votes is too low")
         if votes == ABSENT:
-            # Out of use, and nobody can say what it would vote; the others may still count what it did.
+            # The device is disabled and its votes are unknown. Keep the previous value, which other nodes may still count.
             return self._previous.device_votes if self._previous is not None else 0, nodelist.total
         return votes, nodelist.total
 
     def _tracked(self, barrier: int, nodelist_expected: int, expected: int) -> int:
-        """The expected votes with expected_votes_tracking; 0 leaves them to the nodelist.
+        """Return the expected votes under expected_votes_tracking, or 0 to derive them from the nodelist.
 
-        As on upstream nodes they replace what is configured. What an earlier life has stored (which upstream nodes fail to do) is
-        a minimum: nodes may have been added since.
+        As in Corosync, the result overrides the configured value. The value stored by an earlier run (which Corosync fails to
+        store) is only a minimum, since nodes may have been added in the meantime.
         """
         if not nodelist_expected:
             return max(barrier, expected)
@@ -286,7 +292,7 @@ class _Reader:
 
 
 def too_many_votes() -> str:
-    """Why a sum of votes is refused that upstream would accept and then wrap."""
+    """Return the reason for rejecting a vote total that Corosync would accept but overflow on."""
     return f"more than {LARGEST_VOTE_SUM} votes need a quorum that does not fit the 8 bits in which upstream nodes store it"
 
 
@@ -298,7 +304,7 @@ def _leading_numbers(words: list[str]) -> Iterator[int]:
 
 
 def fingerprint(keys: Keys) -> int:
-    """A check sum over everything that a reading looks at."""
+    """Return a checksum of all keys that affect the settings."""
     check_sum = 0
     for prefix in PREFIXES:
         for name, value in keys.keys(prefix):
@@ -310,15 +316,16 @@ def fingerprint(keys: Keys) -> int:
 def read(
     keys: Keys, own_id: int, tracking_barrier: int, previous: Settings | None = None, *, device_registered: bool = False
 ) -> Reading:
-    """Read the configuration; ``previous`` is given at run time. Raises Conflict with upstream's text."""
+    """Read the configuration. Pass ``previous`` on a running node. Raises Conflict with Corosync's message."""
     reader = _Reader(keys, own_id, previous, device_registered)
     return Reading(reader.read(tracking_barrier), tuple(reader.notices))
 
 
 def conflict(values: Mapping[str, Value], own_id: int) -> str:
-    """Return why a reload to these keys must be refused, or "": whatever would prevent a start, with one exception.
+    """Return why a reload to these keys must be rejected, or "" if it is acceptable.
 
-    A running node settles two_node against a quorum device as upstream does. Refusing would leave a mixed ring with two rules.
+    Anything that would prevent startup is rejected, except two_node combined with a quorum device. A running node resolves that
+    conflict as Corosync does, since otherwise the nodes of a mixed ring would apply different rules.
     """
     if text_of(values.get("quorum.device.model")):
         values = {name: value for name, value in values.items() if name != "quorum.two_node"}

@@ -1,7 +1,6 @@
-"""The votequorum engine: what the host tells it, and which part answers.
+"""The votequorum engine: its life cycle, configuration changes, synchronisation and ``runtime.votequorum.`` keys.
 
-``vote_count`` holds the count that all nodes keep alike, ``clients`` the requests of programs and the local quorum device. Here
-are the engine's life, its configuration, its part in a round, and what others see of it in the map.
+It delegates the replicated vote count to ``vote_count``, and client requests and the quorum device to ``clients``.
 
 Source: votequorum(5), votequorum_overview(3), docs/protocol/services.md §4, docs/protocol/configuration.md §17.3.
 """
@@ -33,10 +32,10 @@ RUNTIME_PREFIX: Final = "runtime.votequorum."
 
 @dataclass(frozen=True, slots=True)
 class SavedState:
-    """What a restarted engine goes on with, so that the vote count does not change.
+    """The state that a restarted engine resumes from, so that the restart does not affect the vote count.
 
-    The executive holds it as long as the node lives; it never reaches a disk, so wait_for_all begins again after a restart of the
-    node, as on upstream nodes. See docs/internals/architecture.md "Failure recovery".
+    The executive keeps it in memory only, so wait_for_all applies again after a node restart, as in Corosync. See
+    docs/internals/architecture.md "Failure recovery".
     """
 
     votes: Votes
@@ -45,15 +44,15 @@ class SavedState:
     window_open: bool = False
     removed: tuple[int, ...] = ()
     extra_info: str = ""
-    """Of the local quorum device, in hexadecimal."""
+    """The local quorum device's extra information, in hexadecimal."""
 
     def encode(self) -> bytes:
-        """As a blob."""
+        """Serialise the state as JSON."""
         return json.dumps(asdict(self)).encode()
 
     @classmethod
     def decode(cls, blob: bytes) -> SavedState:
-        """The previous process's state. Raises ValueError, KeyError or TypeError for a blob of something else."""
+        """Restore a previous process's state. Raises ValueError, KeyError or TypeError if the blob is malformed."""
         state = json.loads(blob)
         votes, settings = state["votes"], state["settings"]
         nodes = [Node(**{**node, "state": NodeState(node["state"])}) for node in votes["nodes"].values()]
@@ -84,7 +83,7 @@ def _rules(fields: dict[str, Any]) -> Rules:
 
 
 class VoteQuorumEngine(Engine):
-    """Service 5."""
+    """The votequorum service."""
 
     description: ClassVar[Description] = Description(
         name="votequorum",
@@ -103,25 +102,25 @@ class VoteQuorumEngine(Engine):
     )
 
     def __init__(self, host: Host, saved_state: bytes | None = None) -> None:
-        """Nothing is known before ``start``: the configuration is read there."""
+        """The components are created in ``start``, once the configuration is available."""
         super().__init__(host, saved_state)
         self._saved = saved_state
         self._last_saved: SavedState | None = None
         self._reread = False
         self._notifier = QuorumNotifier(host)
         self._shown: dict[str, Value] = {}
-        """The keys below ``runtime.votequorum.`` as this process has written them."""
+        """The ``runtime.votequorum.`` keys that this process has written."""
         self._vote_count: VoteCount
         self._device: Device
         self._extra_info: ExtraInfo
         self._library: Library
 
-    # Life -------------------------------------------------------------------------------------------------------------------
+    # Life cycle -------------------------------------------------------------------------------------------------------------
 
     def start(self) -> None:
-        """Read the configuration, restore the saved state, and announce this node once."""
+        """Read the configuration and announce this node or, after an engine restart, restore the saved state."""
         if self._saved is None:
-            # Whoever keeps it on disk sets this key before the start, and tracks it: an engine has no files.
+            # Engines cannot access files. The daemon loads this key from disk before startup, and saves changes to it.
             barrier = integer_of(self.host.key(EXPECTED_VOTES_BARRIER), 0)
             reading = configuration.read(self.host, self.host.node_id, barrier)
             self._log(reading.notices)
@@ -159,12 +158,12 @@ class VoteQuorumEngine(Engine):
         return votes.with_flag(NodeFlag.WAITING, settings.rules.wait_for_all)
 
     def stop(self) -> None:
-        """With allow_downscale the others learn that this node leaves for good and expect fewer votes."""
+        """With allow_downscale, announce that this node is leaving permanently, so that the others lower their expected votes."""
         if self._vote_count.votes.rules.allow_downscale:
             self._vote_count.set_own_flags(NodeFlag.LEAVING)
             self._vote_count.send_own_info()
 
-    # Ring and rounds --------------------------------------------------------------------------------------------------------
+    # Ring messages and synchronisation --------------------------------------------------------------------------------------
 
     def configuration_changed(self, transitional: tuple[int, ...], members: tuple[int, ...], ring_id: RingId) -> None:
         self._vote_count.ring_changed(members, ring_id)
@@ -172,7 +171,7 @@ class VoteQuorumEngine(Engine):
         self._settle()
 
     def sync_process(self) -> bool:
-        """Our votes first: peers must know a node before they hear of its device. A live device holds our barrier back."""
+        """Multicast our votes, then our device's, since peers must know a node first. A live device delays the barrier."""
         self._vote_count.send_own_info(MulticastClass.SYNC)
         self._extra_info.synchronise()
         self._vote_count.send_device_info(MulticastClass.SYNC)
@@ -182,20 +181,20 @@ class VoteQuorumEngine(Engine):
         return self._device.sync_process()
 
     def sync_activate(self) -> bool:
-        """Decide and publish; done when the decision is known (``quorate_confirmed``)."""
+        """Decide and publish quorum. The step completes in ``quorate_confirmed``."""
         self._vote_count.activate()
         self._settle()
         return False
 
     def sync_abort(self) -> None:
-        """What peers said stays: it is said again, and replaced, in the next round."""
+        """Abort the device's step. Votes already received are kept, since the next round replaces them."""
         self._device.sync_abort()
 
     def quorate_confirmed(self) -> None:
         self._notifier.confirmed()
 
     def deliver(self, source: int, function: int, message: bytes) -> None:
-        """A ring message; ValueError or struct.error where it makes no sense."""
+        """Handle a ring message. Raises ValueError or struct.error if it is invalid."""
         match wire.decode(function, message):
             case wire.NodeInfo() as info:
                 self._vote_count.node_info(source, info)
@@ -210,7 +209,7 @@ class VoteQuorumEngine(Engine):
         self._settle()
 
     def timer(self, token: Hashable) -> None:
-        """The last_man_standing window or the device's silence has lasted."""
+        """Handle the end of the last_man_standing window, or a device timeout."""
         if token == WINDOW_TIMER:
             self._vote_count.window_expired()
         elif token == DEVICE_TIMER:
@@ -224,7 +223,7 @@ class VoteQuorumEngine(Engine):
         self._settle()
 
     def client_gone(self, client: Client) -> None:
-        """Its tracking and a registration under way end."""
+        """Remove the client's subscription and any pending device registration."""
         self._notifier.contexts.pop(client, None)
         self._device.client_gone(client)
         self._extra_info.client_gone(client)
@@ -232,7 +231,7 @@ class VoteQuorumEngine(Engine):
     # Configuration ----------------------------------------------------------------------------------------------------------
 
     def keys_changed(self, changes: list[KeyChange]) -> None:
-        """An order to stop waiting, single keys, or the end of a reload (during one the keys are in disarray)."""
+        """Handle cancel_wait_for_all and changed settings. During a reload the keys are inconsistent, so wait for its end."""
         names = {change.name for change in changes}
         if CANCEL_WAITING_KEY in names and integer_of(self.host.key(CANCEL_WAITING_KEY), 0):
             self.host.change_keys([KeyOperation("set", CANCEL_WAITING_KEY, uint8(0), permission=False)])
@@ -245,7 +244,7 @@ class VoteQuorumEngine(Engine):
 
     def _read_again(self) -> None:
         vote_count = self._vote_count
-        # last_man_standing may be off by now, for good, and the device's votes are the ring's.
+        # Use the live values: last_man_standing may have been disabled permanently, and the ring sets the device's votes.
         rules = replace(vote_count.settings.rules, last_man_standing=vote_count.votes.rules.last_man_standing)
         in_force = replace(vote_count.settings, rules=rules, device_votes=vote_count.votes.device_votes)
         try:
@@ -268,7 +267,7 @@ class VoteQuorumEngine(Engine):
             self.host.logger.log(level, "quorum_config_notice", reason=text)
 
     def _settle(self) -> None:
-        """After every step: the map shows, and the executive keeps, what has changed."""
+        """Publish changed runtime keys and save changed state. Called after every event that can affect them."""
         vote_count = self._vote_count
         keys = runtime_keys(vote_count.votes, vote_count.settings, self._shown, reread=self._reread)
         changed = {name: value for name, value in keys.items() if self._shown.get(name) != value}
@@ -285,12 +284,12 @@ class VoteQuorumEngine(Engine):
 
 
 def runtime_keys(votes: Votes, settings: Settings, shown: Mapping[str, Value], *, reread: bool) -> dict[str, Value]:
-    """``runtime.votequorum.*``. A key appears when it first has a meaning, and is there from then on: see ``shown``.
+    """Return the ``runtime.votequorum.`` keys. A key appears once it becomes relevant, and stays if it is in ``shown``.
 
-    ``reread``: the configuration was read again, which makes atb_type appear in any case.
+    ``reread`` is True after a configuration change, which always makes ``atb_type`` appear.
     """
     rules, has_been_quorate = votes.rules, votes.lowest_id != UNKNOWN_NODE
-    keys = {  # the value, and whether it has a meaning now
+    keys = {  # name: (value, whether it is currently relevant)
         "this_node_id": (uint32(votes.own_id), True),
         "two_node": (uint8(rules.two_node), True),
         "ev_barrier": (uint32(votes.expected_barrier), True),

@@ -19,10 +19,10 @@ from libvotequorum.messages import EXTRA_INFO_SIZE
 
 
 class ExtraInfo:
-    """Every node's data, the requests that set and get it, and its event.
+    """Stores each node's data, serves the requests that set and get it, and sends its notifications.
 
-    The event makes ``votequorum_dispatch`` of 3.1.10 and earlier fail. It is therefore sent only to clients that have used one of
-    the requests, or to all once the local device has, which shows that this host's library is recent enough.
+    The notification makes ``votequorum_dispatch`` fail in 3.1.10 and earlier. It is therefore sent only to clients that have used
+    one of the requests, or to all once the local device has set data, which shows that this host's library is recent enough.
     """
 
     def __init__(self, host: Host, vote_count: VoteCount, notifier: QuorumNotifier, own: bytes) -> None:

@@ -1,7 +1,8 @@
-"""The count of votes that all nodes keep alike: changed by ring messages and configurations, published when it decides.
+"""The replicated vote count, and the publication of its quorum decisions.
 
-Everything in ``VoteCount`` happens in total order on every node; what one node's own device or clients wish reaches it as
-messages. ``QuorumNotifier`` makes a decision known: first to the node and the quorum API's clients, then to votequorum's own.
+``VoteCount`` applies ring messages and configuration changes in the same total order on every node. Changes requested by local
+clients or the device reach it as ring messages too. ``QuorumNotifier`` publishes each decision first to the executive and the
+quorum service's clients, and then to votequorum's own.
 
 Source: docs/protocol/services.md §4.3 to §4.5 and §4.8; docs/internals/architecture.md "A round of synchronisation", step 5.
 """
@@ -25,38 +26,41 @@ WINDOW_TIMER: Final = "last_man_standing"
 
 
 class QuorumNotifier:
-    """The clients that track votequorum's events, and the decision that is being made known.
+    """Publishes quorum decisions, and sends votequorum's events to its tracking clients.
 
-    Sending a decision and hearing that it is known are two steps, with other events between them. At most one is under way; what
-    changes meanwhile is published right after it. Nothing is from a new ring's configuration to the activation of its round.
+    Publication is asynchronous, and at most one decision is in flight. A later one is published when that is confirmed. Nothing
+    is published between a configuration change and the activation of its synchronisation round.
     """
 
     def __init__(self, host: Host) -> None:
-        """Nobody tracks, and before the first round there is nothing to publish."""
+        """Publication is suspended until the first round is activated."""
         self._host = host
         self.contexts: dict[Client, int] = {}
-        """The clients that track, each with the value that its events echo."""
+        """The tracking clients, each with the context that its events echo."""
         self.held = True
         self._activating = False
         self._under_way: Votes | None = None
         self._next: Votes | None = None
 
     def hold(self) -> None:
-        """A new ring: a decision counts only when every member's votes are known."""
+        """Suspend publication for a new ring, since a decision is valid only once every member's votes are known."""
         self.held = True
         self._activating = False
         self._next = None
 
     def activate(self, votes: Votes) -> None:
-        """The round's decision, changed or not. One of the old ring that was not confirmed by now never will be: the quorum
-        service, through which confirmations come, has gone through the new ring's configuration before."""
+        """Resume publication and publish the round's decision, even if it is unchanged.
+
+        An unconfirmed decision from the old ring is superseded. Its confirmation cannot arrive any more, because confirmations
+        pass through the quorum service, which has already processed the new configuration.
+        """
         self.held = False
         self._activating = True
         self._next = None
         self._publish(votes)
 
     def changed(self, votes: Votes) -> None:
-        """The decision has turned."""
+        """Publish a changed decision, or defer it until the one in flight is confirmed. Does nothing while suspended."""
         if self.held:
             return
         if self._under_way is not None:
@@ -65,7 +69,7 @@ class QuorumNotifier:
             self._publish(votes)
 
     def confirmed(self) -> None:
-        """The decision under way is known to this node and to the quorum API's clients."""
+        """Notify the trackers of the decision in flight, now that the executive and the quorum service's clients have it."""
         if self._under_way is None:
             return
         decided, self._under_way = self._under_way, None
@@ -83,30 +87,30 @@ class QuorumNotifier:
         self._host.set_quorate(votes.quorate, votes.members, votes.ring_id)
 
     def present_state(self, client: Client, context: int, votes: Votes) -> None:
-        """The burst that answers trackstart: the members, then the decision as it stands."""
+        """Send the current members and quorum state to a client that starts tracking."""
         self._host.notify(client, node_list_event(votes, context))
         self._host.notify(client, quorum_event(votes, context))
 
     def members_changed(self, votes: Votes) -> None:
-        """The ring's members, before quorum is computed for them: devices learn the new ring id from it."""
+        """Notify the trackers of a new ring before its quorum is computed. Devices take the ring id from this event."""
         for client, context in self.contexts.items():
             self._host.notify(client, node_list_event(votes, context))
 
     def expected_votes_changed(self, expected_votes: int) -> None:
-        """The local node expects another number of votes."""
+        """Notify the trackers that the local node's expected votes have changed."""
         for client, context in self.contexts.items():
             self._host.notify(client, encode(messages.ExpectedVotesNotification(context, expected_votes)))
 
 
 def node_list_event(votes: Votes, context: int) -> bytes:
-    """NODELIST of the ring in ``votes``."""
+    """Encode a NODELIST event for the ring in ``votes``."""
     return encode(messages.NodeListNotification(context, *votes.ring_id, votes.members))
 
 
 def quorum_event(votes: Votes, context: int) -> bytes:
-    """QUORUM: every node ever known with its state, and the device where one is registered here.
+    """Encode a QUORUM event, which lists every known node with its state, and the local device if one is registered.
 
-    Nodes come in ascending order, but the local node last, as clients know it from upstream.
+    As in Corosync, the nodes are in ascending order, except that the local node comes last.
     """
     known = sorted(votes.nodes.values(), key=lambda node: (node.node_id == votes.own_id, node.node_id))
     nodes = [messages.Node(node.node_id, node.state) for node in known]
@@ -116,14 +120,14 @@ def quorum_event(votes: Votes, context: int) -> bytes:
 
 
 class VoteCount:
-    """The votes, and what follows from a change of them. Public: ``votes``, ``settings``, ``window_open``."""
+    """Holds the current votes, and recalculates quorum when they change."""
 
     def __init__(self, host: Host, votes: Votes, settings: Settings, notifier: QuorumNotifier) -> None:
-        """``votes`` is what the previous process had saved, or the configured start."""
+        """``votes`` is the state saved by a previous process, or the initial state from the configuration."""
         self.votes = votes
         self.settings = settings
         self.window_open = False
-        """The last_man_standing window runs: at its end the present nodes become what is expected."""
+        """Whether the last_man_standing timer is running. When it expires, expected votes drop to the number of members."""
         self.removed: tuple[int, ...] = ()
         """Members that a reload took out of the nodelist. Their votes keep expected votes up until they have left the ring."""
         self._host = host
@@ -134,33 +138,33 @@ class VoteCount:
     # Sending ----------------------------------------------------------------------------------------------------------------
 
     def send(self, message: wire.Message, kind: MulticastClass = MulticastClass.CURRENT) -> None:
-        """Multicast. A device's poll during a synchronisation must count in it, hence the queue in use."""
+        """Multicast a message. The default class lets a device's poll count in a synchronisation that is in progress."""
         self._host.multicast_raw(encode(message), kind)
 
     def send_own_info(self, kind: MulticastClass = MulticastClass.CURRENT) -> None:
-        """Tell the others our votes and flags."""
+        """Multicast this node's votes and flags."""
         us = self.votes.us
         self.send(wire.NodeInfo(us.node_id, us.votes, us.expected_votes, us.flags), kind)
 
     def send_device_info(self, kind: MulticastClass = MulticastClass.CURRENT) -> None:
-        """Tell the others our device's votes; upstream nodes do so even without one."""
+        """Multicast the device's votes. Corosync does this even if there is no device."""
         self.send(wire.NodeInfo(DEVICE_NODE_ID, self.votes.device_votes, 0, 0), kind)
 
     def set_own_flags(self, raised: int, cleared: int = 0) -> bool:
-        """Change our flags here; the others learn them with our next NODEINFO. False where nothing changed."""
+        """Set and clear local flags, and return whether they changed. Peers learn of it from the next NODEINFO."""
         us = self.votes.us
         flags = us.flags & ~cleared | raised
         self.votes = self.votes.with_nodes(replace(us, flags=flags))
         return flags != us.flags
 
     def set_master_wins(self, allow: bool) -> None:
-        """Whether this node lets a member's device decide against the count."""
+        """Set whether a member's device vote makes this node quorate regardless of the vote count."""
         self.votes = replace(self.votes, rules=replace(self.votes.rules, device_master_wins=allow))
 
-    # What the ring says -----------------------------------------------------------------------------------------------------
+    # Ring messages ----------------------------------------------------------------------------------------------------------
 
     def node_info(self, source: int, info: wire.NodeInfo) -> None:
-        """NODEINFO. Raises ValueError where a node speaks for another one, or for a device before itself."""
+        """Handle NODEINFO. Raises ValueError if it describes another node, or comes from an unknown node's device."""
         if info.node_id == DEVICE_NODE_ID:
             self._device_info(source, info.votes)
             return
@@ -173,14 +177,14 @@ class VoteCount:
         self._check_last_man_standing(node)
         if known != node or source == self.votes.own_id or node.has(NodeFlag.FIRST):
             self.recalculate(allow_decrease=leaving or quorate_peer, by_nodes=leaving)
-        # As it was described, our own message too: within a round the quorum may be gone only until others have been heard.
+        # Use the flags from before the recalculation, even our own: mid-round, quorum can lapse until all votes are in.
         if self.votes.rules.wait_for_all and node.has(NodeFlag.QUORATE) and not node.has(NodeFlag.WAITING):
             self.votes = self.votes.with_flag(NodeFlag.WAITING, False)
 
     def _node_from(self, info: wire.NodeInfo) -> tuple[Node, bool]:
-        """The node as its message describes it, and whether we, inquorate, take over a quorate node's expected votes.
+        """Return the node that a NODEINFO describes, and whether this inquorate node adopted a quorate peer's expected votes.
 
-        Of our own message only the arrival counts: an older one in flight must not roll back what changed here since.
+        The contents of our own message are ignored, because a stale one must not undo later local changes.
         """
         us = self.votes.us
         own = info.node_id == us.node_id
@@ -209,7 +213,7 @@ class VoteCount:
             self.recalculate()
 
     def reconfigure(self, order: wire.Reconfigure) -> None:
-        """RECONFIGURE: an operator's order, given on any node."""
+        """Handle RECONFIGURE, which carries an administrative change from any node."""
         match order.parameter:
             case wire.Parameter.EXPECTED_VOTES:
                 self._reconfigure_expected(order.value)
@@ -236,19 +240,19 @@ class VoteCount:
     # Configurations ---------------------------------------------------------------------------------------------------------
 
     def ring_changed(self, members: tuple[int, ...], ring_id: RingId) -> None:
-        """A new ring: nothing is published until its round has activated."""
+        """Record a new ring, and suspend publication until its round is activated."""
         self._notifier.hold()
         if len(members) > 1:
             self.set_own_flags(0, NodeFlag.FIRST)
         if self.votes.rules.wait_for_all and not self.votes.quorate:
-            # The last round may have ended before its activation had seen to this.
+            # The previous round may have been aborted before its activation could set the flag.
             self.votes = self.votes.with_flag(NodeFlag.WAITING, True)
         self.votes, somebody_left = arithmetic.members_changed(self.votes, members, ring_id)
         if self._window_wanted(somebody_left):
             self.open_window()
 
     def open_window(self) -> None:
-        """(Re)start the last_man_standing window."""
+        """Start or restart the last_man_standing window."""
         self.window_open = True
         self._host.after(self.settings.window_ms / 1000, WINDOW_TIMER)
 
@@ -261,17 +265,17 @@ class VoteCount:
         return (count >= votes.quorum and somebody_left) or (count <= votes.quorum and tie)
 
     def window_expired(self) -> None:
-        """last_man_standing: the survivors have been quorate for the whole window."""
+        """End the last_man_standing window. If the remaining nodes are quorate, lower the expected votes to their number."""
         self.window_open = False
         if self.votes.quorate:
             self.recalculate(allow_decrease=True, by_nodes=True)
 
     def activate(self) -> None:
-        """Every member's votes of this round are here: decide and publish."""
+        """Decide and publish quorum, now that every member's votes for this round have arrived."""
         remaining = tuple(node for node in self.removed if node in self.votes.members)
         if remaining != self.removed:
             self.removed = remaining
-            # Locally first, so that the smaller cluster does not lose quorum while the message is on its way.
+            # Apply it locally first, so that the smaller cluster does not lose quorum while the message is in flight.
             self._reconfigure_expected(self.settings.expected_votes)
             order = wire.Reconfigure(self.votes.own_id, self.settings.expected_votes, wire.Parameter.EXPECTED_VOTES)
             self.send(order, MulticastClass.NORMAL)
@@ -280,7 +284,7 @@ class VoteCount:
         self._notifier.activate(self.votes)
 
     def apply(self, settings: Settings, listed: Collection[int]) -> None:
-        """A changed configuration, whose nodelist has the nodes ``listed``; our part of it goes to the others."""
+        """Apply changed settings and multicast the local node's part. ``listed`` holds the node ids in the new nodelist."""
         self.removed = tuple(node for node in self.votes.members if listed and node not in listed)
         before = self.votes.us
         old, self.settings = self.settings, settings
@@ -294,7 +298,7 @@ class VoteCount:
         votes = replace(self.votes.with_nodes(us), rules=rules, expected_barrier=settings.expected_votes)
         if settings.device_configured or old.device_configured:
             votes = replace(votes, device_votes=settings.device_votes)
-        # It went with two_node; the others would hear of it still, and find it again with the next two_node.
+        # Clear WAITING if wait_for_all went off with two_node. It would otherwise be multicast, and apply again with two_node.
         self.votes = votes if rules.wait_for_all else votes.with_flag(NodeFlag.WAITING, False)
         self.send_own_info()
         self.send_device_info()
@@ -304,25 +308,27 @@ class VoteCount:
         if us.expected_votes != before.expected_votes or us.votes < before.votes:
             self.send(wire.Reconfigure(us.node_id, us.expected_votes, wire.Parameter.EXPECTED_VOTES))
 
-    # Deciding ---------------------------------------------------------------------------------------------------------------
+    # Quorum calculation -----------------------------------------------------------------------------------------------------
 
     def recalculate(self, *, allow_decrease: bool = False, by_nodes: bool = False) -> None:
-        """Decide anew; outside of a round a changed decision is published at once."""
+        """Recalculate quorum. Outside a synchronisation round, a changed decision is published immediately."""
         was_quorate = self.votes.quorate
         outcome = arithmetic.recalculate(self.votes, allow_decrease=allow_decrease, by_nodes=by_nodes)
         self.votes = outcome.votes
         if outcome.raised_to:
             self._notifier.expected_votes_changed(outcome.raised_to)
         self._log_waiting(outcome.total)
-        if not self._notifier.held:  # Within a round, quorum may be gone only until the others have been heard.
+        if not self._notifier.held:  # Mid-round, quorum can lapse until all votes are in.
             self._publish_majority()
         if self.votes.quorate != was_quorate:
             self._notifier.changed(self.votes)
 
     def _publish_majority(self) -> None:
-        """Neither two_node, a tie-breaker nor the device counts: the other side might claim them too.
+        """Report each node's votes and the size of a strict majority to the executive, for its quarantine decisions.
 
-        Where expected votes shrink by themselves, they would drop a held node's votes, and it could form a second quorum.
+        two_node, the tie breaker and the device do not count, since another partition might claim them too. The size is reported
+        as 0 if expected votes can shrink automatically, because they would drop a quarantined node's votes and allow it a second
+        quorum.
         """
         votes = self.votes
         shrinks = votes.rules.last_man_standing or votes.rules.allow_downscale

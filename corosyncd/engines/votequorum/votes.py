@@ -1,8 +1,6 @@
-"""The votes of all nodes, and the arithmetic that says whether this part of the cluster may act.
+"""The vote table and the quorum arithmetic, as pure functions over immutable ``Votes`` values.
 
-Pure functions from one ``Votes`` value to the next; nothing here knows of ring messages, clients or time.
-
-Source: votequorum(5), docs/protocol/services.md §4.1 to §4.3, whose names CALC, RECALC, DECIDE and ATB the functions quote.
+Source: votequorum(5), docs/protocol/services.md §4.1 to §4.3, which defines the procedures CALC, RECALC, DECIDE and ATB.
 """
 
 from __future__ import annotations
@@ -15,17 +13,17 @@ from typing import NamedTuple
 from corosyncd.totem.events import NO_RING, RingId
 
 LARGEST_QUORUM = 255
-"""Upstream daemons hold the quorum in eight bits; a larger one wraps there and makes small minorities quorate."""
+"""Corosync stores the quorum in eight bits. A larger value wraps there, which makes small minorities quorate."""
 LARGEST_VOTE_SUM = 2 * LARGEST_QUORUM - 1
-"""The largest sum of votes whose majority still fits."""
+"""The largest vote total whose majority does not exceed LARGEST_QUORUM."""
 LARGEST_NUMBER = 0xFFFFFFFF
-"""Sums end here: votes travel to other nodes and to clients in 32 bits, and a peer may claim any number."""
+"""Vote totals saturate at this value, because they are sent as u32 and a peer can claim any number of votes."""
 UNKNOWN_NODE = -1
-"""Lowest or highest node id of a daemon that was never quorate."""
+"""The value of ``lowest_id`` and ``highest_id`` until the node is first quorate."""
 
 
 class NodeState(IntEnum):
-    """Where a node stands; nodes are never forgotten, so a node that is gone stays DEAD."""
+    """A node's membership state. Nodes that leave the ring stay in the table as DEAD."""
 
     MEMBER = 1
     DEAD = 2
@@ -33,14 +31,14 @@ class NodeState(IntEnum):
 
 
 class NodeFlag(IntFlag):
-    """Bits of a node's flags word, as they travel on the ring. Unknown bits of newer peers are kept."""
+    """The bits of a node's flags, as sent on the ring. Unknown bits from newer peers are preserved."""
 
     QUORATE = 1
     LEAVING = 2
     WAITING = 4
-    """Waits for all nodes to be seen together once (WFASTATUS)."""
+    """The node is waiting for all nodes to be present at the same time (WFASTATUS)."""
     FIRST = 8
-    """Has not been in a ring with others yet."""
+    """The node has not yet been in a ring with other nodes."""
     DEVICE_REGISTERED = 16
     DEVICE_ALIVE = 32
     DEVICE_CASTS_VOTE = 64
@@ -56,12 +54,12 @@ DEVICE_FLAGS = (
     | NodeFlag.DEVICE_EXTRA_INFO
 )
 DEVICE_NODE_ID = 0
-"""The quorum device's place in node lists and in NODEINFO."""
+"""The node id that represents the quorum device in node lists and in NODEINFO."""
 
 
 @dataclass(frozen=True, slots=True)
 class Node:
-    """One node that was ever seen."""
+    """A node's entry in the vote table."""
 
     node_id: int
     votes: int = 0
@@ -70,12 +68,12 @@ class Node:
     state: NodeState = NodeState.DEAD
 
     def has(self, flags: int) -> bool:
-        """Whether all these flags are set."""
+        """Return whether all of these flags are set."""
         return self.flags & flags == flags
 
 
 class TieBreaker(IntEnum):
-    """Who wins an exact split into halves (auto_tie_breaker); the numbers are those of runtime.votequorum.atb_type."""
+    """The auto_tie_breaker mode, which selects the quorate half of an even split. The values are those of ``atb_type``."""
 
     NONE = 0
     LOWEST = 1
@@ -85,7 +83,7 @@ class TieBreaker(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Rules:
-    """The options of votequorum(5) in force."""
+    """The votequorum(5) options in effect."""
 
     two_node: bool = False
     wait_for_all: bool = False
@@ -100,20 +98,20 @@ class Rules:
 
 @dataclass(frozen=True, slots=True)
 class Votes:
-    """Everything a decision looks at, and what it leaves behind."""
+    """The complete input and result of a quorum calculation."""
 
     own_id: int
     nodes: Mapping[int, Node]
-    """By node id; nodes are never forgotten, and the local one is always there."""
+    """Every node ever seen, by id. It always includes the local node."""
     rules: Rules = Rules()
     device_votes: int = 0
     quorum: int = 0
-    """Votes needed; only falls where a decrease is allowed."""
+    """The votes needed for quorum. It decreases only in a calculation with ``allow_decrease``."""
     members: tuple[int, ...] = ()
     previous_members: tuple[int, ...] = ()
     ring_id: RingId = NO_RING
     expected_barrier: int = 0
-    """Configured (or ordered) expected votes: what a downscale never goes below."""
+    """The expected votes set by the configuration or an administrator. allow_downscale never goes below this."""
     tracking_barrier: int = 0
     """The highest expected votes ever seen (expected_votes_tracking)."""
     lowest_id: int = UNKNOWN_NODE
@@ -126,12 +124,12 @@ class Votes:
 
     @property
     def quorate(self) -> bool:
-        """The last decision."""
+        """Whether the latest decision was quorate."""
         return self.us.has(NodeFlag.QUORATE)
 
     @property
     def waiting(self) -> bool:
-        """wait_for_all: all nodes were not seen together since this daemon's start, or since it lost quorum."""
+        """Whether wait_for_all is still waiting for all nodes, after startup or a loss of quorum."""
         return self.us.has(NodeFlag.WAITING)
 
     @property
@@ -140,47 +138,47 @@ class Votes:
         return [node for node in self.nodes.values() if node.state is NodeState.MEMBER]
 
     def is_voter(self, node_id: int) -> bool:
-        """Whether that node's votes count."""
+        """Return whether a node's votes count."""
         return node_id in self.nodes and self.nodes[node_id].state is NodeState.MEMBER
 
     def with_nodes(self, *changed: Node) -> Votes:
-        """The same with nodes new or changed."""
+        """Return a copy with these nodes added or replaced."""
         return replace(self, nodes={**self.nodes, **{node.node_id: node for node in changed}})
 
     def with_flag(self, flag: NodeFlag, on: bool) -> Votes:
-        """The same with a flag of the local node raised or cleared; the others learn it with our next NODEINFO."""
+        """Return a copy with one of the local node's flags set or cleared."""
         return self.with_nodes(replace(self.us, flags=self.us.flags | flag if on else self.us.flags & ~flag))
 
     def with_votes_of(self, node_id: int, votes: int) -> Votes | None:
-        """The same with other votes for a node, or for the quorum device (node 0); None for an unknown node."""
+        """Return a copy with new votes for a node or the quorum device (node 0). Return None for an unknown node."""
         if node_id == DEVICE_NODE_ID:
             return replace(self, device_votes=votes)
         node = self.nodes.get(node_id)
         return None if node is None else self.with_nodes(replace(node, votes=votes))
 
     def with_expected(self, expected_votes: int) -> Votes:
-        """The same with one number of expected votes on every member."""
+        """Return a copy in which every member has these expected votes."""
         return self.with_nodes(*(replace(node, expected_votes=expected_votes) for node in self.voters))
 
 
 class Calculation(NamedTuple):
-    """Votes needed, and votes there are."""
+    """The votes needed for quorum, and the votes present."""
 
     quorum: int
     total: int
 
 
 class Outcome(NamedTuple):
-    """What a recalculation leads to."""
+    """The result of a recalculation."""
 
     votes: Votes
     total: int
     raised_to: int
-    """There are more votes than were expected: clients that track are told this new number. 0: expected votes suffice."""
+    """The new expected votes if the votes present exceeded them, which trackers must be notified of; otherwise 0."""
 
 
 def calculate(votes: Votes, *, allow_decrease: bool, expected: int = 0) -> Calculation:
-    """CALC. ``expected``, where not 0, stands in for the members' highest expected votes."""
+    """Compute the quorum and the vote total (CALC). A non-zero ``expected`` replaces the members' highest expected votes."""
     rules = votes.rules
     if rules.allow_downscale and allow_decrease and expected:
         expected = max(votes.expected_barrier, expected)
@@ -201,16 +199,19 @@ def calculate(votes: Votes, *, allow_decrease: bool, expected: int = 0) -> Calcu
 
 
 def recalculate(votes: Votes, *, allow_decrease: bool = False, by_nodes: bool = False) -> Outcome:
-    """RECALC. With ``by_nodes`` the number of present nodes becomes what is expected (last_man_standing, a leaving node)."""
+    """Update the expected votes, the quorum and the decision (RECALC).
+
+    ``by_nodes`` sets the expected votes to the number of members, for last_man_standing or a leaving node.
+    """
     voters = votes.voters
-    # The device counts here whether it casts its vote or not: this is how many votes there could be.
+    # This is the maximum possible total, so the device counts whether or not it casts its vote.
     possible = min(sum(node.votes for node in voters) + votes.device_votes, LARGEST_NUMBER)
     count = len(voters) + (1 if votes.device_votes else 0) if by_nodes else 0
     raised_to = possible if possible > votes.us.expected_votes else 0
     if raised_to:
         votes = votes.with_nodes(replace(votes.us, expected_votes=possible))
     if votes.rules.expected_votes_tracking and votes.us.expected_votes > votes.tracking_barrier:
-        # What a peer claims beyond any allowed sum would, once stored, refuse this node's next start.
+        # Cap it: an excessive value from a peer, once stored, would prevent this node's next start.
         votes = replace(votes, tracking_barrier=min(votes.us.expected_votes, LARGEST_VOTE_SUM))
     quorum, total = calculate(votes, allow_decrease=allow_decrease, expected=count)
     votes = replace(votes, quorum=quorum)
@@ -220,7 +221,7 @@ def recalculate(votes: Votes, *, allow_decrease: bool = False, by_nodes: bool = 
 
 
 def decide(votes: Votes, total: int) -> Votes:
-    """DECIDE: whether ``total`` votes make this part of the cluster quorate."""
+    """Decide whether ``total`` votes make this partition quorate, and update the flags (DECIDE)."""
     rules = votes.rules
     if rules.wait_for_all and votes.waiting:
         if total != votes.us.expected_votes:
@@ -237,15 +238,17 @@ def decide(votes: Votes, total: int) -> Votes:
 
 
 def _wins_tie(votes: Votes, total: int) -> bool:
-    """Exactly half of the votes are here, no more than the other half went at once, and the tie breaker is with us."""
+    """Return whether this partition has exactly half the votes and the tie breaker, and lost fewer than a quorum of nodes."""
     if votes.rules.tie_breaker is TieBreaker.NONE or total != votes.us.expected_votes // 2:
         return False
     return len(votes.previous_members) - len(votes.members) < votes.quorum and tie_breaker_is_here(votes)
 
 
 def tie_breaker_is_here(votes: Votes) -> bool:
-    """ATB. The first node of a list that is a member decides, unless an earlier one was with us and has gone: it may live on
-    in the other half."""
+    """Return whether the tie-breaker node is in this partition (ATB).
+
+    With a list, the first listed member wins, unless an earlier node has just left and so may be alive in the other half.
+    """
     match votes.rules.tie_breaker:
         case TieBreaker.LOWEST:
             return votes.is_voter(votes.lowest_id)
@@ -261,13 +264,13 @@ def tie_breaker_is_here(votes: Votes) -> bool:
 
 
 def _device_wins(votes: Votes) -> bool:
-    """A member's device casts its vote and its word beats the count of nodes (master_wins)."""
+    """Return whether master_wins is enabled and a member's device casts its vote."""
     wanted = NodeFlag.DEVICE_MASTER_WINS | NodeFlag.DEVICE_CASTS_VOTE
     return votes.rules.device_master_wins and any(node.has(wanted) for node in votes.voters)
 
 
 def members_changed(votes: Votes, new: tuple[int, ...], ring_id: RingId) -> tuple[Votes, bool]:
-    """A new ring: whoever is missing is dead. The flag says whether somebody is."""
+    """Record a new ring and mark the departed members as dead. Also return whether there were any."""
     gone = [node_id for node_id in votes.members if node_id not in new]
     known = [votes.nodes[node_id] for node_id in gone if node_id in votes.nodes]
     votes = votes.with_nodes(*(replace(node, state=NodeState.DEAD) for node in known))

@@ -1,7 +1,7 @@
-"""The ring messages of votequorum: what one node's service says to all the others.
+"""The ring messages of the votequorum service.
 
-Layouts: docs/protocol/services.md §4.1 and §10 V15 to V22. Behind the 16-byte header the fields are packed without gaps, and the
-whole is rounded up to a multiple of eight.
+After the 16-byte header, the fields are packed without gaps, and the message is padded to a multiple of eight bytes. Layouts:
+docs/protocol/services.md §4.1 and §10 V15 to V22.
 """
 
 from __future__ import annotations
@@ -15,11 +15,11 @@ from libvotequorum.messages import PackedData
 
 SERVICE_ID: Final = 5
 NAME_SIZE: Final = 255
-"""A device's name with its NUL, in bytes."""
+"""The size of a device name field in bytes, including the NUL."""
 
 
 class Function(IntEnum):
-    """Numbers of the ring messages."""
+    """Ring message functions of the service."""
 
     NODE_INFO = 0
     RECONFIGURE = 1
@@ -29,7 +29,7 @@ class Function(IntEnum):
 
 
 class Parameter(IntEnum):
-    """What a RECONFIGURE changes."""
+    """The parameter that a RECONFIGURE message changes."""
 
     EXPECTED_VOTES = 1
     NODE_VOTES = 2
@@ -37,7 +37,7 @@ class Parameter(IntEnum):
 
 
 def name_fits(name: str) -> bool:
-    """Whether a device may have this name: 1 to 254 bytes, so that a NUL always follows it in its field."""
+    """Return whether a device name is 1 to 254 bytes long, which leaves room for its NUL."""
     return 0 < len(encode_text(name)) < NAME_SIZE
 
 
@@ -69,7 +69,7 @@ class NodeInfo(NamedTuple):
 
 @message(wire.MESSAGE, SERVICE_ID << 16 | Function.RECONFIGURE, "votequorum RECONFIGURE")
 class Reconfigure(NamedTuple):
-    """An operator's order; ``node_id`` is the node concerned (or, where none is, the sender)."""
+    """An administrative change. ``node_id`` is the affected node, or the sender for a cluster-wide change."""
 
     node_id: PackedU32
     value: PackedU32
@@ -78,7 +78,7 @@ class Reconfigure(NamedTuple):
 
 @message(wire.MESSAGE, SERVICE_ID << 16 | Function.DEVICE_REGISTRATION, "votequorum QDEVICE_REG")
 class DeviceRegistration(NamedTuple):
-    """A quorum device is registered, or not any more, under a name the whole cluster shares."""
+    """Register or unregister a quorum device under its cluster-wide name."""
 
     register: Annotated[bool, Field("I", None, _unpack_operation)]
     name: Annotated[str, _name(5)]
@@ -86,7 +86,7 @@ class DeviceRegistration(NamedTuple):
 
 @message(wire.MESSAGE, SERVICE_ID << 16 | Function.DEVICE_RENAME, "votequorum QDEVICE_RECONFIGURE")
 class DeviceRename(NamedTuple):
-    """All that know the device by the old name use the new one."""
+    """Rename the quorum device on every node that knows it by the old name."""
 
     old: Annotated[str, _name(0)]
     new: Annotated[str, _name(2)]
@@ -105,7 +105,7 @@ _KINDS: Final[tuple[type[Message], ...]] = (NodeInfo, Reconfigure, DeviceRegistr
 
 
 def decode(function: int, octets: bytes) -> Message:
-    """A message, header included. Raises ValueError or struct.error: too short, unknown numbers, a name without its NUL."""
+    """Decode a message, including its header. Raises ValueError or struct.error if it is truncated or has an invalid field."""
     if function >= len(_KINDS):
         raise ValueError(f"unknown votequorum function {function}")
     decoded: Message = wire.decode(_KINDS[function], octets)
