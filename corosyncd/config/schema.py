@@ -174,7 +174,7 @@ class Member(Section):
 _ADDRESS = refused(String, note="nodes and links can be added and removed")
 
 
-class Node(Section):
+class NodeSection(Section):
     """``nodelist.node``: one node of the cluster."""
 
     ring0_addr = _ADDRESS
@@ -355,7 +355,7 @@ SECTIONS: dict[str, type[Section]] = {
     "totem.interface": Interface,
     "totem.interface.member": Member,
     "nodelist": Section,
-    "nodelist.node": Node,
+    "nodelist.node": NodeSection,
     "quorum": Quorum,
     "quorum.device": Device,
     "logging": Logging,

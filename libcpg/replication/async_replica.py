@@ -39,7 +39,7 @@ _CONGESTION_PAUSE: Final = 0.002
 _LEVELS: Final = {State.LOST: logging.ERROR, State.NO_MAJORITY: logging.WARNING}
 
 
-class _Connection(AsyncCpg):
+class _CallbackCpg(AsyncCpg):
     """A connection that can be served from event loop callbacks."""
 
     def pending_events(self) -> list[Event]:
@@ -88,7 +88,7 @@ class AsyncReplica(Generic[M]):
         self._core: Core | None = None
         self._node = 0
         self._claim: socket.socket | None = None
-        self._connection: _Connection | None = None
+        self._connection: _CallbackCpg | None = None
         self._task: asyncio.Task[None] | None = None
         """Replaces or closes a connection."""
         self._timer: asyncio.TimerHandle | None = None
@@ -182,7 +182,7 @@ class AsyncReplica(Generic[M]):
         return future
 
     async def _join(self) -> None:
-        connection = _Connection(timeout=CONNECT_TIMEOUT, **self._daemon)
+        connection = _CallbackCpg(timeout=CONNECT_TIMEOUT, **self._daemon)
         try:
             await connection.connect()
             node = await connection.local_nodeid()
@@ -199,7 +199,7 @@ class AsyncReplica(Generic[M]):
         self._loop.add_reader(connection.fileno(), self._turn)
         self._wake()
 
-    async def _reconnect(self, broken: _Connection) -> None:
+    async def _reconnect(self, broken: _CallbackCpg) -> None:
         reported = ""
         while True:
             try:
@@ -210,7 +210,7 @@ class AsyncReplica(Generic[M]):
                 if reported != (reported := str(error)):
                     logger.warning("cannot reconnect yet: %s", error, exc_info=not isinstance(error, (CorosyncError, OSError)))
 
-    def _detach(self) -> _Connection | None:
+    def _detach(self) -> _CallbackCpg | None:
         connection, self._connection = self._connection, None
         if connection is not None:
             self._loop.remove_reader(connection.fileno())
@@ -298,7 +298,7 @@ class AsyncReplica(Generic[M]):
         self._task.add_done_callback(_log_failure)
         self._publish(self._core.status)
 
-    async def _release(self, reconnecting: asyncio.Task[None] | None, connection: _Connection | None) -> None:
+    async def _release(self, reconnecting: asyncio.Task[None] | None, connection: _CallbackCpg | None) -> None:
         try:
             if reconnecting is not None:
                 await asyncio.wait([reconnecting])

@@ -37,7 +37,7 @@ CPG_DEATHS = engine_deaths("cpg")
 
 
 @dataclass(slots=True, eq=False)
-class Connection:
+class CfgConnection:
     """A client of the cfg engine."""
 
     client: Client
@@ -68,12 +68,12 @@ class CfgEngine(Engine):
     def __init__(self, host: Host, saved_state: bytes | None = None) -> None:
         """There is no state to restore: a restart disconnects all clients, which cancels any shutdown vote."""
         super().__init__(host, saved_state)
-        self._connections: dict[Client, Connection] = {}
+        self._connections: dict[Client, CfgConnection] = {}
         self._vote: Vote | None = None
         self._reports = ReloadReports(host)
-        self._reload_sent_for: list[Connection] = []
+        self._reload_sent_for: list[CfgConnection] = []
         """The clients whose reload request has not been delivered yet. They share one ring message."""
-        self._requests: dict[int, tuple[type[Any], Callable[[Connection, Any], bytes | None]]] = {
+        self._requests: dict[int, tuple[type[Any], Callable[[CfgConnection, Any], bytes | None]]] = {
             Request.RING_STATUS_GET: (messages.RingStatusRequest, self._ring_status_get),
             Request.RING_REENABLE: (messages.RingReenableRequest, self._ring_reenable),
             Request.KILL_NODE: (messages.KillNodeRequest, self._kill_node),
@@ -91,7 +91,7 @@ class CfgEngine(Engine):
     # Clients.
 
     def client_connected(self, client: Client) -> None:
-        client.state = self._connections[client] = Connection(client)
+        client.state = self._connections[client] = CfgConnection(client)
 
     def client_gone(self, client: Client) -> None:
         """Cancel the shutdown vote if this client requested it. If it was a voter, count it as agreeing."""
@@ -114,7 +114,7 @@ class CfgEngine(Engine):
 
     def request(self, client: Client, request_id: int, body: bytes) -> None:
         """Handle a request. A handler returns None to defer its reply until a vote, a reload or the statistics complete."""
-        connection: Connection = client.state
+        connection: CfgConnection = client.state
         limit = READ_ONLY_REQUESTS_OPEN if client.read_only else REQUESTS_OPEN
         if connection.open_requests >= limit:
             self.host.disconnect(client, f"more than {limit} cfg requests without waiting for an answer")
@@ -126,13 +126,13 @@ class CfgEngine(Engine):
         else:
             self.host.respond(client, response)
 
-    def _answer(self, connection: Connection, response: bytes) -> None:
+    def _answer(self, connection: CfgConnection, response: bytes) -> None:
         connection.open_requests -= 1
         self.host.respond(connection.client, response)
 
     # Nodes and links.
 
-    def _with_link_states(self, connection: Connection, answer: Callable[[Mapping[str, Value]], bytes]) -> bytes | None:
+    def _with_link_states(self, connection: CfgConnection, answer: Callable[[Mapping[str, Value]], bytes]) -> bytes | None:
         """Build a reply with ``answer``. With knet, defer it until the statistics that hold the link states arrive."""
         if not nodes.uses_knet(self.host):
             return answer({})
@@ -145,7 +145,7 @@ class CfgEngine(Engine):
         connection, answer = token
         self._answer(connection, answer(values))
 
-    def _ring_status_get(self, connection: Connection, request: messages.RingStatusRequest) -> bytes | None:
+    def _ring_status_get(self, connection: CfgConnection, request: messages.RingStatusRequest) -> bytes | None:
         def answer(statistics: Mapping[str, Value]) -> bytes:
             knet, interfaces = nodes.uses_knet(self.host), []
             for link, address in nodes.link_addresses(self.host, self.host.node_id).items():
@@ -155,10 +155,10 @@ class CfgEngine(Engine):
 
         return self._with_link_states(connection, answer)
 
-    def _ring_reenable(self, connection: Connection, request: messages.RingReenableRequest) -> bytes:
+    def _ring_reenable(self, connection: CfgConnection, request: messages.RingReenableRequest) -> bytes:
         return status_response(Response.RING_REENABLE, Status.NOT_SUPPORTED)
 
-    def _get_node_addrs(self, connection: Connection, request: messages.GetNodeAddrsRequest) -> bytes:
+    def _get_node_addrs(self, connection: CfgConnection, request: messages.GetNodeAddrsRequest) -> bytes:
         node_id = request.nodeid or self.host.node_id
         addresses = list(nodes.link_addresses(self.host, node_id).values())
         if not addresses:
@@ -167,10 +167,10 @@ class CfgEngine(Engine):
         same_family = tuple(address for address in addresses if (":" in address) == (":" in addresses[0]))
         return encode(messages.GetNodeAddrsResponse.from_text(same_family))
 
-    def _local_get(self, connection: Connection, request: messages.LocalGetRequest) -> bytes:
+    def _local_get(self, connection: CfgConnection, request: messages.LocalGetRequest) -> bytes:
         return encode(messages.LocalGetResponse(self.host.node_id))
 
-    def _node_status_get(self, connection: Connection, request: messages.NodeStatusRequest) -> bytes | None:
+    def _node_status_get(self, connection: CfgConnection, request: messages.NodeStatusRequest) -> bytes | None:
         if nodes.uses_knet(self.host) and request.nodeid not in nodes.positions(self.host):
             return encode(messages.NodeStatusError(), Status.FAILED_OPERATION)
         if request.version != NODE_STATUS_VERSION:
@@ -183,7 +183,7 @@ class CfgEngine(Engine):
 
         return self._with_link_states(connection, answer)
 
-    def _kill_node(self, connection: Connection, request: messages.KillNodeRequest) -> bytes:
+    def _kill_node(self, connection: CfgConnection, request: messages.KillNodeRequest) -> bytes:
         if not nodes.joined(self.host, request.nodeid):
             return status_response(Response.KILL_NODE, Status.NOT_EXIST)
         self.host.multicast_raw(encode(KillNode(request.nodeid, request.reason)))
@@ -191,7 +191,7 @@ class CfgEngine(Engine):
 
     # Reload and logs.
 
-    def _reload_config(self, connection: Connection, request: messages.ReloadConfigRequest) -> None:
+    def _reload_config(self, connection: CfgConnection, request: messages.ReloadConfigRequest) -> None:
         """Request a reload on all nodes. The client's reply is the local node's result."""
         if not self._reload_sent_for:
             self._multicast_reload(connection.client.identifier)
@@ -206,7 +206,7 @@ class CfgEngine(Engine):
 
     def _reload_delivered(self, source: int, reload: Reload) -> None:
         self.host.logger.notice("reload_requested", node=source)
-        requesters: tuple[Connection, ...] = ()
+        requesters: tuple[CfgConnection, ...] = ()
         if source == self.host.node_id:
             requesters, self._reload_sent_for = tuple(self._reload_sent_for), []
         self._reports.begin(reload)
@@ -220,13 +220,13 @@ class CfgEngine(Engine):
         for connection in requesters:
             self._answer(connection, status_response(Response.RELOAD_CONFIG, status))
 
-    def _reopen_log_files(self, connection: Connection, request: messages.ReopenLogFilesRequest) -> bytes:
+    def _reopen_log_files(self, connection: CfgConnection, request: messages.ReopenLogFilesRequest) -> bytes:
         self.host.reopen_logs()
         return status_response(Response.REOPEN_LOG_FILES)
 
     # Shutdown.
 
-    def _try_shutdown(self, connection: Connection, request: messages.TryShutdownRequest) -> bytes | None:
+    def _try_shutdown(self, connection: CfgConnection, request: messages.TryShutdownRequest) -> bytes | None:
         if request.flags not in set(ShutdownFlag):
             return status_response(Response.TRY_SHUTDOWN, Status.INVALID_PARAM)
         if request.flags == ShutdownFlag.IMMEDIATE:
@@ -249,13 +249,13 @@ class CfgEngine(Engine):
         vote.ask(voter)
         self.host.notify(voter, encode(messages.ShutdownRequested(vote.flags)))
 
-    def _replyto_shutdown(self, connection: Connection, request: messages.ReplytoShutdownRequest) -> bytes:
+    def _replyto_shutdown(self, connection: CfgConnection, request: messages.ReplytoShutdownRequest) -> bytes:
         if self._vote is None or not self._vote.answer(connection.client, request.agree):
             return status_response(Response.REPLYTO_SHUTDOWN, Status.ACCESS)
         self._count_votes()
         return status_response(Response.REPLYTO_SHUTDOWN)
 
-    def _trackstart(self, connection: Connection, request: messages.TrackstartRequest) -> bytes:
+    def _trackstart(self, connection: CfgConnection, request: messages.TrackstartRequest) -> bytes:
         """Subscribe a client to shutdown requests, including one that is in progress."""
         if not connection.tracks:
             connection.tracks = True
@@ -264,11 +264,11 @@ class CfgEngine(Engine):
                 self._ask(self._vote, connection.client)
         return status_response(Response.TRACKSTART)
 
-    def _trackstop(self, connection: Connection, request: messages.TrackstopRequest) -> bytes:
+    def _trackstop(self, connection: CfgConnection, request: messages.TrackstopRequest) -> bytes:
         self._stop_tracking(connection)
         return status_response(Response.TRACKSTOP)
 
-    def _stop_tracking(self, connection: Connection) -> None:
+    def _stop_tracking(self, connection: CfgConnection) -> None:
         """Unsubscribe a client, and count it as agreeing to a shutdown that it has not voted on."""
         if connection.tracks:
             connection.tracks = False

@@ -58,7 +58,7 @@ class Snapshot:
 
 
 @dataclass(slots=True, eq=False)
-class Connection:
+class CmapConnection:
     """A client of the cmap engine."""
 
     client: Client

@@ -17,7 +17,7 @@ from coroipc.errors import MessageError, Status
 from coroipc.layouts import decode, encode, status_response
 from coroipc.map_values import ValueType
 from corosyncd.engines.cmap import wire
-from corosyncd.engines.cmap.connection import Connection, KeyIteration, Snapshot
+from corosyncd.engines.cmap.connection import CmapConnection, KeyIteration, Snapshot
 from corosyncd.engines.cmap.notifier import CONTINUE, Notifier
 from corosyncd.engines.cmap.tracking import Tracking, statistics_changes
 from corosyncd.engines.cmap.version import VersionCheck
@@ -94,12 +94,12 @@ class CmapEngine(Engine):
         self._statistics: Mapping[str, Value] | None = None
         self._handles = count(1)
         # The requests that wait for the snapshot in progress, and those that wait for the next one.
-        self._asked: list[tuple[Connection, WithStatistics]] = []
-        self._asking: list[tuple[Connection, WithStatistics]] = []
+        self._asked: list[tuple[CmapConnection, WithStatistics]] = []
+        self._asking: list[tuple[CmapConnection, WithStatistics]] = []
         self._recent: Mapping[str, Value] = {}
         self._recent_until = 0.0
         self._outdated_since_asked = False
-        self._requests: dict[int, tuple[type[Any], Callable[[Connection, Any], bytes | None]]] = {
+        self._requests: dict[int, tuple[type[Any], Callable[[CmapConnection, Any], bytes | None]]] = {
             Request.SET: (messages.SetRequest, self._set),
             Request.DELETE: (messages.DeleteRequest, self._delete),
             Request.GET: (messages.GetRequest, self._get),
@@ -119,11 +119,11 @@ class CmapEngine(Engine):
     # Clients.
 
     def client_connected(self, client: Client) -> None:
-        client.state = Connection(client)
+        client.state = CmapConnection(client)
 
     def client_gone(self, client: Client) -> None:
         """Release the client's trackers and iterations."""
-        connection: Connection = client.state
+        connection: CmapConnection = client.state
         connection.gone = True
         connection.waiting.clear()
         for handle in list(connection.trackers):
@@ -133,7 +133,7 @@ class CmapEngine(Engine):
 
     def request(self, client: Client, request_id: int, body: bytes) -> None:
         """Serve a request, or queue it behind the client's outstanding one so that replies stay in order."""
-        connection: Connection = client.state
+        connection: CmapConnection = client.state
         if not connection.outstanding:
             self._serve(connection, request_id, body)
         elif len(connection.waiting) < REQUESTS_WAITING:
@@ -141,7 +141,7 @@ class CmapEngine(Engine):
         else:
             self.host.disconnect(client, f"more than {REQUESTS_WAITING} cmap requests ahead of an answer")
 
-    def _serve(self, connection: Connection, request_id: int, body: bytes) -> None:
+    def _serve(self, connection: CmapConnection, request_id: int, body: bytes) -> None:
         try:
             kind, handle = self._requests[request_id]
             response = handle(connection, decode(kind, body))
@@ -152,14 +152,14 @@ class CmapEngine(Engine):
         else:
             self.host.respond(connection.client, response)
 
-    def _answer(self, connection: Connection, response: bytes) -> None:
+    def _answer(self, connection: CmapConnection, response: bytes) -> None:
         """Reply to the outstanding request, then serve the queued ones."""
         connection.outstanding = False
         self.host.respond(connection.client, response)
         while connection.waiting and not connection.outstanding:
             self._serve(connection, *connection.waiting.popleft())
 
-    def _change(self, connection: Connection, request: Request, operation: KeyOperation) -> bytes | None:
+    def _change(self, connection: CmapConnection, request: Request, operation: KeyOperation) -> bytes | None:
         """Forward a change to the executive. Protected settings can be changed only by administrators."""
         if not connection.client.administrator and rules.is_setting(operation.name, operation.value.data):
             protection = self.host.key(rules.PROTECTION_KEY)
@@ -175,7 +175,7 @@ class CmapEngine(Engine):
         response = status_response(response_id, statuses[0])
         self._notifier.afterwards(connection.client.account, lambda: self._answer(connection, response))
 
-    def _ask_statistics(self, connection: Connection, answer: WithStatistics) -> None:
+    def _ask_statistics(self, connection: CmapConnection, answer: WithStatistics) -> None:
         """Queue a request for the next snapshot.
 
         One that is already in progress could predate the client's reset of a counter.
@@ -194,7 +194,7 @@ class CmapEngine(Engine):
 
     # Keys.
 
-    def _set(self, connection: Connection, request: messages.SetRequest) -> bytes | None:
+    def _set(self, connection: CmapConnection, request: messages.SetRequest) -> bytes | None:
         if connection.map is Map.STATS:
             status, what = rules.cleared_by_set(request.key)
             if status == Status.OK:
@@ -204,17 +204,17 @@ class CmapEngine(Engine):
             return status_response(Response.SET, status)
         return self._change(connection, Request.SET, KeyOperation("set", request.key, Value(request.kind, request.value)))
 
-    def _delete(self, connection: Connection, request: messages.DeleteRequest) -> bytes | None:
+    def _delete(self, connection: CmapConnection, request: messages.DeleteRequest) -> bytes | None:
         if connection.map is Map.STATS:
             return status_response(Response.DELETE, rules.status_of_other_change(request.key))
         return self._change(connection, Request.DELETE, KeyOperation("delete", request.key, NO_VALUE))
 
-    def _adjust(self, connection: Connection, request: messages.AdjustRequest) -> bytes | None:
+    def _adjust(self, connection: CmapConnection, request: messages.AdjustRequest) -> bytes | None:
         if connection.map is Map.STATS:
             return status_response(Response.ADJUST, rules.status_of_other_change(request.key))
         return self._change(connection, Request.ADJUST, KeyOperation("adjust", request.key, NO_VALUE, request.step))
 
-    def _get(self, connection: Connection, request: messages.GetRequest) -> bytes | None:
+    def _get(self, connection: CmapConnection, request: messages.GetRequest) -> bytes | None:
         if connection.map is Map.STATS:
             now, listed = self.host.now(), connection.listed
             if listed is not None and listed[0] == request.key and now < connection.listed_at + LISTED_SECONDS:
@@ -227,7 +227,7 @@ class CmapEngine(Engine):
 
     # Iterations.
 
-    def _iteration_initialize(self, connection: Connection, request: messages.IterationRequest) -> bytes | None:
+    def _iteration_initialize(self, connection: CmapConnection, request: messages.IterationRequest) -> bytes | None:
         if len(connection.iterations) >= ITERATIONS_OF_ONE_CLIENT:
             return encode(messages.IterationResponse(), Status.NO_RESOURCES)
 
@@ -243,7 +243,7 @@ class CmapEngine(Engine):
             return None
         return opened(KeyIteration(self._names, self.host.key, request.prefix))
 
-    def _iteration_next(self, connection: Connection, request: messages.IterationNextRequest) -> bytes:
+    def _iteration_next(self, connection: CmapConnection, request: messages.IterationNextRequest) -> bytes:
         iteration = connection.iterations.get(request.handle)
         if iteration is None:
             return encode(messages.IterationNextResponse(), Status.BAD_HANDLE)
@@ -254,7 +254,7 @@ class CmapEngine(Engine):
         name, value = found
         return encode(messages.IterationNextResponse(name, len(value.data), value.type))
 
-    def _iteration_finalize(self, connection: Connection, request: messages.IterationFinalizeRequest) -> bytes:
+    def _iteration_finalize(self, connection: CmapConnection, request: messages.IterationFinalizeRequest) -> bytes:
         known = connection.iterations.pop(request.handle, None) is not None
         if known:
             connection.listed = None
@@ -263,7 +263,7 @@ class CmapEngine(Engine):
 
     # Trackers.
 
-    def _track_add(self, connection: Connection, request: messages.TrackAddRequest) -> bytes:
+    def _track_add(self, connection: CmapConnection, request: messages.TrackAddRequest) -> bytes:
         flags = request.kind
         if connection.map is Map.STATS:
             status = rules.status_of_tracker(flags)
@@ -280,13 +280,13 @@ class CmapEngine(Engine):
             self.host.request_statistics(_REFRESH)
         return encode(messages.TrackAddResponse(handle))
 
-    def _track_delete(self, connection: Connection, request: messages.TrackDeleteRequest) -> bytes:
+    def _track_delete(self, connection: CmapConnection, request: messages.TrackDeleteRequest) -> bytes:
         instance = self._tracking[connection.map].remove(connection, request.handle)
         if instance is None:
             return encode(messages.TrackDeleteResponse(), Status.BAD_HANDLE)
         return encode(messages.TrackDeleteResponse(instance))
 
-    def _set_current_map(self, connection: Connection, request: messages.SetCurrentMapRequest) -> bytes:
+    def _set_current_map(self, connection: CmapConnection, request: messages.SetCurrentMapRequest) -> bytes:
         if connection.iterations or connection.trackers:
             return status_response(Response.SET_CURRENT_MAP, Status.BUSY)
         if request.map_id not in (Map.ICMAP, Map.STATS):

@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping
 
 from coroipc.errors import Status
 from coroipc.layouts import encode
-from corosyncd.engines.cmap.connection import Connection
+from corosyncd.engines.cmap.connection import CmapConnection
 from corosyncd.engines.cmap.notifier import Notifier
 from corosyncd.engines.engine import Host
 from corosyncd.icmap.changes import KeyChange, Track
@@ -33,13 +33,13 @@ class Tracking:
         self._host = host
         self._notifier = notifier
         self._by_user: dict[int, Trackers] = {}
-        self._owners: dict[int, Connection] = {}
+        self._owners: dict[int, CmapConnection] = {}
         self._last = 0
 
     def __len__(self) -> int:
         return len(self._owners)
 
-    def add(self, connection: Connection, handle: int, name: str, flags: int, instance: int) -> int:
+    def add(self, connection: CmapConnection, handle: int, name: str, flags: int, instance: int) -> int:
         """Add a client's tracker and return a status. Handles must increase from call to call.
 
         Fails with INVALID_PARAM for unknown flags, and NO_RESOURCES at a limit.
@@ -60,7 +60,7 @@ class Tracking:
             connection.trackers[handle] = instance
         return status
 
-    def remove(self, connection: Connection, handle: int) -> int | None:
+    def remove(self, connection: CmapConnection, handle: int) -> int | None:
         """Remove a client's tracker. Return the client's handle for it, or None if it does not exist."""
         instance = connection.trackers.pop(handle, None)
         if instance is not None:

@@ -26,7 +26,7 @@ LOG_LIST_WIDTH: Final = 256
 
 
 @dataclass(slots=True)
-class _Connection:
+class _Subscription:
     """Per-client state. A client uses model 0 unless it selects another."""
 
     model: Model = Model.V0
@@ -56,8 +56,8 @@ class QuorumEngine(Engine):
         self._has_provider = False
         self._change = MembershipChange(self._last_synced, (), ())
         self._ring_id = self._decision.ring_id
-        self._clients: dict[Client, _Connection] = {}
-        self._calls: dict[int, tuple[type[Any], Callable[[Client, _Connection, Any], bytes]]] = {
+        self._clients: dict[Client, _Subscription] = {}
+        self._calls: dict[int, tuple[type[Any], Callable[[Client, _Subscription, Any], bytes]]] = {
             Request.GETQUORATE: (messages.GetquorateRequest, self._getquorate),
             Request.TRACKSTART: (messages.TrackstartRequest, self._trackstart),
             Request.TRACKSTOP: (messages.TrackstopRequest, self._trackstop),
@@ -114,7 +114,7 @@ class QuorumEngine(Engine):
         for client, connection in self._trackers():
             self.host.notify(client, self._notification(connection.model))
 
-    def _trackers(self) -> Iterator[tuple[Client, _Connection]]:
+    def _trackers(self) -> Iterator[tuple[Client, _Subscription]]:
         return ((client, connection) for client, connection in self._clients.items() if connection.tracking)
 
     def _keep(self) -> None:
@@ -123,7 +123,7 @@ class QuorumEngine(Engine):
     # Clients ----------------------------------------------------------------------------------------------------------------
 
     def client_connected(self, client: Client) -> None:
-        self._clients[client] = _Connection()
+        self._clients[client] = _Subscription()
 
     def client_gone(self, client: Client) -> None:
         self._clients.pop(client, None)
@@ -133,10 +133,10 @@ class QuorumEngine(Engine):
         kind, handle = self._calls[request_id]
         self.host.respond(client, handle(client, self._clients[client], decode(kind, body)))
 
-    def _getquorate(self, _client: Client, _connection: _Connection, request: messages.GetquorateRequest) -> bytes:
+    def _getquorate(self, _client: Client, _connection: _Subscription, request: messages.GetquorateRequest) -> bytes:
         return encode(messages.GetquorateResponse(self._decision.quorate))
 
-    def _trackstart(self, client: Client, connection: _Connection, request: messages.TrackstartRequest) -> bytes:
+    def _trackstart(self, client: Client, connection: _Subscription, request: messages.TrackstartRequest) -> bytes:
         if request.flags & (Track.CURRENT | Track.CHANGES):
             if connection.model is Model.V1:
                 self.host.notify(client, self._node_list(MembershipChange(self._change.members, (), ())))
@@ -147,15 +147,15 @@ class QuorumEngine(Engine):
             connection.tracking = True
         return status_response(Response.TRACKSTART)
 
-    def _trackstop(self, _client: Client, connection: _Connection, request: messages.TrackstopRequest) -> bytes:
+    def _trackstop(self, _client: Client, connection: _Subscription, request: messages.TrackstopRequest) -> bytes:
         # As in Corosync, this succeeds even if the client is not tracking. Clients rely on that during cleanup.
         connection.tracking = False
         return status_response(Response.TRACKSTOP)
 
-    def _gettype(self, _client: Client, _connection: _Connection, request: messages.GettypeRequest) -> bytes:
+    def _gettype(self, _client: Client, _connection: _Subscription, request: messages.GettypeRequest) -> bytes:
         return encode(messages.GettypeResponse(self._provider_type()))
 
-    def _model_gettype(self, _client: Client, connection: _Connection, request: messages.ModelGettypeRequest) -> bytes:
+    def _model_gettype(self, _client: Client, connection: _Subscription, request: messages.ModelGettypeRequest) -> bytes:
         if request.model not in (Model.V0, Model.V1):
             return encode(messages.ModelGettypeResponse(), Status.INVALID_PARAM)
         connection.model = Model(request.model)
