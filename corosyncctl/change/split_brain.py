@@ -12,7 +12,8 @@ from functools import cached_property
 
 from corosyncctl.cluster.prediction import Keys, weights
 from corosyncd.engines.votequorum.configuration import Settings
-from corosyncd.engines.votequorum.votes import UNKNOWN_NODE, Node, NodeFlag, NodeState, Rules, TieBreaker, Votes, recalculate
+from corosyncd.engines.votequorum.votes import UNKNOWN_NODE, NodeFlag, NodeState, Rules, TieBreaker, Votes, recalculate
+from corosyncd.engines.votequorum.votes import NodeVotes as Node
 from corosyncd.icmap.values import text_of
 
 Claims = tuple[tuple[int, int], ...]

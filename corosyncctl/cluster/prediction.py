@@ -16,7 +16,8 @@ from corosyncd.engines.engine import Host, MulticastClass
 from corosyncd.engines.votequorum import configuration, wire
 from corosyncd.engines.votequorum.configuration import Conflict, Settings, StaticKeys
 from corosyncd.engines.votequorum.vote_count import QuorumNotifier, VoteCount
-from corosyncd.engines.votequorum.votes import Node, NodeFlag, NodeState, TieBreaker, Votes, calculate
+from corosyncd.engines.votequorum.votes import NodeFlag, NodeState, TieBreaker, Votes, calculate
+from corosyncd.engines.votequorum.votes import NodeVotes as Node
 from corosyncd.icmap.rules import EXPECTED_VOTES_BARRIER, EXPECTED_VOTES_TRACKING_KEYS
 from corosyncd.icmap.values import Value, integer_of, text, text_of, uint32
 from libcmap import Cmap

@@ -21,8 +21,8 @@ from corosyncd.engines.votequorum.votes import (
     DEVICE_FLAGS,
     LARGEST_NUMBER,
     LARGEST_VOTE_SUM,
-    Node,
     NodeFlag,
+    NodeVotes,
     TieBreaker,
     Votes,
     calculate,
@@ -314,7 +314,7 @@ class Library:
         return Status.NOT_EXIST if self._notifier.contexts.pop(client, None) is None else Status.OK
 
 
-def node_information(votes: Votes, node: Node, device_name: str) -> messages.Info:
+def node_information(votes: Votes, node: NodeVotes, device_name: str) -> messages.Info:
     """Build the getinfo reply: a node's votes and flags, and the local view of the cluster's quorum."""
     voters = votes.voters
     total = sum(voter.votes for voter in voters)

@@ -19,7 +19,7 @@ from corosyncd.engines.votequorum.clients import DEVICE_TIMER, Device, Library
 from corosyncd.engines.votequorum.configuration import CANCEL_WAITING_KEY, PREFIXES, Settings
 from corosyncd.engines.votequorum.extra_info import ExtraInfo
 from corosyncd.engines.votequorum.vote_count import WINDOW_TIMER, QuorumNotifier, VoteCount
-from corosyncd.engines.votequorum.votes import UNKNOWN_NODE, Node, NodeFlag, NodeState, Rules, TieBreaker, Votes
+from corosyncd.engines.votequorum.votes import UNKNOWN_NODE, NodeFlag, NodeState, NodeVotes, Rules, TieBreaker, Votes
 from corosyncd.icmap.rules import EXPECTED_VOTES_BARRIER
 from corosyncd.icmap.values import Value, integer_of, uint8, uint32
 from corosyncd.totem.events import RingId
@@ -55,7 +55,7 @@ class SavedState:
         """Restore a previous process's state. Raises ValueError, KeyError or TypeError if the blob is malformed."""
         state = json.loads(blob)
         votes, settings = state["votes"], state["settings"]
-        nodes = [Node(**{**node, "state": NodeState(node["state"])}) for node in votes["nodes"].values()]
+        nodes = [NodeVotes(**{**node, "state": NodeState(node["state"])}) for node in votes["nodes"].values()]
         votes |= {
             "nodes": {node.node_id: node for node in nodes},
             "rules": _rules(votes["rules"]),
@@ -146,7 +146,7 @@ class VoteQuorumEngine(Engine):
 
     def _first_votes(self, settings: Settings, barrier: int) -> Votes:
         own_id = self.host.node_id
-        us = Node(own_id, settings.votes, settings.expected_votes, NodeFlag.FIRST, NodeState.MEMBER)
+        us = NodeVotes(own_id, settings.votes, settings.expected_votes, NodeFlag.FIRST, NodeState.MEMBER)
         votes = Votes(
             own_id=own_id,
             nodes={own_id: us},

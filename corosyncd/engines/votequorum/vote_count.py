@@ -18,7 +18,7 @@ from corosyncd.engines.engine import Client, Host, MulticastClass
 from corosyncd.engines.votequorum import votes as arithmetic
 from corosyncd.engines.votequorum import wire
 from corosyncd.engines.votequorum.configuration import Settings
-from corosyncd.engines.votequorum.votes import DEVICE_NODE_ID, Node, NodeFlag, NodeState, TieBreaker, Votes
+from corosyncd.engines.votequorum.votes import DEVICE_NODE_ID, NodeFlag, NodeState, NodeVotes, TieBreaker, Votes
 from corosyncd.totem.events import RingId
 from libvotequorum import messages
 
@@ -181,7 +181,7 @@ class VoteCount:
         if self.votes.rules.wait_for_all and node.has(NodeFlag.QUORATE) and not node.has(NodeFlag.WAITING):
             self.votes = self.votes.with_flag(NodeFlag.WAITING, False)
 
-    def _node_from(self, info: wire.NodeInfo) -> tuple[Node, bool]:
+    def _node_from(self, info: wire.NodeInfo) -> tuple[NodeVotes, bool]:
         """Return the node that a NODEINFO describes, and whether this inquorate node adopted a quorate peer's expected votes.
 
         The contents of our own message are ignored, because a stale one must not undo later local changes.
@@ -193,7 +193,7 @@ class VoteCount:
         if adopts:
             self.votes = self.votes.with_nodes(replace(us, expected_votes=info.expected_votes))
         believed = bool(flags & NodeFlag.QUORATE) or self.votes.rules.expected_votes_tracking
-        node = Node(
+        node = NodeVotes(
             node_id=info.node_id,
             votes=us.votes if own else info.votes,
             expected_votes=info.expected_votes if believed and not own else self.votes.us.expected_votes,
@@ -338,7 +338,7 @@ class VoteCount:
             self._majority = majority
             self._host.set_majority(*majority)
 
-    def _check_last_man_standing(self, node: Node) -> None:
+    def _check_last_man_standing(self, node: NodeVotes) -> None:
         if self.votes.rules.last_man_standing and node.votes > 1:
             self._host.logger.warning("last_man_standing_disabled")
             self.votes = replace(self.votes, rules=replace(self.votes.rules, last_man_standing=False))

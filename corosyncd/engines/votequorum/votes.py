@@ -58,7 +58,7 @@ DEVICE_NODE_ID = 0
 
 
 @dataclass(frozen=True, slots=True)
-class Node:
+class NodeVotes:
     """A node's entry in the vote table."""
 
     node_id: int
@@ -101,7 +101,7 @@ class Votes:
     """The complete input and result of a quorum calculation."""
 
     own_id: int
-    nodes: Mapping[int, Node]
+    nodes: Mapping[int, NodeVotes]
     """Every node ever seen, by id. It always includes the local node."""
     rules: Rules = Rules()
     device_votes: int = 0
@@ -118,7 +118,7 @@ class Votes:
     highest_id: int = UNKNOWN_NODE
 
     @property
-    def us(self) -> Node:
+    def us(self) -> NodeVotes:
         """The local node."""
         return self.nodes[self.own_id]
 
@@ -133,7 +133,7 @@ class Votes:
         return self.us.has(NodeFlag.WAITING)
 
     @property
-    def voters(self) -> list[Node]:
+    def voters(self) -> list[NodeVotes]:
         """The nodes whose votes count."""
         return [node for node in self.nodes.values() if node.state is NodeState.MEMBER]
 
@@ -141,7 +141,7 @@ class Votes:
         """Return whether a node's votes count."""
         return node_id in self.nodes and self.nodes[node_id].state is NodeState.MEMBER
 
-    def with_nodes(self, *changed: Node) -> Votes:
+    def with_nodes(self, *changed: NodeVotes) -> Votes:
         """Return a copy with these nodes added or replaced."""
         return replace(self, nodes={**self.nodes, **{node.node_id: node for node in changed}})
 

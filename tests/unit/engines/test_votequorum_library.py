@@ -13,7 +13,7 @@ from coroipc.messages import status_of
 from corosyncd.engines.engine import Client
 from corosyncd.engines.votequorum.engine import VoteQuorumEngine
 from corosyncd.engines.votequorum.vote_count import QuorumNotifier
-from corosyncd.engines.votequorum.votes import LARGEST_VOTE_SUM, Node, NodeFlag, Votes
+from corosyncd.engines.votequorum.votes import LARGEST_VOTE_SUM, NodeFlag, NodeVotes, Votes
 from corosyncd.icmap.values import uint32
 from libvotequorum import messages
 from libvotequorum.messages import InfoFlag, NodeState, Request, Track, decode_event
@@ -300,7 +300,7 @@ def test_a_loss_of_quorum_and_its_return_are_notified_in_order_each_after_its_co
     )
     notifier = QuorumNotifier(cast(Any, host))
     notifier.contexts[Client(1, 1, 0, 0)] = 0
-    have, lost = (Votes(1, {1: Node(1, flags=flags)}) for flags in (NodeFlag.QUORATE, 0))
+    have, lost = (Votes(1, {1: NodeVotes(1, flags=flags)}) for flags in (NodeFlag.QUORATE, 0))
     notifier.changed(lost)  # Nothing counts before the round's decision.
     notifier.activate(have)
     notifier.confirmed()

@@ -13,9 +13,9 @@ from corosyncd.engines.votequorum.vote_count import quorum_event
 from corosyncd.engines.votequorum.votes import (
     LARGEST_QUORUM,
     LARGEST_VOTE_SUM,
-    Node,
     NodeFlag,
     NodeState,
+    NodeVotes,
     Rules,
     TieBreaker,
     Votes,
@@ -30,7 +30,7 @@ MEMBER, DEAD, LEAVING = NodeState.MEMBER, NodeState.DEAD, NodeState.LEAVING
 def cluster(votes: dict[int, int], own_id: int = 0, expected: int = 0, rules: Rules | None = None, **fields: object) -> Votes:
     """All these nodes are members of one ring and expect the same."""
     expected = expected or sum(votes.values())
-    nodes = {node: Node(node, count, expected, 0, MEMBER) for node, count in votes.items()}
+    nodes = {node: NodeVotes(node, count, expected, 0, MEMBER) for node, count in votes.items()}
     members = tuple(sorted(votes))
     state = Votes(own_id=own_id or members[0], nodes=nodes, rules=rules or Rules(), members=members, previous_members=members)
     return replace(state, expected_barrier=expected, **fields)  # type: ignore[arg-type]
