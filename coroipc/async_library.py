@@ -16,7 +16,7 @@ from coroipc.library import LONGEST_PAUSE, Call, Deadline, OneWay, Operation, Sl
 R = TypeVar("R")
 E = TypeVar("E")
 
-HURRIED_CLOSE_TIMEOUT = 0.25
+CANCELLED_CLOSE_TIMEOUT = 0.25
 """Replaces CLOSE_TIMEOUT when a block ends by cancellation or a timeout, since the daemon may be the cause."""
 
 
@@ -60,7 +60,7 @@ class AsyncLibrary(Generic[E]):
             try:
                 await self._run(self._opening())
             except BaseException:
-                await self._close(HURRIED_CLOSE_TIMEOUT)
+                await self._close(CANCELLED_CLOSE_TIMEOUT)
                 raise
 
     def fileno(self) -> int:
@@ -121,7 +121,7 @@ class AsyncLibrary(Generic[E]):
 
     async def __aexit__(self, kind: object = None, error: object = None, trace: object = None) -> None:
         if isinstance(error, (asyncio.CancelledError, TimeoutError, TimedOut)):
-            await self._close(HURRIED_CLOSE_TIMEOUT)
+            await self._close(CANCELLED_CLOSE_TIMEOUT)
         else:
             await self.aclose()
 

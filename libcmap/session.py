@@ -14,7 +14,7 @@ from libcmap.values import Plain, Value, guess_type, pack_value, unpack_value
 
 ANY_CHANGE: Final = Track.ADD | Track.MODIFY | Track.DELETE
 
-FIRST_ROOM: Final = 256
+INITIAL_BUFFER_SIZE: Final = 256
 """The initial buffer size for a get. Nearly every value fits, so one request usually suffices."""
 GET_ATTEMPTS: Final = 8
 """The maximum number of attempts to get a value that keeps outgrowing the buffer."""
@@ -68,7 +68,7 @@ class Session:
 
     def get(self, key: str) -> Operation[Value]:
         """Return the value of a key, retrying with a larger buffer if necessary."""
-        room = FIRST_ROOM
+        room = INITIAL_BUFFER_SIZE
         for _ in range(GET_ATTEMPTS):
             try:
                 found = yield from call(messages.GetRequest(key, room), messages.GetResponse)

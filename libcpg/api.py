@@ -14,13 +14,13 @@ from coroipc.library import BlockingLibrary, call
 from libcpg import messages, zero_copy_buffer
 from libcpg.assembly import ASSEMBLY_LIMIT
 from libcpg.messages import Address, Guarantee, Iteration, IterationNextResponse
-from libcpg.session import Event, Group, LocalAnswers, Session, group_name, open_iteration
+from libcpg.session import Event, Group, Session, SessionProperties, group_name, open_iteration
 from libcpg.zero_copy_buffer import ZeroCopyBuffer
 
 _SAFE = int(Guarantee.SAFE)
 
 
-class Cpg(BlockingLibrary[Event], LocalAnswers):
+class Cpg(BlockingLibrary[Event], SessionProperties):
     """A connection to the cpg service, which can be in one group at a time. Use it as a context manager."""
 
     def __init__(

@@ -12,13 +12,13 @@ from coroipc.library import call
 from libcpg import messages, zero_copy_buffer
 from libcpg.assembly import ASSEMBLY_LIMIT
 from libcpg.messages import Address, Guarantee, Iteration, IterationNextResponse
-from libcpg.session import Event, Group, LocalAnswers, Session, group_name, open_iteration
+from libcpg.session import Event, Group, Session, SessionProperties, group_name, open_iteration
 from libcpg.zero_copy_buffer import ZeroCopyBuffer
 
 _SAFE = int(Guarantee.SAFE)
 
 
-class AsyncCpg(AsyncLibrary[Event], LocalAnswers):
+class AsyncCpg(AsyncLibrary[Event], SessionProperties):
     """The asyncio variant of ``Cpg``. Use it with ``async with``, or call ``connect`` and ``aclose``."""
 
     def __init__(

@@ -130,11 +130,11 @@ GuaranteeField = Annotated[int, Field("8xI4x")]
 """A Guarantee, preceded by padding because these requests use a response-sized header."""
 
 
-def _unpack_unsure(length: int, value: bytes) -> bytes | None:
+def _unpack_optional_name(length: int, value: bytes) -> bytes | None:
     return value[:length] if length <= GROUP_NAME_LIMIT else None
 
 
-UnsureName = Annotated[bytes | None, Field("I4x128s", lambda name: (len(name), name), _unpack_unsure)]
+OptionalGroupName = Annotated[bytes | None, Field("I4x128s", lambda name: (len(name), name), _unpack_optional_name)]
 """A group name that C clients leave uninitialised when it is unused. It decodes as None if its length is invalid."""
 
 
@@ -243,7 +243,7 @@ class PingResponse(NamedTuple):
 class IterationRequest(NamedTuple):
     """Open an iteration. ``kind`` is an Iteration, and ``group`` applies only to ONE_GROUP."""
 
-    group: UnsureName
+    group: OptionalGroupName
     kind: U32
 
 

@@ -33,7 +33,7 @@ Group = str | bytes
 
 BUSY_RETRIES: Final = 1000
 """The retry limit for a join or leave while an earlier one is in progress. The C library retries indefinitely."""
-NO_ROOM_RETRIES: Final = 100
+CONGESTION_RETRIES: Final = 100
 """The retry limit for a fragment or a finalize request while the daemon is congested."""
 RETRY_SECONDS: Final = 0.01
 """The pause between retries."""
@@ -99,7 +99,7 @@ class Session:
         """Join a group, retrying while an earlier join or leave is in progress."""
         request = messages.JoinRequest(group_name(group), self._pid or os.getpid(), self.flags | SAFE_DELIVERY_FLAG)
         try:
-            response = yield from _repeat(request, Busy, BUSY_RETRIES)
+            response = yield from _retry(request, Busy, BUSY_RETRIES)
         except (TimedOut, GeneratorExit):
             self._join_unanswered = True  # It may still succeed, which the first ConfigurationChange would show.
             raise
@@ -115,7 +115,7 @@ class Session:
 
     def leave(self, group: Group) -> Operation[None]:
         """Leave a group, retrying while the join is in progress."""
-        yield from _repeat(messages.LeaveRequest(group_name(group), self._pid or os.getpid()), Busy, BUSY_RETRIES)
+        yield from _retry(messages.LeaveRequest(group_name(group), self._pid or os.getpid()), Busy, BUSY_RETRIES)
         self._join_unanswered = self._in_group = False
 
     def mcast(self, data: Buffer | Sequence[Buffer], guarantee: int = Guarantee.AGREED) -> Operation[None]:
@@ -136,20 +136,20 @@ class Session:
             yield Sleep(RETRY_SECONDS)
         try:
             sent = 0
-            for part in _cut(pieces):
+            for part in _fragments(pieces):
                 kind = Fragment.FIRST if sent == 0 else Fragment.LAST if sent + len(part) == total else Fragment.CONTINUED
                 request = messages.PartialMcastRequest(bytes(part), total, kind, guarantee)
-                yield from _repeat(request, TryAgain, NO_ROOM_RETRIES, MCAST_FLOW_LIMIT)
+                yield from _retry(request, TryAgain, CONGESTION_RETRIES, MCAST_FLOW_LIMIT)
                 sent += len(part)
         finally:
             self._fragmenting.release()
 
     def finalize(self) -> Operation[None]:
         """Stop events before disconnecting. The reply confirms that the daemon has accepted all earlier multicasts."""
-        yield from _repeat(messages.FinalizeRequest(), TryAgain, NO_ROOM_RETRIES)
+        yield from _retry(messages.FinalizeRequest(), TryAgain, CONGESTION_RETRIES)
 
 
-class LocalAnswers:
+class SessionProperties:
     """The properties of ``Cpg`` and ``AsyncCpg`` that need no request to the daemon."""
 
     _session: Session
@@ -194,7 +194,7 @@ def _length(piece: Buffer) -> int:
     return piece.nbytes if isinstance(piece, memoryview) else len(piece)
 
 
-def _repeat(request: tuple[Any, ...], error: type[CorosyncError], retries: int, flow_limit: int = 1) -> Operation[bytes]:
+def _retry(request: tuple[Any, ...], error: type[CorosyncError], retries: int, flow_limit: int = 1) -> Operation[bytes]:
     """Send a request and return its response, retrying up to ``retries`` times on ``error``."""
     step = Call(encode(request), flow_limit)
     while True:
@@ -210,7 +210,7 @@ def _repeat(request: tuple[Any, ...], error: type[CorosyncError], retries: int, 
         yield Sleep(RETRY_SECONDS)
 
 
-def _cut(pieces: list[Buffer]) -> Iterator[memoryview]:
+def _fragments(pieces: list[Buffer]) -> Iterator[memoryview]:
     """Split buffers into fragments of at most ATOMIC_MESSAGE_LIMIT bytes. As in the C library, no fragment spans two buffers."""
     for piece in pieces:
         view = memoryview(piece).cast("B")

@@ -16,7 +16,7 @@ from coroipc.layouts import encode, layout
 from coroipc.library import Call, Operation, Sleep, call
 from coroipc.messages import status_of
 from libcpg.messages import ATOMIC_MESSAGE_LIMIT, Guarantee, McastRequest
-from libcpg.session import MCAST_FLOW_LIMIT, NO_ROOM_RETRIES, RETRY_SECONDS
+from libcpg.session import CONGESTION_RETRIES, MCAST_FLOW_LIMIT, RETRY_SECONDS
 from libcpg.zero_copy import (
     ADDRESS,
     ADDRESS_OFFSET,
@@ -145,7 +145,7 @@ def free(buffer: ZeroCopyBuffer) -> Operation[None]:
     request = encode(FreeRequest(buffer.file_size, buffer.address))
     buffer.close()
     # Corosync leaves the reply's status uninitialised. If it happens to read as TRY_AGAIN, the retry is harmless.
-    for _ in range(NO_ROOM_RETRIES):
+    for _ in range(CONGESTION_RETRIES):
         if status_of((yield Call(request, has_status=False))) != Status.TRY_AGAIN:
             return
         yield Sleep(RETRY_SECONDS)

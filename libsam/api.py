@@ -99,7 +99,7 @@ class Sam:
         C: sam_start. Raises BadHandle, LibraryError (no supervisor).
         """
         with self._call("sam_start"):
-            self._tell(Message(Command.START))
+            self._send(Message(Command.START))
             if self._heartbeats is not None:
                 self._heartbeats.resume()
 
@@ -109,7 +109,7 @@ class Sam:
         C: sam_stop. Raises BadHandle, LibraryError (no supervisor), Busy (in a signal handler, in the middle of another call).
         """
         with self._call("sam_stop"):
-            self._tell(Message(Command.STOP))
+            self._send(Message(Command.STOP))
             if self._heartbeats is not None:
                 self._heartbeats.pause()
 
@@ -119,7 +119,7 @@ class Sam:
         C: sam_hc_send. Raises BadHandle, LibraryError (no supervisor).
         """
         with self._call("sam_hc_send"):
-            self._tell(Message(Command.HEARTBEAT))
+            self._send(Message(Command.HEARTBEAT))
 
     def hc_callback_register(self, check: HealthCheck | None) -> None:
         """Call ``check`` once per interval in a thread, and send a heartbeat if it returns True. None unregisters it.
@@ -145,7 +145,7 @@ class Sam:
         """
         with self._call("sam_warn_signal_set"):
             number = checked_signal(signal)
-            self._tell(Message(Command.WARN_SIGNAL, signal=number))
+            self._send(Message(Command.WARN_SIGNAL, signal=number))
             self._settings.warn_signal = number
 
     def data_store(self, data: bytes | bytearray | memoryview | None) -> None:
@@ -155,7 +155,7 @@ class Sam:
         """
         with self._call("sam_data_store"):
             kept = checked_data(data)
-            self._tell(Message(Command.DATA_STORE, data=kept))
+            self._send(Message(Command.DATA_STORE, data=kept))
             self._settings.data = kept
 
     def data_restore(self) -> bytes | None:
@@ -182,7 +182,7 @@ class Sam:
         with self._call("sam_mark_failed"):
             if not self._settings.policy & Policy.CMAP:
                 raise InvalidParameter("sam_mark_failed: only with the policy CMAP")
-            self._tell(Message(Command.MARK_FAILED))
+            self._send(Message(Command.MARK_FAILED))
 
     def finalize(self) -> None:
         """End supervision permanently. The process will not be restarted.
@@ -195,7 +195,7 @@ class Sam:
             if self._program is not None:
                 self._program.check_idle(Command.STOP)
             if self._state == State.STARTED:
-                self._tell(Message(Command.STOP))
+                self._send(Message(Command.STOP))
             if self._heartbeats is not None:
                 self._heartbeats.end()
             if self._quorum is not None:
@@ -221,7 +221,7 @@ class Sam:
             if after != before:  # Otherwise keep the state, which a signal handler may have changed meanwhile.
                 self._state = after
 
-    def _tell(self, message: Message) -> None:
+    def _send(self, message: Message) -> None:
         """Send a message to the supervisor. Before ``register`` there is none, and it later inherits the settings."""
         if self._program is not None:
             self._program.tell(message)

@@ -59,7 +59,7 @@ class Verdict(Enum):
     FAIL = "the end: the program failed"
 
 
-_PHASES_THAT_TALK: Final = (Phase.STOPPED, Phase.RUNNING, Phase.WARNED, Phase.LEAVING)
+_PHASES_WITH_COMMANDS: Final = (Phase.STOPPED, Phase.RUNNING, Phase.WARNED, Phase.LEAVING)
 _CHECKED: Final = (Phase.RUNNING, Phase.WARNED, Phase.LEAVING)
 
 TABLE: Final[dict[tuple[Phase, Input], tuple[Phase, Action]]] = {
@@ -79,7 +79,7 @@ TABLE: Final[dict[tuple[Phase, Input], tuple[Phase, Action]]] = {
     **{(phase, Input.QUORATE): (phase, Action.NOTHING) for phase in _CHECKED},
     **{(phase, Input.HEARTBEAT): (phase, Action.NOTHING) for phase in _CHECKED},
     **{(phase, Input.STOP): (Phase.STOPPED, Action.REPLY) for phase in _CHECKED},
-    **{(phase, Input.SETTING): (phase, Action.REPLY) for phase in _PHASES_THAT_TALK},
+    **{(phase, Input.SETTING): (phase, Action.REPLY) for phase in _PHASES_WITH_COMMANDS},
     **{(phase, each): (Phase.KILLED, Action.KILL) for phase in Phase for each in (Input.MARK_FAILED, Input.BREACH)},
     **{(Phase.KILLED, each): (Phase.KILLED, Action.NOTHING) for each in Input},
 }

@@ -73,7 +73,7 @@ class Supervisor:
             pipes, instance = self._fork()
             return pipes if instance is None else self._supervise(instance, mask)
         except LibraryError:
-            self._forget()
+            self._remove_status_keys()
             raise
         finally:
             signal.pthread_sigmask(signal.SIG_SETMASK, mask)
@@ -86,7 +86,7 @@ class Supervisor:
         try:
             while True:
                 signal.pthread_sigmask(signal.SIG_SETMASK, mask)
-                verdict, status = self._attend(instance)
+                verdict, status = self._monitor(instance)
                 if verdict != Verdict.RESTART:
                     break
                 if self._status_keys is not None:
@@ -96,7 +96,7 @@ class Supervisor:
                 if following is None:
                     return pipes
                 instance = following
-            self._part(verdict)
+            self._finish(verdict)
             os._exit(status)
         except KeyboardInterrupt:
             signal.signal(signal.SIGINT, signal.SIG_DFL)
@@ -104,7 +104,7 @@ class Supervisor:
         except BaseException:
             traceback.print_exc()
             with contextlib.suppress(Exception):
-                self._part(Verdict.FAIL)
+                self._finish(Verdict.FAIL)
         os._exit(SUPERVISOR_FAILURE)
 
     def _fork(self) -> tuple[ProgramEnd, _Instance | None]:
@@ -120,7 +120,7 @@ class Supervisor:
         try:
             pid = os.fork()
             if pid == 0:
-                self._enter(program, supervisor)
+                self._await_supervisor(program, supervisor)
                 return program, None
             instance = _Instance(pid, pidfd_open(pid), supervisor)
         except OSError as error:
@@ -134,7 +134,7 @@ class Supervisor:
         supervisor.answer()
         return program, instance
 
-    def _enter(self, program: ProgramEnd, supervisor: SupervisorEnd) -> None:
+    def _await_supervisor(self, program: ProgramEnd, supervisor: SupervisorEnd) -> None:
         """Wait in the child until the supervisor is ready, and exit if it has failed."""
         try:
             supervisor.close()
@@ -144,18 +144,20 @@ class Supervisor:
         if not admitted:
             os._exit(SUPERVISOR_FAILURE)
 
-    def _attend(self, instance: _Instance) -> tuple[Verdict, int]:
+    def _monitor(self, instance: _Instance) -> tuple[Verdict, int]:
         """Monitor an instance until it exits. Return the verdict and its exit status."""
         supervision = Supervision(self._settings, quorate=self._quorum is not None and self._quorum.quorate)
         try:
             while instance.pidfd not in self._wait(instance, supervision):
-                self._hear(instance, supervision)
+                self._read_commands(instance, supervision)
                 now = time.monotonic()
                 if supervision.deadline is not None and now >= supervision.deadline:
                     self._step(instance, supervision, Input.TIMEOUT)
                 for quorate in self._quorum.look(now) if self._quorum is not None else ():
                     self._step(instance, supervision, Input.QUORATE if quorate else Input.NOT_QUORATE)
-            self._hear(instance, supervision)  # Its final messages, such as STOP, determine whether the exit is a failure.
+            self._read_commands(
+                instance, supervision
+            )  # Its final messages, such as STOP, determine whether the exit is a failure.
             return supervision.verdict(), _exit_status(instance.pid)
         finally:
             os.close(instance.pidfd)
@@ -176,18 +178,18 @@ class Supervisor:
         timeout = None if due is None else math.ceil(max(0.0, due - time.monotonic()) * 1000)
         return {descriptor for descriptor, _ in poll.poll(timeout)}
 
-    def _hear(self, instance: _Instance, supervision: Supervision) -> None:
+    def _read_commands(self, instance: _Instance, supervision: Supervision) -> None:
         """Process the pending commands."""
         try:
             for message in instance.pipes.commands():
-                self._keep(message)
+                self._record_setting(message)
                 self._step(instance, supervision, _INPUTS[message.command])
                 if self._status_keys is not None:
                     self._status_keys.touch()
         except MessageError:
             self._step(instance, supervision, Input.BREACH)
 
-    def _keep(self, message: Message) -> None:
+    def _record_setting(self, message: Message) -> None:
         """Record a changed setting for the next instance to inherit."""
         if message.command == Command.DATA_STORE:
             self._settings.data = message.data
@@ -206,17 +208,17 @@ class Supervisor:
         elif action == Action.KILL:
             pidfd_send_signal(instance.pidfd, signal.SIGKILL)
 
-    def _part(self, verdict: Verdict) -> None:
+    def _finish(self, verdict: Verdict) -> None:
         """Remove the status keys or mark them as failed, and disconnect from the daemon."""
         if self._quorum is not None:
             self._quorum.close()
         if verdict == Verdict.QUIT:
-            self._forget()
+            self._remove_status_keys()
         elif self._status_keys is not None:
             self._status_keys.show(FAILED)
             self._status_keys.close()
 
-    def _forget(self) -> None:
+    def _remove_status_keys(self) -> None:
         """Remove the status keys and close the map connection."""
         if self._status_keys is not None:
             self._status_keys.remove()

@@ -28,7 +28,11 @@ def test_a_value_larger_than_the_first_room_is_asked_for_again(daemon: Daemon) -
 
     daemon.answer = answer
     assert libcmap.Cmap().get("some.key") == "v" * 1000
-    assert [decode(cmap.GetRequest, request).room for request in daemon.requests] == [libcmap.session.FIRST_ROOM, 0, 1001]
+    assert [decode(cmap.GetRequest, request).room for request in daemon.requests] == [
+        libcmap.session.INITIAL_BUFFER_SIZE,
+        0,
+        1001,
+    ]
 
 
 def test_a_value_shorter_than_announced_is_an_error(daemon: Daemon) -> None:

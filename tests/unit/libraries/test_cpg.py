@@ -150,7 +150,7 @@ def test_no_room_for_too_long_is_raised(daemon: Daemon) -> None:
     daemon.answer = lambda request: status_response(18, Status.TRY_AGAIN)
     with pytest.raises(TryAgain):
         libcpg.Cpg().mcast(b"x" * (cpg.ATOMIC_MESSAGE_LIMIT + 1))
-    assert len(daemon.pauses) == libcpg.session.NO_ROOM_RETRIES
+    assert len(daemon.pauses) == libcpg.session.CONGESTION_RETRIES
 
 
 def test_a_membership_change_between_fragments_is_raised_at_once(daemon: Daemon) -> None:
