@@ -90,13 +90,13 @@ def read_document(tree: Mapping, problems: Problems) -> Document:
                     lists[list_name](document, item)
         else:
             if name in schema.WITHOUT_EFFECT:
-                document.doubt(key, name, "this section is obsolete; remove it")
+                document.report_ineffective(key, name, "this section is obsolete; remove it")
             elif isinstance(node, Scalar) and (owner := _owner(name)):
                 message = f"this key is outside its section; move it into {owner}, in YAML by indenting it"
                 harmless = owner not in ("quorum", "nodelist")
                 document.error(name, message, found=name, allowed=owner, upstream_accepts=harmless, place=key.place)
             else:
-                document.judge_unknown_section(key, "", [*schema.TOP, *schema.WITHOUT_EFFECT])
+                document.report_unknown_section(key, "", [*schema.TOP, *schema.WITHOUT_EFFECT])
             document.strings(node, name)
     return document
 

@@ -18,7 +18,7 @@ from corosyncd.config.typos import describe
 from corosyncd.icmap.config_map import MAXIMUM_NAME_LENGTH, is_valid_name
 from corosyncd.icmap.values import Value, integer_of
 
-_DECISIVE = ("quorum", "nodelist", "node")
+_QUORUM_SECTIONS = ("quorum", "nodelist", "node")
 """The sections that affect quorum."""
 
 
@@ -152,9 +152,9 @@ class Reader:
                 fields.nested[key.text] = (key, node)
                 continue
             if key.text in model.obsolete:
-                self.doubt(key, name, f"this key is obsolete: {model.obsolete[key.text]}")
+                self.report_ineffective(key, name, f"this key is obsolete: {model.obsolete[key.text]}")
             elif key.text not in kinds:
-                self._judge_unknown_key(key, path, names(section))
+                self._report_unknown_key(key, path, names(section))
             scalars = self.scalars(node, name)
             for scalar in scalars[:1] if first_wins else scalars[-1:]:
                 value = self._parse(kinds.get(key.text, String), scalar, name)
@@ -183,7 +183,7 @@ class Reader:
         for name, (key, nested) in fields.nested.items():
             if f"{fields.section}.{name}" not in SECTIONS:
                 if not SECTIONS[fields.section].free:
-                    self.judge_unknown_section(key, fields.path, names(fields.section))
+                    self.report_unknown_section(key, fields.path, names(fields.section))
                 self.strings(nested, f"{prefix}.{name}")
 
     def store_fields(self, fields: Fields, prefix: str) -> None:
@@ -204,29 +204,29 @@ class Reader:
             for item in node.items:
                 self.strings(item, path)
 
-    def judge_unknown_section(self, key: Scalar, path: str, known: Iterable[str]) -> None:
+    def report_unknown_section(self, key: Scalar, path: str, known: Iterable[str]) -> None:
         """Report an unknown section as an error. In a corosync.conf it is only a warning, unless it could affect quorum."""
         name, near = self._nearest(key, path, known)
         advice = f'did you mean "{near}"?' if near else "remove it, since nothing reads it"
         message = f"there is no section {quoted(key.text)} here; {advice}"
-        harmless = near not in _DECISIVE and not name.startswith("quorum.")
+        harmless = near not in _QUORUM_SECTIONS and not name.startswith("quorum.")
         self.error(name, message, near, found=key.text, place=key.place, upstream_accepts=harmless)
 
-    def _judge_unknown_key(self, key: Scalar, path: str, known: Iterable[str]) -> None:
+    def _report_unknown_key(self, key: Scalar, path: str, known: Iterable[str]) -> None:
         """Warn about an unknown key. It is an error in strict mode, or if it looks like a misspelt quorum setting."""
         name, near = self._nearest(key, path, known)
         advice = f'did you mean "{near}"?' if near else "it is stored as text and nothing in the daemon reads it"
-        self.doubt(key, name, f"unknown key: {advice}", near, wrong=bool(near) and name.startswith("quorum."))
+        self.report_ineffective(key, name, f"unknown key: {advice}", near, wrong=bool(near) and name.startswith("quorum."))
 
     def _nearest(self, key: Scalar, path: str, known: Iterable[str]) -> tuple[str, str]:
         """Return the key's full path and the closest known name, which is "" if none is similar."""
         if self.problems.overflowing:
             # Fuzzy matching is slow, so look only for the misspellings that would be errors.
-            known = known if path.startswith("quorum") else [name for name in known if name in _DECISIVE]
+            known = known if path.startswith("quorum") else [name for name in known if name in _QUORUM_SECTIONS]
         near = difflib.get_close_matches(key.text[:MAXIMUM_NAME_LENGTH], list(known), n=1)
         return f"{path}.{key.text}" if path else key.text, near[0] if near else ""
 
-    def doubt(self, key: Scalar, name: str, message: str, allowed: str = "", *, wrong: bool = False) -> None:
+    def report_ineffective(self, key: Scalar, name: str, message: str, allowed: str = "", *, wrong: bool = False) -> None:
         """Warn about a key or section that has no effect. In strict mode, or with ``wrong``, report an error instead."""
         if self.problems.strict or wrong:
             self.error(name, message, allowed, found=key.text, place=key.place)

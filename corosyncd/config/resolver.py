@@ -18,14 +18,14 @@ from ipaddress import ip_address
 from queue import SimpleQueue
 from typing import Any, Final, Protocol
 
-PATIENCE_SECONDS: Final = 40.0
+TIMEOUT_SECONDS: Final = 40.0
 """How long to wait without any response.
 
 Three dead name servers take 10 s each, after which /etc/hosts may still have the name.
 """
-SEARCH_PATIENCE_SECONDS: Final = 10.0
+SEARCH_TIMEOUT_SECONDS: Final = 10.0
 """The time limit for queries that only help to identify the local node."""
-LATER_PATIENCE_SECONDS: Final = 1.0
+REDUCED_TIMEOUT_SECONDS: Final = 1.0
 """The time limit once any query has timed out. It suffices for local files such as /etc/hosts."""
 MAXIMUM_THREADS: Final = 32
 RETRY_SECONDS: Final = 2.0
@@ -69,50 +69,50 @@ class SystemResolver:
         self._ip_version = ip_version
         self._family = _FAMILIES[ip_version]
         self._answers: dict[tuple[object, ...], Future[list[str]]] = {}
-        self._questions: SimpleQueue[tuple[Future[list[str]], Callable[..., list[str]], tuple[Any, ...]]] = SimpleQueue()
+        self._queries: SimpleQueue[tuple[Future[list[str]], Callable[..., list[str]], tuple[Any, ...]]] = SimpleQueue()
         self._threads = 0
         self._last_answer = 0.0
-        self._patience = PATIENCE_SECONDS
+        self._timeout = TIMEOUT_SECONDS
 
     def prepare(self, names: Iterable[str]) -> None:
         for name in names:
-            self._ask(_query, name, self._family)
+            self._submit(_query, name, self._family)
 
     def lookup(self, name: str) -> str | None:
-        return _preferred(self._answer(PATIENCE_SECONDS, _query, name, self._family), self._ip_version)
+        return _preferred(self._result(TIMEOUT_SECONDS, _query, name, self._family), self._ip_version)
 
     def addresses(self, name: str) -> list[str]:
         try:
-            return self._answer(SEARCH_PATIENCE_SECONDS, _query, name, socket.AF_UNSPEC)
+            return self._result(SEARCH_TIMEOUT_SECONDS, _query, name, socket.AF_UNSPEC)
         except TimeoutError:
             return []
 
     def reverse(self, address: str) -> str | None:
         try:
-            return next(iter(self._answer(SEARCH_PATIENCE_SECONDS, _reverse, address)), None)
+            return next(iter(self._result(SEARCH_TIMEOUT_SECONDS, _reverse, address)), None)
         except TimeoutError:
             return None
 
-    def _answer(self, patience: float, question: Callable[..., list[str]], *arguments: Any) -> list[str]:
-        future = self._ask(question, *arguments)
-        patience = min(patience, self._patience)
+    def _result(self, timeout: float, query: Callable[..., list[str]], *arguments: Any) -> list[str]:
+        future = self._submit(query, *arguments)
+        timeout = min(timeout, self._timeout)
         # A response to any other query restarts the timeout.
-        while not future.done() and (remaining := self._last_answer + patience - time.monotonic()) > 0:
+        while not future.done() and (remaining := self._last_answer + timeout - time.monotonic()) > 0:
             wait([future], remaining)
         if not future.done():
-            self._patience = LATER_PATIENCE_SECONDS
+            self._timeout = REDUCED_TIMEOUT_SECONDS
             raise TimeoutError
         return future.result()
 
-    def _ask(self, question: Callable[..., list[str]], *arguments: Any) -> Future[list[str]]:
-        key = (question, *arguments)
+    def _submit(self, query: Callable[..., list[str]], *arguments: Any) -> Future[list[str]]:
+        key = (query, *arguments)
         if key not in self._answers:
             future = self._answers[key] = Future()
-            if is_numeric(arguments[0]) and question is _query:
-                future.set_result(question(*arguments))  # A numeric address needs no name server.
+            if is_numeric(arguments[0]) and query is _query:
+                future.set_result(query(*arguments))  # A numeric address needs no name server.
                 return future
             self._last_answer = time.monotonic()
-            self._questions.put((future, question, arguments))
+            self._queries.put((future, query, arguments))
             if self._threads < MAXIMUM_THREADS:
                 self._threads += 1
                 threading.Thread(target=self._work, daemon=True).start()
@@ -121,9 +121,9 @@ class SystemResolver:
     def _work(self) -> None:
         """Serve queries forever. This runs in a daemon thread, so a stuck query cannot keep the process alive."""
         while True:
-            future, question, arguments = self._questions.get()
+            future, query, arguments = self._queries.get()
             try:
-                future.set_result(question(*arguments))
+                future.set_result(query(*arguments))
             except TimeoutError as error:
                 future.set_exception(error)
             self._last_answer = time.monotonic()

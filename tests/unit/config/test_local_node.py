@@ -96,10 +96,10 @@ def test_names_are_asked_for_side_by_side_and_a_dead_name_server_is_given_up(mon
     known = SystemResolver("ipv4")
     known.prepare(["1", "2", "3", "silent"])
     assert [known.lookup(name) for name in "123"] == ["192.0.2.1", "192.0.2.2", "192.0.2.3"]
-    monkeypatch.setattr(resolver, "PATIENCE_SECONDS", 0.0)
+    monkeypatch.setattr(resolver, "TIMEOUT_SECONDS", 0.0)
     impatient = SystemResolver("ipv4")
     with pytest.raises(TimeoutError):
         impatient.lookup("silent")
-    monkeypatch.setattr(resolver, "LATER_PATIENCE_SECONDS", 0.0)
+    monkeypatch.setattr(resolver, "REDUCED_TIMEOUT_SECONDS", 0.0)
     assert impatient.addresses("silent") == []
     gone_on.set()
