@@ -326,11 +326,11 @@ class Cluster:
             other.nodes = [node for node in other.nodes if node.node_id not in members]
         self.rings = [other for other in self.rings if other.nodes] + [ring]
         for node in ring.nodes:
-            came_along = tuple(
+            transitional = tuple(
                 other.node_id for other in ring.nodes if other.node_id in node.previous and other.previous == node.previous
             )
             node.host.in_sync = True
-            node.engine.configuration_changed(came_along, members, ring.ring_id)
+            node.engine.configuration_changed(transitional, members, ring.ring_id)
         return ring
 
     def form(self, node_ids: Sequence[int]) -> Ring:

@@ -43,7 +43,7 @@ LISTED_SECONDS = 1.0
 """How long a get may use the cached statistic that an iteration has just returned."""
 REUSE_SECONDS_PER_KEY = 50e-6
 """A snapshot serves reads for a time proportional to its cost, so reading every key takes a constant number of snapshots."""
-GET_ROOM_MAX = 1048576 - 40
+GET_BUFFER_MAX = 1048576 - 40
 """The largest get buffer for which the padded reply still fits a client's ring buffer."""
 
 _REFRESH = "refresh statistics"
@@ -341,7 +341,7 @@ class CmapEngine(Engine):
     def timer(self, token: Hashable) -> None:
         """Send the next batch of notifications, or refresh the tracked statistics."""
         if token == CONTINUE:
-            self._notifier.go_on()
+            self._notifier.resume()
         else:
             self.host.request_statistics(_REFRESH)
 
@@ -375,10 +375,10 @@ class CmapEngine(Engine):
 
     def sync_activate(self) -> bool:
         """Shut down if this node has joined with an older configuration than the cluster's."""
-        complaint = self._version_check.conclude()
-        if complaint is not None:
-            self.host.logger.error("config_version_mismatch", reason=complaint)
-            self.host.shutdown_request(complaint)
+        reason = self._version_check.conclude()
+        if reason is not None:
+            self.host.logger.error("config_version_mismatch", reason=reason)
+            self.host.shutdown_request(reason)
         if self._version_check.done:
             self.host.save_state(b"version checked")
         return True
@@ -389,7 +389,7 @@ def _get_response(value: Value | None, room: int) -> bytes:
     if value is None:
         return encode(messages.GetResponse(), Status.NOT_EXIST)
     length = len(value.data)
-    if room and not length <= room <= GET_ROOM_MAX:
+    if room and not length <= room <= GET_BUFFER_MAX:
         return encode(messages.GetResponse(), Status.INVALID_PARAM)
     return encode(messages.GetResponse(value.type, length, value.data.ljust(room, b"\0") if room else b""))
 

@@ -67,7 +67,7 @@ class Notifier:
         if self._queues:
             self._host.after(0.0, CONTINUE)
 
-    def go_on(self) -> None:
+    def resume(self) -> None:
         """Resume sending with a fresh budget, after the engine has done its other work."""
         self._turn = -1.0
         self.send()

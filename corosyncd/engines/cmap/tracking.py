@@ -73,14 +73,14 @@ class Tracking:
 
     def changed(self, change: tuple[int, str, Value, Value]) -> None:
         """Queue notifications of a change in firing order, and send as many as this turn's budget allows."""
-        told = False
+        queued = False
         for account, trackers in list(self._by_user.items()):
             count = trackers.count(change[1])
             if count:
-                told = True
+                queued = True
                 if self._notifier.add(account, count, self._notify(trackers, change, self._last)) > NOTIFICATIONS_OF_ONE_USER:
                     self._disconnect(account)
-        if told:
+        if queued:
             self._notifier.send()
 
     def _notify(self, trackers: Trackers, change: tuple[int, str, Value, Value], last: int) -> Iterator[int]:

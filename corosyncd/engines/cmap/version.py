@@ -17,12 +17,12 @@ class VersionCheck:
         self.done = done
         self._own = 0
         self._highest = 0
-        self._came_along = False
+        self._has_previous_ring = False
 
-    def begin(self, own: int, came_along: bool) -> None:
-        """Start a round. ``came_along`` is False only on the node's first ring, whose transitional membership is empty."""
+    def begin(self, own: int, has_previous_ring: bool) -> None:
+        """Start a round. ``has_previous_ring`` is False only on the node's first ring, whose transitional membership is empty."""
         self._own = self._highest = own
-        self._came_along = came_along
+        self._has_previous_ring = has_previous_ring
 
     def seen(self, version: int) -> None:
         """Record another node's version."""
@@ -30,7 +30,7 @@ class VersionCheck:
 
     def conclude(self) -> str | None:
         """Finish the round. Return the reason why this node must shut down, or None."""
-        if not self._came_along or self.done:
+        if not self._has_previous_ring or self.done:
             return None
         self.done = True
         if self._own == 0 or self._highest == self._own:

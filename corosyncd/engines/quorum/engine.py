@@ -101,7 +101,7 @@ class QuorumEngine(Engine):
         if not self._has_provider:
             # Without a provider, decide here. The decision returns through quorum_changed, as a provider's would.
             self.host.set_quorate(True, self._change.members, self._ring_id)
-        self._keep()
+        self._save_state()
         return True
 
     def quorum_changed(self, quorate: bool, members: tuple[int, ...], ring_id: RingId) -> None:
@@ -110,14 +110,14 @@ class QuorumEngine(Engine):
             self.host.logger.notice("quorum_gained" if quorate else "quorum_lost", ring=str(ring_id), nodes=members)
         self._decision = Decision(quorate, members, ring_id)
         self._log_list("Members", members)
-        self._keep()
+        self._save_state()
         for client, connection in self._trackers():
             self.host.notify(client, self._notification(connection.model))
 
     def _trackers(self) -> Iterator[tuple[Client, _Subscription]]:
         return ((client, connection) for client, connection in self._clients.items() if connection.tracking)
 
-    def _keep(self) -> None:
+    def _save_state(self) -> None:
         self.host.save_state(decision.encode(self._decision, self._last_synced))
 
     # Clients ----------------------------------------------------------------------------------------------------------------

@@ -127,15 +127,15 @@ class VoteQuorumEngine(Engine):
             self._assemble(SavedState(self._first_votes(reading.settings, barrier), reading.settings))
             self._vote_count.send_own_info()
         else:
-            self._succeed(SavedState.decode(self._saved))
-        self._settle()
+            self._restore(SavedState.decode(self._saved))
+        self._publish_and_save()
 
-    def _succeed(self, state: SavedState) -> None:
+    def _restore(self, state: SavedState) -> None:
         self._assemble(state)
         if state.window_open:
             self._vote_count.open_window()
         if state.settings.fingerprint != configuration.fingerprint(self.host):
-            self._read_again()
+            self._reload_settings()
 
     def _assemble(self, state: SavedState) -> None:
         self._vote_count = VoteCount(self.host, state.votes, state.settings, self._notifier)
@@ -168,7 +168,7 @@ class VoteQuorumEngine(Engine):
     def configuration_changed(self, transitional: tuple[int, ...], members: tuple[int, ...], ring_id: RingId) -> None:
         self._vote_count.ring_changed(members, ring_id)
         self._device.ring_changed()
-        self._settle()
+        self._publish_and_save()
 
     def sync_process(self) -> bool:
         """Multicast our votes, then our device's, since peers must know a node first. A live device delays the barrier."""
@@ -183,7 +183,7 @@ class VoteQuorumEngine(Engine):
     def sync_activate(self) -> bool:
         """Decide and publish quorum. The step completes in ``quorate_confirmed``."""
         self._vote_count.activate()
-        self._settle()
+        self._publish_and_save()
         return False
 
     def sync_abort(self) -> None:
@@ -198,15 +198,15 @@ class VoteQuorumEngine(Engine):
         match wire.decode(function, message):
             case wire.NodeInfo() as info:
                 self._vote_count.node_info(source, info)
-            case wire.Reconfigure() as order:
-                self._vote_count.reconfigure(order)
+            case wire.Reconfigure() as change:
+                self._vote_count.reconfigure(change)
             case wire.DeviceRegistration() as registration:
                 self._device.registration(source, registration)
             case wire.DeviceRename() as rename:
                 self._device.renamed(rename)
             case wire.DeviceExtraInfo() as extra:
                 self._extra_info.delivered(source, extra.data)
-        self._settle()
+        self._publish_and_save()
 
     def timer(self, token: Hashable) -> None:
         """Handle the end of the last_man_standing window, or a device timeout."""
@@ -214,13 +214,13 @@ class VoteQuorumEngine(Engine):
             self._vote_count.window_expired()
         elif token == DEVICE_TIMER:
             self._device.timed_out()
-        self._settle()
+        self._publish_and_save()
 
     # Clients ----------------------------------------------------------------------------------------------------------------
 
     def request(self, client: Client, request_id: int, body: bytes) -> None:
         self._library.answer(client, request_id, body)
-        self._settle()
+        self._publish_and_save()
 
     def client_gone(self, client: Client) -> None:
         """Remove the client's subscription and any pending device registration."""
@@ -239,10 +239,10 @@ class VoteQuorumEngine(Engine):
         configured = any(name.startswith(PREFIXES) for name in names - {CANCEL_WAITING_KEY})
         reloaded = RELOADING_KEY in names and integer_of(self.host.key(RELOAD_STATUS_KEY), Status.OK) == Status.OK
         if (configured or reloaded) and not integer_of(self.host.key(RELOADING_KEY), 0):
-            self._read_again()
-        self._settle()
+            self._reload_settings()
+        self._publish_and_save()
 
-    def _read_again(self) -> None:
+    def _reload_settings(self) -> None:
         vote_count = self._vote_count
         # Use the live values: last_man_standing may have been disabled permanently, and the ring sets the device's votes.
         rules = replace(vote_count.settings.rules, last_man_standing=vote_count.votes.rules.last_man_standing)
@@ -266,7 +266,7 @@ class VoteQuorumEngine(Engine):
         for level, text in notices:
             self.host.logger.log(level, "quorum_config_notice", reason=text)
 
-    def _settle(self) -> None:
+    def _publish_and_save(self) -> None:
         """Publish changed runtime keys and save changed state. Called after every event that can affect them."""
         vote_count = self._vote_count
         keys = runtime_keys(vote_count.votes, vote_count.settings, self._shown, reread=self._reread)

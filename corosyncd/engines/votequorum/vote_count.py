@@ -39,7 +39,7 @@ class QuorumNotifier:
         """The tracking clients, each with the context that its events echo."""
         self.held = True
         self._activating = False
-        self._under_way: Votes | None = None
+        self._in_flight: Votes | None = None
         self._next: Votes | None = None
 
     def hold(self) -> None:
@@ -63,16 +63,16 @@ class QuorumNotifier:
         """Publish a changed decision, or defer it until the one in flight is confirmed. Does nothing while suspended."""
         if self.held:
             return
-        if self._under_way is not None:
+        if self._in_flight is not None:
             self._next = votes
         else:
             self._publish(votes)
 
     def confirmed(self) -> None:
         """Notify the trackers of the decision in flight, now that the executive and the quorum service's clients have it."""
-        if self._under_way is None:
+        if self._in_flight is None:
             return
-        decided, self._under_way = self._under_way, None
+        decided, self._in_flight = self._in_flight, None
         for client, context in self.contexts.items():
             self._host.notify(client, quorum_event(decided, context))
         if self._activating:
@@ -83,7 +83,7 @@ class QuorumNotifier:
             self._publish(votes)
 
     def _publish(self, votes: Votes) -> None:
-        self._under_way = votes
+        self._in_flight = votes
         self._host.set_quorate(votes.quorate, votes.members, votes.ring_id)
 
     def present_state(self, client: Client, context: int, votes: Votes) -> None:
@@ -192,11 +192,11 @@ class VoteCount:
         adopts = not own and not self.votes.quorate and bool(flags & NodeFlag.QUORATE)
         if adopts:
             self.votes = self.votes.with_nodes(replace(us, expected_votes=info.expected_votes))
-        believed = bool(flags & NodeFlag.QUORATE) or self.votes.rules.expected_votes_tracking
+        trusted = bool(flags & NodeFlag.QUORATE) or self.votes.rules.expected_votes_tracking
         node = NodeVotes(
             node_id=info.node_id,
             votes=us.votes if own else info.votes,
-            expected_votes=info.expected_votes if believed and not own else self.votes.us.expected_votes,
+            expected_votes=info.expected_votes if trusted and not own else self.votes.us.expected_votes,
             flags=flags,
             state=NodeState.LEAVING if flags & NodeFlag.LEAVING else NodeState.MEMBER,
         )
@@ -212,13 +212,13 @@ class VoteCount:
             self.votes = replace(self.votes, device_votes=device_votes)
             self.recalculate()
 
-    def reconfigure(self, order: wire.Reconfigure) -> None:
+    def reconfigure(self, change: wire.Reconfigure) -> None:
         """Handle RECONFIGURE, which carries an administrative change from any node."""
-        match order.parameter:
+        match change.parameter:
             case wire.Parameter.EXPECTED_VOTES:
-                self._reconfigure_expected(order.value)
+                self._reconfigure_expected(change.value)
             case wire.Parameter.NODE_VOTES:
-                changed = self.votes.with_votes_of(order.node_id, order.value)
+                changed = self.votes.with_votes_of(change.node_id, change.value)
                 if changed is not None:
                     self.votes = changed
                     self.recalculate(allow_decrease=True)
@@ -277,8 +277,8 @@ class VoteCount:
             self.removed = remaining
             # Apply it locally first, so that the smaller cluster does not lose quorum while the message is in flight.
             self._reconfigure_expected(self.settings.expected_votes)
-            order = wire.Reconfigure(self.votes.own_id, self.settings.expected_votes, wire.Parameter.EXPECTED_VOTES)
-            self.send(order, MulticastClass.NORMAL)
+            change = wire.Reconfigure(self.votes.own_id, self.settings.expected_votes, wire.Parameter.EXPECTED_VOTES)
+            self.send(change, MulticastClass.NORMAL)
         self.recalculate()
         self._publish_majority()
         self._notifier.activate(self.votes)

@@ -40,7 +40,7 @@ _ARMED: Final = b"armed"
 _RESOURCE = re.compile(r"resources\.([^.]+)\.([^.]+)\.([^.]+)")
 _TYPES_AT_RUN_TIME: Final = ("process", "system")
 """The resource types that can be added at run time. As in Corosync, others are discovered only at startup."""
-_SILENT_LEAVES: Final = ("last_updated", "current")
+_REPORT_LEAVES: Final = ("last_updated", "current")
 """The keys that change with every report, and do not affect how a resource is monitored."""
 
 
@@ -110,7 +110,7 @@ class WdEngine(Engine):
                     self._read_timeout()
                 continue
             match = _RESOURCE.fullmatch(change.name)
-            if match is None or match[3] in _SILENT_LEAVES:
+            if match is None or match[3] in _REPORT_LEAVES:
                 continue
             kind, name, leaf = match.groups()
             resource = self._resources.get(_prefix(kind, name))
@@ -129,8 +129,8 @@ class WdEngine(Engine):
             self._watchdog.ask()
             return
         resource = self._resources[str(token)]
-        if self._is_well(resource):
-            self._check_in(resource, resource.period_ms)
+        if self._is_healthy(resource):
+            self._schedule_check(resource, resource.period_ms)
         else:
             self._fail(resource)
 
@@ -163,7 +163,7 @@ class WdEngine(Engine):
             publish(self.host, (resource.prefix + "poll_period", uint64(PERIOD_MS)))
         resource.period_ms = poll_period(self.host, resource.prefix, PERIOD_MS)
         if self._may_run(resource):
-            self._check_in(resource, max(2 * resource.period_ms, FIRST_CHECK_MS))
+            self._schedule_check(resource, max(2 * resource.period_ms, FIRST_CHECK_MS))
 
     def _changed(self, resource: Resource, leaf: str, event: int) -> None:
         """Handle a change to a resource's state or settings. This restarts its monitoring, even after a failure."""
@@ -179,7 +179,7 @@ class WdEngine(Engine):
             if resource.period_ms == before:
                 return
         if self._may_run(resource):
-            self._check_in(resource, max(before, resource.period_ms))
+            self._schedule_check(resource, max(before, resource.period_ms))
 
     def _may_run(self, resource: Resource) -> bool:
         """Return whether a resource should be checked. If not, cancel its timer."""
@@ -191,10 +191,10 @@ class WdEngine(Engine):
         self.host.cancel(resource.prefix)
         return False
 
-    def _check_in(self, resource: Resource, milliseconds: int) -> None:
+    def _schedule_check(self, resource: Resource, milliseconds: int) -> None:
         self.host.after(milliseconds / 1000, resource.prefix)
 
-    def _is_well(self, resource: Resource) -> bool:
+    def _is_healthy(self, resource: Resource) -> bool:
         updated = self.host.key(resource.prefix + "last_updated")
         state = self._text(resource, "state")
         if updated is None or updated.type != ValueType.UINT64 or state in (None, DISABLED):
