@@ -20,7 +20,7 @@ from corosyncd.icmap.values import text, uint8
 MAXIMUM_LINKS = 8
 MAXIMUM_NODES = 384
 MAXIMUM_ENGINES = 56
-"""Service ids 8 to 63."""
+"""Loadable engines use the service ids 8 to 63."""
 
 _RING_ADDRESS = re.compile(r"ring([0-9]{1,3})_addr", re.ASCII)
 

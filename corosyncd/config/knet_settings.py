@@ -16,11 +16,11 @@ DEFAULT_PONG_COUNT: Final = 2
 DEFAULT_PRECISION: Final = 2048
 DEFAULT_PMTUD_INTERVAL: Final = 30
 MINIMUM_MTU: Final = 448
-"""Bytes. A 64 KiB frame must fit into 255 fragments, even with IPv6 and the longest hash."""
+"""In bytes. A 64 KiB frame must fit into 255 fragments, even with IPv6 and the longest hash."""
 MAXIMUM_MTU: Final = 65535
 MAXIMUM_PONG_COUNT: Final = 20
 MAXIMUM_LINK_UP_MS: Final = 20_000
-"""A link comes up only after ``knet_pong_count`` intervals."""
+"""The longest time that a link may take to come up, which is ``knet_pong_count`` ping intervals."""
 PING_TICK_MS: Final = 200
 """Pings are sent no more often than this, so a link with a shorter timeout would flap."""
 COMPRESSION_LEVELS: Final = {

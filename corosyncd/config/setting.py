@@ -10,7 +10,7 @@ from corosyncd.config.kinds import Kind
 
 
 class OnReload(Enum):
-    """What a reload does with a changed value. The values are the manual's terms."""
+    """How a reload treats a changed value. The enum's values appear in the manual."""
 
     LIVE = "applied live"
     RESTART = "needs a restart"

@@ -39,7 +39,7 @@ class Mapping:
 
 @dataclass(frozen=True, slots=True)
 class Sequence:
-    """A list; in a corosync.conf, a key or section that is given more than once."""
+    """A list. In a corosync.conf, it represents a repeated key or section."""
 
     items: list[Node]
     place: Place

@@ -240,7 +240,7 @@ class AsyncReplica(Generic[M]):
         due = min(core.deadline, self._loop.time() + _CONGESTION_PAUSE) if core.congested else core.deadline
         if due == -math.inf:
             self._wake()
-        elif due < self._timer_due:  # uvloop's handles do not always know their time.
+        elif due < self._timer_due:  # uvloop's timer handles do not always report their deadline.
             if self._timer is not None:
                 self._timer.cancel()
             self._timer, self._timer_due = self._loop.call_at(due, self._on_timer), due
@@ -305,7 +305,7 @@ class AsyncReplica(Generic[M]):
             if connection is not None:
                 await connection.aclose()
         finally:
-            # After leaving the group, so that the others need not wait; before the next process may take this place.
+            # Save after leaving the group, so that the others need not wait, but before a new process can claim this replica.
             with self._claim or nullcontext():
                 if self._core is not None and self._failure is None:
                     self._core.save()
@@ -335,7 +335,7 @@ def _log_failure(task: asyncio.Task[None]) -> None:
 
 
 def deadline_for(timeout: float | None, now: float) -> float:
-    """Return when a timeout ends. Raises InvalidParameter."""
+    """Convert a timeout to a deadline. Raises InvalidParameter."""
     if timeout is not None and not timeout >= 0:
         raise InvalidParameter(f"timeout: expected seconds or None, got {timeout}")
     return math.inf if timeout is None else now + timeout

@@ -308,7 +308,7 @@ class CfgEngine(Engine):
         """Multicast SHUTDOWN. The node stops when that is delivered, which is after all of its earlier messages."""
         self.host.multicast(Function.SHUTDOWN, ())
 
-    # The ring.
+    # Ring messages.
 
     def deliver(self, source: int, function: int, message: bytes) -> None:
         """Handle a kill, shutdown or reload message."""

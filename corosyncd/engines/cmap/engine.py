@@ -345,7 +345,7 @@ class CmapEngine(Engine):
         else:
             self.host.request_statistics(_REFRESH)
 
-    # The ring.
+    # Ring messages and synchronisation.
 
     def configuration_changed(self, transitional: tuple[int, ...], members: tuple[int, ...], ring_id: RingId) -> None:
         """Discard the cached statistics, and start comparing the peers' configuration versions with ours."""

@@ -129,7 +129,7 @@ class VoteCount:
         self.window_open = False
         """Whether the last_man_standing timer is running. When it expires, expected votes drop to the number of members."""
         self.removed: tuple[int, ...] = ()
-        """Members that a reload took out of the nodelist. Their votes keep expected votes up until they have left the ring."""
+        """Members that a reload removed from the nodelist. Expected votes cannot drop until they have left the ring."""
         self._host = host
         self._notifier = notifier
         self._logged_waiting: tuple[int, int] | None = None
