@@ -236,7 +236,7 @@ class Channel:
             if isinstance(error, RingCorrupt):
                 raise LibraryError(f"{self.service}: {error}") from error
             if isinstance(error, NotOwned):
-                raise SecurityError(f"{self.service}: the server has named a file that is not its own: {error}") from error
+                raise SecurityError(f"{self.service}: a ring buffer file has an unexpected owner: {error}") from error
             if isinstance(error, OSError):
                 raise error_for(status_from_errno(error.errno or 0), f"{self.service}: {error}") from error
             raise

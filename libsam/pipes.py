@@ -69,7 +69,7 @@ class Reader:
         while len(self._buffer) >= _HEAD.size:
             command, signal, length = _HEAD.unpack_from(self._buffer)
             if command not in tuple(Command) or not _NO_DATA <= length <= DATA_LIMIT:
-                raise MessageError(f"command {command} of a supervised program, with {length} bytes")
+                raise MessageError(f"invalid message from the supervised process: command {command}, length {length}")
             end = _HEAD.size + max(length, 0)
             if len(self._buffer) < end:
                 break

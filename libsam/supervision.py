@@ -20,23 +20,23 @@ WARNED_SECONDS: Final = 1.0
 class Phase(Enum):
     """The supervision state of one instance."""
 
-    STOPPED = "its health is not checked"
-    WAITING = "its start waits for quorum"
-    RUNNING = "its health is checked"
-    WARNED = "as RUNNING, but it was silent once and got the warning signal"
-    LEAVING = "quorum was lost, and it got the warning signal"
-    KILLED = "it got SIGKILL"
+    STOPPED = "health checks are off"
+    WAITING = "start is waiting for quorum"
+    RUNNING = "health checks are on"
+    WARNED = "warned after a missed heartbeat"
+    LEAVING = "warned after a loss of quorum"
+    KILLED = "killed with SIGKILL"
 
 
 class Input(Enum):
     """The events that drive the state machine."""
 
-    START = "it asks for checks"
-    STOP = "it asks for no more checks"
-    HEARTBEAT = "it says that it is well"
-    SETTING = "it changes its data or its warning signal"
-    MARK_FAILED = "it gives up"
-    BREACH = "it says what is not understood"
+    START = "start health checks"
+    STOP = "stop health checks"
+    HEARTBEAT = "heartbeat"
+    SETTING = "new data or warning signal"
+    MARK_FAILED = "marked as failed"
+    BREACH = "protocol violation"
     TIMEOUT = "the deadline has passed"
     QUORATE = "the partition is quorate"
     NOT_QUORATE = "the partition is not quorate, or the daemon has gone"
@@ -46,7 +46,7 @@ class Action(Enum):
     """The action that the supervisor must take after a transition."""
 
     NOTHING = "nothing"
-    REPLY = "answer the command"
+    REPLY = "acknowledge the command"
     WARN = "send the warning signal"
     KILL = "send SIGKILL"
 
@@ -54,9 +54,9 @@ class Action(Enum):
 class Verdict(Enum):
     """The supervisor's response to an instance's exit."""
 
-    RESTART = "the next instance"
-    QUIT = "the end: the program had no checks on"
-    FAIL = "the end: the program failed"
+    RESTART = "fork the next instance"
+    QUIT = "exit normally: health checks were off"
+    FAIL = "exit: the process failed"
 
 
 _PHASES_WITH_COMMANDS: Final = (Phase.STOPPED, Phase.RUNNING, Phase.WARNED, Phase.LEAVING)

@@ -117,7 +117,7 @@ class CfgEngine(Engine):
         connection: CfgConnection = client.state
         limit = READ_ONLY_REQUESTS_OPEN if client.read_only else REQUESTS_OPEN
         if connection.open_requests >= limit:
-            self.host.disconnect(client, f"more than {limit} cfg requests without waiting for an answer")
+            self.host.disconnect(client, f"more than {limit} cfg requests are outstanding")
             return
         kind, handle = self._requests[request_id]
         response = handle(connection, decode(kind, body))

@@ -139,7 +139,7 @@ class CmapEngine(Engine):
         elif len(connection.waiting) < REQUESTS_WAITING:
             connection.waiting.append((request_id, body))
         else:
-            self.host.disconnect(client, f"more than {REQUESTS_WAITING} cmap requests ahead of an answer")
+            self.host.disconnect(client, f"more than {REQUESTS_WAITING} cmap requests are queued")
 
     def _serve(self, connection: CmapConnection, request_id: int, body: bytes) -> None:
         try:

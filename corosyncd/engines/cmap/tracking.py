@@ -103,7 +103,7 @@ class Tracking:
             yield len(notification)
 
     def _disconnect(self, account: int) -> None:
-        reason = f"more than {NOTIFICATIONS_OF_ONE_USER} notifications wait for the programs of its user"
+        reason = f"more than {NOTIFICATIONS_OF_ONE_USER} notifications are queued for this user's clients"
         for connection in {owner for owner in self._owners.values() if owner.client.account == account}:
             self._host.disconnect(connection.client, reason)
 
