@@ -30,14 +30,14 @@ from libcpg.session import Event
 FAILURE_TIMEOUT: Final = 3.0
 """Default seconds of silence after which a replica that is still in the group counts as failed."""
 _TICKS_PER_TIMEOUT: Final = 6
-"""Heartbeats and retransmissions per failure timeout."""
+"""The number of heartbeats and retransmissions per failure timeout."""
 
 
 class Managed:
-    """A state machine of this library that also acts on its own."""
+    """The base class of the library's own state machines that also submit commands themselves."""
 
     def manage(self, core: Core, now: float) -> None:
-        """Called in every turn, and once the replica is closed."""
+        """Submit any housekeeping commands. Called in every turn, and once more when the replica is closed."""
 
 
 class Core:
@@ -59,16 +59,18 @@ class Core:
         sizes: Sizes = Sizes(),  # noqa: B008 - immutable
         storage: StateDirectory | None = None,
     ) -> None:
-        """``address`` is this member's node id and pid. Only one Core per node and group may exist at a time.
+        """Create at most one per node and group. See :class:`Replica` for other parameters. Raises InvalidParameter, OSError.
 
-        See Replica for the other arguments. Simulations can replace ``random_bytes`` and ``sizes``.
-        Raises InvalidParameter, OSError.
+        :param address: This member's node id and pid.
+        :param random_bytes: The source of random ids, which simulations can replace.
+        :param sizes: The buffer sizes, which simulations can reduce.
+        :param storage: The StateDirectory in which to persist epochs and state, if any.
         """
         check_settings(replicas, failure_timeout)
         if address[0] not in replicas:
             raise InvalidParameter(f"this is node {address[0]}, which is not one of the replicas {sorted(replicas)}")
         self.status = Status(State.DISCONNECTED)
-        """Updated by ``advance``."""
+        """The current Status, as of the last ``advance``."""
         self._node = address[0]
         self._random_bytes = random_bytes
         self._incarnation = self._random_id()
@@ -81,8 +83,7 @@ class Core:
         self._log = Log(machine)
         self._snapshots = SnapshotSource(self._log, sizes, failure_timeout)
         self._submissions = Submissions()
-        # See Report.
-        self._history = self._promised = self._leader = self._log_epoch = 0
+        self._history = self._promised = self._leader = self._log_epoch = 0  # Report describes these fields.
         self._flags = wire.CREATE if create else 0
         self._ballot: Ballot | None = None
         """Set while this replica is a candidate or the leader."""
@@ -134,7 +135,7 @@ class Core:
         self._peers.disconnect()
 
     def close(self, reason: str = "the replica was closed") -> None:
-        """Stop for good, and fail all submissions."""
+        """Stop permanently, and fail all pending submissions."""
         self.status = self.status._replace(state=State.CLOSED, leader=None, is_leader=False)
         self._peers.disconnect()
         self._submissions.expire(math.inf, reason)
@@ -218,7 +219,7 @@ class Core:
         self._peers.post(kind, self._announced, *body)
 
     def _flush(self, send: Callable[[bytes], object]) -> None:
-        """Send the outbox, and a report if anything has changed but the commit index, which the others work out themselves."""
+        """Send the outbox, and a report if the state has changed. The commit index is exempt, since peers can derive it."""
         if self._cannot_promise and self.status.state is not State.READY:
             self._peers.clear_outbox()  # The others would otherwise wait for this replica to stand for election.
             return
@@ -291,7 +292,7 @@ class Core:
             return
         usable = ballot is not None and (self._leads() or bool(ballot.creates) == nomination.creates)
         can_accept = [ballot is not None and ballot.is_open_to(node, peers[node]) for node in missing]
-        # Wait for the promises in flight: they would close the next ballot to their senders, and so on indefinitely.
+        # Wait for promises in flight. They would invalidate the next ballot for their senders, causing a livelock.
         is_spent = not all(can_accept) and (not any(can_accept) or self._is_overdue(self._ballot_sent_at, now))
         if ballot is None or not usable or is_spent:
             voters = {node: (report.incarnation, report.promised) for node, report in present.items()}
@@ -390,7 +391,7 @@ class Core:
             return
         leader, transfer = peers[node], self._transfer
         if transfer is not None:
-            self._extend(1, [])  # From the backlog.
+            self._extend(1, [])  # Drain the backlog.
         if transfer is not None and transfer.epoch == self._promised and transfer.complete:
             self._install(transfer, leader.history)
             transfer = None
@@ -404,7 +405,7 @@ class Core:
             shares_history = self.has_state and self._history == leader.history
             held = self._log.last if in_epoch else self._log.commit if shares_history else -1
             transfer.begin_epoch(self._promised, leader.last, held)
-            self._extend(1, [])  # From the backlog.
+            self._extend(1, [])  # Drain the backlog.
         if transfer.complete:
             self._install(transfer, leader.history)
             return

@@ -13,9 +13,9 @@ from libcpg.replication.lock_table import LockTable, Owner
 from libcpg.replication.wire import NUMBER, pack_list, unpack_list
 
 KEY_LIMIT: Final = 4096
-"""Bytes of a key in UTF-8."""
+"""The maximum length of a key in UTF-8 bytes."""
 DICTIONARY_LIMIT: Final = 512 << 20
-"""Bytes of all keys and values, plus 8 per key. It keeps the snapshot transferable."""
+"""The size limit for all keys and values, plus 8 bytes per key. It ensures that the snapshot can be transferred."""
 
 SUCCEEDED: Final = b"\1"
 _COMMAND: Final = struct.Struct("<Hii")
@@ -44,7 +44,7 @@ class Operation(IntEnum):
 
 
 class Entry(NamedTuple):
-    """A key's value, and what is known about its last write."""
+    """A key's value, with the revision and the owner of its last write."""
 
     value: bytes
     revision: int
@@ -101,7 +101,7 @@ def _command(key: str, expected_length: int, expected: bytes, value: bytes | Non
 
 
 class DictionaryState:
-    """Text keys with byte values. Calls each of ``observers`` with every Change."""
+    """A map from text keys to byte values. Every Change is passed to each of the ``observers``."""
 
     def __init__(self) -> None:
         self.data: dict[str, bytes] = {}
@@ -116,7 +116,7 @@ class DictionaryState:
         self._size = 0
 
     def entry(self, key: str) -> Entry | None:
-        """Raises NotSupported."""
+        """Return a key's Entry, or None if it is absent. Raises NotSupported before the upgrade."""
         if not self.upgraded:
             raise NotSupported(NOT_UPGRADED)
         owner = self._owners.get(key)
@@ -187,7 +187,10 @@ class DictionaryState:
             self.ephemeral.setdefault(owner, set()).add(key)
 
     def snapshot(self) -> bytes:
-        """Once upgraded, the first item is longer, which makes version 0.6 stop instead of ignoring the rest."""
+        """Serialise the state.
+
+        The extensions go in the first item, so that version 0.6 fails on them rather than ignoring them.
+        """
         head = NUMBER.pack(self.revision)
         if self.upgraded:
             owners = [[place, *self._owners[key]] for place, key in enumerate(self.data) if key in self._owners]

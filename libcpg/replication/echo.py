@@ -17,18 +17,18 @@ _PROBE_LIMIT: Final = 256
 
 
 class Echo:
-    """A follower's probes of its leader."""
+    """Tracks the probes that a follower has sent to its leader."""
 
     def __init__(self, node: int, interval: float) -> None:
         self.settled = -math.inf
         """Every request sent before this time has been either answered or lost."""
         self._interval = interval
-        self._number = node * 4099  # Other followers see the answers too.
+        self._number = node * 4099  # Start at a per-node offset, since all followers see the replies.
         self._probes: dict[int, float] = {}
         self._probed_at = -math.inf
 
     def probe(self, last: int, now: float) -> bytes | None:
-        """Return the body of a FETCH, at most once per interval."""
+        """Return the FETCH body of a new probe, or None if the last one was sent less than an interval ago."""
         if now - self._probed_at < self._interval:
             return None
         self._number, self._probed_at = self._number + 1, now
@@ -39,5 +39,5 @@ class Echo:
         return FETCH.pack(index, 0, 0)
 
     def answered(self, first: int) -> None:
-        """Note an empty APPEND."""
+        """Record the leader's reply to a probe, which is an empty APPEND."""
         self.settled = max(self.settled, self._probes.pop(first, -math.inf))

@@ -40,7 +40,7 @@ class Ballot(NamedTuple):
         return cls(sender.promised, sender.incarnation, NUMBER.unpack_from(body)[0], voters)
 
     def is_open_to(self, node: int, report: Report) -> bool:
-        """Return whether this replica may promise."""
+        """Return whether the replica that sent ``report`` may accept this ballot."""
         return self.voters.get(node) == (report.incarnation, report.promised) and report.promised < self.epoch
 
     def was_accepted_by(self, report: Report) -> bool:
@@ -62,7 +62,7 @@ class Quorums:
         """The fewest replicas that overlap every majority: one less than a majority if ``replicas`` is even."""
 
     def nominate(self, present: Reports) -> Nomination | None:
-        """Return the replica that these may elect, if any."""
+        """Return the replica that the present replicas may elect, if any."""
         if len(present) < self.majority:
             return None
         ranking = sorted(present, key=lambda node: (self.rank(present[node]), -node), reverse=True)
@@ -75,7 +75,7 @@ class Quorums:
         return None
 
     def rank(self, report: Report) -> tuple[int, int, bool]:
-        """The newest log wins, and the incumbent wins a tie."""
+        """Return a candidate's sort key: the newest log wins, and the incumbent wins a tie."""
         return report.log_epoch, report.last, report.leader == report.incarnation
 
     def count_witnesses(self, present: Reports, history: int) -> int:

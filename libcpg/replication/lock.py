@@ -38,7 +38,7 @@ class _Lock:
         request = self._request
         if request is None or request.ended or self._replica._is_inherited:
             return None
-        # The replica may be about to extend the validity, and must not undo what the caller has seen.
+        # Latch the expiry: the replica may be about to extend the validity, but a lock seen as lost must stay lost.
         request.overdue |= bool(request.token) and self._replica._loop.time() >= request.valid_until
         return None if request.overdue else request.token or None
 
@@ -97,11 +97,11 @@ class _Lock:
 
 
 class Lock(_Lock):
-    """A lock that ends with its holder, and serves waiters in order. As a context manager, it yields the fencing token.
+    """A fair lock that is released when its holder exits. As a context manager, it yields the fencing token.
 
     It is not a lease: a paused holder may act before it learns of the loss. Send the token with every request to the protected
-    resource, and have that reject lower tokens than it has seen. Tokens only increase, but **without a state_directory on every
-    replica they start again when the service loses its state**.
+    resource, which must reject tokens lower than the highest it has seen. Tokens only increase, but **without a state_directory
+    on every replica they are reset when the service loses its state**.
     """
 
     def __init__(
@@ -130,7 +130,7 @@ class Lock(_Lock):
         return token
 
     def try_acquire(self, timeout: float | None = TIMEOUT) -> int | None:
-        """Like ``acquire``, but return None if another holds or awaits the lock."""
+        """Like ``acquire``, but return None if the lock is already held or has waiters."""
         return self._acquire(timeout, wait=False)
 
     def wait_lost(self, timeout: float | None = None) -> bool:

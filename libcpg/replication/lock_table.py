@@ -8,11 +8,11 @@ Owner = tuple[int, int]
 """A replica's node id and incarnation."""
 
 TOKEN_BITS: Final = 40
-"""A token is at least its epoch shifted by this much, so tokens keep increasing when the state is lost and the epoch is not."""
+"""A token is at least ``epoch << TOKEN_BITS``, so tokens keep increasing if the state is lost but the epoch survives."""
 
 
 class LockTable:
-    """The first request in a queue holds the lock, or may claim it."""
+    """The queue of requests for each lock. The first request in a queue holds the lock, or may claim it."""
 
     def __init__(self) -> None:
         self.token = 0
@@ -21,7 +21,7 @@ class LockTable:
         self._queues: dict[str, dict[tuple[Owner, int], None]] = {}
 
     def acquire(self, name: str, owner: Owner, number: int, epoch: int) -> int:
-        """Queue a request unless it is queued. Return a new token if it is first, else 0."""
+        """Queue a request unless it is already queued. Return a new token if it is first in the queue, and otherwise 0."""
         self.requests.setdefault(owner, {})[number] = name
         self._queues.setdefault(name, {})[owner, number] = None
         if not self.is_first(name, owner, number):

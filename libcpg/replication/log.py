@@ -15,7 +15,7 @@ from libcpg.replication.wire import ENTRY, pack_list, unpack_list
 logger: Final = logging.getLogger("libcpg.replication")
 
 ENTRY_OVERHEAD: Final = 48
-"""Bytes of memory per entry, beyond its length."""
+"""The memory overhead of a log entry in bytes."""
 _SNAPSHOT: Final = struct.Struct("<IQ")
 """Digest, and the size of the session list. That list and the state machine's data follow."""
 
@@ -64,7 +64,7 @@ class Log:
         self._applied: deque[bytes] = deque()
         self.applied_bytes = 0
         self.volume = 0
-        """Bytes of all entries ever applied here."""
+        """The total size of all entries that this replica has ever applied."""
         self._pending: deque[bytes] = deque()
 
     def append(self, entry: bytes) -> None:
@@ -114,7 +114,7 @@ class Log:
             self.volume += len(entry)
 
     def compare(self, digests: list[int]) -> None:
-        """Check other replicas' digests at ``commit``. Raises an exception from ``apply`` that none of them has shared."""
+        """Compare our digest with other replicas' at ``commit``. If none matches, re-raise a suspect exception from ``apply``."""
         if self.digest in digests:
             self._suspect = None
         elif digests and self._suspect is not None:
@@ -165,7 +165,7 @@ class Log:
         except Exception as error:
             if isinstance(error, (MemoryError, RecursionError, OSError)):
                 self._suspect = error
-            # Stopping instead would let one bad command stop every replica, and with them the state.
+            # Report a failure rather than stopping: otherwise one bad command would stop every replica and lose the state.
             logger.debug("apply() raised an exception", exc_info=True)
             text = type(error).__name__
             with suppress(Exception):

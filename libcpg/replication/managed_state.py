@@ -28,7 +28,7 @@ _TRANSIENT: Final = (State.READY, State.RECOVERING, State.NO_MAJORITY)
 
 
 class Request:
-    """One attempt to take a lock, until it is released or lost. Any thread may read it, and set ``overdue`` and ``ended``."""
+    """A request for a lock, valid until it is released or lost. Any thread may read it, and set ``overdue`` and ``ended``."""
 
     def __init__(self, name: str, number: int, grace: float, notify: Callable[[Request], object]) -> None:
         self.name, self.number, self.grace, self.notify = name, number, grace, notify

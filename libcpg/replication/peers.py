@@ -16,7 +16,7 @@ from libcpg.replication.wire import EXTENDED, HEADER, MAGIC, Report
 
 REPLICA_LIMIT: Final = 32
 OUTBOX_LIMIT: Final = 16 << 20
-"""Bytes waiting for the daemon. Further messages are dropped, and the protocol retransmits."""
+"""The size limit of the outbox in bytes. Further messages are dropped, and the protocol retransmits them."""
 
 
 def check_settings(replicas: Collection[int], failure_timeout: float) -> None:
@@ -39,7 +39,10 @@ class Peers:
         self._checksum = crc32(struct.pack(f"<{len(self._replicas)}I", *sorted(self._replicas)))
         self.failure_timeout = failure_timeout
         self.requires_extended = False
-        """Whether to ignore older replicas that have state. One without it stops on the snapshot."""
+        """Whether to ignore older replicas that have state.
+
+        An older replica without state stops when it receives the snapshot.
+        """
         self._changed_at = 0.0
         self._received_at = -math.inf
         self._outbox_bytes = 0
@@ -63,7 +66,7 @@ class Peers:
 
     @property
     def has_majority(self) -> bool:
-        """Whether a majority is in the group, even if it is silent."""
+        """Whether a majority of the replicas is in the group, even if some are silent."""
         return len(self.reports) >= len(self._replicas) // 2
 
     def majority_heard(self, now: float) -> float:
@@ -72,9 +75,9 @@ class Peers:
         return times[len(self._replicas) // 2] if len(times) > len(self._replicas) // 2 else -math.inf
 
     def is_gone(self, node: int, incarnation: int) -> bool:
-        """Return whether a replica has left the group, restarted or fallen silent. One that has just joined is not gone.
+        """Return whether a replica has left the group, restarted or fallen silent. A new member gets time for its first report.
 
-        Silence counts only while others are heard, since a stalled ring silences everybody.
+        Silence counts only while other replicas are heard, since a stalled ring silences them all.
         """
         if report := self.reports.get(node):
             return report.incarnation != incarnation or self._received_at - self._heard[node][1] >= self.failure_timeout
@@ -96,7 +99,7 @@ class Peers:
                 del self._heard[node], self.reports[node]
 
     def excuse_silence(self, now: float) -> None:
-        """Restart the failure timers, since nobody could send while the ring stalled or re-formed."""
+        """Extend the failure timers, since no replica could send while the ring was stalled or re-forming."""
         self._changed_at = max(self._changed_at, now - self.failure_timeout / 2)
         for node, (pid, heard) in self._heard.items():
             self._heard[node] = pid, max(heard, now - self.failure_timeout / 2)
@@ -132,7 +135,7 @@ class Peers:
         return kind, report
 
     def warn(self, message: Deliver, reason: str) -> None:
-        """Log once per group member."""
+        """Warn about an ignored message, at most once per group member."""
         if (sender := (message.nodeid, message.pid)) not in self._warned:
             self._warned.add(sender)
             logger.warning("ignoring a message from process %d on node %d: %s", message.pid, message.nodeid, reason)

@@ -1,7 +1,8 @@
-"""A replica's files: the highest epoch that it has promised, and its state as of its last clean close.
+"""A replica's persistent files: a ledger with the highest epoch promised, and a snapshot from the last clean close.
 
-The snapshot counts as current only while the ledger has its seal. The first promise after a start removes the seal, before the
-replica acknowledges anything new. The seal covers the file's change time, so a copy from a backup is not current either.
+The snapshot is current only while the ledger holds its seal, a hash that identifies the file. The first promise after a start
+removes the seal, before the replica acknowledges anything new. The seal covers the file's change time, so a copy restored from a
+backup is not current either.
 """
 
 from __future__ import annotations
@@ -23,9 +24,9 @@ VERSION: Final = 1
 _FRAME: Final = struct.Struct("<4sI32s")
 """Magic, VERSION, and the SHA-256 of the rest."""
 _LEDGER: Final = struct.Struct("<Q32s")
-"""Epoch and seal."""
+"""The ledger's contents: the promised epoch and the snapshot's seal."""
 _SLOTS: Final = (0, 4096)
-"""The ledger is overwritten in place, which works on a full disk. A power failure can tear only one of its two copies."""
+"""The offsets of the ledger's two copies. Overwriting in place works on a full disk, and a power failure tears at most one."""
 _SNAPSHOT: Final = struct.Struct("<5Q")
 """Promised epoch, history, log epoch, commit index, and the size of the list of uncommitted entries. The state follows that."""
 _NO_SEAL: Final = bytes(32)
@@ -122,7 +123,7 @@ def _frame(magic: bytes, *parts: bytes) -> bytes:
 
 
 def _unframe(magic: bytes, data: bytes, path: Path) -> memoryview | None:
-    """Return None for damaged data. Raises NotSupported."""
+    """Verify a frame and return its body, or None if it is damaged. Raises NotSupported for another format version."""
     if len(data) < _FRAME.size:
         return None
     found, version, expected = _FRAME.unpack_from(data)

@@ -24,7 +24,7 @@ _EXPIRY_RESOLUTION: Final = 0.01
 """The minimum interval between scans for timeouts, in seconds."""
 
 Outcome = bytes | CorosyncError
-"""A command's result, or the reason why there is none."""
+"""A command's result, or the error that it failed with."""
 
 
 class Submission:
@@ -66,7 +66,7 @@ class Submissions:
         self.number = 0
         """The sequence number of the latest batch."""
         self.expiry = math.inf
-        """No submission times out before this."""
+        """A lower bound on the deadlines of all submissions."""
         self.finished: deque[tuple[Submission, Outcome]] = deque()
         self._queue: deque[Submission] = deque()
         self._queued_bytes = 0
@@ -76,7 +76,7 @@ class Submissions:
         return bool(self._queue)
 
     def add(self, submission: Submission) -> None:
-        """Raises QueueFull."""
+        """Queue a submission. Raises QueueFull."""
         size = self._queued_bytes + len(submission.command)
         if len(self._queue) >= QUEUED_COMMANDS_LIMIT or size > QUEUED_BYTES_LIMIT:
             raise QueueFull(f"{len(self._queue)} commands of {self._queued_bytes} bytes are waiting")
@@ -133,7 +133,7 @@ class Submissions:
         self.expiry = max(earliest, now + _EXPIRY_RESOLUTION)
 
     def report(self) -> None:
-        """Call back for everything that has finished."""
+        """Run the callbacks of all finished submissions."""
         while self.finished:
             submission, outcome = self.finished.popleft()
             if submission.done is not None:
@@ -141,7 +141,7 @@ class Submissions:
 
 
 def call_back(done: Callable[[Outcome], object], outcome: Outcome) -> None:
-    """An application's callback must not stop the replica."""
+    """Run an application's callback, logging any exception so that it cannot stop the replica."""
     try:
         done(outcome)
     except Exception:

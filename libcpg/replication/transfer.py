@@ -11,7 +11,7 @@ from libcpg.replication.wire import CHUNK, FETCH
 SNAPSHOT_LIMIT: Final = 1 << 30
 """The maximum size of a snapshot in bytes."""
 _SNAPSHOT_LIFETIME: Final = 5
-"""Failure timeouts for which an unused snapshot is kept. It outlasts the election that a slow ``snapshot`` can cause."""
+"""How long an unused snapshot is kept, in failure timeouts. It must outlast the election that a slow ``snapshot`` can cause."""
 
 
 class Sizes(NamedTuple):
@@ -45,7 +45,7 @@ class SnapshotSource:
     def chunk(self, recipient: int, identifier: int, offset: int, now: float) -> tuple[bytes, memoryview] | None:
         """Return a CHUNK's body. If the requested snapshot is gone, that is the start of the current one."""
         if not identifier and self._log.volume - self._volume > len(self._data):
-            self.release()  # For a new receiver, a new snapshot is shorter than the log since the old one.
+            self.release()  # For a new receiver, a fresh snapshot is smaller than the log written since the old one.
         if not self._data and not self._take(now):
             return None
         self._expiry = now + self._lifetime
@@ -80,7 +80,7 @@ class SnapshotSource:
             if len(data) > SNAPSHOT_LIMIT:
                 raise ValueError(f"the snapshot has {len(data)} bytes, expected at most {SNAPSHOT_LIMIT}")
         except Exception:
-            # Stopping instead would stop each successive leader too, and lose the state.
+            # Keep running: stopping would also stop each successive leader, and lose the state.
             logger.exception("cannot take a snapshot, so other replicas cannot recover")
             self._failed_until = now + self._lifetime
             return False
@@ -90,10 +90,10 @@ class SnapshotSource:
 
 
 class Transfer:
-    """What a follower has received of its leader's state and log.
+    """The part of the leader's snapshot and log that a follower has received so far.
 
-    It is installed all at once. Until then the follower's old log must stay intact, since it may hold the only surviving copy of
-    a confirmed entry.
+    It is installed atomically. Until then the follower's old log must stay intact, since it may hold the only surviving copy of a
+    confirmed entry.
     """
 
     def __init__(self, leader: int, history: int, sizes: Sizes) -> None:
@@ -102,7 +102,7 @@ class Transfer:
         self.target = 0
         """The transfer is complete at this index, which covers the log that the leader began its epoch with."""
         self.last = -1
-        """The last index held, or -1 if only a snapshot will do."""
+        """The last index held, or -1 if a snapshot is required."""
         self.entries: list[bytes] = []
         self.snapshot = bytearray()
         self.snapshot_index = 0
@@ -111,7 +111,7 @@ class Transfer:
         self._identifier = self._size = self._requested = self._stride = 0
 
     def begin_epoch(self, epoch: int, target: int, last: int) -> None:
-        """Continue after ``last``. Entries may differ between epochs, but a snapshot has only confirmed ones and is kept."""
+        """Resume after ``last`` in a new epoch. Entries may differ between epochs, but a snapshot is confirmed and so is kept."""
         self.epoch, self.target = epoch, target
         self.last = self.snapshot_index if self.has_snapshot else last
         self.entries = []
@@ -149,7 +149,7 @@ class Transfer:
             self.asked_at = None
 
     def add_chunk(self, identifier: int, index: int, size: int, offset: int, data: memoryview) -> None:
-        """Raises ValueError for an impossible chunk."""
+        """Add a chunk of the snapshot. Raises ValueError if its offset or size is invalid."""
         if not data or offset + len(data) > size or size > SNAPSHOT_LIMIT:
             raise ValueError(f"a chunk of {len(data)} bytes at offset {offset} of {size}")
         if identifier != self._identifier:
@@ -174,7 +174,7 @@ class Backlog:
         self._limit = self._room = sizes.log_during_transfer
 
     def keep(self, first: int, entries: list[bytes]) -> None:
-        """Entries that do not fit are fetched later."""
+        """Buffer entries up to the size limit. Any that do not fit are fetched later."""
         for index, entry in enumerate(entries, first):
             if index not in self._entries and self._room > 0:
                 self._entries[index] = entry

@@ -15,7 +15,7 @@ from coroipc.errors import BadHandle, InheritedConnection, QueueFull
 from libcpg.replication.dictionary_state import Change, DictionaryState
 
 WATCH_LIMIT: Final = 64 << 20
-"""Bytes of unread changes per watch, counting 200 per change on top of its key and values."""
+"""The size limit for a watch's unread changes in bytes. Each change counts 200 bytes plus its key and values."""
 _CHANGE_OVERHEAD: Final = 200
 
 

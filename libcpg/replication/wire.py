@@ -60,13 +60,13 @@ class Report(NamedTuple):
     incarnation: int
     """Random id of this process. A restarted replica has a new one."""
     history: int
-    """Id of the history that it has followed without forgetting anything; 0 until it has recovered, even with a stale state."""
+    """The id of the history that the replica has followed without data loss. It is 0 until recovery, even with stale state."""
     promised: int
-    """It accepts nothing from epochs below this one."""
+    """The highest epoch promised. The replica accepts nothing from lower epochs."""
     leader: int
-    """The incarnation to which it made that promise."""
+    """The incarnation of the candidate that received that promise."""
     log_epoch: int
-    """The epoch whose leader's log it has a prefix of; 0 if it has no state."""
+    """The epoch of the leader whose log this replica holds a prefix of; 0 if it has no state."""
     last: int
     commit: int
     digest: int
