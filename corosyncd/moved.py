@@ -6,6 +6,7 @@ The finder comes last on ``sys.meta_path``, so Python consults it only for a mod
 from __future__ import annotations
 
 import sys
+import warnings
 from importlib import import_module
 from importlib.machinery import ModuleSpec
 from types import CodeType, ModuleType
@@ -72,7 +73,9 @@ class MovedModules:
 
     def exec_module(self, module: ModuleType) -> None:
         """Make both paths refer to one module object, so that classes are identical and patches apply to both."""
-        sys.modules[module.__name__] = import_module(MOVED[module.__name__])
+        former, current = module.__name__, MOVED[module.__name__]
+        warnings.warn(f"{former} is deprecated; use {current}", DeprecationWarning, stacklevel=2)
+        sys.modules[former] = import_module(current)
 
     def get_code(self, name: str) -> CodeType:
         """Return what ``python -m`` executes."""

@@ -6,8 +6,10 @@ and gives it a ``Host`` for its own calls. An engine never blocks, never reads a
 
 from __future__ import annotations
 
+import warnings
 from collections.abc import Hashable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from types import EllipsisType
 from typing import TYPE_CHECKING, Any, ClassVar, Final, Protocol
 
 from corosyncd.engines.machine import Machine
@@ -24,6 +26,11 @@ if TYPE_CHECKING:
 Buffer = bytes | bytearray | memoryview
 
 READ_ONLY_ACCOUNT: Final = -1
+
+
+def warn_deprecated(name: str, advice: str, stacklevel: int = 2) -> None:
+    """Issue a DeprecationWarning. ``stacklevel`` counts from the caller of this function."""
+    warnings.warn(f"{name} is deprecated; {advice}", DeprecationWarning, stacklevel=stacklevel + 1)
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,6 +76,10 @@ class Description:
     request, and cannot connect to an engine that lists none."""
 
     def __post_init__(self) -> None:
+        if self.unanswered:
+            warn_deprecated("Description.unanswered", "use one_way", stacklevel=3)
+        if self.open_during_sync:
+            warn_deprecated("Description.open_during_sync", "use serves_during_sync", stacklevel=3)
         # Convert to the exact declared types, which a compiled host enforces.
         converted = {
             "flow_controlled": frozenset(self.flow_controlled),
@@ -230,8 +241,17 @@ class Engine:
 
     description: ClassVar[Description]
 
-    def __init__(self, host: Host, saved_state: bytes | None = None, *, kept: bytes | None = None) -> None:
+    def __init_subclass__(cls, **keywords: Any) -> None:
+        super().__init_subclass__(**keywords)
+        if "sync_step" in vars(cls):
+            warn_deprecated("Engine.sync_step", "override sync_process")
+        if "reports_quorum" in vars(cls):
+            warn_deprecated("Engine.reports_quorum", "it is never called")
+
+    def __init__(self, host: Host, saved_state: bytes | None = None, *, kept: bytes | EllipsisType | None = ...) -> None:
         """``saved_state`` (formerly ``kept``) is the state saved before an engine restart, or None at node startup."""
+        if kept is not ...:
+            warn_deprecated("the argument kept", "use saved_state")
         self.host = host
 
     def start(self) -> None:

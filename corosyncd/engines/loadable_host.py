@@ -12,7 +12,7 @@ from inspect import signature
 from operator import index
 from typing import Any, Final
 
-from corosyncd.engines.engine import Buffer, Host, MulticastClass
+from corosyncd.engines.engine import Buffer, Host, MulticastClass, warn_deprecated
 from corosyncd.totem.events import RingId
 
 RENAMED: Final = {"keep": "save_state", "room": "credit", "sync_step_done": "sync_process_done"}
@@ -48,6 +48,8 @@ class LoadableHost:
 
     def __getattr__(self, name: str) -> Any:
         current = RENAMED.get(name, name)
+        if current != name:
+            warn_deprecated(f"host.{name}", f"use host.{current}")
         target = getattr(self._host, current)
         if not callable(declaration := getattr(Host, current, None)):
             return target

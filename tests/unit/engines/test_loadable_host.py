@@ -8,31 +8,52 @@ from corosyncd.engines.api import HEADER_SIZE, Description, Engine, MulticastCla
 from corosyncd.engines.testing import Cluster, Node
 
 
-class Former(Engine):
-    description = Description("former", 8, "former", "", 1, 1, {0}, unanswered={0}, open_during_sync=1, tracked=["a."])
-
-    def __init__(self, host, kept=None):
-        super().__init__(host, kept=kept)
-
-    def sync_step(self):
-        self.host.keep(b"%d" % self.host.room())
-        self.host.sync_step_done()
-        return True
+class Loadable(Engine):
+    description = Description("loadable", 8, "loadable", "", 1, 1, {0}, tracked=["a."])
 
 
-def test_former_names_reach_the_current_ones():
-    host = Cluster(Former, [1])[1].host
+def test_former_names_warn_and_reach_the_current_ones():
+    def run_former_engine():
+        class Former(Engine):
+            description = Description("former", 8, "former", "", 1, 1, {0}, unanswered={0}, open_during_sync=1)
+
+            def __init__(self, host, kept=None):
+                super().__init__(host, kept=kept)
+
+            def sync_step(self):
+                self.host.keep(b"%d" % self.host.room())
+                self.host.sync_step_done()
+                return True
+
+            def reports_quorum(self, request_id):
+                return True
+
+        return Former.description, Cluster(Former, [1])[1].host
+
+    with pytest.warns(DeprecationWarning, match="is deprecated") as caught:
+        description, host = run_former_engine()
     assert (host.saved_state, host.said) == (b"%d" % host.free_room, ["sync_process_done"])
-    assert Former.description.one_way == {0}
-    assert Former.description.serves_during_sync is True
+    assert description.one_way == {0}
+    assert description.serves_during_sync is True
+    assert {warning.filename for warning in caught} == {__file__}
+    assert [str(warning.message).partition(" is deprecated")[0] for warning in caught] == [
+        "Description.unanswered",
+        "Description.open_during_sync",
+        "Engine.sync_step",
+        "Engine.reports_quorum",
+        "the argument kept",
+        "host.keep",
+        "host.room",
+        "host.sync_step_done",
+    ]
 
 
 def test_description_holds_the_declared_types():
-    assert (type(Former.description.flow_controlled), Former.description.tracked) == (frozenset, ("a.",))
+    assert (type(Loadable.description.flow_controlled), Loadable.description.tracked) == (frozenset, ("a.",))
 
 
 def test_arguments_arrive_with_the_declared_types():
-    node = Node(Former, 1)
+    node = Node(Loadable, 1)
     host = node.engine.host
     host.save_state(blob=bytearray(b"state"))
     host.respond(node.connect(), memoryview(b"reply"))
@@ -48,11 +69,11 @@ def test_arguments_arrive_with_the_declared_types():
 @pytest.mark.parametrize("arguments", [(5,), ("text",), (b"", b""), ()])
 def test_wrong_arguments_raise_type_error(arguments):
     with pytest.raises(TypeError):
-        Node(Former, 1).engine.host.save_state(*arguments)
+        Node(Loadable, 1).engine.host.save_state(*arguments)
 
 
 def test_attributes_follow_the_host():
-    node = Node(Former, 1)
+    node = Node(Loadable, 1)
     assert node.engine.host.in_sync
     node.host.in_sync = False
     assert not node.engine.host.in_sync

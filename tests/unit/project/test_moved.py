@@ -9,6 +9,14 @@ import pytest
 from corosyncd.moved import MOVED
 
 
+def test_former_path_warns_at_the_import(monkeypatch):
+    monkeypatch.delitem(sys.modules, "corosyncctl.cfgtool", raising=False)
+    with pytest.warns(DeprecationWarning, match="use corosyncctl.compat.cfgtool") as caught:
+        import corosyncctl.cfgtool  # noqa: F401
+    assert [warning.filename for warning in caught] == [__file__]
+
+
+@pytest.mark.filterwarnings("ignore::DeprecationWarning")
 def test_both_paths_are_one_module():
     for old, new in MOVED.items():
         assert import_module(old) is import_module(new)
