@@ -11,12 +11,11 @@ from typing import Final, NamedTuple
 
 from corosyncd.totem.ring import Ring
 from corosyncsim.cluster import Cluster
-from corosyncsim.injection.faults import Load, Plan
-from corosyncsim.injection.node_lists import OWN_ID
 from corosyncsim.model.bare import Bare
-from corosyncsim.model.knet import KnetOptions
-from corosyncsim.model.listing import Listing, Mistake
 from corosyncsim.network import Bottleneck, Conditions
+from corosyncsim.plan.faults import Load, Plan
+from corosyncsim.plan.listing import OWN_ID, Listing, Mistake
+from corosyncsim.plan.options import KnetOptions
 
 LIMIT: Final = 60.0
 """Seconds for which a situation is observed."""

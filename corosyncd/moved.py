@@ -19,6 +19,8 @@ _MOVES = (
         "corosyncctl.commands",
         "administration config convert dry_run groups install key map new_cluster quorum status",
     ),
+    ("corosyncctl.change", "corosyncctl.commands", "agent"),
+    ("corosyncctl.cluster", "corosyncctl.change", "key_files"),
     ("corosyncctl", "corosyncctl.compat", "blackbox cfgtool cmapctl cpgtool keygen quorumtool"),
     ("corosyncctl", "corosyncctl.diagnose", "causes doctor events explain facts rules"),
     (

@@ -26,7 +26,7 @@ LARGEST: Final = 9
 TOTEM: Final = {"token": 1000, "token_coefficient": 0}
 """A token timeout below the default of 3000 ms, so that a failed node is detected sooner."""
 HELP: Final = """\
-kill N ...    kill nodes as a power failure would
+kill N ...    kill these daemons with SIGKILL
 stop N ...    shut nodes down cleanly
 start N ...   restart nodes
 cut N ...     cut nodes off from all others, in addition to those that are cut off already

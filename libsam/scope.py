@@ -18,7 +18,7 @@ P = ParamSpec("P")
 R = TypeVar("R")
 
 
-class supervised:  # noqa: N801  As with the standard library's context managers, a class is how it is made.
+class supervised:  # noqa: N801  Lower case, like the standard library's context managers.
     """A context manager that registers, starts health checking, and stops it when the block exits normally.
 
     Any exception, including SystemExit, leaves checking enabled: exiting then counts as a failure, and a surviving process must

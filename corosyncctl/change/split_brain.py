@@ -12,8 +12,7 @@ from functools import cached_property
 
 from corosyncctl.cluster.prediction import Keys, weights
 from corosyncd.engines.votequorum.configuration import Settings
-from corosyncd.engines.votequorum.votes import UNKNOWN_NODE, NodeFlag, NodeState, Rules, TieBreaker, Votes, recalculate
-from corosyncd.engines.votequorum.votes import NodeVotes as Node
+from corosyncd.engines.votequorum.votes import UNKNOWN_NODE, NodeFlag, NodeState, NodeVotes, Rules, TieBreaker, Votes, recalculate
 from corosyncd.icmap.values import text_of
 
 Claims = tuple[tuple[int, int], ...]
@@ -78,7 +77,7 @@ class Electorate:
         flags |= NodeFlag.WAITING if waiting else 0
         votes = Votes(
             own_id=members[0][0],
-            nodes={node: Node(node, claim, self.expected_votes, flags, NodeState.MEMBER) for node, claim in members},
+            nodes={node: NodeVotes(node, claim, self.expected_votes, flags, NodeState.MEMBER) for node, claim in members},
             rules=self.rules,
             device_votes=self.device_votes,
             members=tuple(node for node, _ in members),

@@ -16,8 +16,7 @@ from corosyncd.engines.engine import Host, MulticastClass
 from corosyncd.engines.votequorum import configuration, wire
 from corosyncd.engines.votequorum.configuration import Conflict, Settings, StaticKeys
 from corosyncd.engines.votequorum.vote_count import QuorumNotifier, VoteCount
-from corosyncd.engines.votequorum.votes import NodeFlag, NodeState, TieBreaker, Votes, calculate
-from corosyncd.engines.votequorum.votes import NodeVotes as Node
+from corosyncd.engines.votequorum.votes import NodeFlag, NodeState, NodeVotes, TieBreaker, Votes, calculate
 from corosyncd.icmap.rules import EXPECTED_VOTES_BARRIER, EXPECTED_VOTES_TRACKING_KEYS
 from corosyncd.icmap.values import Value, integer_of, text, text_of, uint32
 from libcmap import Cmap
@@ -100,7 +99,7 @@ class Partition:
         flags |= NodeFlag.DEVICE_REGISTERED if view.votes.device is not None else 0
         flags |= NodeFlag.DEVICE_CASTS_VOTE if view.votes.device_votes else 0
         nodes = {
-            node.id: Node(node.id, node.votes or 0, view.votes.expected, flags, NodeState.MEMBER)
+            node.id: NodeVotes(node.id, node.votes or 0, view.votes.expected, flags, NodeState.MEMBER)
             for node in view.nodes
             if node.member or node.id == view.node
         }

@@ -18,10 +18,10 @@ from typing import ClassVar, Final
 from corosyncd.totem.events import RingId
 from corosynclab import Lab, Node
 from corosynclab.node import PACKAGES
+from corosyncsim.checkers.overlap import longest_overlap
 from corosyncsim.checkers.quorum import Belief
 from corosyncsim.checkers.violation import Violation
 from corosyncsim.record.history import Quiet
-from corosyncsim.record.overlap import longest_overlap
 from tests.chaos import checks, known_upstream_bugs
 from tests.chaos.injector import Injector
 from tests.chaos.knet_cycles import CycleCounter
