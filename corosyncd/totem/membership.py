@@ -117,12 +117,11 @@ class Membership:
 
     def candidates(self) -> tuple[int, ...]:
         """The members of the ring that this node's sets propose, ascending; the first is its representative."""
-        failed = self.failed
-        return tuple(sorted(node for node in self.proc if node not in failed))
+        return tuple(sorted(self.proc.keys() - self.failed.keys()))
 
     def agreed(self) -> bool:
         """Whether every candidate has sent the same sets as this node."""
-        return self.consensus.issuperset(self.candidates())
+        return self.proc.keys() - self.consensus <= self.failed.keys()
 
     def silent(self) -> tuple[int, ...]:
         """The candidates that have not sent the same sets as this node."""
@@ -155,11 +154,12 @@ class Membership:
         proc, failed = self.proc.keys(), self.failed.keys()
         if not join.nodeid and join.failed and join.failed[-1] in proc and sender not in self.exited:
             self.left_on_purpose.add(join.failed[-1])
-        if proc == set(join.proc) and failed == set(join.failed):
+        its_proc, its_failed = set(join.proc), set(join.failed)
+        if proc == its_proc and failed == its_failed:
             if join.nodeid:
                 self.consensus.add(sender)
             return self._conclude()
-        if proc >= set(join.proc) and failed >= set(join.failed):
+        if proc >= its_proc and failed >= its_failed:
             return Verdict.NOTHING
         if sender == self.node_id and sender in join.failed:
             return Verdict.NOTHING  # forged: no node reports itself as failed

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Hashable, Mapping
-from dataclasses import asdict, dataclass, replace
+from dataclasses import dataclass, replace
 from typing import Any, ClassVar, Final
 
 from coroipc.errors import Status
@@ -48,7 +48,8 @@ class SavedState:
 
     def encode(self) -> bytes:
         """Serialise the state as JSON."""
-        return json.dumps(asdict(self)).encode()
+        # Not asdict: its deep copy of every node, after every node's message, would dominate a synchronisation.
+        return json.dumps(self, default=lambda item: {name: getattr(item, name) for name in item.__dataclass_fields__}).encode()
 
     @classmethod
     def decode(cls, blob: bytes) -> SavedState:
