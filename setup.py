@@ -19,7 +19,7 @@ HOT = {
     # Receive the token and frames, put messages in order, pack the next ones.
     "corosyncd": "wire_layout",
     "corosyncd/totem": "assembly config congestion delivery early_gather effects loss operational ordering pacing packing "
-    "ring sequence stall state statistics timers wire",
+    "ring runs sequence stall state statistics timers wire",
     # Packets, encryption, sockets.
     "corosyncd/knet": "assembly compression crypto host keyring knet link packets quality survey",
     "corosyncd/transport": "datagrams knet udp udpu",
@@ -28,7 +28,7 @@ HOT = {
     "corosyncd/link": "codec frame_writer frames link loop",
     "corosyncd/engines": "admission calls host liveness timers wire",
     # The engine that carries programs' messages, and the shared memory through which they come and go.
-    "corosyncd/engines/cpg": "connection engine processes wire",
+    "corosyncd/engines/cpg": "batches connection engine processes wire",
     # The map: reading it, changing it, telling who tracks it.
     "corosyncd/engines/cmap": "connection engine notifier tracking",
     "corosyncd/icmap": "config_map rules trackers",

@@ -254,6 +254,7 @@ class RingBuffer:
         words = 0
         count = 0
         parts: list[Buffer] = []
+        header, header_size = b"", 0
         for chunk in chunks:
             size = len(chunk)
             if size + FREE_MARGIN > free:
@@ -263,7 +264,9 @@ class RingBuffer:
             if size == 0:
                 raise ValueError("an empty chunk cannot be told from none")
             length = 2 + ((size + 3) >> 2)
-            parts.append(_pack_chunk_header(size, COMMITTED))
+            if size != header_size:
+                header, header_size = _pack_chunk_header(size, COMMITTED), size
+            parts.append(header)
             if size < DIRECT_COPY_SIZE:
                 parts.append(chunk)
                 if size & 3:

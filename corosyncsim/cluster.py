@@ -166,6 +166,8 @@ class Cluster:
         if self.plan.aged:
             stored_sequence = stored_sequence or ageing.AGED_RING_SEQUENCE
         ring = Ring(own_id, self.parameters, stored_sequence, now, fragmenting=self.plan.knet is not None)
+        if self.plan.services is not None:
+            ring.deliver_runs()
         ring._state.ordering.this_seqno = self.parameters.first_sequence
         ring.set_nodes(self._machines[node_id].listing.addresses(), now)
         return ring

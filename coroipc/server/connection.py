@@ -362,13 +362,17 @@ class Connection:
     def _check(self, requests: list[bytes]) -> str:
         """Cut the batch at the first request that ends the connection; the reason, empty for none."""
         limit = self.max_message_size
+        checked = b""
         for index, request in enumerate(requests):
+            if checked and request.startswith(checked):
+                continue
             if len(request) < _HEADER_SIZE:
                 del requests[index:]
                 return f"a request of {len(request)} bytes"
             header: tuple[int, int] = _unpack_header(request)
             identifier, size = header
             if 0 < size <= limit and identifier != DISCONNECT:
+                checked = request[:_HEADER_SIZE]
                 continue
             del requests[index:]
             return "it has disconnected" if identifier == DISCONNECT else f"a request that claims {size} bytes"

@@ -85,6 +85,10 @@ class RequestAdmission:
         needs_credit = bool(self._description.flow_controlled or self._description.one_way)
         self.flow = 2 if closed or (self._short and needs_credit) else 0
 
+    def admits_batch(self, size: int) -> bool:
+        """Whether one-way requests may be served that become ring messages of ``size`` bytes in all."""
+        return not self._in_sync and size <= LARGEST_REQUEST and size + MESSAGE_OVERHEAD <= self._credit
+
     def judge(self, request: int, size: int, read_only: bool = False) -> Admission:
         """What becomes of a request of ``size`` bytes."""
         description = self._description

@@ -16,6 +16,7 @@ from corosyncd.link import messages
 from corosyncd.link.frame_writer import FrameWriter
 from corosyncd.log.api import make_logger
 from corosyncd.log.event import Emit
+from corosyncd.totem import runs
 from corosyncd.totem.events import NO_RING, RingId
 
 _NORMAL: Final = MulticastClass.NORMAL
@@ -85,6 +86,12 @@ class Calls:
 
     def multicast_raw(self, message: bytes, kind: MulticastClass = MulticastClass.NORMAL) -> None:
         self._multicast((message,), len(message), kind)
+
+    def multicast_run(self, bodies: list[bytes], size: int, kind: MulticastClass) -> None:
+        """Send complete NORMAL or SAFE ring messages, of ``size`` bytes in all, as one run."""
+        self.admission.spend(size)
+        run = runs.join(bodies)
+        self._writer.multicast(kind | messages.RUN, (run,), len(run))
 
     def _multicast(self, pieces: Sequence[Buffer], size: int, kind: MulticastClass) -> None:
         if kind is _NORMAL or kind is _SAFE:

@@ -24,6 +24,11 @@ class Clients:
     def notify(self, client: Client, event: bytes) -> None:
         """Queue an event for the client."""
 
+    def notify_many(self, client: Client, events: list[bytes]) -> None:
+        """Queue several events for the client. The list remains the caller's."""
+        for event in events:
+            self.notify(client, event)
+
     def notify_in_place(self, client: Client, pieces: Sequence[Buffer]) -> None:
         """Hand the client the event that these pieces make up, behind those that are queued."""
         self.notify(client, b"".join(pieces))

@@ -17,6 +17,7 @@ from corosyncd.engines.calls import Calls
 from corosyncd.engines.clients import Clients
 from corosyncd.engines.decode_errors import DecodeErrors
 from corosyncd.engines.engine import Client, ConfigurationError, Engine, KeyChange
+from corosyncd.engines.forwarding import EVENTS_AT_ONCE, ForwardingEngine
 from corosyncd.engines.liveness import ExecutiveLiveness
 from corosyncd.engines.loadable_host import host_for
 from corosyncd.engines.machine import Machine
@@ -25,10 +26,9 @@ from corosyncd.link import messages
 from corosyncd.link.frame_writer import FrameWriter
 from corosyncd.link.frames import Frame
 from corosyncd.log.event import Emit
+from corosyncd.totem import runs
 from corosyncd.totem.events import RingId
 
-EVENTS_AT_ONCE: Final = 8192
-"""Events of one batch of deliveries that gather before they are written and the executive hears of the progress."""
 CONFIRMATION_INTERVAL: Final = 0.02
 CONFIRMATION_BYTES: Final = 256 * 1024
 """An engine that confirms lazily does so after so many seconds, or so many bytes of deliveries."""
@@ -65,6 +65,7 @@ class EngineHost:
         self.logger = self.calls.logger
         self.decode_errors = DecodeErrors(engine.description.name, self.logger)
         self._admission = self.calls.admission
+        self._functions: int = self.description.functions
         self._send = writer.send
         self._writer = writer
         self._clients = clients
@@ -76,6 +77,7 @@ class EngineHost:
         """Bytes of deliveries that are handled, and of which the executive has not heard that."""
         self._next_confirmation = 0.0
         self._engine = engine(host_for(engine, self.calls), saved_state)
+        self._forwarding = self._engine if isinstance(self._engine, ForwardingEngine) else None
 
     def at(self, now: float) -> None:
         """The time (monotonic seconds) of what is called next."""
@@ -167,6 +169,18 @@ class EngineHost:
             self._clients.count_refusal(client, status)
             self._clients.respond(client, status_response(0, status))
         return True
+
+    def serve_many(self, client: Client, requests: list[bytes]) -> int:
+        """Serve the leading requests in one step, if the engine only forwards them. Return their number, which may be 0."""
+        if self._forwarding is None or client.read_only or len(requests) < runs.SHORTEST_RUN:
+            return 0
+        bodies, kind = self._forwarding.to_ring(client, requests)
+        size = sum(len(body) for body in bodies)
+        if not bodies or not self._admission.admits_batch(size):
+            return 0
+        self.calls.multicast_run(bodies, size, kind)
+        self._apply_flow()
+        return len(bodies)
 
     def may_answer(self) -> bool:
         """Whether the executive is known to be running. If not, ``Clients.resume`` is called as soon as it is."""
@@ -264,28 +278,66 @@ class EngineHost:
                 self._send(messages.Stopped())
 
     def _deliver(self, batch: list[messages.RingMessage]) -> None:
-        calls, deliver, functions = self.calls, self._engine.deliver, self.description.functions
+        calls = self.calls
         calls.events = 0
         for source, function, body in batch:
-            if calls.events > EVENTS_AT_ONCE:
-                self._confirm()
-                self.write()
-                calls.events = 0
-            self._unconfirmed += len(body)
-            try:
-                if function < functions:
-                    deliver(source, function, body)
-                else:
-                    self._deliver_marked(source, function, body)
-            except (ValueError, struct.error) as error:
-                self.decode_errors.refused(source, function & messages.FUNCTION_MASK, error)
+            if function & messages.RUN:
+                self._deliver_run(source, function & ~messages.RUN, body)
+            else:
+                self._deliver_one(source, function, body)
         lazy = self.description.confirms_lazily and not calls.in_sync
         if not lazy or calls.time >= self._next_confirmation or self._unconfirmed >= CONFIRMATION_BYTES:
             self._confirm()
 
+    def _deliver_run(self, source: int, function: int, run: bytes) -> None:
+        bodies = runs.split(run)
+        framing = len(run)
+        index = 0
+        while index < len(bodies):
+            stop = index + self._forward(source, function, bodies, index)
+            if stop == index:
+                self._deliver_one(source, function, bodies[index])
+                framing -= len(bodies[index])
+                index += 1
+            else:
+                size = sum(len(body) for body in bodies[index:stop])
+                self._unconfirmed += size
+                framing -= size
+                index = stop
+        self._unconfirmed += framing
+
+    def _forward(self, source: int, function: int, bodies: list[bytes], start: int) -> int:
+        """Pass messages from ``start`` on to their clients in one step, and return their number, which may be 0."""
+        if self._forwarding is None:
+            return 0
+        self._report_progress()
+        events, receivers = self._forwarding.to_clients(source, function, bodies, start)
+        if events:
+            for client in receivers:
+                self._clients.notify_many(client, events)
+            self.calls.events += len(events) * len(receivers)
+        return len(events)
+
+    def _deliver_one(self, source: int, function: int, body: bytes) -> None:
+        self._report_progress()
+        self._unconfirmed += len(body)
+        try:
+            if function < self._functions:
+                self._engine.deliver(source, function, body)
+            else:
+                self._deliver_marked(source, function, body)
+        except (ValueError, struct.error) as error:
+            self.decode_errors.refused(source, function & messages.FUNCTION_MASK, error)
+
+    def _report_progress(self) -> None:
+        if self.calls.events > EVENTS_AT_ONCE:
+            self._confirm()
+            self.write()
+            self.calls.events = 0
+
     def _deliver_marked(self, source: int, marked: int, body: bytes) -> None:
         function = marked & messages.FUNCTION_MASK
-        if function >= self.description.functions:
+        if function >= self._functions:
             self.decode_errors.unknown_function(source, function)
         elif marked & messages.TRANSITIONAL:
             self._engine.deliver_transitional(source, function, body, self._transitional)

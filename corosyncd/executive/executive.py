@@ -119,6 +119,9 @@ class Executive:
             if group is engines:
                 router.add(source, body)
                 continue
+            if group is Group.RUN:
+                router.add_run(source, body)
+                continue
             if group is not Group.SYNC:
                 self._deliver_marked(source, group, body, now)
                 continue

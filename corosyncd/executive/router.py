@@ -11,7 +11,8 @@ from typing import Final
 from corosyncd.engines.wire import HEADER_SIZE, MESSAGE_ID
 from corosyncd.executive.engine_state import EngineState
 from corosyncd.icmap.values import Value, uint64
-from corosyncd.link.messages import FUNCTION_MASK, RingMessage
+from corosyncd.link.messages import FUNCTION_MASK, RUN, RingMessage
+from corosyncd.totem import runs
 
 _SERVICE_AT: Final[int] = MESSAGE_ID.offsets["service"]
 _FUNCTION_AT: Final[int] = MESSAGE_ID.offsets["function"]
@@ -57,6 +58,20 @@ class Router:
         engine.rx[function] += 1
         if mark and function not in engine.orders:
             function |= mark
+        self._append(engine, source, function, body)
+
+    def add_run(self, source: int, run: bytes) -> None:
+        """Add a run to its engine's batch, unsplit unless the executive itself must see the messages."""
+        service, function = _service_and_function(runs.first_header(run))
+        engine = self.services.get(service)
+        if engine is None or function >= engine.functions or function in engine.orders or engine.name in self.watchers:
+            for body in runs.split(run):
+                self.add(source, body)
+        else:
+            engine.rx[function] += runs.count(run)
+            self._append(engine, source, function | RUN, run)
+
+    def _append(self, engine: EngineState, source: int, function: int, body: bytes) -> None:
         batch = self._batches.get(engine)
         if batch is None:
             self._batches[engine] = [(source, function, body)]

@@ -5,7 +5,7 @@
 
 The content of the kind CODED is a message as ``codec`` writes it. Any other is a ring message as it stands. On its way to an
 engine the kind is its function and the source its node; on its way to the executive the kind is its MulticastClass. Ring messages
-that follow each other are read as one ``Deliver`` or ``Multicast``.
+that follow each other are read as one ``Deliver`` or ``Multicast``. With the RUN bit in its kind, an entry holds several.
 
 A frame that is too large for its link's ring travels in parts, which follow each other without a gap:
 
@@ -19,8 +19,9 @@ from functools import lru_cache
 from typing import Any, Final, NamedTuple
 
 from corosyncd.link.codec import TO_ENGINE, Codec
-from corosyncd.link.messages import Deliver, Multicast
+from corosyncd.link.messages import RUN, Deliver, Multicast
 from corosyncd.named_tuples import maker
+from corosyncd.totem import runs
 from corosyncd.totem.events import RingId
 
 Buffer = bytes | bytearray | memoryview
@@ -88,6 +89,8 @@ def decode(chunk: bytes, codec: Codec) -> Frame:
                 batch = []
                 messages.append(_deliver((batch,)))
             batch.append((source, kind, chunk[start:end]))
+        elif kind & RUN:
+            messages.append(_multicast((kind & ~RUN, runs.split(chunk[start:end]))))
         else:
             if before != kind:
                 batch = []

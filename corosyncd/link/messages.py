@@ -20,6 +20,8 @@ FUNCTION_MASK: Final = 0xFF
 TRANSITIONAL: Final = 0x100
 INTERRUPTED: Final = 0x200
 """Marks in the function of a safe message that some members may lack; see ``corosyncd.totem.events.Group``."""
+RUN: Final = 0x400
+"""Marks a function or a MulticastClass whose message is a run of several (``corosyncd.totem.runs``)."""
 Size = Annotated[int, "bytes, not negative"]
 SNAPSHOT_GOES_ON = -1
 """``KeysChanged.confirm`` before the last part of a snapshot."""

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import Final
 
-from corosyncd.totem import wire
+from corosyncd.totem import runs, wire
 from corosyncd.totem.effects import EffectQueue
 from corosyncd.totem.events import Group
 from corosyncd.totem.packing import GROUP_HEADERS, MAXIMUM_MESSAGE, Packer, lengths_layout
@@ -58,7 +58,7 @@ class _Record:
 class Assembly:
     """Takes frames in their total order and puts the messages in them into the effect queue."""
 
-    __slots__ = ("_effects", "_packer", "_records", "_sets", "_statistics", "barrier_seen", "in_use")
+    __slots__ = ("_effects", "_packer", "_records", "_sets", "_statistics", "barrier_seen", "delivers_runs", "in_use")
 
     def __init__(self, effects: EffectQueue, statistics: Statistics, packer: Packer | None = None) -> None:
         """``packer`` is this node's: it still has the large messages that it has sent."""
@@ -66,6 +66,7 @@ class Assembly:
         self._effects = effects
         self._statistics = statistics
         self._sets: tuple[dict[int, _Record], dict[int, _Record]] = ({}, {})
+        self.delivers_runs = False
         self.in_use = SYNC_SET
         self._records = self._sets[SYNC_SET]
         self.barrier_seen = False
@@ -98,10 +99,8 @@ class Assembly:
         self.accept(frame)
         if transitional or interrupted:
             mark = Group.INTERRUPTED if interrupted else Group.TRANSITIONAL
-            for index in range(first, len(messages)):
-                source, group, body = messages[index]
-                if group is Group.ENGINES:
-                    messages[index] = (source, mark, body)
+            singles = runs.expand(messages[first:])
+            messages[first:] = [(source, mark if group is Group.ENGINES else group, body) for source, group, body in singles]
 
     def accept(self, frame: bytes) -> None:
         """The next frame of the order, as it came: an mcast that holds packed messages."""
@@ -147,7 +146,22 @@ class Assembly:
         return True
 
     def _deliver(self, originator: int, frame: bytes, lengths: list[int], position: int) -> None:
-        """Whole messages, from ``position`` on."""
+        """Deliver the whole messages that start at ``position``."""
+        index = 0
+        while self.delivers_runs and len(lengths) - index >= runs.SHORTEST_RUN:
+            stop, end = runs.measure(frame, position, lengths, index)
+            if stop - index >= runs.SHORTEST_RUN:
+                run = runs.from_chunks(lengths[index:stop], memoryview(frame)[position:end])
+                self._effects.messages.append((originator, Group.RUN, run))
+            else:
+                stop = max(stop, index + 1)
+                end = self._deliver_singly(originator, frame, lengths[index:stop], position)
+            index, position = stop, end
+        if index < len(lengths):
+            self._deliver_singly(originator, frame, lengths[index:] if index else lengths, position)
+
+    def _deliver_singly(self, originator: int, frame: bytes, lengths: list[int], position: int) -> int:
+        """Deliver each message on its own, and return the position after the last."""
         messages, group = self._effects.messages, _ENGINES_GROUP
         for length in lengths:
             end = position + length
@@ -157,6 +171,7 @@ class Assembly:
             else:
                 self._deliver_other(originator, frame[position:end])
             position = end
+        return position
 
     def _deliver_other(self, originator: int, message: bytes) -> None:
         """A message whose header is not that of the engines' group at a known place."""

@@ -44,6 +44,10 @@ class Delivery:
         self.stopped = False
         self._resumable = False
 
+    def deliver_runs(self) -> None:
+        """See ``Ring.deliver_runs``."""
+        self._assembly.delivers_runs = True
+
     def contiguous(self, queue: SortQueue) -> None:
         """Deliver a ring's frames up to its aru, or up to a safe frame that not every member is known to have."""
         if self.stopped:

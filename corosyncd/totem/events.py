@@ -29,7 +29,7 @@ NO_RING: Final = RingId(0, 0)
 class Group(IntEnum):
     """The totem process groups in use: all service engines, and the sync barrier.
 
-    The last two occur only in deliveries. They stand for ENGINES, and mark a safe message that some members may lack.
+    The others occur only in deliveries, and stand for ENGINES. Two of them mark a safe message that some members may lack.
     """
 
     ENGINES = 0
@@ -38,6 +38,8 @@ class Group(IntEnum):
     """Delivered in a transitional configuration."""
     INTERRUPTED = 3
     """Its first fragments were sent on an earlier ring, so nodes that have joined since then do not get it."""
+    RUN = 4
+    """Several messages with the same id, in the format of ``corosyncd.totem.runs``."""
 
 
 class Queue(IntEnum):

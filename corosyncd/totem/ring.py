@@ -224,6 +224,10 @@ class Ring:
         if state.ordering.held and not self._silent:
             operational.cancel_hold(state)
 
+    def deliver_runs(self) -> None:
+        """From now on, deliver consecutive small messages together, as ``Group.RUN``."""
+        self._state.delivery.deliver_runs()
+
     def withdraw(self, tag: int) -> int:
         """Drop the queued messages of a tag, in both queues, of which no fragment has left; returns how many."""
         return self._state.packer.withdraw(tag)

@@ -158,6 +158,8 @@ class Connections(Clients):
 
     def _serve(self, connection: IpcConnection) -> None:
         waiting = connection.waiting
+        for _ in range(0 if connection.closed else self.host.serve_many(connection.client, list(waiting))):
+            waiting.popleft()
         while waiting and not connection.closed:
             if not self.host.serve(connection.client, waiting[0]):
                 return

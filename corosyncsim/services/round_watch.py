@@ -11,6 +11,7 @@ from struct import Struct
 from typing import Final
 from zlib import crc32
 
+from corosyncd.totem import runs
 from corosyncd.totem.events import Group, Queue, RingId
 from corosyncsim.record.journal import Early, Journal, Place, Stale
 
@@ -56,7 +57,7 @@ class RoundWatch:
         self, time: float, node_id: int, ring_id: RingId, messages: Sequence[tuple[int, Group, bytes]], *, in_process: bool
     ) -> None:
         """Check messages delivered on ``ring_id``. ``in_process`` is true while the node is synchronising."""
-        for source, group, body in messages:
+        for source, group, body in runs.expand(messages):
             if group is not Group.ENGINES:
                 continue
             kind = _kind(body)

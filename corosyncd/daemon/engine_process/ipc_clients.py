@@ -10,7 +10,6 @@ import asyncio
 import errno
 import os
 import socket
-from collections import deque
 from collections.abc import Sequence
 from typing import Final, Protocol
 
@@ -59,7 +58,7 @@ class _ConnectedClient:
         self.client = client
         self.connection = connection
         self.events: list[bytes] = []
-        self.waiting: deque[bytes] = deque()
+        self.waiting: list[bytes] = []
         # A connection made while admission is closed starts open, as in upstream: what needs no ring is served at once.
         self.admission_flow = 0
         self.engine_flow = 0
@@ -227,10 +226,11 @@ class IpcClients(Clients):
         host = self._turns.host_now()
         client = program.client
         connection = program.connection
-        before = len(waiting)
-        while waiting and not connection.closed and host.serve(client, waiting[0]):
-            waiting.popleft()
-        if (waiting or program.admission_flow) and len(waiting) < before:
+        served = 0 if connection.closed else host.serve_many(client, waiting)
+        while served < len(waiting) and not connection.closed and host.serve(client, waiting[served]):
+            served += 1
+        del waiting[:served]
+        if (waiting or program.admission_flow) and served:
             # The room on the ring is short, and it had some: the others are first when there is more.
             self._connected[client.identifier] = self._connected.pop(client.identifier)
         self._turns.finish_turn()
@@ -274,6 +274,13 @@ class IpcClients(Clients):
             if not program.events:
                 self._with_events.append(program)
             program.events.append(event)
+
+    def notify_many(self, client: Client, events: list[bytes]) -> None:
+        program = self._connected.get(client.identifier)
+        if program is not None:
+            if not program.events:
+                self._with_events.append(program)
+            program.events.extend(events)
 
     def notify_in_place(self, client: Client, pieces: Sequence[Buffer]) -> None:
         program = self._connected.get(client.identifier)

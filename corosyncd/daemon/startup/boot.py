@@ -179,6 +179,7 @@ class Boot:
         priority.engine_pids = lambda: links.pids(ESSENTIAL_ENGINES)
         priority.polled_pids = lambda: links.pids(("votequorum",))
         ring = Ring(self._node_id, parameters, ring_store.number, loop.time(), fragmenting=settings["transport"] == "knet")
+        ring.deliver_runs()
         ring.set_nodes(addresses, loop.time())
         delays = Delays(parameters.token, time.time)
         space = self._config_map()

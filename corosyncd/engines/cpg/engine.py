@@ -10,12 +10,13 @@ from typing import ClassVar, Final
 
 from coroipc.errors import CorosyncError, NameTooLong, Status
 from coroipc.layouts import decode, encode, layout, status_response
-from corosyncd.engines.cpg import ping, rejoin, tracing, wire
+from corosyncd.engines.cpg import batches, ping, rejoin, tracing, wire
 from corosyncd.engines.cpg.connection import Connection
 from corosyncd.engines.cpg.iteration import ITERATIONS_OF_ONE_CLIENT, ITERATIONS_OF_ONE_USER, listing
 from corosyncd.engines.cpg.membership import Membership
 from corosyncd.engines.cpg.wire import Function
-from corosyncd.engines.engine import Client, Description, Engine, Host, KeyChange, MulticastClass
+from corosyncd.engines.engine import Client, Description, Host, KeyChange, MulticastClass
+from corosyncd.engines.forwarding import ForwardingEngine
 from corosyncd.engines.quota import Quota
 from corosyncd.engines.wire import CPG_NAME_MAX
 from corosyncd.totem.events import RingId
@@ -57,7 +58,7 @@ _REFUSED_NAME: Final[dict[int, bytes]] = {
 }
 
 
-class CpgEngine(Engine):
+class CpgEngine(ForwardingEngine):
     """Closed process groups."""
 
     description: ClassVar[Description] = Description(
@@ -152,6 +153,12 @@ class CpgEngine(Engine):
         except NameTooLong:
             response = _REFUSED_NAME[request_id]
         self.host.respond(client, response)
+
+    def to_ring(self, client: Client, requests: list[bytes]) -> tuple[list[bytes], MulticastClass]:
+        """Translate the leading MCAST requests, unless each must be logged."""
+        if self._tracer.trace:
+            return [], _NORMAL_CLASS
+        return batches.to_ring(client.state, self.host.node_id, requests)
 
     def _mcast(self, connection: Connection, body: bytes) -> None:
         size = len(body)
@@ -340,6 +347,12 @@ class CpgEngine(Engine):
         if self._hears_ring and function in (Function.MCAST, Function.PARTIAL_MCAST):
             self._membership.announce_transitional(wire.decode_group(message), source, nodes)
         self.deliver(source, function, message)
+
+    def to_clients(self, source: int, function: int, messages: list[bytes], start: int) -> tuple[list[bytes], list[Client]]:
+        """Translate consecutive MCAST messages for one group."""
+        if function != _RING_MCAST or not self._hears_ring:
+            return [], []
+        return batches.to_clients(self._groups, source, messages, start)
 
     def _deliver_mcast(self, source: int, message: bytes) -> None:
         fields: tuple[int, int, int] = _unpack_ring_mcast(message)

@@ -22,7 +22,8 @@ from corosyncd.engines.engine import (
     MulticastClass,
     SharedFile,
 )
-from corosyncd.engines.host import CONFIRMATION_BYTES, CONFIRMATION_INTERVAL, EVENTS_AT_ONCE, EngineHost
+from corosyncd.engines.forwarding import EVENTS_AT_ONCE
+from corosyncd.engines.host import CONFIRMATION_BYTES, CONFIRMATION_INTERVAL, EngineHost
 from corosyncd.icmap.values import NO_VALUE, Value, text, uint8, uint64
 from corosyncd.link.codec import TO_EXECUTIVE
 from corosyncd.link.frame_writer import FrameWriter

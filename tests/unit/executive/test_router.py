@@ -7,7 +7,8 @@ import struct
 from corosyncd.executive.engine_state import EngineState
 from corosyncd.executive.flow_control import OUTSTANDING_HIGH_MARK
 from corosyncd.executive.router import Router
-from corosyncd.link.messages import Deliver, SyncProcess
+from corosyncd.link.messages import RUN, Deliver, SyncProcess
+from corosyncd.totem import runs
 from corosyncd.totem.events import Group
 from tests.support.executive_cluster import ScriptedCluster, at_the_end_of_a_round
 
@@ -75,3 +76,23 @@ def test_much_that_waits_behind_the_last_barrier_slows_the_token_down() -> None:
     cluster.order.append((1, Group.ENGINES, node.engines["cpg"].message(3, bytes(OUTSTANDING_HIGH_MARK))))
     cluster.settle()
     assert node.ring.token_delay > 0.0
+
+
+def test_run_reaches_its_engine_whole_and_is_counted_by_message():
+    made, run = router(), runs.join([body(1)] * 5)
+    made.add_run(3, run)
+    made.flush(0.0)
+    assert list(made.services[1].outstanding) == [([(3, RUN, run)], len(run))]
+    assert made.services[1].rx == [5]
+
+
+def test_run_is_split_if_the_executive_must_see_its_messages():
+    made, seen = router(), []
+    made.services[1].orders = {0: 0}
+    made.watchers["engine2"] = lambda *message: seen.append(message)
+    for service in (1, 2, 9):
+        made.add_run(3, runs.join([body(service)] * 5))
+    made.flush(0.0)
+    assert made.services[1].outstanding[0][0] == [(3, 0, body(1))] * 5
+    assert seen == [(3, 0, body(2))] * 5
+    assert made.dropped["unknown_service"] == 5
