@@ -135,9 +135,12 @@ mutate: $(STAMP)  ## change the code at random places, and list the changes that
 
 bench: $(COMPILED)  ## clusters of corosyncd, pure and compiled, and of Corosync in turn, same C programs: needs what interop needs, and gcc
 	$(BIN)/python -m bench --compiled $(COMPILED) --rings udpu knet encrypted wide
+	$(BIN)/python -m bench --compiled $(COMPILED) --rings encrypted --sched-rr auto
 	$(BIN)/python -m bench --compiled $(COMPILED) --rings encrypted --sched-rr yes
 	$(BIN)/python -m bench.packet_loss --compiled $(COMPILED)
 	$(BIN)/python -m bench.cluster_size --compiled $(COMPILED)
+	$(BIN)/python -m bench.cluster_size --compiled $(COMPILED) --sizes 32 --sched-rr auto
+	$(BIN)/python -m bench.pacemaker --compiled $(COMPILED)
 
 failover: $(STAMP)  ## kill daemons of corosyncd and of upstream in turn: how soon the others go on (about 15 minutes)
 	$(BIN)/python -m bench.failover

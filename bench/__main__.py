@@ -23,7 +23,7 @@ from corosynclab import LabError
 from corosynclab.namespaces import missing_requirements
 
 EXIT_FAILED, EXIT_MISSING = 1, 2
-FULL = {"seconds": 3.0, "repeats": 3}
+FULL = {"seconds": 3.0, "repeats": 5}
 QUICK = {"seconds": 1.0, "repeats": 1}
 IDLE_SECONDS = {True: 8.0, False: 15.0}
 ROUND_TRIPS_A_SECOND = 1000
@@ -85,13 +85,13 @@ def _options() -> argparse.Namespace:
     )
     parser.add_argument("--seconds", type=_positive, help="of each load (3; quick: 1)")
     parser.add_argument(
-        "--repeats", type=_count, help="trials of each side in each setting; the table has median and range (3; quick: 1)"
+        "--repeats", type=_count, help="trials of each side in each setting; the table has median and range (5; quick: 1)"
     )
     parser.add_argument(
         "--sched-rr",
-        choices=("yes", "no"),
+        choices=("yes", "no", "auto"),
         default="no",
-        help="system.sched_rr of both daemons (no)",
+        help="system.sched_rr of both daemons; auto leaves each at its default (no)",
     )
     parser.add_argument("--json", type=_writable, metavar="FILE", help="write all samples there as well")
     parser.add_argument(

@@ -26,7 +26,7 @@ JUMBO: Final = "9000"
 
 
 def _lab(packages: Path, *, upstream: bool, links: int) -> Lab:
-    return Lab(3, namespaces=True, links=links, upstream=NODES if upstream else (), packages=packages, system={"sched_rr": "no"})
+    return Lab(3, namespaces=True, links=links, upstream=NODES if upstream else (), packages=packages)
 
 
 @contextmanager

@@ -12,13 +12,15 @@ import signal
 import statistics
 import sys
 import time
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Sequence
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Final
 
 from bench import conditions
 from bench.figures import COMPILED, PURE, UPSTREAM
+from bench.report import median_and_range
+from bench.trial import scheduling
 from bench.usage import processor_share
 from corosyncctl.commands.new_cluster import FAILURE_TIMERS, LINK_TIMERS
 from corosynclab import DEADLINE, Lab, LabError
@@ -31,31 +33,31 @@ SETTLE: Final = 3.0
 """Seconds for path MTU discovery to finish, and for the token to come to rest."""
 IDLE_SECONDS: Final = 8.0
 CLIENTS: Final = 1000
-COLUMNS: Final = ("Formation, s", "Join, s", f"Evicted by a {PAUSE} s pause", "Lost host, s", "Idle CPU per node, %")
+COLUMNS: Final = ("Formation, s", "Join, s", "Lost host, s", "Idle CPU per node, %")
 
 
-def lab_of(size: int, side: str, packages: Path) -> Lab:
-    """Encrypted knet, without real-time scheduling."""
+def lab_of(size: int, side: str, packages: Path, sched_rr: str = "no") -> Lab:
+    """Return a lab with encrypted knet."""
     upstream = range(1, size + 1) if side == UPSTREAM else ()
     totem = FAILURE_TIMERS | {"interface": [{"linknumber": 0} | LINK_TIMERS]}
-    return Lab(size, namespaces=True, upstream=upstream, packages=packages, totem=totem, system={"sched_rr": "no"})
+    return Lab(size, namespaces=True, upstream=upstream, packages=packages, totem=totem, system=scheduling(sched_rr))
 
 
-def timed(action: Callable[[], object]) -> str:
-    """Its duration in seconds."""
+def timed(action: Callable[[], object]) -> float:
+    """Run the action, and return its duration in seconds."""
     began = time.monotonic()
     action()
-    return f"{time.monotonic() - began:.1f}"
+    return time.monotonic() - began
 
 
-def until_members(lab: Lab, members: Collection[int], action: Callable[[], object]) -> str:
+def until_members(lab: Lab, members: Collection[int], action: Callable[[], object]) -> float:
     """Seconds from ``action`` until clients on the first and the last of ``members`` see exactly these."""
     with ExitStack() as stack:
         watched = [(lab[number], stack.enter_context(lab[number].quorum())) for number in (min(members), max(members))]
         return timed(lambda: (action(), [node.next_membership(quorum, members) for node, quorum in watched]))
 
 
-def evicted_by_pause(lab: Lab, number: int) -> str:
+def evicted_by_pause(lab: Lab, number: int) -> bool:
     """Whether a node that is stopped for ``PAUSE`` seconds is ever missing from another's membership."""
     with lab[1].quorum() as quorum:
         lab[number].signal(signal.SIGSTOP)
@@ -65,12 +67,12 @@ def evicted_by_pause(lab: Lab, number: int) -> str:
             lab[number].signal(signal.SIGCONT)
         evicted = any(number not in event.members for event in quorum.events(SETTLE))
     lab.wait_ring(lab.nodes)
-    return "yes" if evicted else "no"
+    return evicted
 
 
-def measure(size: int, side: str, packages: Path) -> list[str]:
-    """One row of the table. Raises LabError."""
-    with lab_of(size, side, packages) as lab:
+def measure(size: int, side: str, packages: Path, sched_rr: str) -> tuple[list[float], bool]:
+    """Return one value for each of COLUMNS, and whether the pause caused an eviction. Raises LabError."""
+    with lab_of(size, side, packages, sched_rr) as lab:
         others = [number for number in lab.nodes if number != 2]
         formation = timed(lambda: lab.start(*others))
         time.sleep(SETTLE)
@@ -81,7 +83,23 @@ def measure(size: int, side: str, packages: Path) -> list[str]:
         evicted = evicted_by_pause(lab, 2)
         time.sleep(SETTLE)
         lost = until_members(lab, others, lambda: lab.network.partition([(), (2,)]))
-        return [formation, join, evicted, lost, f"{idle:.2f}"]
+        return [formation, join, lost, idle], evicted
+
+
+def compare(size: int, sides: Sequence[tuple[str, Path]], sched_rr: str, repeats: int) -> None:
+    """Measure corosyncd and upstream alternately, and print their rows of the table. Raises LabError."""
+    runs: dict[str, list[tuple[list[float], bool]]] = {side: [] for side, _ in sides}
+    for repeat in range(repeats):
+        for side, packages in sides[::-1] if repeat % 2 else sides:
+            runs[side].append(measure(size, side, packages, sched_rr))
+    medians = []
+    for side, results in runs.items():
+        columns = list(zip(*(values for values, _ in results), strict=True))
+        medians.append([statistics.median(column) for column in columns])
+        cells = " | ".join(median_and_range(column, 1) for column in columns)
+        print(f"| {size} | {side} | {cells} | {sum(evicted for _, evicted in results)} of {repeats} |")
+    advantages = " | ".join(f"{theirs / ours:.2f}" if ours else "" for ours, theirs in zip(*medians, strict=True))
+    print(f"| {size} | advantage | {advantages} | |", flush=True)
 
 
 def idle_with_clients(side: str, packages: Path) -> float:
@@ -99,7 +117,11 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="bench.cluster_size", description=(__doc__ or "").splitlines()[0])
     parser.add_argument("--compiled", type=Path, metavar="FOLDER", help="the compiled build (default: this checkout, pure)")
     parser.add_argument("--sizes", type=int, nargs="*", default=[3, 16, 32], metavar="NODES", help="at least 3 (3 16 32)")
+    parser.add_argument("--repeats", type=int, default=5, help="runs of each daemon at each size (5)")
+    parser.add_argument("--sched-rr", choices=("yes", "no", "auto"), default="no", help="auto leaves each at its default (no)")
     options = parser.parse_args()
+    if options.repeats < 1 or min(options.sizes, default=3) < 3:
+        parser.error("expected at least 1 repeat and at least 3 nodes")
     if missing := missing_requirements():
         print(f"{parser.prog}: this needs {'; '.join(missing)}.", file=sys.stderr)
         return 2
@@ -107,11 +129,10 @@ def main() -> int:
     resource.setrlimit(resource.RLIMIT_NOFILE, (limit, limit))
     sides = ((COMPILED, options.compiled.absolute()) if options.compiled else (PURE, PACKAGES), (UPSTREAM, PACKAGES))
     facts = conditions.of_machine()
-    print(f"| Nodes | Daemon | {' | '.join(COLUMNS)} |\n|--:|---|{'--:|' * len(COLUMNS)}")
+    print(f"| Nodes | Daemon | {' | '.join(COLUMNS)} | Evicted by a {PAUSE} s pause |\n|--:|---|{'--:|' * (len(COLUMNS) + 1)}")
     try:
         for size in options.sizes:
-            for side, packages in sides:
-                print(f"| {size} | {side} | {' | '.join(measure(size, side, packages))} |", flush=True)
+            compare(size, sides, options.sched_rr, options.repeats)
         for side, packages in sides:
             print(f"idle CPU with {CLIENTS} clients, {side}: {idle_with_clients(side, packages):.2f} %", flush=True)
     except LabError as error:

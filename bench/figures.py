@@ -48,9 +48,15 @@ class Figure:
     digits: int = 0
     windows: tuple[Window, ...] = WINDOWS
 
+    @property
+    def is_rate(self) -> bool:
+        """Whether a higher value is better."""
+        return self.name.endswith("_rate")
+
 
 FIGURES: Final = (
     Figure("small_rate", "messages of 64 bytes, per second"),
+    Figure("small_cpu", "daemons' CPU time per 64-byte message, µs", 1),
     Figure("all_rate", "messages of 64 bytes from all nodes, per second", windows=(ENCRYPTED,)),
     Figure("python_rate", "Python client, 256 in flight, messages per second", windows=(ENCRYPTED,)),
     Figure("medium_rate", "messages of 1 KB, per second"),
@@ -85,6 +91,12 @@ class Row:
         upstream = self.values.get(UPSTREAM)
         below = statistics.median(upstream) if upstream else 0.0
         return statistics.median(own) / below if own and below else None
+
+    @property
+    def advantage(self) -> float | None:
+        """The ratio, inverted for times and sizes, so that a value above 1 always favours corosyncd."""
+        ratio = self.ratio
+        return ratio if self.figure.is_rate or not ratio else 1 / ratio
 
 
 def rows(samples: Samples, sides: Collection[str]) -> Iterator[Row]:

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import argparse
 import sys
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
 from bench import bad_paths, conditions
 from bench.figures import COMPILED, ENCRYPTED, PURE, UPSTREAM
 from bench.programs import BenchError, MissingRequirement, Programs, compiled
+from bench.report import median_and_range
 from bench.trial import SENDER, SMALL, Cluster, cluster, run_load
 from corosynclab import LabError
 from corosynclab.namespaces import missing_requirements
@@ -19,26 +21,49 @@ PAUSES: Final = {"back to back": 0, "10 messages/s": 100}
 """Milliseconds between two round trips."""
 LARGE: Final = 100_000
 MOST_ROUND_TRIPS: Final = 1_000_000
+REFORMED: Final = "runs in which the ring re-formed"
 
 
-def measure(ring: Cluster, programs: Programs, seconds: float) -> dict[str, str]:
-    """One column of the table. Raises BenchError, LabError."""
-    ring.wait_formed()
+def measure(ring: Cluster, programs: Programs, seconds: float) -> dict[str, float]:
+    """Return one run's figures by label. A transfer that does not finish counts as 0 MB/s. Raises BenchError, LabError."""
     membership = ring.lab[SENDER].membership()
     figures = {}
     _lose(ring, 10)
     for name, pause in PAUSES.items():
         times = run_load(ring, programs, "latency", SMALL, MOST_ROUND_TRIPS, str(pause), str(seconds))
-        figures[f"1 % loss, {name}: median / p99, ms"] = f"{times['p50_us'] / 1000:.1f} / {times['p99_us'] / 1000:.1f}"
+        figures[f"1 % loss, {name}: median, ms"] = times["p50_us"] / 1000
+        figures[f"1 % loss, {name}: p99, ms"] = times["p99_us"] / 1000
     _lose(ring, 50)
     try:
-        rate = f"{run_load(ring, programs, 'throughput', LARGE, seconds / 4)['megabytes_per_second']:.1f}"
+        rate = run_load(ring, programs, "throughput", LARGE, seconds / 4)["megabytes_per_second"]
     except (BenchError, LabError) as error:
         print(f"{ring.side}: {str(error).splitlines()[0]}", file=sys.stderr)
-        rate = "did not finish"
+        rate = 0.0
     figures["5 % loss, 100 KB messages, MB/s"] = rate
-    figures["ring re-formed"] = "no" if ring.lab[SENDER].membership() == membership else "yes"
+    figures[REFORMED] = ring.lab[SENDER].membership() != membership
     return figures
+
+
+def compare(sides: Sequence[tuple[str, Path]], options: argparse.Namespace) -> dict[str, dict[str, str]]:
+    """Measure the daemons alternately, and return each one's column of the table. Raises BenchError, LabError."""
+    runs: dict[str, list[dict[str, float]]] = {side: [] for side, _ in sides}
+    with compiled() as programs:
+        for repeat in range(options.repeats):
+            for side, packages in sides[::-1] if repeat % 2 else sides:
+                with cluster(side, ENCRYPTED, options.sched_rr, packages) as ring:
+                    ring.wait_formed()
+                    if options.sched_rr == "auto":
+                        ring.wait_steady()
+                    runs[side].append(measure(ring, programs, options.seconds))
+    columns = {}
+    for side, packages in sides:
+        upstream = side == UPSTREAM
+        columns[side] = {label: median_and_range([run[label] for run in runs[side]], 1) for label in runs[side][0]} | {
+            REFORMED: f"{sum(run[REFORMED] for run in runs[side])} of {options.repeats}",
+            "20 % loss on one of two links: back to clean latency, s": bad_paths.lossy_link(packages, upstream=upstream),
+            "path MTU shrinks: stall, s": bad_paths.shrunken_mtu(packages, upstream=upstream),
+        }
+    return columns
 
 
 def _lose(ring: Cluster, permille: int) -> None:
@@ -53,22 +78,19 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="bench.packet_loss", description=__doc__)
     parser.add_argument("--compiled", type=Path, metavar="FOLDER", help="the compiled build (default: this checkout, pure)")
     parser.add_argument("--seconds", type=float, default=20.0, help="duration of each latency measurement (20)")
+    parser.add_argument("--repeats", type=int, default=5, help="runs of each daemon under random loss (5)")
+    parser.add_argument(
+        "--sched-rr", choices=("yes", "no", "auto"), default="auto", help="auto leaves each at its default (auto)"
+    )
     options = parser.parse_args()
+    if options.repeats < 1:
+        parser.error(f"--repeats: expected at least 1, got {options.repeats}")
     ours = (COMPILED, options.compiled.absolute()) if options.compiled else (PURE, PACKAGES)
-    columns = {}
     try:
         if missing := missing_requirements():
             raise MissingRequirement(f"this needs {'; '.join(missing)}.")
         facts = conditions.of_machine()
-        with compiled() as programs:
-            for side, packages in (ours, (UPSTREAM, PACKAGES)):
-                with cluster(side, ENCRYPTED, "no", packages) as ring:
-                    columns[side] = measure(ring, programs, options.seconds)
-                upstream = side == UPSTREAM
-                columns[side] |= {
-                    "20 % loss on one of two links: back to clean latency, s": bad_paths.lossy_link(packages, upstream=upstream),
-                    "path MTU shrinks: stall, s": bad_paths.shrunken_mtu(packages, upstream=upstream),
-                }
+        columns = compare((ours, (UPSTREAM, PACKAGES)), options)
     except (MissingRequirement, BenchError, LabError) as error:
         print(f"{parser.prog}: {error}", file=sys.stderr)
         return 2 if isinstance(error, MissingRequirement) else 1

@@ -13,7 +13,7 @@ from bench.figures import Row
 def show(rows: Sequence[Row], conditions: Mapping[str, str]) -> None:
     """Print the table and the conditions on standard output."""
     sides = list(rows[0].values)
-    lines = [["", *sides, "ratio to upstream"]]
+    lines = [["", *sides, "advantage"]]
     for window, group in groupby(rows, key=lambda row: row.window):
         lines.append([f"**{window.title}**", *[""] * (len(sides) + 1)])
         lines += map(_cells, group)
@@ -40,10 +40,11 @@ def as_json(rows: Iterable[Row], conditions: Mapping[str, str], options: Mapping
 
 
 def _cells(row: Row) -> list[str]:
-    values = [_median_and_range(samples, row.figure.digits) for samples in row.values.values()]
-    return [row.figure.label, *values, "" if row.ratio is None else f"{row.ratio:.2f}"]
+    values = [median_and_range(samples, row.figure.digits) for samples in row.values.values()]
+    return [row.figure.label, *values, "" if row.advantage is None else f"{row.advantage:.2f}"]
 
 
-def _median_and_range(samples: Sequence[float], digits: int) -> str:
+def median_and_range(samples: Sequence[float], digits: int) -> str:
+    """Format the median and, if there are several samples, their range."""
     median = f"{statistics.median(samples):,.{digits}f}"
     return median if len(samples) == 1 else f"{median} ({min(samples):,.{digits}f}–{max(samples):,.{digits}f})"

@@ -13,7 +13,7 @@ from typing import Any, Final
 from bench.figures import AT_REST, COMPILED, ENCRYPTED, PURE, UDPU, UPSTREAM, Window
 from bench.programs import BenchError, Client, Programs
 from bench.usage import processor_share, processor_time, proportional_set_size
-from corosynclab import DEADLINE, Lab, Node
+from corosynclab import DEADLINE, Lab, Node, wait_until
 from corosynclab.node import PACKAGES
 
 SENDER: Final = 1
@@ -61,6 +61,11 @@ class Cluster:
         for node in self.lab:
             node.wait_logged(kind)
 
+    def wait_steady(self) -> None:
+        """Wait until corosyncd, with ``sched_rr: auto``, has left the real-time phase that follows a start. Raises LabError."""
+        if self.side != UPSTREAM:
+            wait_until(lambda: True not in self.realtime(), "ordinary scheduling")
+
     def daemon(self, number: int) -> frozenset[int]:
         """All processes of a node's daemon."""
         return frozenset(self.lab[number].processes())
@@ -80,13 +85,18 @@ class Measured:
     realtime: frozenset[bool]
 
 
+def scheduling(sched_rr: str | None) -> dict[str, str]:
+    """Return the ``system`` section for a mode. With ``auto``, each daemon uses its default, which is ``yes`` for upstream."""
+    return {"sched_rr": sched_rr} if sched_rr in ("yes", "no") else {}
+
+
 @contextlib.contextmanager
 def cluster(side: str, window: Window, sched_rr: str | None, packages: Path = PACKAGES) -> Iterator[Cluster]:
-    """Start three daemons of one kind; all of it is gone at the end. ``sched_rr`` None leaves the daemon's default.
+    """Start three daemons of one kind; they are gone at the end.
 
     ``packages`` is where their corosyncd is installed.
     """
-    system = {} if sched_rr is None else {"sched_rr": sched_rr}
+    system = scheduling(sched_rr)
     upstream = NODES if side == UPSTREAM else ()
     with Lab(len(NODES), namespaces=True, upstream=upstream, packages=packages, totem=window.totem, system=system) as lab:
         for node in lab:
@@ -104,7 +114,12 @@ def measure(ring: Cluster, programs: Programs, plan: Plan) -> Measured:
         figures = {"start_cpu": start * 1000} | _idle(ring, plan.idle_seconds)
     if ring.window is UDPU:
         figures |= _map(ring, programs, plan.load_seconds)
+    if plan.sched_rr == "auto":
+        ring.wait_steady()
+    daemons = [pid for number in NODES for pid in ring.daemon(number)]
+    before = processor_time(daemons)
     small = run_load(ring, programs, "throughput", SMALL, plan.load_seconds)
+    figures["small_cpu"] = (processor_time(daemons) - before) * 1e6 / small["messages"]
     medium = run_load(ring, programs, "throughput", MEDIUM, plan.load_seconds)
     after_idle = run_load(ring, programs, "latency", SMALL, plan.round_trips, str(IDLE_PAUSE_MS), str(plan.load_seconds))
     bulk = run_load(ring, programs, "throughput", BULK, plan.load_seconds)

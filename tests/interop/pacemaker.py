@@ -15,6 +15,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import TypeVar
 
+from bench.pacemaker.hosts import seed_state
 from corosynclab import DEADLINE, LabError, Node, wait_until
 from corosynclab.processes import remove_shared_files
 
@@ -24,21 +25,6 @@ PROGRAMS = ("pacemakerd", "crm_mon", "crm_node", "crm_resource", "cibadmin")
 AGENT = Path("/usr/lib/ocf/resource.d/pacemaker/Dummy")
 AGENT_STATE = "/run/Dummy-*.state"
 """What the agent believes to run, as files: a node that loses power has none of them when it comes back."""
-SEED = """
-<cib crm_feature_set="3.0.14" validate-with="pacemaker-3.0" admin_epoch="0" epoch="1" num_updates="0">
-  <configuration>
-    <crm_config>
-      <cluster_property_set id="lab">
-        <nvpair id="lab-fencing" name="stonith-enabled" value="false"/>
-        <nvpair id="lab-election" name="dc-deadtime" value="2s"/>
-      </cluster_property_set>
-    </crm_config>
-    <nodes/><resources/><constraints/>
-  </configuration>
-  <status/>
-</cib>
-"""
-"""The configuration that a node starts with: no fencing, and two seconds, not twenty, to wait for a controller's voice."""
 _START = """
 set -e
 hostname "$0"
@@ -55,17 +41,6 @@ def missing_packages() -> list[str]:
     """What this machine lacks for Pacemaker, in words; empty when nothing."""
     missing = [name for name in PROGRAMS if shutil.which(name) is None] + ([] if AGENT.exists() else [str(AGENT)])
     return [f"{', '.join(missing)} (packages pacemaker, pacemaker-cli-utils, resource-agents)"] if missing else []
-
-
-def seed_state(state: Path) -> None:
-    """Create a node's /var/lib/pacemaker at ``state``, with SEED as its configuration."""
-    for folder in (state, *(state / name for name in ("cib", "pengine", "cores", "blackbox"))):
-        folder.mkdir(mode=0o750)
-        shutil.chown(folder, "hacluster", "haclient")
-    seed = state / "cib" / "cib.xml"
-    seed.write_text(SEED)
-    seed.chmod(0o600)
-    shutil.chown(seed, "hacluster", "haclient")
 
 
 class Pacemaker:

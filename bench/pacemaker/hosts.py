@@ -6,15 +6,31 @@ import shutil
 import subprocess
 import time
 from pathlib import Path
-from typing import NamedTuple
+from typing import NamedTuple, Self
 
 from corosyncctl.commands.install import items
-from corosynclab import DEADLINE, wait_until
+from corosynclab import DEADLINE, Node, wait_until
+from corosynclab.namespaces import Namespaces
+from corosynclab.node import NodeOwner
 from corosynclab.waiting import execute
-from tests.interop.pacemaker import seed_state
 
 AGENTS = Path(__file__).with_name("agents")
 PACKAGED_UNITS = Path("/lib/systemd/system")
+SEED = """
+<cib crm_feature_set="3.0.14" validate-with="pacemaker-3.0" admin_epoch="0" epoch="1" num_updates="0">
+  <configuration>
+    <crm_config>
+      <cluster_property_set id="lab">
+        <nvpair id="lab-fencing" name="stonith-enabled" value="false"/>
+        <nvpair id="lab-election" name="dc-deadtime" value="2s"/>
+      </cluster_property_set>
+    </crm_config>
+    <nodes/><resources/><constraints/>
+  </configuration>
+  <status/>
+</cib>
+"""
+"""The initial CIB: no fencing, and a wait of 2 s instead of 20 s for an existing DC."""
 DROP_IN = """
 [Service]
 # The lab's files are in /tmp, and there is no journal.
@@ -55,12 +71,23 @@ class Event(NamedTuple):
     """``start``, ``stop`` or ``off``."""
 
 
-def now():
+def seed_state(state: Path) -> None:
+    """Create a node's /var/lib/pacemaker at ``state``, with SEED as its configuration."""
+    for folder in (state, *(state / name for name in ("cib", "pengine", "cores", "blackbox"))):
+        folder.mkdir(mode=0o750)
+        shutil.chown(folder, "hacluster", "haclient")
+    seed = state / "cib" / "cib.xml"
+    seed.write_text(SEED)
+    seed.chmod(0o600)
+    shutil.chown(seed, "hacluster", "haclient")
+
+
+def now() -> float:
     """Seconds on the clock of the history."""
     return time.clock_gettime(time.CLOCK_BOOTTIME)
 
 
-def history(lab):
+def history(lab: NodeOwner) -> list[Event]:
     path = lab.folder / "history"
     lines = path.read_text().splitlines() if path.exists() else []
     return [Event(float(seconds), host, kind) for seconds, host, kind in map(str.split, lines)]
@@ -69,14 +96,15 @@ def history(lab):
 class Host:
     """A node that is booted for the duration of a ``with`` statement."""
 
-    def __init__(self, node):
+    def __init__(self, node: Node) -> None:
         self.node = node
         self.name = f"node{node.number}"
         hierarchy = execute("findmnt", "--types=cgroup2", "--first-only", "--noheadings", "--output=TARGET").stdout.strip()
         self._cgroup = Path(hierarchy, f"{node.lab.name}-{self.name}")
 
-    def __enter__(self):
+    def __enter__(self) -> Self:
         node, network = self.node, self.node.lab.network
+        assert isinstance(network, Namespaces)
         self._install()
         values = {"name": self.name, "folder": node.folder, "cgroup": self._cgroup, "agents": AGENTS, "deadline": DEADLINE}
         switch = node.folder / "power-off"
@@ -88,15 +116,17 @@ class Host:
         join = ("sh", "-ec", 'echo $$ >"$0"; exec "$@"', self._cgroup / "cgroup.procs")
         boot = network.enter(node.number, ("unshare", "--cgroup", "--uts", "sh", "-ec", BOOT.format(**values)), Path("/"))
         with node.output.open("a") as log:
-            self._systemd = subprocess.Popen([*join, *boot], stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+            self._systemd = subprocess.Popen(
+                [*join, *boot], stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=node.environment()
+            )
         return self
 
-    def __exit__(self, *_):
+    def __exit__(self, *_: object) -> None:
         execute(self.node.folder / "power-off")
         self._systemd.wait(DEADLINE)
         execute("find", self._cgroup, "-depth", "-type", "d", "-delete")
 
-    def _install(self):
+    def _install(self) -> None:
         folder = self.node.folder
         seed_state(folder / "pacemaker")
         (folder / "sbin").mkdir()
@@ -110,28 +140,29 @@ class Host:
             shutil.copy(PACKAGED_UNITS / name, units)
         if not self.node.upstream:
             unit = next(item for item in items(folder, openrc=False) if item.path.name == "corosync.service")
-            (units / "corosync.service").write_text(unit.content)
+            (units / "corosync.service").write_text(str(unit.content))
 
-    def output(self, command):
+    def output(self, command: str) -> str:
         """What a command prints on this host, even if it fails."""
         return self.node.run(*command.split(), check=False).stdout
 
-    def systemctl(self, *arguments, check=True):
+    def systemctl(self, *arguments: str, check: bool = True) -> str:
         return self.node.run("env", "XDG_RUNTIME_DIR=/run", "systemctl", "--user", *arguments, check=check).stdout.strip()
 
-    def start(self, unit):
+    def start(self, unit: str) -> None:
         """Queue the start of a unit."""
         wait_until(lambda: self.systemctl("is-active", "basic.target", check=False) == "active", "systemd", self.node.log)
         self.systemctl("start", "--no-block", unit)
 
-    def main_pid(self):
+    def main_pid(self) -> int:
         pid = int(self.systemctl("show", "--property=MainPID", "--value", "corosync"))
         assert pid, f"{self.name}: the daemon is not running"
         return pid
 
-    def processes(self):
+    def processes(self) -> dict[int, str]:
         """The command line of each process, by pid."""
-        pids, found = [], {}
+        pids: list[str] = []
+        found = {}
         for cgroup, _, _ in os.walk(self._cgroup):
             with contextlib.suppress(OSError):  # systemd removes the cgroup of a unit that has stopped.
                 pids += Path(cgroup, "cgroup.procs").read_text().split()
@@ -140,7 +171,7 @@ class Host:
                 found[int(pid)] = Path(f"/proc/{pid}/cmdline").read_text().replace("\0", " ").strip()
         return found
 
-    def runnable_seconds(self):
+    def runnable_seconds(self) -> dict[tuple[int, str], float]:
         """How long each process has run or waited for a CPU, by pid and command line."""
         found = {}
         for pid, title in self.processes().items():
@@ -149,5 +180,5 @@ class Host:
                 found[pid, title] = (int(running_ns) + int(waiting_ns)) / 1e9
         return found
 
-    def is_fenced(self):
+    def is_fenced(self) -> bool:
         return any(event.host == self.name and event.kind == "off" for event in history(self.node.lab))

@@ -1,0 +1,113 @@
+"""Time from a fault until Pacemaker runs the resource on another node: ``python -m bench.pacemaker``.
+
+Three hosts run the real systemd units, with encrypted knet and a fence agent that cuts their power. Each daemon has its default
+timers and scheduling. Every run gets a new cluster, and the fault strikes the node that runs the resource, which is not the DC.
+"""
+
+from __future__ import annotations
+
+import argparse
+import os
+import statistics
+import subprocess
+import sys
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from itertools import product
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Final
+
+from bench import conditions
+from bench.pacemaker.cluster import CLUSTERS, Cluster, started
+from bench.pacemaker.hosts import history, now
+from bench.report import median_and_range
+from corosynclab import DEADLINE, LabError
+from corosynclab.namespaces import missing_requirements
+from corosynclab.node import PACKAGES
+
+FAULTS: Final = ("crash", "lost-host")
+LOADS: Final = ("idle", "busy")
+SPINNERS_PER_CPU: Final = 2
+WARM_UP: Final = 2.0
+"""Seconds for which the load runs before the fault."""
+REQUIRED: Final = {
+    "/lib/systemd/systemd": "systemd",
+    "/usr/sbin/pacemakerd": "pacemaker",
+    "/usr/sbin/crm_mon": "pacemaker-cli-utils",
+    "/lib/systemd/system/corosync-qdevice.service": "corosync-qdevice",
+    "/usr/lib/ocf/resource.d/heartbeat": "resource-agents",
+}
+"""A file of each Debian package that the hosts need."""
+
+
+@contextmanager
+def load(busy: bool) -> Iterator[None]:
+    """Keep every CPU busy with ordinary processes, if ``busy``."""
+    with ExitStack() as stack:
+        for _ in range(SPINNERS_PER_CPU * len(os.sched_getaffinity(0)) if busy else 0):
+            spinner = stack.enter_context(subprocess.Popen(["timeout", str(2 * DEADLINE), "sh", "-c", "while :; do :; done"]))
+            stack.callback(spinner.terminate)
+        time.sleep(WARM_UP)
+        yield
+
+
+def in_real_time(cluster: Cluster) -> bool:
+    """Return whether any daemon's main process has real-time priority."""
+    return any(os.sched_getscheduler(host.main_pid()) & ~os.SCHED_RESET_ON_FORK == os.SCHED_RR for host in cluster.hosts)
+
+
+def measure(fault: str, busy: bool, upstream: bool, packages: Path) -> float:
+    """Return the seconds from the fault to the resource's start on another node. Raises LabError."""
+    with TemporaryDirectory() as logs, started(CLUSTERS["three"], upstream, Path(logs), packages) as cluster:
+        if not upstream:
+            cluster.victim.node.wait_logged(
+                "corosyncd runs as pure Python" if packages == PACKAGES else "corosyncd runs compiled"
+            )
+            cluster.wait(lambda: not in_real_time(cluster), "the end of the real-time phase that follows a start")
+        with load(busy):
+            struck = now()
+            if fault == "crash":
+                cluster.strike("kill")
+            else:
+                subprocess.run([cluster.victim.node.folder / "power-off"], check=True)
+            cluster.wait(lambda: cluster.running() - {cluster.victim.name}, "the resource on another node")
+        return max(event.time for event in history(cluster.lab) if event.kind == "start") - struck
+
+
+def main() -> int:
+    """Print a table. Exit with 1 after a failure, and with 2 if a requirement is missing."""
+    parser = argparse.ArgumentParser(prog="bench.pacemaker", description=(__doc__ or "").splitlines()[0])
+    parser.add_argument("--compiled", type=Path, metavar="FOLDER", help="the compiled build (default: this checkout, pure)")
+    parser.add_argument("--faults", nargs="+", choices=FAULTS, default=FAULTS, help="(all)")
+    parser.add_argument("--loads", nargs="+", choices=LOADS, default=LOADS, help="(all)")
+    parser.add_argument("--repeats", type=int, default=5, help="runs of each daemon in each situation (5)")
+    options = parser.parse_args()
+    if options.repeats < 1:
+        parser.error(f"--repeats: expected at least 1, got {options.repeats}")
+    absent = [f"the package {package}" for path, package in REQUIRED.items() if not os.path.exists(path)]
+    if missing := missing_requirements() + absent:
+        print(f"{parser.prog}: this needs {'; '.join(missing)}.", file=sys.stderr)
+        return 2
+    packages = options.compiled.absolute() if options.compiled else PACKAGES
+    facts = conditions.of_machine()
+    print("| Fault | Machine | corosyncd, s | upstream, s | Advantage |\n|---|---|--:|--:|--:|")
+    for fault, machine in product(options.faults, options.loads):
+        seconds: dict[bool, list[float]] = {False: [], True: []}
+        try:
+            for repeat in range(options.repeats):
+                for upstream in (True, False) if repeat % 2 else (False, True):
+                    seconds[upstream].append(measure(fault, machine == "busy", upstream, packages))
+        except LabError as error:
+            print(f"{parser.prog}: {error}", file=sys.stderr)
+            return 1
+        cells = " | ".join(median_and_range(values, 1) for values in seconds.values())
+        advantage = statistics.median(seconds[True]) / statistics.median(seconds[False])
+        print(f"| {fault} | {machine} | {cells} | {advantage:.2f} |", flush=True)
+    print("", *(f"{name}: {fact}" for name, fact in facts.items()), sep="\n")
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
