@@ -1,4 +1,4 @@
-"""An encrypted cluster is upgraded node by node, under traffic, with the previous build's files and example client."""
+"""An encrypted cluster is upgraded node by node, under traffic, with an earlier build's files and example client."""
 
 import ast
 import itertools
@@ -26,10 +26,13 @@ PYTHON = (sys.executable, "-P")
 
 
 class Replica:
-    """The previous tutorial's replicated dictionary, on one node."""
+    """The replicated dictionary of the first build's tutorial, on one node."""
 
-    def __init__(self, node, examples):
-        run = f"import sys; sys.path.insert(0, {str(examples)!r}); from docs.tutorial import service; sys.exit(service.run(3))"
+    START = "sys.exit(service.run(3))"
+
+    def __init__(self, node, examples, create=False):
+        start = self.START.format(create=create)
+        run = f"import asyncio, sys; sys.path.insert(0, {str(examples)!r}); from docs.tutorial import service; {start}"
         self.program = node.popen(*PYTHON, "-c", run)
         self._lines = queue.SimpleQueue()
         threading.Thread(target=self._read, daemon=True).start()  # A replica whose output is not read stalls the others.
@@ -57,6 +60,28 @@ class Replica:
         return {key for key in keys if self.set(key)}
 
 
+class LibraryReplica(Replica):
+    """The dictionary of later tutorials, which uses ``libcpg.replication`` and prints every confirmed change."""
+
+    START = "asyncio.run(service.main(3, {create}))"
+
+    def expect(self, prefix):
+        while not (line := self._lines.get(timeout=DEADLINE)).startswith(prefix):
+            assert " is now " in line, line
+        return line.removeprefix(prefix).strip()
+
+    def wait_writable(self):
+        return set(ast.literal_eval(self.expect("ready")))
+
+    def set(self, key):
+        print(f"{key}=value", file=self.program.stdin, flush=True)
+        return self.expect(f"{key} is now") == "b'value'"
+
+
+BUILDS = {PREVIOUS: Replica, "c1725da": LibraryReplica}
+"""The builds from which upgrades are tested, each with its example client."""
+
+
 def configure(lab):
     """Use the configuration and the key that the previous corosyncctl generates."""
     for node in lab:
@@ -79,13 +104,21 @@ def events(node):
     return [json.loads(line)["time"] for line in lines]
 
 
-def test_rolling_upgrade_loses_nothing(tmp_path):
-    previous = commit(PREVIOUS)
+@pytest.mark.parametrize("build", BUILDS)
+def test_rolling_upgrade_loses_nothing(tmp_path, build):
+    def restart_replica(node):
+        """Return the keys that the new replica has recovered."""
+        replicas[node.number].program.kill()
+        replicas[node.number].program.wait(DEADLINE)
+        replicas[node.number] = BUILDS[build](node, tmp_path)
+        return replicas[node.number].wait_writable()
+
+    previous = commit(build)
     shutil.copytree(previous / "docs", tmp_path / "docs")
     with Lab(len(NODES), namespaces=True, packages=previous) as lab, ThreadPoolExecutor(1) as pool:
         configure(lab)
         lab.start()
-        replicas = {node.number: Replica(node, tmp_path) for node in lab}
+        replicas = {node.number: BUILDS[build](node, tmp_path, create=True) for node in lab}
         for replica in replicas.values():
             replica.wait_writable()
         confirmed = set()
@@ -107,23 +140,21 @@ def test_rolling_upgrade_loses_nothing(tmp_path):
                 assert recorded
                 assert set(recorded) < set(events(node))
                 lab.packages = previous if node.number == 2 else PACKAGES  # One application keeps its old libraries.
-                replicas[node.number] = Replica(node, tmp_path)
-                assert confirmed <= replicas[node.number].wait_writable()
+                assert confirmed <= restart_replica(node)
             finally:
                 stop.set()
             written = writing.result()
             assert len(written) > 10
             confirmed |= written
         for node in lab:
-            replicas[node.number].program.kill()
-            replicas[node.number] = Replica(node, tmp_path)
-            assert confirmed <= replicas[node.number].wait_writable()
+            assert confirmed <= restart_replica(node)
         print(f"{len(confirmed)} confirmed writes are on every node")
 
 
-def test_previous_daemon_keeps_running_on_the_new_files(tmp_path):
+@pytest.mark.parametrize("build", BUILDS)
+def test_previous_daemon_keeps_running_on_the_new_files(tmp_path, build):
     """Upgrading the package restarts nothing, and is often done on all nodes at once."""
-    install(commit(PREVIOUS), tmp_path / "installed")
+    install(commit(build), tmp_path / "installed")
     with Lab(2, totem=ENCRYPTED_KNET, packages=tmp_path / "installed") as lab:
         lab.start()
         install(PACKAGES, tmp_path / "installed")
