@@ -1,4 +1,4 @@
-"""The package's extras: a plain installation has the client libraries only, and lacks what some commands need."""
+"""Report missing optional dependencies. An installation without extras supports only the client libraries."""
 
 from __future__ import annotations
 
@@ -7,11 +7,15 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 
+def how_to_install(extra: str) -> str:
+    """Return the instructions for installing an extra. They name the source tree, because corosyncd is on no package index."""
+    return f"run pip install '.[{extra}]' in corosyncd's source directory"
+
+
 @contextmanager
 def needs(extra: str) -> Iterator[None]:
-    """What loads the modules of an extra. Where one is missing, the process ends with a line that says how to install it."""
+    """Exit with installation instructions if the block imports a missing package, which ``extra`` provides."""
     try:
         yield
     except ModuleNotFoundError as error:
-        how = f"pip install 'corosyncd[{extra}]', or '.[{extra}]' in a checkout"
-        sys.exit(f"the Python package {error.name} is not installed; install it with: {how}")
+        sys.exit(f"the Python package {error.name} is not installed; {how_to_install(extra)}")

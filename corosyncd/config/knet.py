@@ -11,6 +11,7 @@ from importlib.util import find_spec
 from typing import Final
 
 from corosyncd.config.document import Document
+from corosyncd.extras import how_to_install
 from corosyncd.knet.key import KEY_FILE, LARGEST_KEY, SMALLEST_KEY
 
 NODE_ID_LIMIT: Final = 1 << 16
@@ -48,13 +49,13 @@ def check(document: Document) -> None:
         message = "the ring's packets are not encrypted: any host on this network can read and forge them"
         document.warning("totem.crypto_cipher", message, found="none")
     elif find_spec("cryptography") is None:
-        message = "cipher and hash need the Python package cryptography; install it with pip install 'corosyncd[knet]'"
+        message = f"cipher and hash need the Python package cryptography; {how_to_install('knet')}"
         document.error("totem.crypto_hash", message, "none", found=digest)
     model = document.text("totem.knet_compression_model", "none")
     if model == "lzo2":
         document.error("totem.knet_compression_model", "lzo2 is not supported; choose another model", "zlib, lz4, zstd …")
     elif model in _LIBRARIES and find_spec(_LIBRARIES[model]) is None:
-        message = f"{model} needs the Python package {_LIBRARIES[model]}; install it with pip install 'corosyncd[compression]'"
+        message = f"{model} needs the Python package {_LIBRARIES[model]}; {how_to_install('compression')}"
         document.error("totem.knet_compression_model", message, "zlib, lzma, bzip2")
     for link in document.links:
         key = f"totem.interface.{link}.knet_transport"

@@ -36,7 +36,7 @@ def main() -> int:
     guided = not options.unguided and importlib.util.find_spec("atheris") is not None
     print(f"seed {options.seed}", flush=True)
     if not guided:
-        why = "as asked" if options.unguided else "atheris is not installed (pip install 'corosyncd[fuzz]'; Python 3.11 to 3.13)"
+        why = "as asked" if options.unguided else "atheris is not installed (pip install '.[fuzz]'; Python 3.11 to 3.13)"
         print(f"no coverage guidance: {why}; all inputs are drawn by mutation", flush=True)
     whole = sum(SHARES[name] for name in names)
     broken = 0

@@ -103,8 +103,8 @@ def test_every_command_works_or_says_what_to_install(wheel: Path) -> None:
     arguments = {"map": "list", "config": "check", "expel": "2", "wait": "--timeout 0", "install": f"--root {wheel}"}
     ctl = [f"{SCRIPTS['corosyncctl']} {name} {arguments.get(name, '')}" for name in COMMANDS]
     output = run(wheel, *(f"{script} -h" for script in SCRIPTS.values()), *ctl)
-    assert "pip install 'corosyncd[daemon]'" in output
-    assert "pip install 'corosyncd[ctl]'" in output
+    assert "pip install '.[daemon]'" in output
+    assert "pip install '.[ctl]'" in output
 
 
 def test_pytest_starts_with_the_plugins(wheel: Path) -> None:

@@ -31,4 +31,4 @@ def test_without_extras_other_tests_pass_and_fixtures_name_the_extra(tmp_path, m
     assert "1 passed, 2 errors" in output
     for fixture in ("local_cluster", "simulated_cluster"):
         (line,) = [line for line in output.splitlines() if line.startswith(f"{fixture}: ")]
-        assert "pip install 'corosyncd[daemon]'" in line
+        assert "pip install '.[daemon]'" in line
