@@ -172,6 +172,15 @@ def test_what_is_left_of_the_distribution_s_package_can_be_purged(node: Machine)
     assert "corosync: executive" in running(node)
 
 
+def test_upgrade_keeps_the_diversion_only_until_corosync_is_purged(node: Machine) -> None:
+    configuration = node.run("cat", "/etc/corosync/corosync.conf").stdout
+    assert node.run("dpkg-divert", "--listpackage", "/etc/corosync/corosync.conf").stdout == "corosyncd\n"
+    node.run("apt-get", "purge", "--yes", "corosync")
+    install(node, "/root/corosyncd-next.deb")
+    assert node.run("dpkg-divert", "--list", "*corosync*").stdout == ""
+    assert node.run("sh", "-c", "cat /etc/corosync/corosync.conf*").stdout == configuration
+
+
 def test_the_distribution_s_package_comes_back(node: Machine) -> None:
     configuration = node.run("cat", "/etc/corosync/corosync.conf").stdout
     install(node, "corosync")
