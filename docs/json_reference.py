@@ -17,7 +17,7 @@ from corosyncctl import json_outputs
 from corosyncctl.json_outputs import cluster, configuration, diagnosis
 
 _MODULES: Final = (cluster, configuration, diagnosis)
-"""Base classes first."""
+"""Modules that define base classes come first."""
 
 _SCALARS: Final = {bool: "boolean", int: "integer", float: "number", str: "string", NoneType: "null"}
 
@@ -39,7 +39,7 @@ def _describe(kind: Any, used: list[Any]) -> str:
 
 
 def _meanings() -> dict[str, dict[str, str]]:
-    """The docstring of each field of each class, including inherited ones: a TypedDict does not know its bases."""
+    """Return each class's field docstrings. Inherited ones are found in the source, because a TypedDict has no bases."""
     found: dict[str, dict[str, str]] = {}
     for module in _MODULES:
         analyzer = ModuleAnalyzer.for_module(module.__name__)
@@ -57,7 +57,7 @@ def _markdown() -> Iterator[str]:
     yield "## Commands\n\n| Command | Each line |\n|---|---|"
     yield from (f"| `{command}` | {_describe(kind, used)} |" for command, kind in json_outputs.OUTPUTS.items())
     meanings = _meanings()
-    for kind in used:  # It grows by the objects that the fields mention.
+    for kind in used:  # The loop appends the types that the fields refer to.
         yield f"\n(json-{kind.__name__.lower()})=\n## {kind.__name__}\n\n{kind.__doc__}\n"
         yield "| Field | Type | Meaning |\n|---|---|---|"
         for name, hint in get_type_hints(kind, include_extras=True).items():
