@@ -1,6 +1,6 @@
-"""The simplest replicated dictionary: every program applies the same changes in the same order.
+"""The simplest replicated dictionary: every replica applies the same changes in the same order.
 
-docs/start/tutorial.md explains it, and what a partition does to it.
+docs/start/tutorial.md explains it, and shows how it fails under a partition.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ class Dictionary:
         self._send = send
 
     def set(self, key: str, value: str) -> None:
-        """Ask every replica, this one too, to set a key."""
+        """Ask every replica, including this one, to set a key."""
         self._send(json.dumps([key, value]).encode())
 
     def handle(self, event: Event) -> None:

@@ -18,7 +18,7 @@ from tests.support.confinement import OF_AN_ENGINE, PERMITTED, WATCHDOG, attempt
 pytestmark = pytest.mark.interop
 
 EVERYTHING = ("no_new_privs", "landlock", "capabilities", "seccomp")
-EXAMPLE = {"import": "docs.example_engine:Example", "name": "example", "id": 8}
+EXAMPLE = {"import": "docs.examples.engine:Example", "name": "example", "id": 8}
 INHERITED_FILTER = """
 import ctypes, struct
 program = [(0x20, 0, 0, 0), (0x15, 0, 1, 444), (6, 0, 0, {action}), (6, 0, 0, 0x7FFF0000)]  # landlock_create_ruleset

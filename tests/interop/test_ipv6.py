@@ -15,7 +15,7 @@ LINE = b"maintenance begins"
 
 
 def test_a_ring_on_ipv6_carries_the_messages_of_a_loaded_engine() -> None:
-    engine = {"name": "example", "import": "docs.example_engine:Example", "id": 8, "crash_policy": "restart"}
+    engine = {"name": "example", "import": "docs.examples.engine:Example", "id": 8, "crash_policy": "restart"}
     with Lab(2, namespaces=True, totem={"token": 1000, "ip_version": "ipv6"}, engines=engine) as lab:
         for node, entry in zip(lab, lab.nodelist, strict=True):
             entry["ring0_addr"] = f"fd82::{node.number}"

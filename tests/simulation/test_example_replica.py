@@ -8,7 +8,7 @@ import pytest
 
 from corosyncsim.cluster import Cluster
 from corosyncsim.pytest_plugin import MakeCluster
-from docs.example_replica import Ledger
+from docs.examples.ledger import Ledger
 from tests.support.series import series
 
 NODES = (1, 2, 3)

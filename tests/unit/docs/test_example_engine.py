@@ -14,7 +14,7 @@ from coroipc.errors import Status
 from coroipc.layouts import status_response
 from coroipc.messages import status_of
 from corosyncd.engines.testing import Cluster
-from docs.example_engine import LINE_LIMIT, SAY, Example
+from docs.examples.engine import LINE_LIMIT, SAY, Example
 
 PAGE = Path(__file__).parents[3] / "docs/howto/engines.md"
 

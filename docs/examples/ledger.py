@@ -12,7 +12,7 @@ GROUP = "ledger"
 
 
 class Member(Protocol):
-    """What a replica needs of the simulator's client."""
+    """The part of the simulator's client that a replica uses."""
 
     place: tuple[int, int]
 
@@ -26,7 +26,7 @@ class Ledger:
     def __init__(self, replicas: int) -> None:
         self.entries: list[tuple[str, int]] = []
         self.acknowledged: list[str] = []
-        """This replica's own entries that a majority has."""
+        """This replica's entries that a majority has confirmed."""
         self._replicas = range(1, replicas + 1)
 
     @property

@@ -1,4 +1,4 @@
-"""A loadable engine: a line that one program says is written to the log of every node, in the same order everywhere.
+"""A loadable engine that writes each line that a client submits to every node's log, in the same order.
 
 docs/howto/engines.md walks through it.
 """
@@ -11,13 +11,13 @@ from typing import ClassVar
 from corosyncd.engines.api import HEADER_SIZE, Client, Description, Engine, Host, Status, status_response
 
 SAY = 0
-"""The one library request, and the one ring message: both have this number."""
+"""The id of the only request type, and of the only ring message type."""
 LINE_LIMIT = 1024
 _CALLER = struct.Struct("<Q")
 
 
 class Example(Engine):
-    """Service 8."""
+    """A replicated log of text lines."""
 
     description: ClassVar[Description] = Description(
         name="example",
@@ -30,12 +30,12 @@ class Example(Engine):
     )
 
     def __init__(self, host: Host, saved_state: bytes | None = None) -> None:
-        """No state to save: the callers have lost their connections, and with them their calls."""
+        """Start without state: a restart disconnects the clients, so no request is pending."""
         super().__init__(host, saved_state)
         self._callers: dict[int, Client] = {}
 
     def request(self, client: Client, request_id: int, body: bytes) -> None:
-        """Send the line round the ring; the answer comes when it has come back."""
+        """Multicast the line. The client gets its response when the line is delivered."""
         line = body[HEADER_SIZE:]
         if len(line) > LINE_LIMIT:
             self.host.respond(client, status_response(SAY, Status.TOO_BIG))
@@ -44,11 +44,11 @@ class Example(Engine):
         self.host.multicast(SAY, [_CALLER.pack(client.identifier), line])
 
     def client_gone(self, client: Client) -> None:
-        """Nobody waits for the answer any more; the line is on its way all the same."""
+        """Forget a disconnected client. Its line is still delivered."""
         self._callers.pop(client.identifier, None)
 
     def deliver(self, source: int, function: int, message: bytes) -> None:
-        """The same lines in the same order on every node. A message cut short raises struct.error: it is counted and dropped."""
+        """Log the line, and respond if its sender is local. A truncated message raises struct.error, and is dropped."""
         (caller,) = _CALLER.unpack_from(message, HEADER_SIZE)
         line = message[HEADER_SIZE + _CALLER.size :].decode("utf-8", "replace")
         self.host.logger.notice("line_delivered", node=source, message=f"node {source}: {line}")
