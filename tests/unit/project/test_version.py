@@ -9,9 +9,9 @@ ROOT = Path(__file__).parents[3]
 
 
 def test_the_changelog_starts_with_this_version_and_versions_only_rise():
-    headings = re.findall(r"^## (\d+)\.(\d+)\.(\d+)$", (ROOT / "CHANGELOG.md").read_text(), re.MULTILINE)
-    versions = [tuple(map(int, heading)) for heading in headings]
-    assert ".".join(headings[0]) == VERSION
+    headings = re.findall(r"^## ((\d+)\.(\d+)\.(\d+)(?:rc(\d+))?)$", (ROOT / "CHANGELOG.md").read_text(), re.MULTILINE)
+    versions = [tuple(float(part or "inf") for part in parts) for _, *parts in headings]  # A release follows its candidates.
+    assert headings[0][0] == VERSION
     assert versions == sorted(set(versions), reverse=True)
 
 
