@@ -1,4 +1,4 @@
-"""docs/reference/configuration_file.md: each typical mistake gets the message that the page says."""
+"""Each mistake in docs/reference/configuration_file.md, and in the longer list in tests/data, gets the listed message."""
 
 from __future__ import annotations
 
@@ -9,8 +9,10 @@ import pytest
 
 from tests.support.config_files import load_text
 
-PAGE = (Path(__file__).parents[3] / "docs/reference/configuration_file.md").read_text().partition("## Typical mistakes")[2]
-FILES = re.findall(r"^```(yaml)?\n(.*?)^```\n\n(.*?)(?:\n\n|\Z)", PAGE, re.MULTILINE | re.DOTALL)
+ROOT = Path(__file__).parents[3]
+PAGE = (ROOT / "docs/reference/configuration_file.md").read_text().partition("## Typical mistakes")[2]
+MORE = (ROOT / "tests/data/configuration_mistakes.md").read_text()
+FILES = re.findall(r"^```(yaml)?\n(.*?)^```\n\n(.*?)(?:\n\n|\Z)", f"{PAGE}\n{MORE}", re.MULTILINE | re.DOTALL)
 ROW = re.compile(r"^\| `(.+?)` \| (?:`(.+?)`|nothing) \| (.+) \|$", re.MULTILINE)
 MISTAKES = [
     (f"corosync.{language or 'conf'}", file, *row)
@@ -19,9 +21,9 @@ MISTAKES = [
 ]
 
 
-def test_the_page_has_thirty_mistakes() -> None:
-    assert [name for name, _, written, *_ in MISTAKES if not written] == ["corosync.yaml", "corosync.conf"]
-    assert len(MISTAKES) - 2 >= 30
+def test_the_tables_have_thirty_mistakes() -> None:
+    assert [name for name, _, written, *_ in MISTAKES if not written] == ["corosync.yaml", "corosync.yaml", "corosync.conf"]
+    assert len(MISTAKES) - 3 >= 30
 
 
 @pytest.mark.parametrize(("name", "file", "right", "written", "message"), MISTAKES)
