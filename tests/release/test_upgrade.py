@@ -63,7 +63,7 @@ class Replica:
 class LibraryReplica(Replica):
     """The dictionary of later tutorials, which uses ``libcpg.replication`` and prints every confirmed change."""
 
-    START = "asyncio.run(service.main(3, {create}))"
+    START = "import logging; logging.disable(logging.WARNING); asyncio.run(service.main(3, {create}))"
 
     def expect(self, prefix):
         while not (line := self._lines.get(timeout=DEADLINE)).startswith(prefix):
