@@ -1,7 +1,7 @@
 """Applies the same random edits to a corosyncd ring, an upstream ring and a mixed ring, and compares them after each step.
 
 ``python -m tests.reconfigure.differential --steps 300 --seed 1``. What is not compared is listed under
-"Differences from Corosync" in docs/howto/reconfiguration.md.
+docs/reference/differences.md "Reloads".
 """
 
 import argparse
