@@ -29,7 +29,7 @@ unexport PYTHONDONTWRITEBYTECODE
 # List the targets that have a ## comment, then the names of the others.
 help:
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /\t/' | expand -t 15
-	@printf '\nSpecialised test runs, described in the Makefile and docs/internals/verification.md:\n'
+	@printf '\nSpecialised test runs, described in the Makefile:\n'
 	@grep -hE '^[a-z-]+:[^#]*$$' $(MAKEFILE_LIST) | cut -d: -f1 | grep -vx help | xargs | fmt -w 100
 
 setup: $(STAMP)  ## create .venv with the development dependencies

@@ -15,7 +15,7 @@ from sphinx.util import logging
 from sphinx.util.docutils import SphinxDirective
 
 from coroipc import errors
-from corosyncctl.__main__ import parser
+from corosyncctl.__main__ import COMMANDS, parser
 from corosyncd import TRANSPORTS
 from corosyncd.config import schema
 from corosyncd.config.kinds import Text
@@ -73,6 +73,18 @@ def _check_settings(_app: Sphinx, env: BuildEnvironment) -> None:
 def corosyncctl_parser() -> argparse.ArgumentParser:
     """Return the parser with every subcommand loaded."""
     return parser(None)
+
+
+class CommandSummary(SphinxDirective):
+    """A table of corosyncctl's commands, each linked to its section of the reference."""
+
+    def run(self) -> list[nodes.Node]:
+        self.env.note_dependency(inspect.getfile(parser))
+        rows = (f"| `{name}` | {summary} |" for name, (_, summary) in COMMANDS.items())
+        (table,) = self.parse_text_to_nodes("\n".join(["| Command | Purpose |", "|---|---|", *rows]))
+        for name in list(table.findall(nodes.literal)):  # sphinx-argparse's sections have ids, but no labels to refer to.
+            name.replace_self(nodes.reference("", "", name.deepcopy(), refid=f"corosyncctl-{name.astext()}"))
+        return [table]
 
 
 class Usage(SphinxDirective):
@@ -146,6 +158,7 @@ def setup(app: Sphinx) -> None:
     app.add_directive("settings", Settings)
     app.add_directive("members", Members)
     app.add_directive("errors", Errors)
+    app.add_directive("command-summary", CommandSummary)
     app.add_directive("usage", Usage)
     app.connect("doctree-read", _flatten_arguments, priority=100)  # Before the table of contents is collected.
     app.connect("env-updated", _check_settings)
