@@ -1,4 +1,4 @@
-# One node on this machine, for docs/start/tutorial.md. The folder must exist.
+# One node on this machine, for docs/start/tutorial.md. The directory must exist.
 totem: {version: 2, cluster_name: tutorial, transport: udpu}
 nodelist:
   node:
