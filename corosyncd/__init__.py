@@ -4,7 +4,7 @@ from corosyncd import moved  # noqa: F401 - registers the former module paths
 
 UPSTREAM_RELEASE = "3.1.7"
 """The release of Corosync whose formats, commands and behaviour this project has. Tools look at the first dotted number."""
-VERSION = "0.7.0"
+VERSION = "0.8.0"
 """The only place that states it: the wheels, the Debian package, the commands and the manual all read it from here."""
 TRANSPORTS = ("knet", "udpu", "udp")
 
