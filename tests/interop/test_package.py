@@ -12,9 +12,9 @@ from pathlib import Path
 
 import pytest
 
+from bench.pacemaker.hosts import SEED
 from corosynclab import wait_until
 from tests.interop.machine import NAME, Machine, debian, missing_programs
-from tests.interop.pacemaker import SEED
 
 pytestmark = [pytest.mark.interop, pytest.mark.extensive, pytest.mark.timeout(900)]
 
