@@ -1,1 +1,1 @@
-"""The main process's decisions, without I/O: routing, the sync round, the configuration map, the engines' life cycle."""
+"""The main process's logic, free of I/O: routing, synchronisation, the configuration map and the engines' life cycle."""

@@ -1,6 +1,6 @@
 """The executive's actions, which the driver runs in order.
 
-Those without fields are no tuples: empty tuples would all be equal.
+Actions without fields are dataclasses, because empty tuples would all compare equal.
 """
 
 from __future__ import annotations
@@ -13,10 +13,10 @@ from corosyncd.log.event import LogEvent
 
 
 class SpawnEngine(NamedTuple):
-    """Start (or restart) an engine's process; ``saved_state`` is what the previous process had saved.
+    """Start or restart an engine's process with the state that its previous process saved.
 
-    ``serves_later``: programs that connect now wait for the restarted engine's first sync round instead of getting TRY_AGAIN,
-    upon which some give up (Pacemaker does).
+    With ``serves_later``, new clients wait for the restarted engine's first sync round instead of getting TRY_AGAIN, which some
+    (such as Pacemaker) treat as fatal.
     """
 
     name: str
@@ -25,30 +25,30 @@ class SpawnEngine(NamedTuple):
 
 
 class KillEngine(NamedTuple):
-    """End an engine's process at once: it made no progress, or broke the protocol of its link."""
+    """Kill an engine's process because it has stalled or violated the engine link protocol."""
 
     name: str
     reason: str
 
 
 class DisableEngine(NamedTuple):
-    """An engine will not be restarted: close its socket, so that clients get an error instead of waiting."""
+    """Close the socket of an engine that will not be restarted, so that clients get an error instead of waiting."""
 
     name: str
 
 
 @dataclass(frozen=True, slots=True)
 class StartRing:
-    """Every engine is ready: the ring may start."""
+    """Start the ring, now that every engine is ready."""
 
 
 @dataclass(frozen=True, slots=True)
 class Ready:
-    """A synchronisation was completed: tell the init system (each time, as upstream does)."""
+    """Notify the init system that a synchronisation has completed. Like upstream, the daemon does so every time."""
 
 
 class Exit(NamedTuple):
-    """End this process with a status; the ring was left already where that was possible."""
+    """Exit with the given status. The node has already left the ring if it could."""
 
     status: int
     reason: str
@@ -56,23 +56,23 @@ class Exit(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class ReloadConfiguration:
-    """Read the configuration file again in a helper and answer with ``Executive.configuration_read``."""
+    """Reread the configuration file in a helper process, then call ``Executive.configuration_read``."""
 
 
 @dataclass(frozen=True, slots=True)
 class ReopenLogs:
-    """Close and open the log files."""
+    """Reopen the log files."""
 
 
 class SettingsChanged(NamedTuple):
-    """A configuration was taken over, or a program has changed a key: log and run the ring by these settings from now on."""
+    """Apply the logging and ring settings after a reload, or after a client has changed a key."""
 
     keys: tuple[tuple[str, Value], ...]
     """All keys below ``totem.`` and ``logging.``, and the quorum device's model."""
 
 
 class StoreExpectedVotes(NamedTuple):
-    """The highest expected votes ever seen have risen (expected_votes_tracking): keep them for the next start."""
+    """Persist a new highest value of expected votes (expected_votes_tracking) for the next start."""
 
     expected_votes: int
 

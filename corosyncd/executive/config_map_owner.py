@@ -1,7 +1,7 @@
-"""The owner of the configuration map: changes go through here, to every engine that tracks them.
+"""The owner of the configuration map, which applies every change and forwards it to the engines that track the key.
 
-A client's change is answered when every other engine that tracks it has confirmed it (docs/internals/architecture.md "Who owns
-the map").
+A client gets its reply once every other engine that tracks the key has confirmed the change (docs/internals/architecture.md "Who
+owns the map").
 """
 
 from __future__ import annotations
@@ -17,25 +17,25 @@ from corosyncd.icmap.values import NO_VALUE, Value
 from corosyncd.link.messages import SNAPSHOT_GOES_ON, KeysChanged, KeysResult
 
 SNAPSHOT_BYTES: Final = 256 * 1024
-"""Names and values in one message of a snapshot: well below the largest frame of a link."""
+"""Bytes of names and values per snapshot message; well below an engine link's maximum frame size."""
 
 
 class ConfigMapOwner:
-    """Applies changes to the map in order, tells the engines, and remembers who waits for what."""
+    """Applies changes to the map in order, notifies the engines and tracks outstanding confirmations."""
 
     def __init__(
         self, space: ConfigMap, engines: Callable[[], Iterable[EngineState]], changed: Callable[[list[KeyChange]], None]
     ):
-        """``changed`` is told every applied change: the executive acts on some keys itself."""
+        """``changed`` is called with every applied change, because the executive acts on some keys itself."""
         self.space = space
         self._engines = engines
         self._changed = changed
         self._pending: dict[int, tuple[EngineState, KeysResult, set[str]]] = {}
-        """By the number of the confirmation: who gets which answer, once these engines have confirmed."""
+        """By confirmation number: the requester, its reply, and the engines that have yet to confirm."""
         self._next_confirm = 1
 
     def publish(self, pairs: Iterable[tuple[str, Value]]) -> None:
-        """Set keys on the daemon's own behalf: read-only rules do not apply, nobody waits."""
+        """Set keys on the daemon's own behalf, bypassing read-only rules and without waiting for confirmation."""
         self._spread([self.space.set(name, value, client=False)[1] for name, value in pairs], 0)
 
     def remove(self, names: Iterable[str]) -> None:
@@ -43,7 +43,7 @@ class ConfigMapOwner:
         self._spread([self.space.delete(name, client=False)[1] for name in names], 0)
 
     def change(self, requester: EngineState, token: int | None, operations: Iterable[KeyOperation]) -> None:
-        """An engine wants keys changed; without a token it does not wait."""
+        """Apply an engine's key operations. The engine gets a reply only if it supplied a token."""
         statuses: list[int] = []
         changes: list[KeyChange | None] = []
         for kind, name, value, step, client in operations:
@@ -66,7 +66,7 @@ class ConfigMapOwner:
         self._answer(confirm)
 
     def confirmed(self, engine: EngineState, confirm: int) -> None:
-        """An engine has applied the changes of that number."""
+        """Record that an engine has applied the changes with this confirmation number."""
         if confirm in self._pending:
             self._pending[confirm][2].discard(engine.name)
             self._answer(confirm)
@@ -78,11 +78,11 @@ class ConfigMapOwner:
             requester.send(answer)
 
     def waits_for(self, engine: EngineState) -> bool:
-        """Whether a change is not answered before this engine has confirmed it."""
+        """Return whether a pending change awaits this engine's confirmation."""
         return any(engine.name in waiting for _requester, _answer, waiting in self._pending.values())
 
     def engine_gone(self, engine: EngineState) -> None:
-        """Remove a dead engine from all waits, as confirmer and as requester."""
+        """Drop a dead engine's own requests, and stop waiting for its confirmations."""
         for confirm, (requester, _answer, _waiting) in list(self._pending.items()):
             if requester is engine:
                 del self._pending[confirm]
@@ -90,7 +90,7 @@ class ConfigMapOwner:
                 self.confirmed(engine, confirm)
 
     def snapshot(self, engine: EngineState) -> None:
-        """Tell a new engine every key of its prefixes."""
+        """Send a newly started engine all keys under the prefixes that it tracks."""
         changes: list[KeyChange] = []
         size = 0
         for prefix in engine.tracked:
@@ -103,7 +103,7 @@ class ConfigMapOwner:
         engine.send(KeysChanged(0, changes))
 
     def _spread(self, outcomes: list[KeyChange | None], confirm: int, requester: EngineState | None = None) -> set[str]:
-        """Tell the engines; return those that have to confirm. The ``requester`` need not: its answer follows on its link."""
+        """Notify the engines and return those that must confirm. The requester is exempt: its reply follows the changes."""
         changes = [change for change in outcomes if change is not None]
         waiting: set[str] = set()
         if not changes:

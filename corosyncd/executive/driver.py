@@ -29,13 +29,13 @@ if TYPE_CHECKING:
     from corosyncd.executive.key_change import KeyChange
 
 DRY_LIMIT: Final = 64
-"""Reads after which an expired timer is handled even though datagrams keep arriving."""
+"""Maximum number of reads before an expired timer is handled even though datagrams keep arriving."""
 FEW_FRAMES: Final = 2
 """A token visit with at most this many frames is delivered locally before it is sent."""
 
 
 class Driver:
-    """Runs one node. Each public method handles one kind of input, and everything that follows from it."""
+    """Runs one node. Each public method handles one kind of input and all the work that it triggers."""
 
     def __init__(self, ring: DrivenRing, user: RingUser, io: NodeIO, key_change: KeyChange | None = None) -> None:
         """Datagrams stay in the sockets until ``start_ring``."""
@@ -50,18 +50,18 @@ class Driver:
             key_change.on_complete = self.prepare_exit_notice
 
     def start_ring(self, now: float) -> None:
-        """Begin to look for other nodes; the caller schedules ``timer_expired``."""
+        """Start looking for other nodes. The caller must schedule ``timer_expired``."""
         self.started = True
         self._ring.start(now)
 
     def datagrams_ready(self, now: float) -> None:
-        """Handle waiting datagrams. Engines are polled first, so that their messages leave with a token that has arrived."""
+        """Handle waiting datagrams. Engines are polled first, so that their messages can be sent on this token visit."""
         polled = self._io.poll_engines(now)
         self._receive(now)
         if self._drain_ring(now) or polled or self._user.watches_ring:
             self._run_user(now)
         else:
-            self._arm(now)  # Only the token has passed.
+            self._arm(now)  # Only a token was forwarded.
 
     def ring_ready(self, now: float) -> None:
         """Continue with work that the ring had deferred."""
@@ -80,7 +80,7 @@ class Driver:
             self._user.handle_timer(now)
         if self.started and self._io.transport_timer() <= now:
             self._io.handle_transport_timer(now)
-            if self._key_change is not None:  # knet's heartbeat tick is precise enough for it.
+            if self._key_change is not None:  # knet's heartbeat timer is frequent enough to drive it.
                 self._key_change.handle_timer(now)
         self.step(now)
 
@@ -90,7 +90,7 @@ class Driver:
         self.step(now)
 
     def step(self, now: float) -> None:
-        """Carry out whatever the ring and its user have pending; call it after giving either of them any other input."""
+        """Carry out the pending work of the ring and its user. Call this after giving either of them any other input."""
         self._drain_ring(now)
         self._run_user(now)
 
@@ -107,14 +107,14 @@ class Driver:
         return bool(received)
 
     def _read_dry(self, now: float) -> None:
-        """Waiting datagrams come before an expired timer: they may hold the token that it is waiting for."""
+        """Drain the sockets before handling an expired timer, since the awaited token may already have arrived."""
         for _ in range(DRY_LIMIT):
             if not self._receive(now):
                 break
             self.step(now)
 
     def _drain_ring(self, now: float) -> bool:
-        """Carry out the ring's outputs; returns whether there were any besides a token."""
+        """Carry out the ring's outputs, and return whether there were any besides a token."""
         any_output = False
         while outputs := self._ring.outputs():
             first, last = outputs[0], outputs[-1]
@@ -163,7 +163,7 @@ class Driver:
         if isinstance(output, Configuration):
             self._user.configuration(output, now)
             if output.kind is ConfigurationKind.REGULAR:
-                self.prepare_exit_notice()  # It depends on the members.
+                self.prepare_exit_notice()  # The notice depends on the membership.
         elif isinstance(output, StoreRingSequence):
             self.prepare_exit_notice()
 

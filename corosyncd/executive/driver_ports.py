@@ -39,28 +39,28 @@ class NodeIO(Protocol):
     """The network, the engines' processes, storage and timers: real or simulated."""
 
     def receive(self) -> list[tuple[bytes, int, int]]:
-        """Read a batch of (train, segment size, source node)."""
+        """Read a batch of datagram trains as (data, segment size, source node)."""
 
     def send(self, frames: list[bytes], target: int, token: bytes | None) -> None:
         """Send frames to every peer, followed by a token to ``target``."""
 
     def transport_timer(self) -> float:
-        """When ``handle_transport_timer`` is due."""
+        """Return the time at which ``handle_transport_timer`` is due."""
 
     def handle_transport_timer(self, now: float) -> None:
         """Let the transport send its heartbeats and probes."""
 
     def poll_engines(self, now: float) -> bool:
-        """Pass on what engines have written without a wake-up; returns whether there was anything."""
+        """Process messages that engines have written without a wake-up, and return whether there were any."""
 
     def run_actions(self, now: float) -> None:
-        """Carry out what the ring's user has pending."""
+        """Carry out the pending actions of the ring's user."""
 
     def ring_event(self, output: Output, now: float) -> None:
         """Store or log an output that is neither a frame nor a delivery."""
 
     def prepare_exit_notice(self, frame: bytes) -> None:
-        """Keep this frame ready to be sent if the daemon dies; an empty one withdraws it."""
+        """Prepare the frame to be sent if the daemon dies. An empty frame cancels the notice."""
 
     def arm(self, ring_due: float, due: float, now: float) -> None:
         """Schedule ``ring_ready`` if ``ring_due`` has passed, and ``timer_expired`` for the earliest other deadline."""

@@ -1,4 +1,4 @@
-"""A round in this node: what ``Sync`` asks of the engines. See docs/internals/architecture.md "A round of synchronisation"."""
+"""The engines' side of a synchronisation round. See docs/internals/architecture.md "A round of synchronisation"."""
 
 from __future__ import annotations
 
@@ -12,28 +12,28 @@ from corosyncd.totem.events import Configuration, Group, Queue, RingId
 
 
 class EngineRound:
-    """The ``Port`` of ``sync``, and the admission of clients' requests around a round."""
+    """Implements ``sync.Port``, and suspends the admission of client requests during a round."""
 
     def __init__(self, state: ExecutiveState, router: Router, token_timeout: float) -> None:
-        """``token_timeout`` in seconds; see ``OverdueRound``."""
+        """``token_timeout`` is in seconds; see ``OverdueRound``."""
         self._state = state
         self._router = router
         self.sync = Sync(self)
         self.overdue = OverdueRound(self.sync, token_timeout, state.logger)
         self.has_served = False
-        """Whether a round was ever completed: since then clients connect."""
+        """Whether any round has completed, and clients can therefore connect."""
         self.reform = False
-        """An engine died whose data went out in this round: the ring is to be formed once more after the next one."""
+        """Whether to re-form the ring after the next completed round, because an engine died after sending its sync data."""
         self._transitional: tuple[int, ...] = ()
-        """The members that have come from the same old ring as this node."""
+        """The members that came from the same previous ring as this node."""
         self._opening: set[str] = set()
-        """Engines that have not yet said that they admit requests again."""
+        """Engines that have not yet confirmed that they admit requests again."""
 
     def abandon(self, transitional: tuple[int, ...]) -> None:
-        """A transitional configuration ends the open round.
+        """Abort the current round on a transitional configuration, and drop its unsent messages.
 
-        Its unsent messages are dropped. The ring has dropped those that it had when the configuration was installed; the last
-        deliveries before it may have produced more.
+        The ring dropped those that were queued when it installed the configuration, but the last deliveries may have produced
+        more.
         """
         self._state.ring.withdraw(BARRIER_TAG)
         for service in self._router.services:
@@ -42,18 +42,18 @@ class EngineRound:
         self._transitional = transitional
 
     def start(self, change: Configuration) -> None:
-        """A regular configuration begins a round."""
+        """Start a round for a regular configuration."""
         local = [engine.service_id for engine in self._state.engines.values() if engine.synchronised]
         self.sync.start(change.members, change.ring_id, local)
 
     def tell_configuration(self, engine: EngineState) -> None:
-        """The configuration of the present round; an engine that serves clients owes ``AdmissionClosed``."""
+        """Send an engine the current round's configuration. An engine that serves clients must reply ``AdmissionClosed``."""
         engine.send(ConfigurationChanged(self._transitional, self.sync.members))
         if engine.admits_clients:
             engine.expect_reply(self._state.now)
 
     def admission_closed(self, engine: EngineState, ring_id: RingId) -> None:
-        """An engine admits no more requests. After the last one, SERVICE_BUILD goes out."""
+        """Record that an engine has stopped admitting requests. Once all have, SERVICE_BUILD is sent."""
         state = self._state
         engine.admission_ring = ring_id
         engine.made_progress(state.now)
@@ -62,14 +62,14 @@ class EngineRound:
             self.sync.admission_closed(ring_id)
 
     def admission_opened(self, engine: EngineState) -> None:
-        """An engine serves clients, or has died. After the last one, notify the init system."""
+        """Record that an engine has resumed serving clients or has died. After the last engine, notify the init system."""
         if engine.name in self._opening:
             self._opening.discard(engine.name)
             if not self._opening:
                 self._state.act(Ready())
 
     def waits_for(self, engine: EngineState) -> bool:
-        """Whether the round, or its end, cannot go on before this engine has answered."""
+        """Return whether the round is blocked on a reply from this engine."""
         closing = self.sync.phase is Phase.CLOSING_ADMISSION and engine.admits_clients
         return (
             (closing and engine.admission_ring != self._state.ring_id)
@@ -77,7 +77,7 @@ class EngineRound:
             or self.sync.waits_for(engine.service_id)
         )
 
-    # What ``sync`` asks for.
+    # The ``sync.Port`` interface.
 
     def send_sync(self, message: bytes) -> None:
         self._state.ring.submit(Group.SYNC, [message], Queue.SYNC, tag=BARRIER_TAG)
@@ -112,8 +112,9 @@ class EngineRound:
                 engine.send(SyncAbort())
 
     def round_ended(self) -> None:
-        """What comes behind the last barrier waits until this node's engines have activated: no client is told a message of the
-        new ring by one engine while another still tells of the old one.
+        """Hold back messages that follow the last barrier until all local engines have activated.
+
+        Otherwise one engine could deliver a message from the new ring while another still reports the old membership.
         """
         self._router.hold()
         self._state.ring.synchronization_complete()

@@ -14,42 +14,42 @@ from corosyncd.totem.events import NO_RING, RingId
 from corosyncd.totem.packing import ROUND_TAG
 
 DEATH_LIMIT: Final = 3
-"""Deaths of one engine within ``DEATH_WINDOW`` (supervision) that disable it or stop the node; refused clients do not count."""
+"""The number of deaths within ``DEATH_WINDOW`` that disables an engine or stops the node. Banned clients' crashes are exempt."""
 SYNC_TAG: Final = ROUND_TAG
-"""Tags of queued messages: a service id for ordinary ones, this plus the service id for those of a round."""
+"""Tag base for sync messages, to which the service id is added. Ordinary messages are tagged with the service id alone."""
 BARRIER_TAG: Final = SYNC_TAG + 64
 _deliver: Final = maker(Deliver)
 
 
 class Phase(Enum):
-    """The life of an engine's process."""
+    """The life cycle of an engine's process."""
 
     ABSENT = auto()
-    """Not started yet, or dead and not started again."""
+    """Not yet started, or dead and not yet restarted."""
     STARTING = auto()
-    """Its process was requested; no message has come from it yet."""
+    """The process has been requested but has not sent a message yet."""
     GREETED = auto()
-    """It has sent HELLO but not READY; key changes go to it already."""
+    """The engine has sent HELLO but not READY. It already receives key changes."""
     RUNNING = auto()
     STOPPING = auto()
     STOPPED = auto()
-    """It has closed its clients and handed over its last messages."""
+    """The engine has disconnected its clients and submitted its last messages."""
     DISABLED = auto()
-    """It kept failing, and the node continues without it."""
+    """The engine kept failing, and the node continues without it."""
 
 
 @dataclass(slots=True, eq=False)
 class EngineState:
-    """One engine. The counters ``rx`` and ``tx`` are by ring message function."""
+    """The state of one engine. The counters ``rx`` and ``tx`` are indexed by ring message function."""
 
     name: str
     crash_policy: str = "restart"
-    """"restart" starts the engine again, "leave" stops the node."""
+    """What to do when the engine dies: "restart" restarts it, "leave" stops the node."""
     phase: Phase = Phase.ABSENT
     service_id: int = -1
     load_name: str = ""
     title: str = ""
-    """What the log calls it, which is its name until it has said HELLO."""
+    """The engine's name in the log. Equal to ``name`` until the engine has sent HELLO."""
     functions: int = 0
     requests: int = 0
     synchronised: bool = False
@@ -57,23 +57,23 @@ class EngineState:
     tracked: tuple[str, ...] = ()
     orders: dict[int, int] = field(default_factory=dict)
     pending_messages: list[tuple[RingId, ToEngine]] = field(default_factory=list)
-    """For the link, in order, each with the ring id as this node saw it then; the driver takes them after each step."""
+    """Messages for the engine link, each with the ring id at the time it was queued. The driver takes them after each step."""
     ring_id: RingId = NO_RING
     credit_granted: int = 0
     credit_taken: int = 0
     outstanding: deque[tuple[list[RingMessage], int]] = field(default_factory=deque)
-    """Unconfirmed batches, each with its bytes. The restarted engine gets them again."""
+    """Unconfirmed batches with their sizes in bytes. They are redelivered after a restart."""
     outstanding_bytes: int = 0
     admission_ring: RingId = NO_RING
-    """The ring for which it admits no requests."""
+    """The ring for which the engine has stopped admitting requests."""
     waiting_since: float | None = None
-    """When its oldest unconfirmed work was sent; None when nothing is unconfirmed."""
+    """When the oldest unconfirmed work was sent to the engine, or None if everything is confirmed."""
     ping_sent_at: float | None = None
-    """When ALIVE was sent; None when it has answered."""
+    """When the unanswered ALIVE was sent, or None if there is none."""
     ping_due: float = 0.0
-    """When it is pinged even if it is idle."""
+    """When the engine is next pinged, even if it is idle."""
     ready_by: float | None = None
-    """The time by which its new process must be ready; None when it is."""
+    """The deadline for a new process to become ready, or None once it is ready."""
     cpu_time: float | None = None
     """CPU seconds used at the last check, if the engine was runnable but had not replied."""
     deaths: deque[float] = field(default_factory=lambda: deque(maxlen=DEATH_LIMIT))
@@ -82,30 +82,30 @@ class EngineState:
     rx: list[int] = field(default_factory=list)
     tx: list[int] = field(default_factory=list)
     published: dict[str, Value] = field(default_factory=dict)
-    """The keys of these counters as the map shows them."""
+    """The ``rx`` and ``tx`` keys as last published in the map."""
     sync_data_sent: bool = False
-    """Whether it sent sync data in the open round: if it dies now, another round is needed."""
+    """Whether the engine has sent sync data in the current round. If so, its death requires another round."""
 
     def __post_init__(self) -> None:
         self.title = self.name
 
     @property
     def running(self) -> bool:
-        """Whether it takes part: deliveries, key changes and sync steps go to it."""
+        """Whether the engine receives deliveries, key changes and sync steps."""
         return self.phase is Phase.RUNNING or self.phase is Phase.STOPPING
 
     @property
     def listening(self) -> bool:
-        """Whether key changes go to it."""
+        """Whether the engine receives key changes."""
         return self.phase is Phase.GREETED or self.running
 
     @property
     def admits_clients(self) -> bool:
-        """Whether a round waits for it to stop admitting requests: it serves programs, or has a sync step of its own."""
+        """Whether a round waits for the engine to stop admitting requests: true if it serves clients or has a sync step."""
         return bool(self.requests) or self.synchronised
 
     def describe(self, hello: Hello) -> None:
-        """Take over what an engine says of itself. Raises ValueError for impossible numbers."""
+        """Store the description from an engine's HELLO. Raises ValueError if a number is out of range."""
         if not 0 <= hello.service_id <= 63 or not 0 <= hello.functions <= 64:
             raise ValueError(f"service id {hello.service_id} (0 to 63) or {hello.functions} functions (0 to 64)")
         self.service_id = hello.service_id
@@ -122,15 +122,15 @@ class EngineState:
             self.tx = [0] * hello.functions
 
     def tracks(self, key: str) -> bool:
-        """Whether it tracks that key."""
+        """Return whether the engine tracks this key."""
         return key.startswith(self.tracked)
 
     def send(self, message: ToEngine) -> None:
-        """Queue one message for its link."""
+        """Queue a message for the engine link."""
         self.pending_messages.append((self.ring_id, message))
 
     def deliver(self, batch: list[RingMessage], now: float) -> None:
-        """Queue deliveries on the engine's link, to be confirmed by ``Consumed``; an absent engine gets them when it is back."""
+        """Queue a batch of ring messages until ``Consumed`` confirms it. An absent engine gets it after its restart."""
         if self.phase is Phase.DISABLED:
             return
         size = sum(len(body) for _source, _function, body in batch)
@@ -141,12 +141,12 @@ class EngineState:
             self.send(_deliver((batch,)))
 
     def expect_reply(self, now: float) -> None:
-        """An answer is expected from it, soon."""
+        """Start the reply timeout, unless it is already running."""
         if self.waiting_since is None:
             self.waiting_since = now
 
     def made_progress(self, now: float) -> None:
-        """It has answered; deliveries may still be unconfirmed."""
+        """Record a reply. The timeout restarts if deliveries are still unconfirmed."""
         self.waiting_since = now if self.outstanding_bytes else None
 
     def extend_deadlines(self, seconds: float, now: float) -> None:
@@ -159,7 +159,7 @@ class EngineState:
             self.ready_by += seconds
 
     def consumed(self, size: int, now: float) -> None:
-        """The engine has worked off that many bytes of deliveries, in order."""
+        """Record that the engine has processed the oldest ``size`` bytes of deliveries."""
         self.waiting_since = now if self.outstanding_bytes > size else None
         self.outstanding_bytes = max(0, self.outstanding_bytes - size)
         while self.outstanding and size >= self.outstanding[0][1]:
@@ -169,9 +169,9 @@ class EngineState:
             self.outstanding[0] = (batch, total - size)
 
     def reset_link(self) -> list[RingMessage]:
-        """Forget what was under way to a dead process; return the deliveries that the restarted engine gets again.
+        """Discard everything in flight to a dead process, and return the messages to redeliver after the restart.
 
-        The first unconfirmed batch may hold the message that killed it, so it is dropped.
+        The first unconfirmed batch is dropped, because it may contain the message that crashed the engine.
         """
         self.pending_messages.clear()
         batches = list(self.outstanding)[1:]

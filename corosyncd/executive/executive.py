@@ -1,9 +1,8 @@
-"""The main process's decisions, without I/O: events of the ring, the engines and the clock go in; actions and messages to them
-come out.
+"""The executive, a state machine that turns ring, engine and timer events into actions and messages for the engines.
 
-The driver feeds ring outputs (``configuration``, ``deliver``), frames of engines (``receive``) and the time; after each step it
-takes ``actions()`` and every engine's ``pending_messages``. See docs/internals/architecture.md "The boundary between executive
-and engine" and "Failure recovery".
+The driver supplies the ring's outputs (``configuration``, ``deliver``), the engines' frames (``receive``) and the time. After
+each step it collects ``actions()`` and every engine's ``pending_messages``. See docs/internals/architecture.md "The boundary
+between executive and engine" and "Failure recovery".
 """
 
 from __future__ import annotations
@@ -37,12 +36,12 @@ from corosyncd.totem.events import Configuration, ConfigurationKind, Group, Queu
 
 EXIT_SERVICE_REFUSED: Final = 20
 SETTINGS: Final = ("totem.", "logging.", DEVICE_KEY)
-"""Keys that this process goes by from the moment that a program changes them."""
+"""Key prefixes whose changes take effect in this process immediately."""
 _MULTICAST: Final = messages.Multicast
 
 
 def refusal_text(load_name: str, reason: str) -> str:
-    """The line with which a start ends that an engine has refused."""
+    """Return the error message for an engine that refuses to start."""
     return f"Service engine '{load_name}' failed to load for reason '{reason}'"
 
 
@@ -60,7 +59,7 @@ class Executive:
         throttle_delay: float,
         token_timeout: float,
     ) -> None:
-        """``addresses``: how ``runtime.members.<id>.ip`` shows each configured node; ``engines`` in the order of loading."""
+        """``addresses`` supplies ``runtime.members.<id>.ip`` for each configured node. ``engines`` are in load order."""
         self.node_id = node_id
         self.state = state = ExecutiveState(ring, engines)
         self.engines = state.engines
@@ -83,17 +82,17 @@ class Executive:
         self._settings_changed = False
         self._ring_started = False
         self._unannounced: tuple[int, ...] = ()
-        """The last transitional configuration, until a safe message makes it of interest to the engines."""
+        """Members of the last transitional configuration. The engines are sent them only if a safe message requires it."""
 
     @property
     def ring_id(self) -> RingId:
-        """The last regular configuration's."""
+        """The ring id of the last regular configuration."""
         return self.state.ring_id
 
-    # The ring's events.
+    # Ring events.
 
     def configuration(self, change: Configuration, now: float) -> None:
-        """A configuration was installed by the ring."""
+        """Handle a configuration that the ring has installed."""
         state = self.state
         state.now = now
         self.router.release(now)
@@ -107,12 +106,12 @@ class Executive:
         for engine in self.engines.values():
             engine.ring_id = change.ring_id
             engine.sync_data_sent = False
-        self._snapshots.forget()  # A client that is told of the new ring must not read counters from before it.
+        self._snapshots.forget()  # Clients that see the new ring must not read older counters.
         self.keys.publish(self.members.joined(change.joined))
         self.round.start(change)
 
     def deliver(self, delivered: Sequence[tuple[int, Group, bytes]], now: float) -> None:
-        """Messages in total order."""
+        """Route delivered messages, which arrive in total order."""
         self.state.now = now
         router, engines = self.router, Group.ENGINES
         for source, group, body in delivered:
@@ -144,11 +143,11 @@ class Executive:
 
     @property
     def watches_ring(self) -> bool:
-        """Whether ``ring_advanced`` has something to do even if a token brings nothing."""
+        """Whether ``ring_advanced`` must be called even after a token visit that delivers nothing."""
         return self.flow_control.credit_out or bool(self.orders.waiting) or self.supervision.leaving
 
     def ring_advanced(self, now: float) -> None:
-        """The ring has worked: there may be credit, orders that are confirmed by now, and no more final messages."""
+        """React to the ring's progress: release confirmed control messages, grant credit and advance a shutdown."""
         self.state.now = now
         if self.orders.waiting:
             self.orders.ring_advanced()
@@ -160,20 +159,20 @@ class Executive:
         """Whether a synchronization round is running, or none has completed yet."""
         return self.sync.in_process
 
-    # The clock, the operator, and the driver.
+    # Timers, operator requests and driver hooks.
 
     def start(self, now: float) -> None:
-        """Ask for every engine's process."""
+        """Request a process for every engine."""
         self.state.now = now
         self._next_counters = now + published_keys.COUNTER_PERIOD
         self.supervision.start(now)
 
     def next_timer(self) -> float:
-        """When ``handle_timer`` wants to be called."""
+        """Return the time at which ``handle_timer`` is due."""
         return min(self._next_counters, self.supervision.next_timer())
 
     def handle_timer(self, now: float) -> None:
-        """The time has come for counters, or for a decision about a silent engine."""
+        """Publish the counters if they are due, and check for unresponsive engines."""
         self.state.now = now
         if now >= self._next_counters:
             self._next_counters = now + published_keys.COUNTER_PERIOD
@@ -182,26 +181,26 @@ class Executive:
         self.supervision.handle_timer(now)
 
     def shutdown(self, reason: str, now: float, status: int = 0) -> None:
-        """Stop in order: the engines, their final messages, the ring."""
+        """Shut down cleanly: stop the engines, send their final messages, then leave the ring."""
         self.state.now = now
         self.supervision.shutdown(reason, status)
 
     def request_reload(self, now: float) -> None:
-        """The operator asks this node for what ``corosync-cfgtool -R`` does; a request that comes too early waits."""
+        """Request a cluster-wide reload, like ``corosync-cfgtool -R``. It is deferred until the node can send it."""
         self.state.now = now
         self.reloads.requested = True
         self.reloads.forward_request(in_sync=self.sync.in_process)
 
     def configuration_read(self, status: int, now: float) -> None:
-        """The answer to a ReloadConfiguration action."""
+        """Report the result of a ReloadConfiguration action."""
         self.state.now = now
         self.reloads.done(status)
 
     def apply_configuration(self, keys: Sequence[tuple[str, Value]], now: float) -> None:
-        """A configuration file was read again, without an error: take it over whole."""
+        """Apply all keys of a configuration file that was reloaded successfully."""
         self.state.now = now
         self.reloads.apply(keys)
-        self._settings_changed = True  # also where no key has: the number of nodes counts too
+        self._settings_changed = True  # Even if no key changed: the node count matters too.
 
     def set_token_timeout(self, seconds: float) -> None:
         """Update the deadlines that derive from the token timeout."""
@@ -209,11 +208,11 @@ class Executive:
         self.round.overdue.set_token_timeout(seconds)
 
     def on_clear(self, group: str, clear: Callable[[], None]) -> None:
-        """What resets the counters of a group: totem, knet (the transport's) or schedmiss."""
+        """Register the function that resets a group of counters: totem, knet (the transport) or schedmiss."""
         self._clear[group] = clear
 
     def actions(self) -> list[Action]:
-        """What the driver has to do, in order; taken once. However many settings have changed, they are applied once."""
+        """Return and clear the pending actions, in order. Changed settings are coalesced into one action."""
         state = self.state
         if self._settings_changed:
             self._settings_changed = False
@@ -224,17 +223,17 @@ class Executive:
     # Engines.
 
     def engine_died(self, name: str, reason: str, now: float, by_client: bool = False) -> None:
-        """An engine's process has ended or its link is broken; ``by_client``: see ``Supervision.died``."""
+        """Handle the death of an engine's process or engine link. For ``by_client``, see ``Supervision.died``."""
         self.state.now = now
         self.router.flush(now)
         self.supervision.died(self.engines[name], reason, by_client)
 
     def receive(self, name: str, frame: Frame, now: float) -> None:
-        """Handle one frame of an engine's link. Raises ValueError for what no engine says: the driver then kills the engine."""
+        """Handle one frame from an engine. Raises ValueError on a protocol violation, and the driver then kills the engine."""
         self.state.now = now
         engine = self.engines[name]
         for message in frame.messages:
-            if type(message) is _MULTICAST:  # Nearly all are, and a pattern costs more.
+            if type(message) is _MULTICAST:  # The common case; ``match`` is slower.
                 self._multicast(engine, frame.ring_id, message[0], message[1])
             else:
                 self._handle(engine, message, frame.ring_id)
@@ -244,7 +243,7 @@ class Executive:
         match message:
             case messages.Consumed(size):
                 engine.consumed(size, state.now)
-                if state.ring.token_delay:  # Work that is done can only end a delay.
+                if state.ring.token_delay:  # Progress can only end a delay, never start one.
                     self.flow_control.throttle()
             case messages.KeysConfirmed(confirm):
                 self.keys.confirmed(engine, confirm)
@@ -266,7 +265,7 @@ class Executive:
                     self.reloads.forward_request(in_sync=self.sync.in_process)
             case messages.SetQuorate(quorate, members):
                 if ring_id == state.ring_id:
-                    # From here on the wait is the quorum engine's, until it has confirmed.
+                    # From now on the executive waits for the quorum engine's confirmation, not for this engine.
                     engine.made_progress(state.now)
                     self._quorum_handshake.decided(engine, ring_id, quorate, members, state.running())
             case messages.SetMajority(votes, needed):
@@ -276,7 +275,7 @@ class Executive:
             case messages.SaveState(saved):
                 engine.saved_state = saved
             case messages.ConnectionChanged(added, values):
-                self._snapshots.forget()  # A client must find its own connection, and none that it saw close.
+                self._snapshots.forget()  # A client must see its own connection, and no closed ones.
                 self._connections.changed(engine, added, values)
             case messages.RequestStatistics(token):
                 self._snapshots.request(engine, token, state.now)
@@ -352,11 +351,11 @@ class Executive:
                 clear()
 
     def _waits_for(self, engine: EngineState) -> bool:
-        """Whether a reply of the engine is awaited that may rightly take long."""
+        """Return whether the executive awaits a reply from this engine that may legitimately be slow."""
         return any(part.waits_for(engine) for part in (self.round, self._quorum_handshake, self.keys, self._snapshots))
 
     def _engine_gone(self, engine: EngineState) -> None:
-        """Nobody waits for a dead engine, and it waits for nobody."""
+        """Cancel a dead engine's requests and every wait for its replies."""
         self.keys.engine_gone(engine)
         self.round.admission_opened(engine)
         self._snapshots.engine_gone(engine, self.state.now)

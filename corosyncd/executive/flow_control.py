@@ -1,6 +1,6 @@
-"""How the ring and the engines slow each other down: docs/internals/architecture.md "Limits".
+"""Flow control between the ring and the engines. See docs/internals/architecture.md "Limits".
 
-Each engine has credit for what it sends, as far as the ring's queue has room. Engines that do not keep up delay the token.
+An engine is granted credit for sending while the ring's queue has room. An engine that falls behind delays the token.
 """
 
 from __future__ import annotations
@@ -13,36 +13,36 @@ from corosyncd.executive.state import ExecutiveState
 from corosyncd.link.messages import Credit
 
 CREDIT_LIMIT: Final = 2 * 1024 * 1024 + 256 * 1024
-"""Bytes of NORMAL messages that one engine may have waiting for the ring: two of the largest messages and room for small ones."""
+"""Maximum bytes of NORMAL messages that one engine may have queued: two of the largest messages, plus room for small ones."""
 CREDIT_QUANTUM: Final = 128 * 1024
-"""Credit is handed out in pieces of at least this size, so that it does not cost a link message a client message."""
+"""The smallest credit grant in bytes. It avoids one engine link message per client message."""
 OUTSTANDING_HIGH_MARK: Final = 8 * 1024 * 1024
-"""Delivered bytes that an engine has not worked off: past this the token is slowed down."""
+"""Bytes of unprocessed deliveries per engine above which the token is delayed."""
 
 
 def _is_short(engine: EngineState) -> bool:
-    """Whether it has spent enough for another piece of credit."""
+    """Return whether the engine has spent enough credit to qualify for another grant."""
     return engine.credit_granted - engine.credit_taken <= CREDIT_LIMIT - CREDIT_QUANTUM
 
 
 class FlowControl:
-    """The credit of all engines, and the token's delay."""
+    """Manages the engines' credit and the token delay."""
 
     def __init__(self, state: ExecutiveState, router: Router, throttle_delay: float) -> None:
         """``throttle_delay`` is the longest delay of a token in seconds (a quarter of token_retransmit)."""
         self.throttle_delay = throttle_delay
         self.credit_out = False
-        """Whether an engine has less credit than its limit, to be checked when the ring has sent."""
+        """Whether an engine qualifies for a grant, which is attempted after the ring has sent messages."""
         self._state = state
         self._router = router
 
     def spend(self, engine: EngineState, size: int) -> None:
-        """An engine has sent so many bytes of NORMAL messages."""
+        """Charge an engine for ``size`` bytes of NORMAL messages."""
         engine.credit_taken += size
         self.credit_out |= _is_short(engine)
 
     def grant(self, engine: EngineState) -> None:
-        """Hand out the credit that the ring's queue has room for."""
+        """Grant an engine as much credit as the ring's queue has room for."""
         unspent = engine.credit_granted - engine.credit_taken
         free = CREDIT_LIMIT - self._state.ring.queued_bytes(engine.service_id) - unspent
         if free >= CREDIT_QUANTUM:
@@ -50,7 +50,7 @@ class FlowControl:
             engine.send(Credit(free))
 
     def ring_advanced(self) -> None:
-        """Hand out credit for what has left the queue."""
+        """Grant credit for messages that have left the queue."""
         if self.credit_out:
             self.credit_out = False
             for engine in self._state.engines.values():
@@ -59,7 +59,7 @@ class FlowControl:
                     self.credit_out |= _is_short(engine)
 
     def throttle(self) -> None:
-        """Delay the token while an engine does not keep up."""
+        """Delay the token while any engine is falling behind."""
         behind = 0
         for engine in self._state.engines.values():
             behind = max(behind, engine.outstanding_bytes)

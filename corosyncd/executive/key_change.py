@@ -1,14 +1,14 @@
-"""The change of the ring's key while the ring runs: no packet is unreadable, and no node is left behind.
+"""Key rotation on a running ring, without undecryptable packets and without cutting off any node.
 
-Every node reads its file when the message of a reload is delivered. A corosyncd node then says on the ring which key it has read.
-It sends with the new one once all members have said the same. Until then the ring stays with the old key: a node that has another
-file, or reads it late, holds the change up and is not cut off.
+Every node reads its key file when the reload message is delivered. A corosyncd node then announces on the ring which key it has
+loaded, and switches to that key once all members have announced the same one. Until then the ring keeps the old key, so a node
+that has a different file or reads it late delays the rotation but stays connected.
 
-An upstream node sends with its new key behind its own next message, whatever the others have, and drops the old one behind the
-message after that. Its first packet with the new key makes the others follow. This node's file is read by another process, which
-upstream nodes do not wait for. So the token waits here until the new key is loaded, for at most half the token timeout: without
-the token nobody gets to the next message. An upstream node that had the token earlier has switched already, so its heartbeats are
-answered late, once the key is loaded.
+An upstream node switches to its new key after its own next message, regardless of the other nodes, and drops the old key after
+the message that follows. Its first packet with the new key makes the other nodes switch too. Upstream nodes do not wait for the
+helper process that reads this node's file, so this node holds the token until the new key is loaded, for at most half the token
+timeout: without the token, no node can send its next message. An upstream node that had the token earlier has already switched,
+so its heartbeats are answered only once the key is loaded.
 
 Source: docs/protocol/knet.md §5.5, docs/protocol/services.md §6.4.
 """
@@ -30,13 +30,13 @@ from corosyncd.totem.events import Group, RingId
 from corosyncd.totem.ring import Ring
 
 LONGEST_WAIT: Final = 0.5
-"""Of the token timeout, that the token waits for the key."""
+"""The longest time that the token is held for the key to load, as a fraction of the token timeout."""
 USE, FORGET = 1, 2
-"""Phases: the new key opens packets here; the old one is not needed here any more."""
+"""Announced phases. USE: the sender can decrypt with the new key. FORGET: the sender no longer needs the old key."""
 
 
 class KeyChange:
-    """One node's part in it."""
+    """The local node's state in a key rotation."""
 
     def __init__(
         self,
@@ -47,7 +47,7 @@ class KeyChange:
         encryption: Encryption,
         log: Logger,
     ) -> None:
-        """``encryption`` is what ``knet`` uses, and ``random`` supplies salts. Nothing happens before a reload."""
+        """``encryption`` is the configuration that ``knet`` currently uses, and ``random`` supplies salts."""
         self.on_complete: Callable[[], None] = lambda: None
         self._clock = clock
         self._random = random
@@ -56,31 +56,31 @@ class KeyChange:
         self._knet = knet
         self._log = log
         self._marks = {knet.key: encryption.mark()}
-        """Of the keys that were loaded, by their numbers. The last one is the file's."""
+        """Fingerprints of the loaded keys, by key number. The highest number is the key in the file."""
         self._announced: CryptoPhase | None = None
-        """What this node has sent last, while a change is not complete."""
+        """This node's latest announcement, or None if no rotation is in progress."""
         self._announced_on: RingId | None = None
         self._said: dict[int, CryptoPhase] = {}
-        """What was delivered last of each node, on the present ring."""
+        """Each node's latest announcement on the current ring."""
         self._said_on: RingId | None = None
         self._late: list[int] = []
-        """Members that hold the change up, as the log has them."""
+        """The members last logged as delaying the rotation."""
         self._reloads = self._reloads_read = 0
-        """Messages delivered, and those of them that the last reading of the file came after."""
+        """The number of reload messages delivered, and the number covered by the latest read of the file."""
 
     @property
     def complete(self) -> bool:
-        """Whether packets are opened and sealed with one key alone, that of the file."""
+        """Whether the key in the file is the only one used for encryption and decryption."""
         return self._announced is None
 
-    # The file
+    # The key file.
 
     def reading_begins(self) -> None:
-        """The file is read now, for all reloads that were delivered so far."""
+        """Record that a read of the file is starting, which covers all reloads delivered so far."""
         self._reloads_read = self._reloads
 
     def file_read(self, encryption: Encryption | None) -> None:
-        """The file was read; None where it is refused. From now on its key opens packets, too."""
+        """Accept the file's key for decryption and announce it. ``encryption`` is None if the file was rejected."""
         if encryption is not None and encryption.mark() != self._marks[max(self._marks)]:
             mark = encryption.mark()
             self._marks[self._knet.add_key(encryption.crypto(self._random))] = mark
@@ -91,10 +91,10 @@ class KeyChange:
         if self._reloads_read == self._reloads:
             self._ring.release_token()
 
-    # The ring
+    # Ring messages.
 
     def delivered(self, source: int, function: int, message: bytes) -> None:
-        """A message of the cfg service, at its place in the total order."""
+        """Handle a message of the cfg service at its position in the total order."""
         if function == Function.RELOAD_CONFIG:
             self._reloads += 1
             self._ring.hold_token(self._clock() + self._ring.config.token * LONGEST_WAIT)
@@ -102,7 +102,7 @@ class KeyChange:
             try:
                 said = wire.decode(CryptoPhase, message)
             except struct.error:
-                return  # The engine complains.
+                return  # The cfg engine reports the error.
             if self._said_on != self._ring.ring_id:
                 self._said_on = self._ring.ring_id
                 self._said.clear()
@@ -114,7 +114,7 @@ class KeyChange:
         self._ring.submit(Group.ENGINES, [encode(said)])
 
     def _advance(self) -> None:
-        """Use the key that this node has said to have, and forget the old ones, as soon as the others allow it."""
+        """Switch to the announced key, and later drop the old keys, as soon as the other members are ready."""
         own = self._said.get(self._ring.node_id)
         if self._announced is None or own is None:
             return
@@ -134,16 +134,16 @@ class KeyChange:
         self._log.notice("key_changed")
 
     def _without(self, mark: bytes) -> list[int]:
-        """The members that may be unable to open what that key seals.
+        """Return the members that may be unable to decrypt packets encrypted with this key.
 
-        An upstream node does not say which key it has. It shows it by its packets, which the links go by.
+        An upstream node does not announce its key. knet infers it from the node's packets.
         """
         present = CryptoPhase(FORGET, self._marks[self._knet.key])
         said = {member: self._said.get(member, present).mark for member in self._ring.members}
         return [member for member, its_mark in said.items() if its_mark != mark]
 
     def handle_timer(self, now: float) -> None:
-        """While the change goes on: say again what another ring may not have heard, and tell the operator who is late."""
+        """During a rotation, repeat the announcement on a new ring, and log the members that are delaying it."""
         if self._announced is None or now < self._check_at:
             return
         self._check_at = now + self._ring.config.token

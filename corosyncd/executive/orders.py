@@ -1,10 +1,10 @@
-"""Messages that can stop a node or take its vote: an engine gets them once the ring has confirmed that a member sent them.
+"""Control messages, which can stop a node or remove its vote, and are withheld until the token confirms their sender.
 
-Where the ring is not encrypted, anybody on its network can send a frame in a member's name. A token that counts the frame proves
-that a member sent it (docs/protocol/totem.md §3.7). It comes one rotation later, for which other messages do not wait.
+On an unencrypted ring, any host on the network can forge a member's frame. A token that counts the frame proves that a member
+sent it (docs/protocol/totem.md §3.7). That takes one more rotation, which does not delay other messages.
 
-What has no proof when the ring changes is dropped. Its sender keeps its own copy until all members have the message, and by then
-all have had the proof; otherwise it sends the order again on the new ring.
+A control message that is still unconfirmed when the ring changes is dropped. Its sender withholds its own copy until all members
+have the message, by which time all have seen the proof. If the ring changes first, it resends the message.
 """
 
 from __future__ import annotations
@@ -20,22 +20,22 @@ from corosyncd.link.messages import RingMessage, Unconfirmed
 from corosyncd.totem.events import Group, Queue
 
 _FIRST_FIELD: Final = slice(16, 20)
-"""Of a ring message, behind the header that those of all engines have."""
+"""The first field of a ring message, after the header common to all engines."""
 
 
 class Orders:
-    """The messages that wait for a proof, in their total order. The ring's window limits their number."""
+    """Control messages that await confirmation, in total order. The ring's window bounds their number."""
 
     def __init__(self, node_id: int, state: ExecutiveState, in_sync: Callable[[], bool]) -> None:
-        """``in_sync``: whether a round is open."""
+        """``in_sync`` returns whether a synchronisation round is in progress."""
         self._node_id = node_id
         self._state = state
         self._in_sync = in_sync
         self.waiting: deque[tuple[int, EngineState, RingMessage]] = deque()
-        """With the place in the ring's order at which each was delivered, or a later one."""
+        """Each entry starts with a sequence number at or after the one at which the message was delivered."""
 
     def withhold(self, engine: EngineState, batch: list[RingMessage]) -> list[RingMessage]:
-        """Keep what needs a proof, and return the rest. A round needs its data at once, and repeats them if it fails."""
+        """Withhold a batch's control messages and return the rest. Sync data is exempt: a failed round is repeated anyway."""
         if engine.synchronised and self._in_sync():
             return batch
         place = self._state.ring.delivered
@@ -43,7 +43,7 @@ class Orders:
         return [message for message in batch if message[1] not in engine.orders]
 
     def ring_advanced(self) -> None:
-        """Hand over what has its proof by now."""
+        """Deliver the messages that have now been confirmed."""
         state, waiting = self._state, self.waiting
         while waiting:
             place, engine, message = waiting[0]
@@ -53,7 +53,7 @@ class Orders:
             engine.deliver([message], state.now)
 
     def ring_changed(self, left: Collection[int]) -> None:
-        """Drop what has no proof, but for what nodes that have left said or did last, and send this node's own orders again."""
+        """Resend this node's unconfirmed messages, deliver the last ones from or to departed nodes, and drop the rest."""
         state, doubtful = self._state, set()
         waiting, self.waiting = self.waiting, deque()
         for _place, engine, message in waiting:

@@ -1,4 +1,4 @@
-"""The keys by which the map shows the ring's members and this node's engines.
+"""The map keys that describe the ring's members and this node's engines.
 
 Source: docs/protocol/services.md §1.2, docs/protocol/configuration.md §17.3, docs/protocol/client-api.md §2.4.
 """
@@ -13,12 +13,12 @@ from corosyncd.icmap.runtime_keys import Keys
 from corosyncd.icmap.values import Value, counter32, text, uint16, uint32, uint64
 
 COUNTER_PERIOD = 1.0
-"""Seconds between two publications of the engines' counters, which are never published per message."""
+"""Seconds between updates of the engines' counters in the map. They are never updated per message."""
 _ZERO = uint64(0)
 
 
 class Members:
-    """Every node that was ever a member since the start."""
+    """Tracks every node that has been a member since the daemon started."""
 
     def __init__(self, addresses: Mapping[int, str]) -> None:
         """``addresses``: each node's address on link 0, until ``set_links`` is called."""
@@ -36,7 +36,7 @@ class Members:
         return f"runtime.members.{node}.ip", text("".join(links))
 
     def joined(self, nodes: Iterable[int]) -> Keys:
-        """The keys of the nodes that a regular configuration lists as joined."""
+        """Return the keys for the nodes that joined in a regular configuration."""
         keys: Keys = []
         for node in nodes:
             self._join_counts[node] += 1
@@ -50,12 +50,12 @@ class Members:
 
 
 def left(nodes: Iterable[int]) -> Keys:
-    """The keys of the nodes that a transitional configuration lists as left."""
+    """Return the keys for the nodes that left in a transitional configuration."""
     return [(f"runtime.members.{node}.status", text("left")) for node in nodes]
 
 
 def of_loaded(engine: EngineState) -> Keys:
-    """What a loaded engine shows, its counters with their present values."""
+    """Return the keys for a newly loaded engine, including its current counters."""
     prefix = f"internal_configuration.service.{engine.service_id}"
     return [
         (f"{prefix}.name", text(engine.load_name)),
@@ -66,7 +66,7 @@ def of_loaded(engine: EngineState) -> Keys:
 
 
 def changed_counters(engines: Iterable[EngineState]) -> Keys:
-    """The counters that differ from what was published last; they count as published from now on."""
+    """Return the counters that have changed since the last call, and mark them as published."""
     changed: Keys = []
     for engine in engines:
         counters = _counters(engine)
@@ -76,7 +76,7 @@ def changed_counters(engines: Iterable[EngineState]) -> Keys:
 
 
 def _counters(engine: EngineState) -> Keys:
-    """How many messages of each function the engine has sent and received."""
+    """Return the engine's counts of sent and received messages, by function."""
     return [
         (f"runtime.services.{engine.name}.{function}.{direction}", uint64(counts[function]))
         for function in range(engine.functions)

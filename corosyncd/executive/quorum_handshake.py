@@ -1,7 +1,7 @@
-"""The hand-over of a quorum decision: every engine learns it before votequorum's own programs do.
+"""Propagates a quorum decision to every engine before votequorum's own clients see it.
 
-votequorum sends ``SetQuorate``; all engines are told; the quorum engine confirms; only then may votequorum tell its programs.
-See docs/internals/architecture.md "A round of synchronisation", step 5.
+votequorum sends ``SetQuorate``, all engines are notified, and the quorum engine confirms. Only then may votequorum notify its
+clients. See docs/internals/architecture.md "A round of synchronisation", step 5.
 """
 
 from __future__ import annotations
@@ -16,16 +16,16 @@ QUORUM_ENGINE = "quorum"
 
 
 class QuorumHandshake:
-    """At most one decision on its way."""
+    """Tracks the decision that awaits confirmation. There is at most one."""
 
     def __init__(self) -> None:
         self._decision: tuple[EngineState, RingId] | None = None
-        """The engine that decided, and the ring of the decision."""
+        """The engine that made the decision, and the ring that it applies to."""
 
     def decided(
         self, engine: EngineState, ring_id: RingId, quorate: bool, members: tuple[int, ...], running: Iterable[EngineState]
     ) -> None:
-        """Tell every running engine; without a quorum engine nobody else has to confirm."""
+        """Notify every running engine. If the quorum engine is not running, confirm the decision immediately."""
         self._decision = (engine, ring_id)
         confirms = False
         for other in running:
@@ -36,12 +36,12 @@ class QuorumHandshake:
             self._tell(engine)
 
     def confirmed(self, ring_id: RingId) -> None:
-        """The quorum engine has told its programs; a confirmation for an older ring is ignored."""
+        """Record that the quorum engine has notified its clients. A confirmation for an older ring is ignored."""
         if self._decision is not None and self._decision[1] == ring_id:
             self._tell(self._decision[0])
 
     def waits_for(self, engine: EngineState) -> bool:
-        """Whether a decision cannot be told to programs before this engine has confirmed it."""
+        """Return whether a decision awaits this engine's confirmation."""
         return self._decision is not None and engine.name == QUORUM_ENGINE
 
     def _tell(self, engine: EngineState) -> None:

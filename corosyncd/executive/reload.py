@@ -15,38 +15,37 @@ from corosyncd.icmap.values import Value, int32, text
 from corosyncd.link.messages import Reloaded, ReloadRequested
 
 MAXIMUM_ERROR_LENGTH = 1000
-"""Characters of ``config.reload_error_message``; the log has every reason in full."""
+"""Maximum length of ``config.reload_error_message``. The log has every reason in full."""
 
 
 class Reloads:
-    """Engines that wait for the file to be read again. One reading at a time: all that ask meanwhile share the next one.
+    """Queues reload requests so that only one read of the file runs at a time.
 
-    They cannot share the present one, which may have read the file before they asked.
+    Requests that arrive during a read share the next one, because the current read may have missed their edits.
     """
 
     def __init__(self, state: ExecutiveState, keys: ConfigMapOwner) -> None:
-        """Nobody has asked."""
         self.requested = False
-        """This node's operator wants every node to read its file."""
+        """Whether a cluster-wide reload was requested on this node and has not been forwarded yet."""
         self._state = state
         self._keys = keys
         self._reading: list[tuple[EngineState, int]] | None = None
         self._next: list[tuple[EngineState, int]] = []
 
     def add(self, engine: EngineState, token: int) -> None:
-        """An engine wants the file read; ``Reloaded`` answers it under its token."""
+        """Queue an engine's reload request. The reply is a ``Reloaded`` with the same token."""
         self._next.append((engine, token))
         self._start()
 
     def done(self, status: int) -> None:
-        """The file was read: answer, and read again for those who have asked since."""
+        """Reply to the requests that the finished read covers, and start another read if more have arrived."""
         answered, self._reading = self._reading or [], None
         for engine, token in answered:
             engine.send(Reloaded(token, status))
         self._start()
 
     def engine_gone(self, engine: EngineState) -> None:
-        """Drop the requests of a dead engine: the restarted one has asked for nothing."""
+        """Drop a dead engine's requests, since its replacement does not expect the replies."""
         if self._reading is not None:
             self._reading = [request for request in self._reading if request[0] is not engine]
         self._next = [request for request in self._next if request[0] is not engine]
@@ -57,14 +56,14 @@ class Reloads:
             self._state.act(ReloadConfiguration())
 
     def forward_request(self, *, in_sync: bool) -> None:
-        """Let cfg send the operator's request on the ring. While that cannot be, it waits until cfg admits requests."""
+        """Have the cfg engine multicast a requested reload. The request stays pending until cfg admits requests."""
         cfg = self._state.engines.get("cfg")
         if self.requested and cfg is not None and cfg.phase is Phase.RUNNING and not in_sync:
             self.requested = False
             cfg.send(ReloadRequested())
 
     def apply(self, wanted: Sequence[tuple[str, Value]]) -> None:
-        """Make the map what the new file says."""
+        """Update the map to match the new file."""
         changes = plan(dict(self._keys.space.items()), dict(wanted))
         for name in changes.after_restart:
             self._state.logger.notice("setting_needs_restart", key=name)

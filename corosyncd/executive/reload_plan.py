@@ -1,4 +1,4 @@
-"""What a reload would do to a running node: refuse the file, or change these keys and keep those until a restart.
+"""Plans a reload: whether to reject the file, which keys to change, and which to keep until a restart.
 
 The daemon, ``reload --dry-run`` and ``doctor`` share this module, which follows the declarations in ``config.schema``.
 Source: docs/protocol/configuration.md §15. Unlike upstream, a refused file changes nothing.
@@ -23,7 +23,7 @@ from corosyncd.totem.node_list import contradictions
 PRUNED: Final = ("logging.", "totem.", "nodelist.", "quorum.", "uidgid.config.", "nozzle.", "system.")
 """Keys under these prefixes are deleted when the new file lacks them."""
 SUMMARY_LENGTH: Final = 400
-"""Characters of a summary's list of keys; a log line holds 512 bytes."""
+"""Maximum length of the list of keys in a summary. A log line holds 512 bytes."""
 _RESOURCE_DEFAULTS: Final = {
     "resources.watchdog_timeout": uint32(DEFAULT_TIMEOUT),
     "resources.system.memory_used.poll_period": uint64(PERIOD_MS),
@@ -43,7 +43,7 @@ class Plan(NamedTuple):
     removed: list[str]
     changed: list[tuple[str, Value]]
     after_restart: list[str]
-    """Keys that differ in the file and keep their running value."""
+    """Keys that differ in the file, but keep their running value until a restart."""
 
     def applied_to(self, current: Mapping[str, Value]) -> dict[str, Value]:
         """Return the map after the reload."""

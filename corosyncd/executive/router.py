@@ -1,4 +1,4 @@
-"""From the ring to the engines and back: which engine a message belongs to, in batches, counted by function.
+"""Routes messages between the ring and the engines, batching them per engine and counting them per function.
 
 A ring message's first word, little endian, is (service id << 16) | function (docs/protocol/services.md §1.1).
 """
@@ -21,29 +21,29 @@ MINIMUM_MESSAGE: Final[int] = HEADER_SIZE
 
 
 def _service_and_function(body: bytes) -> tuple[int, int]:
-    """Read byte by byte, for which a compiled build makes no objects."""
+    """Decode the message id byte by byte, which allocates no objects in a compiled build."""
     return body[_SERVICE_AT] | body[_SERVICE_AT + 1] << 8, body[_FUNCTION_AT] | body[_FUNCTION_AT + 1] << 8
 
 
 class Router:
-    """The table of services. ``dropped`` counts what no engine could take, by reason."""
+    """The table of services. ``dropped`` counts undeliverable messages by reason."""
 
     def __init__(self, withhold: Callable[[EngineState, list[RingMessage]], list[RingMessage]]) -> None:
-        """No engine yet. ``withhold`` keeps back orders that are not confirmed, and returns the rest (``Orders.withhold``)."""
+        """``withhold`` keeps back the unconfirmed control messages of a batch and returns the rest."""
         self._withhold = withhold
         self.services: dict[int, EngineState] = {}
         reasons = ("short", "unknown_service", "unknown_function", "foreign_service", "malformed_sync")
         self.dropped: dict[str, int] = dict.fromkeys(reasons, 0)
         self.held_bytes = 0
-        """Of what waits for ``release``."""
+        """Size of the messages that are held until ``release``."""
         self._batches: dict[EngineState, list[RingMessage]] = {}
         self._held: dict[EngineState, list[RingMessage]] = {}
         self._holding = False
         self.watchers: dict[str, Callable[[int, int, bytes], None]] = {}
-        """By engine: is told of each of its messages (source, function, body) where the ring delivers it, before the engine."""
+        """By engine name: a callback that sees each message (source, function, body) on delivery, before the engine does."""
 
     def add(self, source: int, body: bytes, mark: int = 0) -> None:
-        """Take one delivered message into the batch of its engine. ``mark``: see ``link.messages.TRANSITIONAL``."""
+        """Add a delivered message to its engine's batch. For ``mark``, see ``link.messages.TRANSITIONAL``."""
         if len(body) < MINIMUM_MESSAGE:
             self.dropped["short"] += 1
             return
@@ -79,11 +79,11 @@ class Router:
             batch.append((source, function, body))
 
     def statistics(self) -> dict[str, Value]:
-        """What was dropped, as keys of the stats map."""
+        """Return the drop counters as keys of the stats map."""
         return {f"stats.services.dropped.{reason}": uint64(count) for reason, count in self.dropped.items()}
 
     def flush(self, now: float) -> None:
-        """Hand the batches over: before anything else is said to an engine, and at the end of a delivery."""
+        """Pass the batches to their engines. Call this after each delivery and before sending an engine anything else."""
         batches = self._batches
         if not batches:
             return
@@ -103,11 +103,11 @@ class Router:
             self._sift(engine, batch, now)
 
     def hold(self) -> None:
-        """Keep what is delivered from now on, until ``release``."""
+        """Hold back all further deliveries until ``release``."""
         self._holding = True
 
     def release(self, now: float) -> None:
-        """Hand over what was kept; a second call changes nothing."""
+        """Deliver the held messages. Idempotent."""
         self.flush(now)
         self._holding = False
         self.held_bytes = 0
@@ -122,7 +122,7 @@ class Router:
             engine.deliver(batch, now)
 
     def outgoing(self, engine: EngineState, bodies: Sequence[bytes]) -> Sequence[bytes]:
-        """Count an engine's multicasts; return those that bear its own service id."""
+        """Count an engine's multicasts, and return those that carry its own service id."""
         counters = engine.tx
         good = bodies
         for body in bodies:

@@ -1,4 +1,4 @@
-"""What the parts of the executive share."""
+"""State shared by the parts of the executive."""
 
 from __future__ import annotations
 
@@ -12,50 +12,50 @@ from corosyncd.totem.events import NO_RING, Group, Queue, RingId
 
 
 class RingPort(Protocol):
-    """What the executive needs of ``corosyncd.totem.ring.Ring``."""
+    """The part of ``corosyncd.totem.ring.Ring`` that the executive uses."""
 
     token_delay: float
 
     @property
     def delivered(self) -> int:
-        """The place in the ring's order up to which messages were delivered."""
+        """The sequence number up to which messages have been delivered."""
 
     def confirmed(self, place: int, *, everywhere: bool) -> bool:
-        """Whether it is proved that members have sent all up to a place, or, with ``everywhere``, that all members have it."""
+        """Return whether all messages up to ``place`` provably came from members or, with ``everywhere``, reached them all."""
 
     def submit(self, group: Group, messages: Sequence[bytes], queue: Queue = Queue.NORMAL, tag: int = 0) -> None:
         """Queue messages for the ring."""
 
     def withdraw(self, tag: int) -> int:
-        """Drop queued messages of a tag."""
+        """Drop the queued messages that have this tag."""
 
     def queued_bytes(self, tag: int) -> int:
-        """Bytes of a tag that wait in the NORMAL queue."""
+        """Return the number of bytes with this tag in the NORMAL queue."""
 
     def synchronization_complete(self) -> None:
-        """Back to the NORMAL queue."""
+        """Switch back to the NORMAL queue."""
 
     def force_gather(self, now: float) -> None:
-        """Form the ring anew with unchanged members."""
+        """Re-form the ring with the same members."""
 
     def blame(self, nodes: Sequence[int], now: float) -> None:
-        """Count a fault of members that hold up a synchronisation."""
+        """Record a fault against members that are stalling a synchronisation."""
 
     def set_majority(self, votes: Mapping[int, int], needed: int, now: float) -> None:
-        """Tell the quarantine which nodes quorum can do without."""
+        """Supply the votes from which the quarantine determines which nodes are not needed for quorum."""
 
     def release(self, node: int, now: float) -> None:
         """Release a node from quarantine."""
 
     def leave(self, now: float) -> None:
-        """Say farewell."""
+        """Announce that this node is leaving the ring."""
 
 
 class ExecutiveState:
-    """The ring, the engines, the time of the present step, and the actions that it has led to."""
+    """The ring, the engines, the time of the current step, and the pending actions."""
 
     def __init__(self, ring: RingPort, engines: Iterable[EngineState]) -> None:
-        """``engines`` are in the order of loading."""
+        """``engines`` are in load order."""
         self.ring = ring
         self.ring_id: RingId = NO_RING
         self.engines = {engine.name: engine for engine in engines}
@@ -64,15 +64,15 @@ class ExecutiveState:
         self.logger = make_logger(self.act)
 
     def running(self) -> list[EngineState]:
-        """The engines that take part."""
+        """Return the running engines."""
         return [engine for engine in self.engines.values() if engine.running]
 
     def listening(self) -> list[EngineState]:
-        """The engines that follow the map: also those that have said HELLO and are not ready."""
+        """Return the engines that receive key changes, including those that have sent HELLO but are not yet ready."""
         return [engine for engine in self.engines.values() if engine.listening]
 
     def has_absent_engine(self) -> bool:
-        """Whether a synchronised engine is away: then this node sends no barrier."""
+        """Return whether a synchronised engine is down, in which case this node sends no barrier."""
         return any(engine.synchronised and not engine.running for engine in self.engines.values())
 
     def act(self, action: Action) -> None:

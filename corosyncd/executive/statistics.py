@@ -1,7 +1,7 @@
 """The statistics map: a snapshot of every process's counters, at most 100 ms old.
 
-Names and types: docs/protocol/client-api.md §2.5, and docs/reference/statistics.md for those that upstream does not have. Engines
-are asked for theirs; the core's are read in place.
+Names and types are in docs/protocol/client-api.md §2.5, and in docs/reference/statistics.md for keys that upstream lacks. The
+engines' counters are requested by message; the main process's are read directly.
 """
 
 from __future__ import annotations
@@ -14,23 +14,23 @@ from corosyncd.icmap.values import Value, uint64
 from corosyncd.link.messages import ConnectionChanged, RequestStatistics, Statistics
 
 SNAPSHOT_AGE = 0.1
-"""Seconds that a snapshot may be given out again."""
+"""Seconds for which a snapshot is reused."""
 WAITING_LIMIT = 256
-"""Requesters that may wait for one snapshot; more are given the last one."""
+"""Maximum number of requests that wait for a snapshot. Further requests get the previous one."""
 
 CONNECTIONS_LIMIT = 65_536
-"""Of one engine: it has no more descriptors."""
+"""Maximum connections per engine, which has no more file descriptors than this."""
 _U64 = (1 << 64) - 1
 
 Values = dict[str, Value]
-"""By their names in the stats map."""
+"""Counters by their keys in the stats map."""
 
 
 class Snapshots:
-    """Gathers the map when somebody asks and it is not fresh."""
+    """Collects the counters on request, and caches the result briefly."""
 
     def __init__(self, engines: Callable[[], Iterable[EngineState]], own: Callable[[], Values]) -> None:
-        """``own`` gives the executive's part."""
+        """``own`` returns the executive's own counters."""
         self._engines = engines
         self._own = own
         self._values: Values = {}
@@ -40,12 +40,12 @@ class Snapshots:
         self._parts: Values = {}
         self._waiting: list[tuple[EngineState, int]] = []
         self._outdated = False
-        """Whether ``forget`` was called since the last snapshot was begun."""
+        """Whether ``forget`` has been called since the last snapshot was started."""
         self._later: list[tuple[EngineState, int]] = []
-        """Requests that the snapshot under way is too old for."""
+        """Requests that need a newer snapshot than the one being collected."""
 
     def request(self, engine: EngineState, token: int, now: float) -> None:
-        """An engine wants the map."""
+        """Reply to an engine's request from the cache, or queue it for a new snapshot."""
         fresh = not self._outdated and now - self._taken_at <= SNAPSHOT_AGE
         if fresh or len(self._waiting) + len(self._later) >= WAITING_LIMIT:
             engine.send(Statistics(token, self._values))
@@ -67,14 +67,14 @@ class Snapshots:
         self._finish_if_whole(now)
 
     def answer(self, engine: EngineState, token: int, values: Values, now: float) -> None:
-        """An engine's counters."""
+        """Add an engine's counters to the snapshot being collected."""
         if token == self._token and engine.name in self._missing:
             self._parts.update(values)
             self._missing.discard(engine.name)
             self._finish_if_whole(now)
 
     def engine_gone(self, engine: EngineState, now: float) -> None:
-        """A dead engine has no counters and no wishes."""
+        """Drop a dead engine's requests and stop waiting for its counters."""
         self._waiting = [(other, token) for other, token in self._waiting if other is not engine]
         self._later = [(other, token) for other, token in self._later if other is not engine]
         self._missing.discard(engine.name)
@@ -83,11 +83,11 @@ class Snapshots:
             self._serve_later(now)
 
     def waits_for(self, engine: EngineState) -> bool:
-        """Whether a snapshot lacks this engine's counters."""
+        """Return whether the snapshot being collected awaits this engine's counters."""
         return engine.name in self._missing
 
     def forget(self) -> None:
-        """Answer the next request with a new snapshot."""
+        """Invalidate the cached snapshot."""
         self._outdated = True
 
     def _finish_if_whole(self, now: float) -> None:
@@ -113,16 +113,16 @@ class Snapshots:
 
 
 class Connections:
-    """The programs that are connected to this node's engines: the map's service is told of each that comes or goes, at once."""
+    """Tracks the clients of all local engines, and notifies the cmap engine as each connects or disconnects."""
 
     def __init__(self, observer: Callable[[], EngineState | None]) -> None:
-        """``observer`` is who is told, None while it is away."""
+        """``observer`` returns the engine to notify, or None if it is absent."""
         self._observer = observer
         self._open: dict[str, dict[str, Values]] = {}
-        """Engine to connection (its keys' common prefix) to what was told when it came."""
+        """The initial statistics of each open connection, by engine name and by the connection's key prefix."""
 
     def changed(self, engine: EngineState, added: bool, values: Values) -> None:
-        """An engine has a connection more, or less. Raises ValueError for one without keys."""
+        """Record that a connection was opened or closed. Raises ValueError if it has no keys."""
         if not values:
             raise ValueError("a connection without keys")
         connection = next(iter(values)).rpartition(".")[0]
@@ -136,7 +136,7 @@ class Connections:
         self._tell(added, values)
 
     def engine_gone(self, engine: EngineState) -> None:
-        """All its connections went with it."""
+        """Report all connections of a dead engine as closed."""
         for values in self._open.pop(engine.name, {}).values():
             self._tell(False, values)
 

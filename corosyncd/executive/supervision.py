@@ -1,4 +1,4 @@
-"""The engines' life cycle: start, timeout, death, restart, and the orderly stop.
+"""The engines' life cycle: start, timeout, death, restart and clean shutdown.
 
 See docs/internals/architecture.md "Failure recovery" and "Life cycle".
 """
@@ -24,16 +24,18 @@ PROGRESS_MARGIN: Final = 1.0
 READY_LIMIT: Final = 5.0
 """Seconds that a restarted engine may take to be ready, or the progress limit if that is longer."""
 DEATH_WINDOW: Final = 60.0
-"""Seconds; longer where DEATH_LIMIT consecutive hangs would not fit."""
+"""Seconds within which deaths are counted. The window is extended if DEATH_LIMIT consecutive hangs would not fit."""
 START_LIMIT: Final = 60.0
-"""Seconds that the first start of all engines may take, perhaps from a slow disk. Time without a processor does not count."""
+"""Seconds allowed for the engines' first start, possibly from a slow disk. Time spent waiting for a CPU does not count."""
 STOP_LIMIT: Final = 20.0
-"""Seconds that one engine may take to close its clients, or the progress limit if that is shorter. The unit allows 30 s."""
+"""Seconds that an engine may take to stop, or the progress limit if that is shorter. The systemd unit allows 30 s in total."""
 DRAIN_LIMIT: Final = 1.0
-"""Seconds that a stopping node waits for a ring that takes none of its final messages, or the token timeout if that is shorter.
-The ring may be stalled by this very node, and only its leave lets the others continue. Corosync does not wait at all."""
+"""Seconds that a stopping node waits for the ring to accept any final message, or the token timeout if that is shorter.
+
+This node may itself be stalling the ring, in which case the others cannot continue until it leaves. Corosync does not wait.
+"""
 CHECK_PERIOD: Final = 0.25
-"""Seconds between two checks of the engines. A check that is late by as much again shows that this process was not scheduled."""
+"""Seconds between checks of the engines. A check that is a whole period late shows that this process was not scheduled."""
 PING_PERIOD: Final = 2.0
 """Seconds between pings of an idle essential engine: the executive cannot see that clients are waiting for it."""
 EXIT_FATAL: Final = 15
@@ -56,8 +58,8 @@ class Supervision:
     ) -> None:
         """``token_timeout`` is in seconds.
 
-        ``waits_for``: whether a reply of an engine is awaited that may rightly take long; it must at least answer ``Alive``.
-        ``engine_gone`` is told of each death.
+        ``waits_for`` returns whether a legitimately slow reply is awaited from an engine, which must then still answer ``Alive``.
+        ``engine_gone`` is called whenever an engine dies.
         """
         self._state = state
         self._round = round_
@@ -67,29 +69,28 @@ class Supervision:
         self._waits_for = waits_for
         self._engine_gone = engine_gone
         self.cpu_time: Callable[[str], float | None] = lambda _engine: None
-        """CPU seconds of an engine that is ready to run, None for one that is not; set by the driver."""
+        """Returns the CPU seconds used by a runnable engine, or None if it is not runnable. Set by the driver."""
         self._next_check = 0.0
         self._away = False
-        """Whether the last look was late."""
+        """Whether the last check was late."""
         self._stopping: list[EngineState] | None = None
         self._stop_deadline = 0.0
         self._leave_at: float | None = None
         self._unsent = 0
-        """How much of the final messages is left, as ``_final_messages`` counts."""
+        """The last result of ``_final_messages``."""
         self._exit = Exit(0, "")
 
-    # Starting.
+    # Startup.
 
     def spawn(self, engine: EngineState) -> None:
-        """Ask for a process, with what the previous process had handed over."""
+        """Request a process for an engine, passing it the state that its predecessor saved."""
         first = not engine.deaths_in_all
         engine.phase = Phase.STARTING
         engine.ready_by = self._state.now + (START_LIMIT if first else max(READY_LIMIT, self.progress_limit()))
         self._state.act(SpawnEngine(engine.name, engine.saved_state, self._round.has_served))
 
     def ready(self, engine: EngineState) -> None:
-        """An engine is ready. After a restart it gets the messages that waited for it and, if it takes part in sync, a new
-        ring."""
+        """Mark an engine as ready. After a restart, redeliver its backlog and, if it is synchronised, re-form the ring."""
         state = self._state
         engine.ready_by = None
         engine.ping_due = state.now + PING_PERIOD
@@ -101,23 +102,22 @@ class Supervision:
             engine.waiting_since = state.now
         state.logger.notice("engine_restarted", engine=engine.name, restarts=engine.deaths_in_all)
         if engine.synchronised:
-            # After the next round its former clients are in no group: what they sent would be dropped everywhere.
+            # After the next round its former clients belong to no group, so every node would drop their messages.
             state.ring.withdraw(engine.service_id)
             state.ring.force_gather(state.now)
         elif self._round.sync.ring_id != NO_RING:
-            # The previous process may have died before it stopped admitting requests: an open round waits for the answer.
+            # The previous process may have died before sending AdmissionClosed, which the current round still awaits.
             self._round.tell_configuration(engine)
             if not self._round.sync.in_process:
                 engine.send(SyncComplete())
 
-    # Silence and death.
+    # Hangs and crashes.
 
     def died(self, engine: EngineState, reason: str, by_client: bool = False) -> None:
-        """Its process is gone: take back its part of a round, then restart or disable the engine, or stop the node.
+        """Withdraw a dead engine's sync messages, then restart it, disable it, or stop the node.
 
-        Messages that its clients had sent before still go out.
-
-        ``by_client``: a client that is refused from now on has caused it; such a death does not count towards DEATH_LIMIT.
+        Messages that its clients had already submitted are still sent. ``by_client`` means that a client caused the death and is
+        now banned; such a death does not count towards DEATH_LIMIT.
         """
         state = self._state
         if engine.phase in (Phase.ABSENT, Phase.STOPPED, Phase.DISABLED):
@@ -155,7 +155,7 @@ class Supervision:
             self.spawn(engine)
 
     def _is_enabled(self, setting: str) -> bool:
-        """Whether a setting that defaults to yes is in force. The map follows reloads."""
+        """Return whether a setting that defaults to yes is enabled. It is read from the map, so reloads take effect."""
         return text_of(self._keys.space.get(setting)) != "no"
 
     def _is_optional(self, engine: EngineState) -> bool:
@@ -168,7 +168,7 @@ class Supervision:
         )
 
     def _disable(self, engine: EngineState, reason: str) -> None:
-        """Continue like a node that never loaded this engine."""
+        """Continue as if this engine had never been loaded."""
         state = self._state
         engine.reset_link()
         engine.phase = Phase.DISABLED
@@ -193,22 +193,22 @@ class Supervision:
         consensus = integer_of(space.get("runtime.config.totem.consensus"), token * 6 // 5)
         return (token + consensus) / 1000 + PROGRESS_MARGIN
 
-    # The clock.
+    # Timers.
 
     def start(self, now: float) -> None:
-        """Begin to look, and ask for every engine."""
+        """Start the periodic checks and spawn every engine."""
         self._next_check = now + CHECK_PERIOD
         for engine in self._state.engines.values():
             self.spawn(engine)
 
     def next_timer(self) -> float:
-        """When silence has to be looked at again."""
+        """Return the time at which ``handle_timer`` is due."""
         if self._leave_at is not None:
             return self._leave_at
         return self._next_check
 
     def handle_timer(self, now: float) -> None:
-        """Look for engines that are late, and move an orderly stop on."""
+        """Check for overdue engines, and advance a shutdown in progress."""
         if now < self.next_timer():
             return
         late, self._next_check = now - self._next_check, now + CHECK_PERIOD
@@ -220,8 +220,8 @@ class Supervision:
         if self._away:
             self._extend_deadlines(late, now)
             if not was_away:
-                # Read pending replies before applying timeouts. Skip one check only, or a busy node would never time anything
-                # out.
+                # Read pending replies before applying timeouts. Skip only one check, or nothing would ever time out on a busy
+                # node.
                 return
         if self._stopping is not None:
             if now >= self._stop_deadline and self._stopping:
@@ -237,14 +237,14 @@ class Supervision:
             state.ring.force_gather(now)
 
     def _extend_deadlines(self, late: float, now: float) -> None:
-        """This process was paused or busy for so many seconds and could not read replies: extend the engines' deadlines."""
+        """Extend the engines' deadlines by the ``late`` seconds in which this process was too busy or paused to read replies."""
         for engine in self._state.engines.values():
             engine.extend_deadlines(late, now)
         self._stop_deadline += late
         self._round.overdue.extend(late)
 
     def _check_engine(self, engine: EngineState, now: float, judged: float) -> None:
-        """``judged``: the seconds since the last check by which deadlines were not extended yet."""
+        """Ping or kill an engine as needed. ``elapsed`` is the time since the last check, less any deadline extension."""
         if engine.ready_by is not None:
             engine.ready_by += self._cpu_starvation(engine, judged)
             if now >= engine.ready_by:
@@ -270,16 +270,16 @@ class Supervision:
                 self._state.act(KillEngine(engine.name, f"made no progress for {limit:.1f} s"))
 
     def _cpu_starvation(self, engine: EngineState, judged: float) -> float:
-        """Seconds since the last check in which the engine was runnable but got no CPU: it is starved, it does not hang."""
+        """Return the seconds since the last check in which the engine was runnable but got no CPU, and so was not hung."""
         before, engine.cpu_time = engine.cpu_time, self.cpu_time(engine.name)
         if before is None or engine.cpu_time is None:
             return 0.0
         return max(0.0, judged - (engine.cpu_time - before))
 
-    # The orderly stop.
+    # Clean shutdown.
 
     def shutdown(self, reason: str, status: int) -> None:
-        """Stop engine after engine, then leave the ring; a second call changes nothing."""
+        """Stop the engines one at a time, then leave the ring. Idempotent."""
         if self._stopping is not None:
             return
         state = self._state
@@ -291,7 +291,7 @@ class Supervision:
         self._stop_next()
 
     def stopped(self, engine: EngineState) -> None:
-        """An engine has handed over its final messages, or died meanwhile."""
+        """Record that an engine has submitted its final messages, or has died while stopping."""
         engine.phase = Phase.STOPPED
         self._state.logger.notice("engine_unloaded", engine=engine.name, title=engine.title)
         if self._stopping is not None and engine in self._stopping:
@@ -312,11 +312,11 @@ class Supervision:
 
     @property
     def leaving(self) -> bool:
-        """Whether the node stops, and waits for its final messages to be sent."""
+        """Whether the node is shutting down and waiting for its final messages to be sent."""
         return self._leave_at is not None
 
     def ring_advanced(self) -> None:
-        """Called after every step of the ring: leave it as soon as the final messages are sent."""
+        """Check the progress of the final messages after a step of the ring, and leave once they are all sent."""
         if self._leave_at is not None and self._final_messages() < self._unsent:
             self._await_final_messages()
 
@@ -325,9 +325,9 @@ class Supervision:
         self._leave_at = self._state.now + (min(DRAIN_LIMIT, self.token_timeout) if self._unsent else 0.0)
 
     def _final_messages(self) -> int:
-        """Bytes that wait to be sent, and one more for orders that are not confirmed yet.
+        """Return the number of unsent bytes, plus one if any control message is unconfirmed.
 
-        An order may be this node's own: the others may have no proof of it yet.
+        Such a message may be this node's own, and the other members may not have seen its proof yet.
         """
         engines = self._state.engines.values() if self._is_enabled("system.drain_on_stop") else ()
         return sum(self._state.ring.queued_bytes(engine.service_id) for engine in engines) + bool(self._orders.waiting)

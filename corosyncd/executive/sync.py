@@ -1,8 +1,8 @@
-"""The synchronisation round: every service in turn, a barrier of all members behind each.
+"""The synchronisation round: each service takes its turn, followed by a barrier across all members.
 
-Source: docs/protocol/services.md §2.2, docs/internals/architecture.md "A round of synchronisation". A member that owes a barrier
-holds the whole ring, so every barrier is answered, also for services that this node lacks. Upstream waits for ever; here
-``OverdueRound`` ends the wait.
+Source: docs/protocol/services.md §2.2, docs/internals/architecture.md "A round of synchronisation". A missing barrier blocks the
+whole ring, so this node sends one even for services that it lacks. Upstream waits indefinitely; here ``OverdueRound`` imposes a
+timeout.
 
 A round at one node::
 
@@ -10,8 +10,8 @@ A round at one node::
         step (the engine hands over its data) -> BARRIER from all -> activate
     -> complete
 
-What arrives is counted when it is delivered, not when this node's engines have caught up: the barrier that completes the
-last step ends the round for the ring's queues at that very place of the total order, on every node alike.
+Messages count when they are delivered, not when the local engines have caught up. The last barrier therefore switches the ring's
+queues at the same position in the total order on every node.
 """
 
 from __future__ import annotations
@@ -25,62 +25,64 @@ from corosyncd.log.api import Logger
 from corosyncd.totem.events import NO_RING, RingId
 
 REFORM_FACTOR: Final = 10
-"""Token timeouts that a round waits for silent members; then the ring is formed anew. A service may rightly
-need long for its data, so the next rounds get twice as long each."""
+"""Token timeouts that a round waits for silent members before the ring is re-formed.
+
+The wait doubles with each retry, because a service may legitimately need a long time to send its data.
+"""
 
 
 class Phase(Enum):
-    """Where this node stands in the round."""
+    """This node's progress through the round."""
 
     WAITING = auto()
     """No regular configuration yet, or the round was aborted."""
     CLOSING_ADMISSION = auto()
-    """Engines stop admitting client requests; SERVICE_BUILD goes out after the last answer."""
+    """The engines are closing admission. SERVICE_BUILD is sent after the last reply."""
     BUILDING = auto()
     """Waiting for every member's SERVICE_BUILD."""
     STEPPING = auto()
-    """The local engine of the present service sends its data; this node's barrier follows."""
+    """The current service's local engine is sending its data. This node's barrier follows."""
     BARRIER = auto()
-    """This node's barrier is sent; those of other members are missing."""
+    """This node has sent its barrier and is waiting for those of the other members."""
     ACTIVATING = auto()
-    """All barriers of all steps are here; local engines have yet to apply theirs."""
+    """All barriers have been delivered, but local engines have yet to apply their steps."""
     COMPLETE = auto()
-    """No round is open."""
+    """No round is in progress."""
 
 
 class Port(Protocol):
     """The actions of a round on the engines and the ring."""
 
     def send_sync(self, message: bytes) -> None:
-        """Multicast to group ``sync`` on the queue of the round."""
+        """Multicast a message to the group ``sync`` through the SYNC queue."""
 
     def close_admission(self) -> bool:
-        """Ask every engine to stop admitting requests; True when nothing has to be waited for."""
+        """Ask every engine to stop admitting requests. Return True if there is no reply to wait for."""
 
     def step(self, service: int) -> bool:
-        """Ask the local engine for its sync data; False when this node lacks the service."""
+        """Ask the local engine for its sync data. Return False if this node lacks the service."""
 
     def activate(self, service: int) -> bool:
-        """Ask the local engine to apply the step; False when this node lacks the service."""
+        """Ask the local engine to apply the step. Return False if this node lacks the service."""
 
     def abort(self) -> None:
-        """The round is void: every engine forgets its data."""
+        """Make every engine discard its data for the aborted round."""
 
     def round_ended(self) -> None:
-        """The last barrier of the round was delivered: the ring's queues go back to normal, here in the order."""
+        """Switch the ring back to its normal queue, at the position of the round's last barrier."""
 
     def complete(self) -> None:
-        """Every local engine has activated: admission opens."""
+        """Reopen admission, now that every local engine has activated."""
 
 
 class Sync:
-    """The state of this node's synchronisation; ``in_process`` is what holds clients back."""
+    """This node's synchronisation state. Client requests are held back while ``in_process`` is true."""
 
     def __init__(self, port: Port) -> None:
-        """In process from the start: nobody is served before the first round is complete."""
+        """Start with ``in_process`` set, so that no client is served before the first round completes."""
         self._port = port
         self.queue_open = True
-        """Whether the ring serves the queue of the round: until the last barrier, even if engines here have still to activate."""
+        """Whether the ring sends from the SYNC queue. This ends at the last barrier, even if engines have yet to activate."""
         self.phase = Phase.WAITING
         self.ring_id: RingId = NO_RING
         self.members: tuple[int, ...] = ()
@@ -93,18 +95,18 @@ class Sync:
 
     @property
     def in_process(self) -> bool:
-        """Whether a round is open, or has to begin."""
+        """Whether a round is in progress or still has to start."""
         return self.phase is not Phase.COMPLETE
 
     @property
     def service(self) -> int | None:
-        """The service whose step is open at this node, None outside of steps."""
+        """The service whose step is in progress on this node, or None."""
         if self.phase in (Phase.STEPPING, Phase.BARRIER) and self._index < len(self._services):
             return self._services[self._index]
         return None
 
     def owing(self) -> tuple[int, ...]:
-        """The other members that the round waits for: they owe their list of services, or a barrier."""
+        """Return the members whose service list or barrier is still missing."""
         if self.phase is Phase.BUILDING:
             return tuple(sorted(self._waiting))
         if self.phase is Phase.BARRIER:
@@ -112,7 +114,7 @@ class Sync:
         return ()
 
     def start(self, members: tuple[int, ...], ring_id: RingId, local: Iterable[int]) -> None:
-        """A regular configuration was installed, behind its transitional one; ``local`` are this node's synchronised services."""
+        """Start a round for a regular configuration. ``local`` lists this node's synchronised services."""
         self.queue_open = True
         self.ring_id = ring_id
         self.members = members
@@ -126,20 +128,20 @@ class Sync:
             self.admission_closed(ring_id)
 
     def abandon(self) -> None:
-        """A transitional configuration was installed: the open round can never be completed."""
+        """Abort the current round, which cannot complete after a transitional configuration."""
         if self.phase not in (Phase.WAITING, Phase.COMPLETE):
             self._port.abort()
         self.phase = Phase.WAITING
         self.ring_id = NO_RING
 
     def admission_closed(self, ring_id: RingId) -> None:
-        """The last engine has stopped admitting requests for that ring: announce this node's services."""
+        """Announce this node's services, now that all engines have stopped admitting requests for this ring."""
         if self.phase is Phase.CLOSING_ADMISSION and ring_id == self.ring_id:
             self.phase = Phase.BUILDING
             self._port.send_sync(sync_wire.encode_service_build(ring_id, self._local))
 
     def deliver(self, source: int, message: bytes) -> None:
-        """A message of group ``sync``, in total order; raises ValueError when it is malformed."""
+        """Handle a delivered message of the group ``sync``. Raises ValueError if it is malformed."""
         decoded = sync_wire.decode(message)
         if decoded.ring_id != self.ring_id or self.phase is Phase.WAITING or source not in self.members:
             return
@@ -149,18 +151,18 @@ class Sync:
             self._barrier(source)
 
     def step_done(self, service: int, ring_id: RingId) -> None:
-        """The local engine has handed over all its data of the step: our barrier may follow it."""
+        """Send this node's barrier, now that the local engine has submitted all its data for the step."""
         if self.phase is Phase.STEPPING and ring_id == self.ring_id and service == self.service:
             self._send_barrier()
 
     def activated(self, service: int, ring_id: RingId) -> None:
-        """The local engine has applied a step."""
+        """Record that the local engine has applied a step."""
         if ring_id == self.ring_id and service in self._activating:
             self._activating.remove(service)
             self._complete_when_activated()
 
     def waits_for(self, service: int) -> bool:
-        """Whether the round waits for the local engine: for its data, or its activation."""
+        """Return whether the round is waiting for the local engine's data or activation."""
         return (self.phase is Phase.STEPPING and service == self.service) or service in self._activating
 
     def _service_build(self, source: int, services: tuple[int, ...]) -> None:
@@ -186,8 +188,8 @@ class Sync:
         if self._index == len(self._services):
             self._end_round()
         else:
-            # At once, though this step is not applied yet: what other nodes send in the next one may follow right behind this
-            # barrier, and the next engine has to send its own data before it receives them.
+            # Do not wait for the activation: other nodes' data for the next step may directly follow this barrier, and the next
+            # engine must send its own data before it receives theirs.
             self._enter_step()
 
     def _end_round(self) -> None:
@@ -212,7 +214,7 @@ class Sync:
 
 
 class OverdueRound:
-    """Detects a round that waits for silent members: a forged frame took a message's place, or an engine hangs there."""
+    """Detects a round that is stalled by silent members, because a forged frame displaced a message or a remote engine hangs."""
 
     def __init__(self, sync: Sync, token_timeout: float, log: Logger) -> None:
         self._log = log
@@ -224,7 +226,7 @@ class OverdueRound:
         self._told = False
 
     def complete(self) -> None:
-        """A round was completed: the next one gets the usual time."""
+        """Reset the timeout after a completed round."""
         self._patience = REFORM_FACTOR * self._token_timeout
 
     def set_token_timeout(self, seconds: float) -> None:

@@ -17,32 +17,32 @@ SERVICE_SLOTS = 128
 SERVICE_LIMIT = 64
 
 _HEADER = struct.Struct("=i4xi4xIQ4x")
-"""id, size, ring id (representative, sequence)."""
+"""The common header: id, size, ring id (representative, sequence)."""
 _BUILD = struct.Struct(f"=i4xi4xIQ4xi4x{SERVICE_SLOTS}i")
 BARRIER_SIZE = _HEADER.size
 SERVICE_BUILD_SIZE = _BUILD.size
 
 
 class Barrier(NamedTuple):
-    """Its sender has sent all its data of the present step."""
+    """Signals that the sender has sent all its data for the current step."""
 
     ring_id: RingId
 
 
 class ServiceBuild(NamedTuple):
-    """The services that its sender will synchronise: the union over all members makes the steps."""
+    """The services that the sender synchronises. The round has one step for each service that any member lists."""
 
     ring_id: RingId
     services: tuple[int, ...]
 
 
 def encode_barrier(ring_id: RingId) -> bytes:
-    """A BARRIER of that round."""
+    """Encode a BARRIER message for the round on this ring."""
     return _HEADER.pack(BARRIER_ID, BARRIER_SIZE, *ring_id)
 
 
 def encode_service_build(ring_id: RingId, services: Sequence[int]) -> bytes:
-    """A SERVICE_BUILD; upstream always sends all 128 slots."""
+    """Encode a SERVICE_BUILD message with all 128 slots, as upstream does."""
     slots = list(services) + [0] * (SERVICE_SLOTS - len(services))
     return _BUILD.pack(SERVICE_BUILD_ID, SERVICE_BUILD_SIZE, *ring_id, len(services), *slots)
 
