@@ -1,1 +1,1 @@
-"""The link between the executive and an engine: frames in shared memory, a doorbell beside them."""
+"""The engine link, which connects the executive to an engine: frames in shared memory, and a socket for wake-ups."""

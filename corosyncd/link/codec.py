@@ -1,7 +1,7 @@
-"""How messages travel in a frame: as msgpack lists ``[number, argument, ...]``.
+"""Encodes engine link messages as msgpack lists of the form ``[number, argument, ...]``.
 
-The other side may be broken: a client can damage an engine's memory. Whatever does not fit the fields of its message is refused
-here, so that nobody behind this module has to look at types.
+The peer is not trusted, because a client can corrupt an engine's memory. Every field is type-checked here, so that callers need
+not check again.
 """
 
 from __future__ import annotations
@@ -27,9 +27,9 @@ from corosyncd.link.messages import (
 )
 
 Reader = Callable[[Any], Any]
-"""Turns what msgpack gives into a field's type. Raises TypeError or ValueError."""
+"""Converts a msgpack value to a field's type. Raises TypeError or ValueError."""
 
-# Text that is not UTF-8 travels as the bytes that it came from.
+# surrogateescape preserves text that is not valid UTF-8.
 pack: Final[Callable[[Any], bytes]] = Packer(unicode_errors="surrogateescape").pack
 
 
@@ -64,7 +64,7 @@ def _value(kind: Any, data: Any) -> Value:
 
 
 def _rows(values: dict[str, Value]) -> list[tuple[str, int, bytes]]:
-    """Not as a map: msgpack interns a map's keys, and Python 3.12 never frees those. Each connection has keys of its own."""
+    """Encode as rows, not as a map: msgpack interns map keys, Python 3.12 never frees them, and each connection adds new ones."""
     return [(name, value.type, value.data) for name, value in values.items()]
 
 
@@ -89,7 +89,7 @@ _READERS: Final[dict[Any, Reader]] = {
         for kind, name, value_kind, data, step, permission in operations
     ],
 }
-"""By the type of a message's field."""
+"""Readers by field type."""
 _WRITERS: Final[dict[type, Callable[[Any], Sequence[Any]]]] = {
     Hello: lambda message: [message._asdict()],
     Statistics: lambda message: [message.token, _rows(message.values)],
@@ -100,15 +100,17 @@ _WRITERS: Final[dict[type, Callable[[Any], Sequence[Any]]]] = {
         [(kind, name, *value, step, permission) for kind, name, value, step, permission in message.operations],
     ],
 }
-"""Messages whose arguments are not simply their fields. ``Hello`` names its own: after an update of the files, a restarted engine
-may say more than the executive, which still runs the old version, knows."""
+"""Writers for messages whose arguments are not simply their fields.
+
+``Hello`` sends named fields: after an upgrade, a restarted engine may send fields unknown to the still running old executive.
+"""
 
 
 class Codec:
-    """The messages of one direction."""
+    """Encodes and decodes the messages of one direction."""
 
     def __init__(self, messages: Any, carrier: type) -> None:
-        """``messages`` is a union of ``corosyncd.link.messages``, and ``carrier`` the one among them that has bodies."""
+        """``messages`` is a union from ``corosyncd.link.messages``, and ``carrier`` is its member that carries ring messages."""
         self._numbers = {message: number for number, message in enumerate(get_args(messages), 1)}
         self._layouts = {
             number: (message, [_READERS[hint] for hint in get_type_hints(message, include_extras=True).values()])
@@ -117,13 +119,13 @@ class Codec:
         }
 
     def encode(self, message: Any) -> bytes:
-        """One message without bodies as msgpack."""
+        """Encode any message other than the carrier as msgpack."""
         kind = type(message)
         writer = _WRITERS.get(kind)
         return pack([self._numbers[kind], *(message if writer is None else writer(message))])
 
     def decode(self, content: bytes) -> Any:
-        """The message that ``encode`` has written. Raises ValueError."""
+        """Decode the output of ``encode``. Raises ValueError if it is malformed."""
         try:
             entry = unpackb(content, unicode_errors="surrogateescape")
             kind, readers = self._layouts[entry[0]]

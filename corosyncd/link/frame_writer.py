@@ -1,6 +1,6 @@
-"""The unwritten messages of one side of a link, joined into frames in order.
+"""The send queue of one end of an engine link, which packs messages into frames in order.
 
-A frame ends where the ring id changes or a limit of ``frames`` is reached.
+A frame ends when the ring id changes or one of the limits in ``frames`` is reached.
 """
 
 from __future__ import annotations
@@ -27,8 +27,10 @@ from corosyncd.link.messages import Deliver
 from corosyncd.totem.events import NO_RING, RingId
 
 BACKLOG_LIMIT: Final = 256 * 1024 * 1024
-"""More than this is never kept for a peer that does not read. It holds what a throttled ring with the default window delivers
-before a stalled engine reaches its progress limit."""
+"""Maximum bytes queued for a peer that is not reading.
+
+This is enough for everything that a throttled ring with the default window delivers before a stalled engine times out.
+"""
 
 _pack_entry: Final = ENTRY.pack
 
@@ -38,13 +40,13 @@ class BacklogFull(Exception):
 
 
 class FrameWriter:
-    """Frames in the making and frames waiting; ``head`` and ``pop`` hand them to the ring.
+    """Builds frames, and queues them until ``head`` and ``pop`` move them to the ring buffer.
 
-    Bodies are kept by reference until their frame is written: their owner must not change them.
+    Bodies are kept by reference until their frame is written, so the caller must not modify them.
     """
 
     def __init__(self, codec: Codec, largest_chunk: int = LARGEST_FRAME) -> None:
-        """``codec`` is that of the frames made here; those above ``largest_chunk`` bytes are handed out in parts."""
+        """``codec`` encodes the messages. Frames larger than ``largest_chunk`` bytes are split into parts."""
         self._codec = codec
         self._largest_chunk = largest_chunk
         self._ring_id = NO_RING
@@ -73,13 +75,13 @@ class FrameWriter:
 
     @property
     def backlog_bytes(self) -> int:
-        """Bytes queued and not yet written to the ring."""
+        """Bytes queued but not yet written to the ring buffer."""
         return self._bytes + self._open_bytes
 
     def send(self, message: Any) -> None:
-        """Queue a message of ``corosyncd.link.messages``; ``multicast`` takes those for the ring.
+        """Queue a message from ``corosyncd.link.messages``. Use ``multicast`` for messages bound for the Totem ring.
 
-        Raises ValueError where it does not fit a frame, BacklogFull where the backlog has reached its limit.
+        Raises ValueError if the message does not fit in a frame, and BacklogFull if the backlog has reached its limit.
         """
         if type(message) is Deliver:
             for source, function, body in message.messages:
@@ -91,14 +93,15 @@ class FrameWriter:
             self._pieces.append(content)
 
     def multicast(self, kind: int, pieces: Sequence[Buffer], length: int) -> None:
-        """Queue one ring message for the executive, which gets it in a ``messages.Multicast``: ``pieces`` make up its ``length``
-        bytes. Raises as ``send`` does.
+        """Queue a ring message of ``length`` bytes, given in ``pieces``. Raises the same errors as ``send``.
+
+        The executive receives it in a ``messages.Multicast``.
         """
         self._begin_entry(length, kind, 0)
         self._pieces.extend(pieces)
 
     def _begin_entry(self, length: int, kind: int, source: int) -> None:
-        """Write an entry's head: into the frame in the making, or into the next one if it does not fit."""
+        """Write an entry's header, starting a new frame if the entry does not fit in the current one."""
         size = ENTRY_SIZE + length
         largest = LARGEST_CODED_FRAME if kind == CODED else LARGEST_FRAME
         if size + HEAD_SIZE > largest:
@@ -112,24 +115,24 @@ class FrameWriter:
         self._open_bytes += size
 
     def seal(self) -> None:
-        """End the frame in the making: what is queued later goes into the next one."""
+        """Finish the current frame. Later messages go into the next one."""
         if self._messages:
             pieces = self._pieces
             if self._open_bytes + HEAD_SIZE > self._largest_chunk:
                 *pieces, last = split(b"".join(pieces), self._largest_chunk)
                 self._sealed += [([part], 0) for part in pieces]
-                pieces = [last]  # The whole frame counts until its last part is written.
+                pieces = [last]  # The frame counts towards the backlog until its last part is written.
             elif self._open_bytes <= FRAME_BYTES:
-                # Copying once into one piece costs less than copying many pieces into the ring.
+                # Joining the pieces first is cheaper than copying each one into the ring buffer.
                 pieces = [b"".join(pieces)]
             self._sealed.append((pieces, self._open_bytes))
             self._bytes += self._open_bytes
             self._begin()
 
     def head(self) -> list[Buffer] | None:
-        """The pieces of the oldest finished frame, or of its next part; None when there is none."""
+        """Return the pieces of the oldest finished frame or of its next part, or None if there is none."""
         return self._sealed[0][0] if self._sealed else None
 
     def pop(self) -> None:
-        """Forget what ``head`` has given: it was written."""
+        """Remove the pieces that ``head`` returned, once they have been written."""
         self._bytes -= self._sealed.popleft()[1]

@@ -1,15 +1,15 @@
-"""Frames of a link: the ring id that the sender saw last, and entries behind it.
+"""The frame format of an engine link: the sender's current ring id, followed by entries.
 
     frame:  u32 0 | u32 representative | u64 sequence | entry | entry | ...
     entry:  u32 length of the content | i32 kind | u32 source | content
 
-The content of the kind CODED is a message as ``codec`` writes it. Any other is a ring message as it stands. On its way to an
-engine the kind is its function and the source its node; on its way to the executive the kind is its MulticastClass. Ring messages
-that follow each other are read as one ``Deliver`` or ``Multicast``. With the RUN bit in its kind, an entry holds several.
+An entry of kind CODED contains a message encoded by ``codec``. Any other entry contains a raw ring message. Towards an engine,
+the kind is the message's function and the source is its sender; towards the executive, the kind is its MulticastClass.
+Consecutive ring messages are decoded as one ``Deliver`` or ``Multicast``. If the kind has the RUN bit, the entry holds several.
 
-A frame that is too large for its link's ring travels in parts, which follow each other without a gap:
+A frame that is too large for the ring buffer is sent as consecutive parts:
 
-    u32 PART | u32 bytes of the frame behind this part | a piece of the frame
+    u32 PART | u32 bytes of the frame after this part | a piece of the frame
 """
 
 from __future__ import annotations
@@ -27,17 +27,19 @@ from corosyncd.totem.events import RingId
 Buffer = bytes | bytearray | memoryview
 
 FRAME_BYTES: Final = 256 * 1024
-"""A frame of several entries is closed before it grows past this: two frames never fill a ring."""
+"""Size limit of a frame with several entries, chosen so that two such frames never fill a ring buffer."""
 FRAME_MESSAGES: Final = 1024
-"""Most messages in one frame, so that one frame is a bounded piece of work for its receiver."""
+"""Maximum messages per frame, which bounds the receiver's work for one frame."""
 LARGEST_FRAME: Final = 1024 * 1024 + 64 * 1024
-"""A single entry may be this large, its body included: the largest ring message (1 MiB) and what describes it."""
+"""Size limit of a frame with a single ring message: the largest message (1 MiB) plus headers."""
 LARGEST_CODED_FRAME: Final = 96 * 1024 * 1024
-"""The limit for other messages, which grow with clients, keys and nodes. It fits a reload that changes every key of a full map,
-and the statistics of 100,000 connections."""
+"""Size limit of a frame with a CODED message, which can grow with the number of clients, keys and nodes.
+
+It is enough for a reload that changes every key of a full map, and for the statistics of 100,000 connections.
+"""
 
 PART: Final = b"\xff\xff\xff\xff"
-"""In the place of a whole frame's first word."""
+"""The first word of a part. A whole frame starts with zero instead."""
 CODED: Final = -1
 
 HEAD: Final = struct.Struct("=4xIQ")
@@ -68,7 +70,7 @@ def _ring_id(head: bytes) -> RingId:
 
 
 def decode(chunk: bytes, codec: Codec) -> Frame:
-    """The frame that a chunk of the ring is. Raises ValueError for what no correct peer writes."""
+    """Decode a chunk of the ring buffer as a frame. Raises ValueError if it is malformed."""
     ring_id = _ring_id(chunk[:HEAD_SIZE])
     messages: list[Any] = []
     batch: list[Any] = []
@@ -101,7 +103,7 @@ def decode(chunk: bytes, codec: Codec) -> Frame:
 
 
 def split(frame: bytes, largest: int) -> list[Buffer]:
-    """A frame in parts of at most ``largest`` bytes each."""
+    """Split a frame into parts of at most ``largest`` bytes."""
     step = largest - _PART_HEAD.size
     with memoryview(frame) as view:
         return [
@@ -111,15 +113,14 @@ def split(frame: bytes, largest: int) -> list[Buffer]:
 
 
 class Joiner:
-    """Puts the parts of a frame together. ``missing`` is the number of its bytes that are still to come."""
+    """Reassembles a frame from its parts. ``missing`` is the number of bytes still expected."""
 
     def __init__(self) -> None:
-        """Nothing is under way."""
         self._parts = bytearray()
         self.missing = 0
 
     def add(self, chunk: bytes) -> bytes | None:
-        """Take the next part; the frame behind the last one. Raises ValueError where the parts do not fit each other."""
+        """Add a part, and return the frame if it is now complete. Raises ValueError if the parts are inconsistent."""
         if len(chunk) <= _PART_HEAD.size:
             raise ValueError("a part of a frame is empty")
         mark, behind = _PART_HEAD.unpack_from(chunk)

@@ -1,9 +1,10 @@
-"""One side of a link between the executive and an engine: two rings in shared memory, and a doorbell rung only for sleepers.
+"""One end of an engine link: two ring buffers in shared memory, and a doorbell that is rung only if the reader is asleep.
 
-Each ring's user word says that its reader sleeps. The reader sets it, passes a full barrier, looks again, and only then waits
-for the doorbell; the writer posts its chunk, passes a full barrier, then reads the word. So one of the two always sees the other.
-On x86-64 a semaphore operation is that barrier, because it is a locked instruction.
-The doorbell is a socket pair, so its end also tells that the peer's process has ended.
+A ring's user word is set while its reader sleeps. The reader sets the word, executes a full barrier, checks the ring once more,
+and only then waits for the doorbell. The writer posts its chunk, executes a full barrier, and then reads the word. At least one
+side therefore sees the other's store. On x86-64 the semaphore operation, a locked instruction, is the barrier.
+
+The doorbell is a socket pair, so end-of-file on it also signals that the peer has exited.
 """
 
 from __future__ import annotations
@@ -22,33 +23,33 @@ from corosyncd.link.frames import LARGEST_FRAME, PART, Frame, Joiner, decode
 from corosyncd.link.segments import PosixSegment, Segment, SystemVSegment, attach
 
 RING_BYTES: Final = 2304 * 1024
-"""Size of each of the two rings for an engine that carries programs' messages: two of the largest frames."""
+"""Size of each ring buffer for an engine that carries client messages. It holds two frames of the maximum size."""
 SMALL_RING_BYTES: Final = 128 * 1024
-"""For an engine that says little: larger frames travel in parts, so that only their speed depends on the ring."""
+"""Ring buffer size for low-traffic engines. Larger frames are split, so the size affects only throughput."""
 SMALLEST_RING: Final = 8 * 1024
 RECEIVE_BYTES: Final = 2 * LARGEST_FRAME
-"""Bytes of frames taken in one go."""
+"""Maximum bytes read from the ring buffer at a time."""
 _PAGE: Final = 4096
 _HEADER_BYTES: Final = -(-HEADER_SIZE // _PAGE) * _PAGE
 _NOTE_OFFSET: Final = 8
-"""Of the memory note in the segment's first page; the bytes before it belong to ``segments``."""
+"""Offset of the memory note in the segment's first page. The preceding bytes belong to ``segments``."""
 
 
 class LinkBroken(Exception):
-    """The peer has written something that no correct peer writes: the link cannot go on."""
+    """The peer has violated the protocol, and the engine link is unusable."""
 
 
 class LinkEnd:
-    """The executive's or the engine's end. ``writer`` takes what is to be said, ``flush`` writes it.
+    """The executive's or the engine's end of an engine link. Queue messages with ``writer`` and send them with ``flush``.
 
     ``writer.ring_id`` is the ring id that frames are stamped with.
     """
 
     def __init__(self, segment: Segment, ring_bytes: int, doorbell: socket.socket, codec: Codec, *, create: bool) -> None:
-        """Use ``create`` or ``attach``. ``codec`` is that of what this end receives."""
+        """Use ``create`` or ``attach``. ``codec`` decodes the messages that this end receives."""
         self._segment = segment
         self.description: dict[str, Any] = {"segment": segment.description, "ring_bytes": ring_bytes}
-        """What ``attach`` needs: msgpack types only."""
+        """The argument for ``attach``, made of msgpack types only."""
         self.doorbell = doorbell
         self.codec = codec
         self.peer_gone = False
@@ -56,7 +57,7 @@ class LinkEnd:
         to_engine = _ring(segment, _PAGE, ring_bytes, segment.semaphores[0], create)
         to_executive = _ring(segment, _PAGE + _HEADER_BYTES + ring_bytes, ring_bytes, segment.semaphores[1], create)
         self._joiner = Joiner()
-        # Two chunks fit at once, so that one is read while the next is written.
+        # Leave room for two chunks, so that one can be read while the next is written.
         largest_chunk = min(LARGEST_FRAME, ring_bytes // 2 - FREE_MARGIN - CHUNK_OVERHEAD)
         if codec is TO_ENGINE:
             self._incoming, self._outgoing = to_engine, to_executive
@@ -65,16 +66,16 @@ class LinkEnd:
             self._incoming, self._outgoing = to_executive, to_engine
             self.writer = FrameWriter(TO_ENGINE, largest_chunk)
         if create:
-            # Nobody reads yet: the first frame of either side rings.
+            # Neither side is reading yet, so the first frame in each direction must ring the doorbell.
             to_engine.user_word = to_executive.user_word = 1
         self.memory_note = MemoryNote(memoryview(segment.characters).cast("B")[_NOTE_OFFSET : _NOTE_OFFSET + MemoryNote.SIZE])
-        """Whose memory the engine is using: a client can end the engine through it, and the executive learns here who did."""
+        """Identifies the client whose memory the engine is accessing, so that the executive can attribute a crash to it."""
 
     @classmethod
     def create(
         cls, purpose: str, kind: str = "posix", ring_bytes: int = RING_BYTES
     ) -> tuple[LinkEnd, dict[str, Any], socket.socket]:
-        """The executive's end of a new link, its description and the doorbell socket for ``attach``.
+        """Create an engine link. Return the executive's end, and the description and doorbell socket for ``attach``.
 
         ``purpose`` becomes part of the segment's name; ``kind`` is "posix" or "sysv"; ``ring_bytes`` is a multiple of the
         page size and at least SMALLEST_RING. Raises OSError, ValueError.
@@ -84,8 +85,8 @@ class LinkEnd:
             raise ValueError(f"no link of kind {kind!r} with rings of {ring_bytes} bytes")
         segment: Segment = PosixSegment.create(purpose, size) if kind == "posix" else SystemVSegment.create(size)
         try:
-            # A peer that ends with unread bytes leaves an error, which uvloop reports once only. Packets, unlike a stream,
-            # give the error first.
+            # A peer that exits with unread data causes a socket error, which uvloop reports only once. Unlike a stream socket, a
+            # packet socket returns the error first.
             own, other = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
             end = cls(segment, ring_bytes, own, TO_EXECUTIVE, create=True)
         except BaseException:
@@ -95,7 +96,7 @@ class LinkEnd:
 
     @classmethod
     def attach(cls, description: dict[str, Any], doorbell: socket.socket) -> LinkEnd:
-        """The engine's end. POSIX names are removed here, since both sides now hold the memory. Raises OSError, ValueError."""
+        """Open the engine's end, and unlink the POSIX names, which are no longer needed. Raises OSError or ValueError."""
         segment = attach(description["segment"])
         end = cls(segment, description["ring_bytes"], doorbell, TO_ENGINE, create=False)
         if isinstance(segment, PosixSegment):
@@ -103,11 +104,11 @@ class LinkEnd:
         return end
 
     def fileno(self) -> int:
-        """The doorbell's descriptor."""
+        """Return the doorbell's file descriptor."""
         return self.doorbell.fileno()
 
     def flush(self) -> bool:
-        """Write what ``writer`` holds; False when the ring was full and frames are left: call again soon.
+        """Write the queued frames. Return False if the ring buffer filled up, in which case the caller must retry soon.
 
         Raises LinkBroken.
         """
@@ -128,13 +129,13 @@ class LinkEnd:
         if WEAKLY_ORDERED and written:
             fence()
         if written and outgoing.user_word:
-            # Cleared here, so that further frames do not ring for a reader that is already being woken.
+            # Clear the flag so that further frames do not ring again while the reader is waking up.
             outgoing.user_word = 0
             self._ring_doorbell()
         return writer.head() is None
 
     def receive(self, maximum_frames: int) -> list[Frame]:
-        """Take up to so many frames; none means that nothing is there. Raises LinkBroken for what no correct peer sends."""
+        """Return up to ``maximum_frames`` frames without blocking. Raises LinkBroken on a protocol violation."""
         codec, joiner = self.codec, self._joiner
         frames: list[Frame] = []
         try:
@@ -155,13 +156,13 @@ class LinkEnd:
         return self._incoming.has_news()
 
     def sleep_prepare(self) -> bool:
-        """True: nothing is there, and whatever comes will ring the doorbell.
+        """Request a doorbell for the next frame. Return False instead if a frame is already waiting.
 
         Raises LinkBroken.
         """
         incoming = self._incoming
         incoming.user_word = 1
-        # A locked operation: without it the look below could be done before the store above is visible.
+        # The locked instruction keeps the load below from being reordered before the store above.
         semaphore = incoming.semaphore
         try:
             semaphore.post()
@@ -170,14 +171,14 @@ class LinkEnd:
         semaphore.take(1)
         if WEAKLY_ORDERED:
             fence()
-        # A chunk that is written and not posted yet is no reason to stay awake: its writer will see the word.
+        # A chunk that is written but not yet posted can be ignored, because its writer will see the flag.
         if not incoming.has_news() or semaphore.value() == 0:
             return True
         incoming.user_word = 0
         return False
 
     def read_doorbell(self) -> None:
-        """Take one ring of the doorbell; sets ``peer_gone`` at its end."""
+        """Consume one doorbell notification. Set ``peer_gone`` at end-of-file."""
         try:
             if not self.doorbell.recv(1):
                 self.peer_gone = True
@@ -190,12 +191,12 @@ class LinkEnd:
         try:
             self.doorbell.send(b"\0")
         except BlockingIOError:
-            pass  # Full of unread bytes: the reader is being woken anyway.
+            pass  # The socket is full, so the reader will wake up anyway.
         except OSError:
             self.peer_gone = True
 
     def close(self) -> None:
-        """Let go of rings, memory, names and the doorbell. A second call does nothing."""
+        """Release the ring buffers, the shared memory, their names and the doorbell. Idempotent."""
         if self.doorbell.fileno() < 0:
             return
         self.doorbell.close()
@@ -207,12 +208,12 @@ class LinkEnd:
 
 
 def segment_bytes(ring_bytes: int) -> int:
-    """The shared memory that a link with rings of that size takes."""
+    """Return the bytes of shared memory needed for an engine link with ring buffers of this size."""
     return _PAGE + 2 * (_HEADER_BYTES + ring_bytes)
 
 
 def _ring(segment: Segment, offset: int, size: int, semaphore: Semaphore, create: bool) -> RingBuffer:
-    """The ring that lies at an offset of the segment: its header, then its data."""
+    """Return the ring buffer at ``offset`` in the segment. Its header precedes its data."""
     address = ctypes.addressof(segment.characters) + offset
     header = (ctypes.c_char * _HEADER_BYTES).from_address(address)
     data = (ctypes.c_char * size).from_address(address + _HEADER_BYTES)

@@ -1,4 +1,4 @@
-"""A link end in an asyncio event loop, for both sides: frames come in by callback, a little at a time."""
+"""Runs either end of an engine link in an asyncio event loop, delivering frames to a callback in small batches."""
 
 from __future__ import annotations
 
@@ -11,16 +11,16 @@ from corosyncd.link.frames import Frame
 from corosyncd.link.link import LinkBroken, LinkEnd
 
 TURN_SECONDS: Final = 500e-6
-"""Link work done in one iteration of the loop before sockets and timers have their turn."""
+"""Time spent reading frames per loop iteration before yielding to sockets and timers."""
 RETRY_SECONDS: Final = 1e-3
-"""Pause before writing again to a ring that was full: nothing tells a writer that there is room."""
+"""Delay before retrying a write to a full ring buffer. The writer is not notified when space becomes free."""
 FRAMES_AT_ONCE: Final = 4
 PEER_ENDED: Final = "the other side has ended"
-"""The reason for the end of a link whose peer has broken no rule."""
+"""The reason reported when the peer exits without a protocol violation."""
 
 
 class LinkLoop:
-    """Reads a link end while there is something to read, sleeps otherwise, and retries what a full ring did not take."""
+    """Reads frames as they arrive, and retries writes that did not fit in the ring buffer."""
 
     def __init__(
         self,
@@ -30,8 +30,11 @@ class LinkLoop:
         turn_end: Callable[[], None],
         broken: Callable[[str], None],
     ) -> None:
-        """``frames`` gets what has arrived, ``turn_end`` is called once after each turn's work (to flush), and ``broken`` once,
-        with the reason, when the peer has gone (after its last frames) or broke the link's protocol. The loop starts at once."""
+        """Start reading immediately.
+
+        ``frames`` is called with the received frames, and ``turn_end`` after each iteration's work so that the owner can flush.
+        ``broken`` is called once, with the reason, after the peer's last frames or on a protocol violation.
+        """
         self.end = end
         self._loop = loop
         self._frames = frames
@@ -45,7 +48,7 @@ class LinkLoop:
         self._scheduled = loop.call_soon(self._work)
 
     def flush(self) -> None:
-        """Write what is queued; what does not fit is tried again until it does."""
+        """Write the queued frames, and schedule retries for any that do not fit."""
         if self._descriptor < 0:
             return
         try:
@@ -55,13 +58,13 @@ class LinkLoop:
             self._loop.call_soon(self._end, str(error))
 
     def set_polled(self, polled: bool) -> None:
-        """True: the peer need not ring its doorbell, since the owner calls ``poll`` again and again. False: it has to."""
+        """Switch polling on or off. While it is on, the owner calls ``poll`` regularly and the peer skips the doorbell."""
         self._polled = polled
         if not polled and self._descriptor >= 0:
             self._schedule()
 
     def poll(self) -> list[Frame]:
-        """What has come without a doorbell; what is too much for one go comes by callback."""
+        """Return a batch of waiting frames. Any remaining frames are delivered through the callback."""
         end = self.end
         frames: list[Frame] = []
         if end.has_news():
@@ -75,7 +78,7 @@ class LinkLoop:
         return frames
 
     def close(self) -> None:
-        """Stop, without a callback; close the link end itself afterwards. A second call does nothing."""
+        """Stop without calling ``broken``. The caller must then close the ``LinkEnd``. Idempotent."""
         if self._descriptor >= 0:
             self._loop.remove_reader(self._descriptor)
             self._descriptor = -1
@@ -100,12 +103,12 @@ class LinkLoop:
     def _work(self) -> None:
         self._scheduled = None
         end = self.end
-        gone = end.peer_gone  # As known before reading: its last frames are read then.
+        gone = end.peer_gone  # Sampled first, so that the peer's last frames are read.
         try:
             dry = self._read()
             if self._descriptor < 0:
-                return  # Closed by what a frame said.
-            self._turn_end()  # Programs wait for this, and nobody waits for the preparation of the sleep.
+                return  # The callback closed the engine link.
+            self._turn_end()  # Flush before preparing to sleep, because clients are waiting.
             if dry and gone:
                 self._end(PEER_ENDED)
             elif end.peer_gone or not (dry and (self._polled or end.sleep_prepare())):
@@ -114,7 +117,7 @@ class LinkLoop:
             self._end(str(error))
 
     def _read(self) -> bool:
-        """Hand frames over for at most TURN_SECONDS; whether none is left."""
+        """Deliver frames for at most TURN_SECONDS, and return whether the ring buffer was drained."""
         deadline = monotonic() + TURN_SECONDS
         while frames := self.end.receive(FRAMES_AT_ONCE):
             self._frames(frames)

@@ -1,8 +1,8 @@
-"""The messages between the executive and an engine. ``corosyncd.link.codec`` says how they travel.
+"""The messages between the executive and an engine. ``corosyncd.link.codec`` defines their encoding.
 
-One FIFO each way. Every frame bears a ring id: "this ring" below is the one of the message's frame. To an engine, most messages
-are calls of ``corosyncd.engines.engine.Engine``; to the executive, calls of ``Host`` there. Messages without arguments are no
-tuples: empty tuples would all be equal.
+Each direction is a FIFO. Every frame carries a ring id, and "this ring" below refers to it. Most messages to an engine correspond
+to methods of ``corosyncd.engines.engine.Engine``, and most messages to the executive to methods of ``Host``. Messages without
+arguments are not tuples, because empty tuples would all compare equal.
 """
 
 from __future__ import annotations
@@ -15,20 +15,20 @@ from corosyncd.icmap.changes import KeyChange, KeyOperation
 from corosyncd.icmap.values import Value
 
 RingMessage = tuple[int, int, bytes]
-"""The node that sent it, its function, and the message with its header."""
+"""The sender's node id, the function, and the message including its header."""
 FUNCTION_MASK: Final = 0xFF
 TRANSITIONAL: Final = 0x100
 INTERRUPTED: Final = 0x200
-"""Marks in the function of a safe message that some members may lack; see ``corosyncd.totem.events.Group``."""
+"""Flags in the function of a safe message that some members may lack; see ``corosyncd.totem.events.Group``."""
 RUN: Final = 0x400
 """Marks a function or a MulticastClass whose message is a run of several (``corosyncd.totem.runs``)."""
 Size = Annotated[int, "bytes, not negative"]
 SNAPSHOT_GOES_ON = -1
-"""``KeysChanged.confirm`` before the last part of a snapshot."""
+"""The value of ``KeysChanged.confirm`` in every part of a snapshot except the last."""
 
 
 class MulticastClass(IntEnum):
-    """When a ring message may leave.
+    """Determines when a ring message may be sent.
 
     NORMAL waits until the synchronisation round is complete. SYNC is accepted only between this engine's ``sync_process`` and its
     barrier, with the round's ring id, and is dropped otherwise. CURRENT takes whichever queue is in use now. SAFE is like
@@ -42,14 +42,14 @@ class MulticastClass(IntEnum):
 
 
 class Unconfirmed(IntEnum):
-    """How to handle an order that is still unconfirmed when the ring changes."""
+    """How to handle a control message that is still unconfirmed when the ring changes."""
 
     DROPPED = 0
-    """The next synchronisation says the same."""
+    """Drop it, because the next synchronisation conveys the same information."""
     REPEATED = 1
-    """Its sender sends it again."""
+    """The sender resends it."""
     REPEATED_TO_MEMBER = 2
-    """As REPEATED, unless the node that the first field names has left: it has obeyed, and may be back already."""
+    """Like REPEATED, unless the node named in the first field has left: that node has complied and may already have rejoined."""
 
 
 class _Bare:
@@ -70,15 +70,15 @@ class _Bare:
         return f"{type(self).__name__}()"
 
 
-# Both ways.
+# Both directions.
 
 
 class Alive(_Bare):
-    """To an engine: somebody waits for a message of yours. The answer is the same, whatever the engine itself waits for."""
+    """A liveness probe from the executive. The engine echoes it, even while it is waiting for something else."""
 
 
 class RequestStatistics(NamedTuple):
-    """``Statistics`` with the token is the answer: from an engine its own counters, from the executive the whole stats map."""
+    """Requests ``Statistics``. An engine replies with its own counters, the executive with the whole stats map."""
 
     token: int
 
@@ -91,13 +91,13 @@ class Statistics(NamedTuple):
 
 
 class ClearStatistics(NamedTuple):
-    """Reset counters; ``what`` as in ``Host.clear_statistics``."""
+    """Requests a reset of counters. For the values of ``what``, see ``Host.clear_statistics``."""
 
     what: str
 
 
 class ConnectionChanged(NamedTuple):
-    """A client has connected to some engine, or is gone; its keys in the stats map. The executive passes it on to cmap."""
+    """Reports a client's connection or disconnection, with its keys in the stats map. The executive forwards it to cmap."""
 
     added: bool
     values: dict[str, Value]
@@ -107,50 +107,50 @@ class ConnectionChanged(NamedTuple):
 
 
 class Deliver(NamedTuple):
-    """Ring messages in total order; ``Consumed`` is the answer."""
+    """Ring messages in total order. The reply is ``Consumed``."""
 
     messages: list[RingMessage]
 
 
 class ConfigurationChanged(NamedTuple):
-    """This ring is installed, and admission of requests closes; ``AdmissionClosed`` is the answer."""
+    """Announces that this ring is installed and closes admission. The reply is ``AdmissionClosed``."""
 
     transitional: tuple[int, ...]
     members: tuple[int, ...]
 
 
 class TransitionalConfiguration(NamedTuple):
-    """The nodes that have the messages marked TRANSITIONAL from here on."""
+    """The nodes that are known to have all subsequent messages marked TRANSITIONAL."""
 
     members: tuple[int, ...]
 
 
 class SyncProcess(_Bare):
-    """Send this engine's sync data; ``SyncProcessDone`` is the answer."""
+    """Asks the engine to send its sync data. The reply is ``SyncProcessDone``."""
 
 
 class SyncActivate(_Bare):
-    """All barriers of this engine's step were delivered; ``SyncActivated`` is the answer."""
+    """Reports that all barriers of this engine's step have been delivered. The reply is ``SyncActivated``."""
 
 
 class SyncAbort(_Bare):
-    """The round is void."""
+    """Aborts the current round."""
 
 
 class SyncComplete(_Bare):
-    """All engines have activated: admission opens, and clients may connect; ``AdmissionOpened`` is the answer."""
+    """Reopens admission after all engines have activated. The reply is ``AdmissionOpened``."""
 
 
 class Credit(NamedTuple):
-    """Room for so many more bytes of NORMAL messages."""
+    """Allows the engine to send ``size`` more bytes of NORMAL messages."""
 
     size: Size
 
 
 class KeysChanged(NamedTuple):
-    """Changes of tracked keys; ``KeysConfirmed`` is the answer where ``confirm`` is not 0.
+    """Changes to tracked keys. If ``confirm`` is not 0, the reply is ``KeysConfirmed``.
 
-    Before ``Ready`` they are the snapshot of all tracked keys, in parts: see SNAPSHOT_GOES_ON.
+    Before ``Ready``, these messages carry the initial snapshot of the tracked keys, in parts; see SNAPSHOT_GOES_ON.
     """
 
     confirm: int
@@ -158,14 +158,14 @@ class KeysChanged(NamedTuple):
 
 
 class KeysResult(NamedTuple):
-    """Answer to ``ChangeKeys``: a status for each operation."""
+    """The reply to ``ChangeKeys``, with a status for each operation."""
 
     token: int
     statuses: tuple[int, ...]
 
 
 class QuorumChanged(NamedTuple):
-    """The quorum decision for this ring; ``QuorumConfirmed`` is the answer where ``confirm`` is set."""
+    """The quorum decision for this ring. If ``confirm`` is set, the reply is ``QuorumConfirmed``."""
 
     quorate: bool
     members: tuple[int, ...]
@@ -173,28 +173,28 @@ class QuorumChanged(NamedTuple):
 
 
 class Pong(_Bare):
-    """Answer to ``Ping``."""
+    """The reply to ``Ping``."""
 
 
 class QuorateConfirmed(_Bare):
-    """To votequorum: every engine of this node has its decision."""
+    """Informs votequorum that every local engine has received its decision."""
 
 
 class Reloaded(NamedTuple):
-    """Answer to ``Reload``."""
+    """The reply to ``Reload``."""
 
     token: int
     status: int
 
 
 class ReloadRequested(_Bare):
-    """To cfg: this node's operator wants every node to read its configuration again."""
+    """Asks the cfg engine to start a cluster-wide reload."""
 
 
 class Refuse(NamedTuple):
-    """A client has ended another engine through its memory.
+    """Bans a client that has crashed another engine through shared memory.
 
-    Clients of these users, and those that one of these groups alone lets in, lose their connections and get no new ones.
+    Clients of these users, and clients admitted solely through one of these groups, are disconnected and cannot reconnect.
     """
 
     users: tuple[int, ...]
@@ -202,14 +202,17 @@ class Refuse(NamedTuple):
 
 
 class Stop(_Bare):
-    """Close the clients and hand over the final ring messages; ``Stopped`` is the answer. The process ends with its link."""
+    """Asks the engine to disconnect its clients, submit its final ring messages and reply ``Stopped``.
+
+    The process exits when its engine link is closed.
+    """
 
 
 # To the executive.
 
 
 class Hello(NamedTuple):
-    """What the executive must know of an engine, and all key prefixes that it tracks. A snapshot of these keys is the answer."""
+    """The engine's description and the key prefixes that it tracks. The reply is a snapshot of those keys."""
 
     service_id: int
     load_name: str
@@ -227,11 +230,11 @@ class Ready(_Bare):
 
 
 class Ping(_Bare):
-    """Asks for a sign of life; see ``corosyncd.engines.liveness``."""
+    """A liveness probe from an engine; see ``corosyncd.engines.liveness``."""
 
 
 class Refused(NamedTuple):
-    """The engine refuses the configuration, which ends the node's start."""
+    """The engine rejects the configuration, which aborts the node's startup."""
 
     reason: str
 
@@ -244,36 +247,36 @@ class Multicast(NamedTuple):
 
 
 class Consumed(NamedTuple):
-    """The engine has worked off so many bytes of ``Deliver``."""
+    """The engine has processed ``size`` bytes of ``Deliver`` messages."""
 
     size: Size
 
 
 class AdmissionClosed(_Bare):
-    """No request is admitted before the synchronisation of this ring is complete."""
+    """The engine admits no requests until this ring's synchronisation is complete."""
 
 
 class AdmissionOpened(_Bare):
-    """Clients are served again."""
+    """The engine is serving clients again."""
 
 
 class SyncProcessDone(_Bare):
-    """All sync data of this ring is handed over."""
+    """The engine has submitted all its sync data for this ring."""
 
 
 class SyncActivated(_Bare):
-    """The engine has applied the round of this ring."""
+    """The engine has applied its sync step for this ring."""
 
 
 class ChangeKeys(NamedTuple):
-    """Change the map; ``KeysResult`` is the answer where there is a token."""
+    """Asks the executive to change the map. If there is a token, the reply is ``KeysResult``."""
 
     token: int | None
     operations: list[KeyOperation]
 
 
 class KeysConfirmed(NamedTuple):
-    """The changes of that number were applied."""
+    """The engine has applied the key changes with this confirmation number."""
 
     confirm: int
 
@@ -286,49 +289,49 @@ class SetQuorate(NamedTuple):
 
 
 class SetMajority(NamedTuple):
-    """votequorum's (node, votes) pairs, and more than half of the expected votes; 0 without quorum."""
+    """votequorum's (node, votes) pairs and the votes needed for a majority, which is 0 if the node is not quorate."""
 
     votes: tuple[tuple[int, int], ...]
     needed: int
 
 
 class QuorumConfirmed(NamedTuple):
-    """This engine's clients know the decision for this ring."""
+    """The engine has notified its clients of the quorum decision for this ring."""
 
     confirm: int
 
 
 class SaveState(NamedTuple):
-    """What the engine starts with when its process has died."""
+    """State to pass to the engine's next process if this one dies."""
 
     state: bytes
 
 
 class Reload(NamedTuple):
-    """Read the configuration file again; ``Reloaded`` is the answer."""
+    """Asks the executive to reload the configuration file. The reply is ``Reloaded``."""
 
     token: int
 
 
 class ReopenLogs(_Bare):
-    """Close and open the log files."""
+    """Asks the executive to reopen the log files."""
 
 
 class RequestShutdown(NamedTuple):
-    """Stop this node in order."""
+    """Asks the executive to shut the node down cleanly."""
 
     reason: str
 
 
 class Fatal(NamedTuple):
-    """End this node at once."""
+    """Asks the executive to exit immediately."""
 
     status: int
     reason: str
 
 
 class Stopped(_Bare):
-    """Answer to ``Stop``."""
+    """The reply to ``Stop``."""
 
 
 ToEngine = (
@@ -383,4 +386,4 @@ ToExecutive = (
     | Ping
     | SetMajority
 )
-"""The place of a message, counted from 1, is its number in a frame."""
+"""A message's position in its union, counted from 1, is its number in a frame."""

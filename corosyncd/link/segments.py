@@ -1,7 +1,7 @@
-"""Shared memory of a link and the semaphores of its two rings: POSIX, or System V for containers without a usable /dev/shm.
+"""An engine link's shared memory and its two semaphores: POSIX, or System V for containers without a usable /dev/shm.
 
-A later start can sweep what a killed node has left: POSIX names hold the pid of their creator; a System V segment has a key of
-our range, a dead creator, and the keys of its semaphores in its first words.
+The next start removes what a killed daemon left behind. POSIX names contain their creator's pid. A stale System V segment is
+recognised by its key range and its dead creator, and its first words hold the keys of its semaphores.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from coroipc.semaphores import NamedSemaphore, Semaphore, SystemVSemaphore
 NAME_PREFIX: Final = "corosyncd-"
 KEY_PREFIX: Final = 0x5C0C0000
 KEY_WORDS = struct.Struct("=II")
-"""At the beginning of a System V segment: the keys of its two semaphores."""
+"""The start of a System V segment, which holds the keys of its two semaphores."""
 _KEY_MASK: Final = 0xFFFF
 _ATTEMPTS: Final = 64
 """Random names or keys tried before giving up."""
@@ -39,27 +39,27 @@ Characters = ctypes.Array[ctypes.c_char]
 
 
 class Segment(Protocol):
-    """The memory of one link; ``semaphores`` belong to the ring towards the engine and to the one towards the executive."""
+    """The memory of one engine link. ``semaphores`` has the one for the engine's incoming ring first, then the executive's."""
 
     characters: Characters
     semaphores: tuple[Semaphore, Semaphore]
 
     @property
     def description(self) -> list[Any]:
-        """What ``attach`` needs on the other side."""
+        """The argument that the peer passes to ``attach``."""
 
     def unlink(self) -> None:
-        """Remove the names that are still there. System V semaphores stop working with theirs."""
+        """Remove any remaining names. System V semaphores stop working when they are removed."""
 
     def close(self) -> None:
-        """Unmap the memory: nobody may touch ``characters`` any more. The rings close the semaphores."""
+        """Unmap the memory, which invalidates ``characters``. The ring buffers close the semaphores."""
 
 
 class PosixSegment:
-    """``shm_open`` and ``sem_open``."""
+    """A segment based on ``shm_open`` and ``sem_open``."""
 
     def __init__(self, base: str, size: int, *, create: bool) -> None:
-        """Make it (FileExistsError) or open it (FileNotFoundError). Raises OSError."""
+        """Create or open the segment. Raises FileExistsError, FileNotFoundError or another OSError."""
         self._base = base
         self._size = size
         try:
@@ -89,7 +89,7 @@ class PosixSegment:
 
     @classmethod
     def create(cls, purpose: str, size: int) -> PosixSegment:
-        """A new one with a name of its own; ``purpose`` is part of the name. Raises OSError."""
+        """Create a segment with a unique name that includes ``purpose``. Raises OSError."""
         for _ in range(_ATTEMPTS):
             try:
                 return cls(f"{NAME_PREFIX}{os.getpid()}-{purpose}-{os.urandom(3).hex()}", size, create=True)
@@ -114,7 +114,7 @@ class PosixSegment:
 
 
 class SystemVSegment:
-    """``shmget`` and ``semget``. Its key stays until ``unlink``: a semaphore removed from under its users would stop working."""
+    """A segment based on ``shmget`` and ``semget``. Its key is kept until ``unlink``, since removal breaks semaphores in use."""
 
     def __init__(self, memory: Any, semaphores: tuple[SystemVSemaphore, SystemVSemaphore]) -> None:
         """Use ``create`` or ``attach``."""
@@ -124,7 +124,7 @@ class SystemVSegment:
 
     @classmethod
     def create(cls, size: int) -> SystemVSegment:
-        """A new one under a random key of our range. Raises OSError."""
+        """Create a segment with a random key in corosyncd's range. Raises OSError."""
         for _ in range(_ATTEMPTS):
             key = KEY_PREFIX | int.from_bytes(os.urandom(2), "little") & _KEY_MASK
             try:
@@ -138,7 +138,7 @@ class SystemVSegment:
 
     @classmethod
     def attach(cls, key: int) -> SystemVSegment:
-        """The one that another process has made. Raises FileNotFoundError."""
+        """Attach to a segment that another process has created. Raises FileNotFoundError."""
         try:
             memory = sysv_ipc.SharedMemory(key)
         except sysv_ipc.ExistentialError as error:
@@ -164,7 +164,7 @@ class SystemVSegment:
 
 
 def attach(description: list[Any]) -> Segment:
-    """The segment that a description names. Raises OSError, ValueError for a description of another form."""
+    """Open the segment that ``description`` identifies. Raises OSError, or ValueError if the description is malformed."""
     match description:
         case ["posix", str(base), int(size)]:
             return PosixSegment(base, size, create=False)
@@ -174,10 +174,10 @@ def attach(description: list[Any]) -> Segment:
 
 
 def sweep(directory: Path = _POSIX_DIRECTORY, seconds: float = math.inf) -> None:
-    """Remove the segments and semaphores of executives that no longer live.
+    """Remove the segments and semaphores of executives that have exited.
 
-    Everybody may put names there, also in order to trip us: what cannot be removed stays, and so does what is not reached within
-    so many ``seconds``.
+    Any user can create names in the directory, possibly with malicious intent, so the sweep skips entries that it cannot remove
+    and stops after ``seconds``.
     """
     end = time.monotonic() + seconds
     for path in directory.iterdir():
@@ -197,16 +197,16 @@ def sweep(directory: Path = _POSIX_DIRECTORY, seconds: float = math.inf) -> None
 
 
 def _remove_system_v(key: int) -> None:
-    """Remove a segment, with those of its semaphores that are still there: who left it may have died in the middle of that.
+    """Remove a segment and any of its semaphores that remain; its owner may have died while removing them.
 
-    Another user's is left alone: the semaphores that it names could be anybody's.
+    Another user's segment is skipped, because it could name arbitrary semaphores.
     """
     memory = sysv_ipc.SharedMemory(key)
     words = KEY_WORDS.unpack(memory.read(KEY_WORDS.size)) if memory.size >= KEY_WORDS.size else ()
     memory.detach()
     if memory.cuid != os.geteuid() or not words:
         return
-    for word in filter(None, words):  # Zero: it died before they were made.
+    for word in filter(None, words):  # Zero if the owner died before creating them.
         with suppress(FileNotFoundError, sysv_ipc.ExistentialError):
             SystemVSemaphore(_signed(word)).unlink()
     memory.remove()
@@ -225,5 +225,5 @@ def _unlink_posix(base: str) -> None:
 
 
 def _signed(word: int) -> int:
-    """A key_t is a signed number, its word in the segment is not."""
+    """Convert an unsigned word from the segment to a signed key_t."""
     return word - (1 << 32) if word >= 1 << 31 else word
