@@ -1,1 +1,1 @@
-"""libqb's shared-memory IPC, byte for byte: what clients and engines share."""
+"""A byte-compatible implementation of libqb's shared-memory IPC, used by both clients and engines."""

@@ -1,7 +1,7 @@
-"""Which CPUs can share ring buffers, and the memory barrier that the weakly ordered ones need.
+"""Detects whether the CPU supports shared ring buffers, and provides a memory barrier for weakly ordered CPUs.
 
-x86-64 keeps loads in order, and stores too. aarch64 does not, so the rings call ``fence`` wherever libqb uses an acquire load
-or a release store. Callers test ``WEAKLY_ORDERED`` first, which spares x86-64 the call.
+x86-64 preserves the order of loads and the order of stores. aarch64 does not, so the rings call ``fence`` wherever libqb uses an
+acquire load or a release store. Callers test ``WEAKLY_ORDERED`` first to avoid the call on x86-64.
 """
 
 from __future__ import annotations
@@ -15,13 +15,13 @@ from typing import Final
 
 _MACHINE: Final = os.uname().machine
 _SEQUENTIALLY_CONSISTENT: Final = 5
-"""memory_order_seq_cst of C11."""
+"""C11's memory_order_seq_cst."""
 
 WEAKLY_ORDERED: Final[bool] = _MACHINE != "x86_64"
 
 
 def _load_fence() -> Callable[[], object] | None:
-    """Python has no memory barrier of its own. GCC's libatomic exports C11's as a function."""
+    """Load C11's ``atomic_thread_fence`` from GCC's libatomic, since Python has no memory barrier."""
     try:
         function = ctypes.PyDLL("libatomic.so.1")["atomic_thread_fence"]
     except (OSError, AttributeError):

@@ -1,14 +1,15 @@
-"""Messages between a client library and its engine, declared field by field.
+"""Declarative layouts of the messages between a client library and its engine.
 
-A message is a NamedTuple. The annotation of a field says how it travels; the order is that of the C structure:
+A message is a NamedTuple. Each field's annotation gives its encoding, and the fields follow the order of the C structure:
 
     @message(REQUEST, Request.JOIN, "cpg_join")
     class JoinRequest(NamedTuple):
         group: GroupName
         pid: U32
 
-``encode`` and ``decode`` do the rest. The client packages declare their messages so, and the engines use the same declarations.
-Such a module does without ``from __future__ import annotations``, which would have Python compile each field at every start.
+``encode`` and ``decode`` convert between such tuples and bytes. The client packages declare the messages, and the engines share
+those declarations. Declaring modules avoid ``from __future__ import annotations``, which would make Python compile every field's
+annotation at each start.
 
 Source: docs/protocol/client-api.md §1.1 (headers, alignment, the trailing padding of messages that end in a list).
 """
@@ -24,7 +25,7 @@ from coroipc.cpu import REFUSAL
 from coroipc.errors import MessageError, Status
 from coroipc.messages import response
 
-if sys.byteorder != "little":  # Not even the handshake would get through, so there is no later chance to explain.
+if sys.byteorder != "little":  # Even the handshake would fail, so report the reason now.
     raise ImportError(REFUSAL)
 
 M = TypeVar("M", bound=tuple[Any, ...])
@@ -37,7 +38,7 @@ RESPONSE: Final = "=i4xi4xi4x"
 
 
 class Field(NamedTuple):
-    """A value in the fixed part of a message: a number, or whatever ``pack`` turns into struct items and ``unpack`` back."""
+    """A fixed-size field: a number, or a value that ``pack`` and ``unpack`` convert to and from struct items."""
 
     format: str
     pack: Callable[[Any], tuple[Any, ...]] | None = None
@@ -45,22 +46,22 @@ class Field(NamedTuple):
 
 
 class ListField(NamedTuple):
-    """A list behind the fixed part, which holds the number of its elements."""
+    """A list that follows the fixed part of a message. Its length is stored in the fixed part."""
 
     number: Field
     element_size: int
-    """Bytes."""
+    """The size of one element in bytes."""
     pack: Callable[[Any], bytes]
     unpack: Callable[[bytes], Any]
 
 
 def number_of_elements(form: str) -> Field:
-    """The number that goes with a ListField."""
+    """Return the length field for a ListField."""
     return Field(form, lambda value: (len(value),), int)
 
 
 def records(kind: type[tuple[Any, ...]], form: str) -> ListField:
-    """A list of structures, each a NamedTuple of numbers."""
+    """Return a field for a list of structures, each a NamedTuple of numbers."""
     item = struct.Struct(form)
     make: Callable[..., Any] = kind
     return ListField(
@@ -72,12 +73,12 @@ def records(kind: type[tuple[Any, ...]], form: str) -> ListField:
 
 
 def encode_text(text: str) -> bytes:
-    """UTF-8; bytes that could not be decoded become what they were."""
+    """Encode text as UTF-8, restoring any bytes that could not be decoded."""
     return text.encode("utf-8", "surrogateescape")
 
 
 def decode_text(field: bytes) -> str:
-    """What a C reader sees in a fixed character array: everything before the first NUL."""
+    """Decode a fixed-size C character array up to its first NUL."""
     return field.split(b"\0", 1)[0].decode("utf-8", "surrogateescape")
 
 
@@ -95,7 +96,7 @@ def _flag(form: str) -> Field:
 
 _UNCOUNTED: Final = Field("", lambda value: (), lambda: None)
 
-# Corosync's own integer types are aligned to 8 bytes; the packed ones stand in plain C structures.
+# Corosync's own integer types are aligned to 8 bytes. The packed variants occur in plain C structures.
 U8 = Annotated[int, Field("B7x")]
 U32 = Annotated[int, Field("I4x")]
 I32 = Annotated[int, Field("i4x")]
@@ -107,9 +108,9 @@ PackedFlag = Annotated[bool, _flag("B")]
 Data = Annotated[bytes, ListField(number_of_elements("I4x"), 1, bytes, bytes)]
 Words = Annotated[tuple[int, ...], ListField(number_of_elements("I4x"), 4, pack_words, unpack_words)]
 PackedWords = Annotated[tuple[int, ...], ListField(number_of_elements("I"), 4, pack_words, unpack_words)]
-"""Words that begin right behind their number."""
+"""32-bit words that follow their count without padding."""
 Rest = Annotated[bytes, ListField(_UNCOUNTED, 1, bytes, bytes)]
-"""Everything that is left of the message."""
+"""The remainder of the message."""
 
 
 class Declaration(NamedTuple):
@@ -129,10 +130,10 @@ DECLARATIONS: Final[dict[type[Any], Declaration]] = {}
 def message(
     header: str, identifier: int, function: str, *, size: int = 0, order: tuple[str, ...] = ()
 ) -> Callable[[type[M]], type[M]]:
-    """Declare a NamedTuple as a message: its ``header`` (REQUEST or RESPONSE), its id, and the C function that it belongs to.
+    """Declare a NamedTuple as a message, given its ``header`` (REQUEST or RESPONSE), its id and its C function.
 
-    ``size`` is the C structure's, where that is more than the header and the fields. ``order`` names the fields as they follow
-    one another in the fixed part, where the class has another order; lists stand behind it as the class has them.
+    ``size`` is the size of the C structure, if that exceeds the header and the fields. ``order`` lists the fields of the fixed
+    part in wire order, if that differs from the class. Lists always follow the fixed part in class order.
     """
 
     def declare(kind: type[M]) -> type[M]:
@@ -143,16 +144,16 @@ def message(
 
 
 class Layout:
-    """Where the fields of one kind of message lie."""
+    """The binary layout of one message type."""
 
     def __init__(self, kind: type[Any]) -> None:
-        """``layout`` builds one at the first use of a message."""
+        """Compute the layout. ``layout`` calls this when a message type is first used."""
         declared = DECLARATIONS[kind]
         hints = get_type_hints(kind, include_extras=True)
         fields = [get_args(hints[name])[1] for name in kind._fields]
         self._lists: list[tuple[int, ListField]] = [each for each in enumerate(fields) if type(each[1]) is ListField]
         self._fixed: list[tuple[int, Field, int]] = []
-        """In the order of the fixed part: the field's place in the class, and how many items struct makes of it."""
+        """For each field of the fixed part, in wire order: its index in the class, its Field, and its number of struct items."""
         for name in declared.order or kind._fields:
             index = kind._fields.index(name)
             field = fields[index].number if type(fields[index]) is ListField else fields[index]
@@ -162,13 +163,13 @@ class Layout:
         self.head = struct.Struct(declared.header + "".join(field.format for _, field, _ in self._fixed))
         """The header and the fixed part."""
         self.size = declared.size or self.head.size
-        """The C structure's. Where a list begins before its end, as many unused bytes follow the list."""
+        """The size of the C structure. If a list starts inside the structure's trailing padding, the padding follows the list."""
         self._padding = bytes(self.size - self.head.size)
         self._kind = kind
         self._has_status = declared.header == RESPONSE
 
     def encode(self, status: int, values: tuple[Any, ...]) -> bytes:
-        """The bytes of a message; a request has no status."""
+        """Encode a message. ``status`` is ignored for requests."""
         items: list[Any] = [self.identifier, 0, status] if self._has_status else [self.identifier, 0]
         for index, field, _ in self._fixed:
             pack = field.pack
@@ -181,7 +182,7 @@ class Layout:
         return self.head.pack(*items) + behind + self._padding
 
     def decode(self, octets: Buffer) -> Any:
-        """Raises MessageError where the message is too short, and what the fields' own rules say."""
+        """Decode a message. Raises MessageError if it is too short; field converters may raise their own errors."""
         if len(octets) < self.head.size:
             raise self._too_short(octets, self.head.size)
         items = self.head.unpack_from(octets)
@@ -194,7 +195,7 @@ class Layout:
         return self._kind(*(self._take_lists(octets, values) if self._lists else values))
 
     def _take_lists(self, octets: Buffer, values: list[Any]) -> list[Any]:
-        """Put the lists behind the fixed part in the place of their numbers of elements."""
+        """Replace each list length in ``values`` with the decoded list."""
         end = self.head.size
         for index, field in self._lists:
             start = end
@@ -213,24 +214,25 @@ def _count_items(form: str) -> int:
 
 
 layout: Final = functools.cache(Layout)
-"""The Layout of a message's class."""
+"""Returns the cached Layout of a message class."""
 
 
 def encode(values: tuple[Any, ...], status: int = Status.OK) -> bytes:
-    """The bytes of a message; responses and events have a ``status``.
+    """Encode a message. ``status`` applies to responses and events.
 
-    Raises struct.error for a number out of range and what the fields' own rules say: the caller's values, never a peer's.
+    Raises struct.error for a number out of range; field converters may raise their own errors. Both indicate a bad argument from
+    the caller, never from a peer.
     """
     return layout(type(values)).encode(status, values)
 
 
 def decode(kind: type[M], octets: Buffer) -> M:
-    """The message of this kind that a peer has sent. Raises MessageError, and what the fields' own rules say."""
+    """Decode a peer's message as ``kind``. Raises MessageError; field converters may raise their own errors."""
     return cast(M, layout(kind).decode(octets))
 
 
 def decode_event_of(kinds: tuple[type[tuple[Any, ...]], ...], octets: Buffer) -> Any:
-    """The event that a peer has sent, one of these kinds. Raises MessageError for another id, too."""
+    """Decode an event as whichever of ``kinds`` matches its id. Raises MessageError if it is malformed or none matches."""
     identifier = int.from_bytes(octets[:4], "little", signed=True)
     for kind in kinds:
         if layout(kind).identifier == identifier:
@@ -239,10 +241,10 @@ def decode_event_of(kinds: tuple[type[tuple[Any, ...]], ...], octets: Buffer) ->
 
 
 def status_response(identifier: int, status: int = Status.OK) -> bytes:
-    """A response that is only a header; with id 0, the generic error that may come instead of any response."""
+    """Encode a header-only response. With id 0 it is the generic error that can replace any response."""
     return response(identifier, status)
 
 
 def describe(request: tuple[Any, ...]) -> str:
-    """A request as the call of its C function, for the text of an error."""
+    """Format a request as a call of its C function, for error messages."""
     return f"{layout(type(request)).function}({', '.join(map(reprlib.repr, request))})"

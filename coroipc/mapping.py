@@ -1,7 +1,7 @@
-"""A file mapped into memory without keeping its descriptor.
+"""Maps a file into memory without keeping its descriptor open.
 
-``mmap.mmap`` holds a duplicate of the descriptor for as long as the map lives; a connection has six maps, so a server of 500
-clients would need 3,000 descriptors for nothing. The C library's own call needs none.
+``mmap.mmap`` keeps a duplicate descriptor for the lifetime of the mapping. A connection has six mappings, so a server with 500
+clients would waste 3,000 descriptors. Calling the C library directly avoids this.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ _MEGABYTE = 1 << 20
 
 
 def shortage(purpose: str, needed: int, directory: str = "/dev/shm") -> str:
-    """The sentence for an operator whose shared memory has no room for ``needed`` bytes; ``purpose`` begins it."""
+    """Return an error message, starting with ``purpose``, for shared memory that lacks room for ``needed`` bytes."""
     room = os.statvfs(directory)
     free, size = (blocks * room.f_frsize / _MEGABYTE for blocks in (room.f_bavail, room.f_blocks))
     return (
@@ -34,16 +34,16 @@ def shortage(purpose: str, needed: int, directory: str = "/dev/shm") -> str:
 
 
 class Mapping:
-    """Shared, writable memory of a file; ``characters`` is valid until ``close``.
+    """A shared, writable mapping of a file. ``characters`` is valid until ``close``.
 
-    ``characters`` is a ctypes array: a slice of it is a ``bytes`` copy, and ``memoryview(characters)`` gives access in place.
-    Every view must be released before ``close``; what is read through one afterwards is an invalid address.
+    ``characters`` is a ctypes array: slicing it copies to ``bytes``, and ``memoryview(characters)`` gives in-place access.
+    Release every view before ``close``, because it would then point to unmapped memory.
     """
 
     __slots__ = ("_address", "_size", "characters")
 
     def __init__(self, descriptor: int, size: int) -> None:
-        """Map the first ``size`` bytes of an open file; the descriptor may be closed at once. Raises OSError."""
+        """Map the first ``size`` bytes of an open file, whose descriptor may then be closed. Raises OSError."""
         address = _mmap(None, size, PROT_READ | PROT_WRITE, MAP_SHARED, descriptor, 0)
         if address is None or address == _MAP_FAILED:
             number = ctypes.get_errno()
@@ -60,7 +60,7 @@ class Mapping:
             raise OSError(number, os.strerror(number))
 
     def close(self) -> None:
-        """Unmap. A second call does nothing."""
+        """Unmap the file. Idempotent."""
         if self._size:
             self.characters = (ctypes.c_char * 0)()
             _munmap(self._address, self._size)

@@ -1,4 +1,4 @@
-"""Opening a file that another process names: only a plain file of the user that it must belong to, and never through a link."""
+"""Safely opens a file named by another process: it must be a regular file of the expected user, and not a symbolic link."""
 
 from __future__ import annotations
 
@@ -8,12 +8,12 @@ import stat
 
 
 class NotOwned(PermissionError):
-    """The name is a link's, or no regular file of the expected user."""
+    """The path is a symbolic link, or is not a regular file owned by the expected user."""
 
 
 def open_owned(path: str | bytes, uid: int) -> int:
-    """A descriptor to read and write a regular file of user ``uid``. Raises NotOwned, and OSError as open(2) does."""
-    # O_NONBLOCK: neither a pipe nor a lease of another process may hold us up.
+    """Open a regular file owned by ``uid`` for reading and writing, and return its descriptor. Raises NotOwned or OSError."""
+    # O_NONBLOCK keeps a FIFO or another process's lease from blocking the open.
     flags = os.O_RDWR | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_NOCTTY | os.O_CLOEXEC
     try:
         descriptor = os.open(path, flags)

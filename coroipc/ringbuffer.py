@@ -1,6 +1,6 @@
-"""The ring buffer in shared memory: one writer, one reader, chunks of bytes, and a semaphore that counts them.
+"""A single-writer, single-reader ring buffer of byte chunks in shared memory, with a semaphore that counts the chunks.
 
-The layout is libqb's. Header: an array of 32-bit words, the pointers counted in words of the data::
+The layout is libqb's. The header is an array of 32-bit words, and the pointers count words of the data area::
 
     byte    0  write_pt   next word to write; only the writer stores it
             4  read_pt    next word to read; only the reader stores it
@@ -12,15 +12,15 @@ The layout is libqb's. Header: an array of 32-bit words, the pointers counted in
          8240  user word: the flow-control value on a request ring
          8248  end
 
-Data: a ring of chunks, each ``size in bytes | magic | payload padded to words``; a chunk may wrap anywhere between two words.
+The data area is a ring of chunks, each made of its size in bytes, a magic word, and the payload padded to whole words. A chunk
+may wrap at any word boundary. Neither side trusts the other: each keeps private copies of its own pointer and the sizes, and
+loads the peer's words once and checks their bounds.
 
 Neither side trusts the other: each keeps its own pointer and the sizes in private, loads the peer's words once and bounds them.
 
 Memory ordering: the writer publishes a chunk with a release (libqb: the store of the magic), and the reader looks at it after
 an acquire. The reader returns the space with a release, and the writer reuses it after an acquire. On x86-64 plain whole-word
 accesses have these properties. tests/release/test_barriers.py checks the placement against Arm's memory model.
-
-Source: docs/protocol/ipc.md §2 and §3.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ SEMAPHORE_OFFSET: Final = 8208
 USER_WORD: Final = 8240 // 4
 HEADER_SIZE: Final = 8248
 CREATED_HEADER_SIZE: Final = 8252
-"""What the server makes: 4 bytes of user data. A C client cuts response and event headers back to HEADER_SIZE."""
+"""The header size that the server creates, with 4 bytes of user data. C clients truncate two of the headers to HEADER_SIZE."""
 
 COMMITTED: Final = 0xA1A1A1A1
 ALLOCATED: Final = 0xA110CED0
@@ -60,15 +60,15 @@ RECLAIMED: Final = 0xD0D0D0D0
 
 CHUNK_OVERHEAD: Final = 8
 FREE_MARGIN: Final = 12
-"""A chunk is written only if its length and this many bytes are free: the pointers of a full ring never meet."""
+"""Bytes that must be free in addition to a chunk's length, so that the pointers of a full ring never meet."""
 
 DIRECT_COPY_SIZE: Final = 8192
-"""A batch's chunk of this size or more is copied straight into the ring; smaller ones are joined first."""
+"""In a batch, chunks of at least this size are copied directly into the ring. Smaller ones are joined first."""
 
 LONGEST_PREFIX: Final = 254
 
 LARGEST_FILE: Final = 32 << 20
-"""Bytes of a ring's file that a client maps: twice the largest that corosyncd makes."""
+"""The largest ring file that a client maps, in bytes: twice the largest that corosyncd creates."""
 
 _pack_chunk_header: Final = struct.Struct("=II").pack
 _PADDING: Final = (b"", b"\0\0\0", b"\0\0", b"\0")
@@ -77,31 +77,31 @@ _Characters = ctypes.Array[ctypes.c_char]
 
 
 class RingCorrupt(Exception):
-    """The peer has written something that no correct peer writes; the connection cannot go on."""
+    """The peer has corrupted the ring buffer, and the connection is unusable."""
 
 
 def data_size(max_message_size: int) -> int:
-    """Bytes of the data file for a connection of that message size: both sides must compute the same."""
+    """Return the size of the data file for this maximum message size. Both sides must compute the same value."""
     return -(-(max_message_size + FREE_MARGIN + 1) // PAGESIZE) * PAGESIZE
 
 
 class RingBuffer:
-    """One ring, seen from its writer's or its reader's side; never used from both sides by one object.
+    """The writer's or the reader's view of a ring buffer. An instance is used in only one of these roles.
 
-    ``semaphore`` is the ring's; ``largest`` is the size of the largest chunk that an empty ring takes.
+    ``largest`` is the size of the largest chunk that fits in an empty ring.
     """
 
     def __init__(self, header: _Characters, data: _Characters, semaphore: Semaphore, *, initialise: bool) -> None:
-        """A ring over memory that is there already: ctypes character arrays (``from_buffer`` of any shared segment).
+        """Wrap existing memory, given as ctypes character arrays (``from_buffer`` of any shared segment).
 
-        ``header`` has at least HEADER_SIZE bytes, ``data`` a multiple of 4. ``initialise`` is the creator's part: pointers 0,
-        reference count 1. Otherwise the words found must agree with the size of ``data``: RingCorrupt if not.
+        ``header`` must have at least HEADER_SIZE bytes, and ``data`` a multiple of 4. The creator passes ``initialise`` to zero
+        the pointers and set the reference count to 1. Otherwise RingCorrupt is raised if the header does not match ``data``.
         """
         size = ctypes.sizeof(data)
         if ctypes.sizeof(header) < HEADER_SIZE or size % 4 or size <= FREE_MARGIN:
             raise ValueError("the memory given is too small for a ring, or not a multiple of 4 bytes")
         self._mappings: tuple[Mapping, ...] = ()
-        self._data: Any = data  # slices are bytes, which the type of ctypes arrays does not say
+        self._data: Any = data  # ctypes' type stubs do not know that slices are bytes
         self._size = size
         self._word_count = size // 4
         self.largest = size - FREE_MARGIN
@@ -123,10 +123,10 @@ class RingBuffer:
 
     @classmethod
     def create(cls, prefix: str, max_message_size: int, uid: int, gid: int) -> RingBuffer:
-        """Make the two files of a connection's ring, ``prefix-header`` and ``prefix-data``, for the peer ``uid``:``gid``.
+        """Create the files ``prefix-header`` and ``prefix-data`` of a connection's ring, owned by the peer ``uid``:``gid``.
 
-        Space is reserved at once, so that a full /dev/shm shows here (OSError ENOSPC) and not as SIGBUS later. On an error
-        nothing is left behind. A chown that is not permitted is tolerated (a server that is not root serves its own user).
+        Space is reserved immediately, so that a full /dev/shm raises OSError (ENOSPC) here rather than SIGBUS later. The files
+        are removed on error. A denied chown is ignored, because an unprivileged server serves only its own user.
         """
         header_path, data_path = prefix + "-header", prefix + "-data"
         if len(os.fsencode(prefix)) > LONGEST_PREFIX:
@@ -164,9 +164,9 @@ class RingBuffer:
 
     @classmethod
     def open(cls, prefix: str, uid: int) -> RingBuffer:
-        """Open a ring that a server has made, as its client. Raises OSError (NotOwned), RingCorrupt.
+        """Open a server's ring as its client. Raises OSError (including NotOwned) or RingCorrupt.
 
-        The data file is the one that the header names, as C clients have it. Both must be regular files of user ``uid``.
+        As in C clients, the path of the data file is read from the header. Both must be regular files owned by ``uid``.
         """
         if REFUSAL is not None:
             raise OSError(errno.ENOTSUP, REFUSAL)
@@ -185,13 +185,13 @@ class RingBuffer:
                 raise RingCorrupt(f"{prefix}: {error}") from error
             raise
         ring._mappings = tuple(mappings)
-        # Nobody else changes it now, so that a load and a store do for the atomic increment of C clients.
+        # C clients increment atomically, but nothing else modifies the count at this point.
         ring._header[REFERENCE_COUNT] += 1
         return ring
 
     @property
     def reference_count(self) -> int:
-        """2 while both sides hold the ring."""
+        """The number of users of the ring: 2 while both sides have it open."""
         return self._header[REFERENCE_COUNT]
 
     @property
@@ -204,7 +204,7 @@ class RingBuffer:
         self._header[USER_WORD] = value
 
     def free_bytes(self) -> int:
-        """Room from the writer's point of view (section 3.4). Raises RingCorrupt."""
+        """Return the space available to the writer (docs/protocol/ipc.md §3.4). Raises RingCorrupt."""
         # On a full ring the pointers never meet (FREE_MARGIN), so equal means empty whatever the semaphore says.
         read = self._header[READ_POINTER]
         if WEAKLY_ORDERED:
@@ -217,9 +217,9 @@ class RingBuffer:
         return ((read - write - 1) % self._word_count) * 4
 
     def write(self, pieces: Sequence[Buffer]) -> bool:
-        """Write one chunk, the concatenation of ``pieces`` (byte-sized items); False when there is no room: nothing changed.
+        """Write the byte buffers ``pieces`` as one chunk. Return False, writing nothing, if there is no room.
 
-        Raises RingCorrupt, and ValueError for an empty chunk or one that no ring of this size ever takes.
+        Raises RingCorrupt, or ValueError if the chunk is empty or larger than ``largest``.
         """
         size = 0
         for piece in pieces:
@@ -238,16 +238,16 @@ class RingBuffer:
         words[start] = size
         self._advance_write(start + 2 + ((size + 3) >> 2))
         if WEAKLY_ORDERED:
-            fence()  # Release: the chunk before its magic.
+            fence()  # Release: the chunk must be visible before its magic.
         words[magic] = COMMITTED
         self._post(1)
         return True
 
     def write_many(self, chunks: Iterable[Buffer]) -> int:
-        """Write as many of ``chunks`` as fit, in order; how many that were.
+        """Write as many of ``chunks`` as fit, in order, and return their number. Raises the same errors as ``write``.
 
-        The chunks are laid out together, then the write pointer is stored once and the tokens are posted: no reader looks at a
-        chunk before its token, so that the order within the batch is free. Raises RingCorrupt, and ValueError as ``write`` does.
+        All chunks are copied first; then the write pointer is stored once and the semaphore is posted. A reader does not access a
+        chunk before its post, so the order of stores within the batch does not matter.
         """
         free, start = self.free_bytes(), self._write
         position = start * 4
@@ -276,7 +276,7 @@ class RingBuffer:
                 parts = [_PADDING[size & 3]]
             free -= length * 4
             if not words:
-                # An empty ring counts one word more than a used one has (section 3.4).
+                # An empty ring reports one more free word than a non-empty ring would (docs/protocol/ipc.md §3.4).
                 free = min(free, self._size - 4 - length * 4)
             words += length
             count += 1
@@ -284,24 +284,24 @@ class RingBuffer:
             self._copy_in(position, b"".join(parts))
             self._advance_write(start + words)
             if WEAKLY_ORDERED:
-                fence()  # Release: the chunks before their tokens.
+                fence()  # Release: the chunks must be visible before the posts.
             self._post(count)
         return count
 
     def has_news(self) -> bool:
-        """Whether something was written behind what was read last: a hint that costs next to nothing."""
+        """Return whether the write pointer is ahead of the read pointer, a cheap hint that a chunk is waiting."""
         return self._header[WRITE_POINTER] != self._read
 
     def next_size(self) -> int:
-        """Size of the next unread chunk, 0 when there is none. Raises RingCorrupt."""
+        """Return the size of the next unread chunk, or 0 if there is none. Raises RingCorrupt."""
         if self.semaphore.value() <= 0:
             return 0
         return self._check_chunk(self._read, self._used())
 
     def read(self, timeout: float | None = 0.0) -> bytes | None:
-        """Take the next chunk, sleeping up to ``timeout`` seconds for it (None: without limit); None when none came.
+        """Read the next chunk, or return None after ``timeout`` seconds. A timeout of None waits indefinitely.
 
-        Raises RingCorrupt. Not for an event loop's thread unless ``timeout`` is 0.
+        Raises RingCorrupt. In an event loop's thread, ``timeout`` must be 0.
         """
         if not (self.semaphore.try_wait() if timeout == 0.0 else self.semaphore.wait(timeout)):
             return None
@@ -317,10 +317,10 @@ class RingBuffer:
         return chunk
 
     def read_many(self, maximum_chunks: int, maximum_bytes: int) -> list[bytes]:
-        """Take the next chunks: at most that many, and no more than ``maximum_bytes`` of payload in all.
+        """Read up to ``maximum_chunks`` chunks with at most ``maximum_bytes`` of payload in total. Raises RingCorrupt.
 
-        A chunk that goes beyond the bytes stays in place, so the answer may be empty although ``next_size`` is not 0. The
-        semaphore's value bounds the batch, and the walk over valid chunks bounds the semaphore. Raises RingCorrupt.
+        A chunk that would exceed the byte limit stays in the ring, so the result may be empty although ``next_size`` is not 0.
+        The semaphore's value bounds the batch, and each chunk that it announces is validated.
         """
         available = self.semaphore.value()
         if available < maximum_chunks:
@@ -354,18 +354,18 @@ class RingBuffer:
             if read >= count:
                 read -= count
         if chunks:
-            # Tokens first, then the pointer: C writers count free space in that order.
+            # Decrement the semaphore before advancing the pointer: C writers rely on that order to compute free space.
             if self.semaphore.take(len(chunks)) != len(chunks):
                 raise RingCorrupt("tokens have vanished from the semaphore")
             self._advance_read(read)
         return chunks
 
     def refuse(self) -> None:
-        """Take no more chunks: a writer that looks at the reference count finds the ring closed. What is committed stays."""
+        """Mark the ring as closed for writers that check the reference count. Committed chunks remain readable."""
         self._header[REFERENCE_COUNT] = 0
 
     def close(self, *, destroy: bool = False) -> None:
-        """Let go: the reference count becomes 0, and the memory is unmapped. ``destroy`` is the creator's part. Repeatable."""
+        """Zero the reference count and unmap the ring. The creator passes ``destroy`` to destroy the semaphore. Idempotent."""
         if self._size == 0:
             return
         self._header[REFERENCE_COUNT] = 1
@@ -385,7 +385,7 @@ class RingBuffer:
         self._size = 0
 
     def _used(self) -> int:
-        """Words between our read pointer and the peer's write pointer. Call it after the semaphore and before the chunks."""
+        """Return the number of unread words. For memory ordering, call this after reading the semaphore and before the chunks."""
         if WEAKLY_ORDERED:
             fence()  # Acquire: sem_getvalue is a relaxed load.
         write = self._header[WRITE_POINTER]
@@ -394,7 +394,7 @@ class RingBuffer:
         return (write - self._read) % self._word_count
 
     def _check_chunk(self, read: int, used: int) -> int:
-        """The size of the chunk at ``read``; RingCorrupt if no valid chunk lies there within ``used`` words."""
+        """Return the size of the chunk at ``read``. Raises RingCorrupt unless it is valid and fits within ``used`` words."""
         magic = self._words[(read + 1) % self._word_count]
         size = self._words[read]
         if used == 0:
@@ -404,7 +404,7 @@ class RingBuffer:
         return size
 
     def _copy_in(self, position: int, piece: Buffer) -> int:
-        """Copy into the data at a byte position (one past the end and more means from the start); the position behind it."""
+        """Copy ``piece`` to a byte position in the data area, wrapping around, and return the position after it."""
         size = self._size
         if position >= size:
             position -= size
@@ -438,7 +438,7 @@ class RingBuffer:
 
 
 def _map_file(path: str, uid: int, size: int | None) -> Mapping:
-    """Map a whole ring file (``size`` None) or its first bytes; a file shorter than that, or too long, is corrupt."""
+    """Map the first ``size`` bytes of a ring file, or all if ``size`` is None. Raises RingCorrupt if it is too short or long."""
     descriptor = open_owned(path, uid)
     try:
         actual = os.fstat(descriptor).st_size

@@ -1,7 +1,7 @@
-"""Counting semaphores between processes: one small protocol, three kinds.
+"""Inter-process counting semaphores: three implementations of one protocol.
 
-libqb's rings carry a ``sem_t`` in their header file. The link between our own two processes uses named POSIX semaphores, or
-System V ones where /dev/shm cannot hold them. A value counts the committed and unread chunks of one ring.
+libqb's rings keep a ``sem_t`` in their header file. Engine links use named POSIX semaphores, or System V semaphores if /dev/shm
+is unusable. A semaphore's value is the number of committed, unread chunks in one ring.
 
 Source: docs/protocol/ipc.md §3.1, §3.5 and §3.7; sem_overview(7).
 """
@@ -19,20 +19,20 @@ from typing import Any, Final, Protocol
 SEMAPHORE_SIZE: Final = 32
 """Bytes of a ``sem_t`` on x86-64 and aarch64, in glibc and in musl."""
 
-# PyDLL keeps the interpreter lock: three times faster than CDLL, and right for calls that never sleep.
+# PyDLL keeps the GIL, which makes it three times faster than CDLL and is safe for calls that never block.
 _quick = ctypes.PyDLL(None)
 _sem_post: Final[Callable[[object], int]] = _quick["sem_post"]
 _sem_trywait: Final[Callable[[object], int]] = _quick["sem_trywait"]
 _sem_getvalue: Final = _quick["sem_getvalue"]
 _sem_init: Final = _quick["sem_init"]
 _sem_destroy: Final = _quick["sem_destroy"]
-# CDLL lets other threads run while this one sleeps.
+# CDLL releases the GIL, so other threads can run during a blocking call.
 _sleeping = ctypes.CDLL(None, use_errno=True)
 _sem_timedwait: Final = _sleeping["sem_timedwait"]
 _semtimedop = _sleeping["semtimedop"]
 _semtimedop.argtypes = [ctypes.c_int, ctypes.c_char_p, ctypes.c_size_t, ctypes.c_char_p]
 
-# Explicit, since a compiled loop does not look for signals by itself. It raises what a handler raises.
+# Compiled loops do not check for signals, so this is called explicitly. It propagates any exception from a handler.
 _run_signal_handlers = ctypes.pythonapi.PyErr_CheckSignals
 _get_errno = ctypes.get_errno
 _set_errno = ctypes.set_errno
@@ -48,41 +48,41 @@ _KEY_ATTEMPTS: Final = 64
 
 
 class SemaphoreOverflow(Exception):
-    """The semaphore is at its maximum: its peer has corrupted it."""
+    """The semaphore has reached its maximum value, which means that the peer has corrupted it."""
 
 
 class Semaphore(Protocol):
-    """What a ring needs of a semaphore. Nothing but ``wait`` sleeps."""
+    """The semaphore interface of a ring buffer. Only ``wait`` blocks."""
 
     def post(self, count: int = 1) -> None:
-        """Add ``count`` tokens, waking waiters. Raises SemaphoreOverflow."""
+        """Increment the semaphore by ``count`` and wake any waiters. Raises SemaphoreOverflow."""
 
     def try_wait(self) -> bool:
-        """Take a token if there is one."""
+        """Decrement the semaphore if it is positive, and return whether it was."""
 
     def take(self, count: int) -> int:
-        """Take up to ``count`` tokens without waiting; how many were taken."""
+        """Decrement the semaphore by up to ``count`` without blocking, and return the amount."""
 
     def value(self) -> int:
-        """Tokens at this moment: a hint, since a peer can write anything."""
+        """Return the current value. It is only a hint, because the peer can write any value."""
 
     def wait(self, timeout: float | None) -> bool:
-        """Take a token, sleeping up to ``timeout`` seconds (None: without limit); False when none came."""
+        """Decrement the semaphore, or return False after ``timeout`` seconds. A timeout of None waits indefinitely."""
 
     def close(self) -> None:
-        """Let go of it; the object itself stays for the other side."""
+        """Close this process's handle. The semaphore remains usable by the peer."""
 
 
 class ProcessSharedSemaphore:
-    """A ``sem_t`` that lies in shared memory, at an offset of a ctypes array that holds it.
+    """A ``sem_t`` in shared memory, at an offset in a ctypes array.
 
-    Only the C library's functions touch it, since a peer may be asleep in the futex.
+    It is accessed only through the C library, because a peer may be waiting on its futex.
     """
 
     __slots__ = ("_memory", "_reference", "_value", "_value_reference", "asleep")
 
     def __init__(self, memory: ctypes.Array[ctypes.c_char], offset: int, *, initialise: bool = False) -> None:
-        """``initialise`` makes it anew with value 0 (its creator's task). Raises OSError, ValueError when it does not fit."""
+        """The creator passes ``initialise`` to set the value to 0. Raises OSError, or ValueError if ``memory`` is too small."""
         if offset < 0 or offset + SEMAPHORE_SIZE > ctypes.sizeof(memory):
             raise ValueError("the semaphore does not fit into the memory given")
         self._memory = memory
@@ -90,7 +90,7 @@ class ProcessSharedSemaphore:
         self._value = ctypes.c_int()
         self._value_reference = ctypes.byref(self._value)
         self.asleep = False
-        """After an exception out of ``wait``: whether it struck the sleep, and no token was taken."""
+        """After ``wait`` has raised: whether the exception interrupted the sleep, so that the semaphore was not decremented."""
         if initialise and _sem_init(self._reference, 1, 0) != 0:
             raise OSError(errno.ENOSYS, os.strerror(errno.ENOSYS))
 
@@ -115,7 +115,7 @@ class ProcessSharedSemaphore:
         return self._value.value
 
     def wait(self, timeout: float | None) -> bool:
-        """Waits on CLOCK_REALTIME as C peers do; Python's signal handlers run in between."""
+        """Wait on CLOCK_REALTIME, as C peers do, and run Python's signal handlers whenever the wait is interrupted."""
         self.asleep = False
         if self.try_wait():
             return True
@@ -134,7 +134,7 @@ class ProcessSharedSemaphore:
                 raise OSError(number, os.strerror(number))
 
     def _sleep(self, until: bytes) -> int:
-        """Wait once; 0 with a token, or the error's number. What a signal's handler raises meanwhile leaves the token there."""
+        """Wait once and return 0 or an errno. If a signal handler raises, the semaphore is left unchanged."""
         _set_errno(0)
         self.asleep = True
         try:
@@ -143,7 +143,7 @@ class ProcessSharedSemaphore:
             if number == errno.EINTR:
                 _run_signal_handlers()
         except BaseException:
-            # Handlers run right behind the call, also behind one that has succeeded: its error number is untouched then.
+            # A handler can also raise just after a successful call. errno is then still 0, so undo the decrement.
             if _get_errno() == 0:
                 _sem_post(self._reference)
             raise
@@ -151,23 +151,23 @@ class ProcessSharedSemaphore:
         return number
 
     def destroy(self) -> None:
-        """End its life (its creator's task, last of all)."""
+        """Destroy the semaphore. Only its creator calls this, after the last use."""
         _sem_destroy(self._reference)
 
     def close(self) -> None:
-        """Forget the memory, which may then be unmapped."""
+        """Drop the reference to the memory, so that it can be unmapped."""
         empty = ctypes.create_string_buffer(SEMAPHORE_SIZE)
         self._memory = empty
         self._reference = ctypes.byref(empty)
 
 
 class NamedSemaphore:
-    """A named POSIX semaphore (posix_ipc), for the link between the executive and an engine."""
+    """A named POSIX semaphore (posix_ipc), used for engine links."""
 
     __slots__ = ("_acquire", "_busy", "_release", "_semaphore", "name")
 
     def __init__(self, name: str, *, create: bool) -> None:
-        """Make it (mode 0600, value 0; FileExistsError when it is there) or open it. Raises OSError."""
+        """Open the semaphore, or create it with mode 0600 and value 0. Raises OSError, such as FileExistsError."""
         import posix_ipc
 
         self.name = name
@@ -214,7 +214,7 @@ class NamedSemaphore:
         return True
 
     def unlink(self) -> None:
-        """Remove the name; both sides keep what they have open."""
+        """Remove the name. Open handles remain valid."""
         self._semaphore.unlink()
 
     def close(self) -> None:
@@ -222,16 +222,16 @@ class NamedSemaphore:
 
 
 class SystemVSemaphore:
-    """A System V semaphore (sysv_ipc), for containers whose /dev/shm cannot be used. Its value ends at 32,767.
+    """A System V semaphore (sysv_ipc), for containers without a usable /dev/shm. Its maximum value is 32,767.
 
-    Unlike a POSIX one it is gone for all its users when one removes it. Its value is 0 then: the side that removed it has ended,
-    which the doorbell reports.
+    Unlike a POSIX semaphore, it disappears for all users as soon as one removes it. Its value then reads as 0, and the doorbell
+    reports that the peer has exited.
     """
 
     __slots__ = ("_busy", "_removed", "_semaphore", "key")
 
     def __init__(self, key: int | None) -> None:
-        """Open the one with that ``key``; with None, make one under a fresh key (mode 0600, value 0). Raises OSError."""
+        """Open the semaphore with this ``key``, or create one with mode 0600 and value 0 if it is None. Raises OSError."""
         import sysv_ipc
 
         self._busy: type[Exception] = sysv_ipc.BusyError
@@ -243,24 +243,24 @@ class SystemVSemaphore:
                 self._semaphore = sysv_ipc.Semaphore(key)
             except sysv_ipc.ExistentialError as error:
                 raise FileNotFoundError(errno.ENOENT, f"System V semaphore {key}") from error
-        # Operations return at once; ``wait`` sleeps in semtimedop itself, since sysv_ipc may be built without it.
+        # Use non-blocking operations. ``wait`` calls semtimedop directly, because sysv_ipc may be built without it.
         self._semaphore.block = False
         self.key: int = self._semaphore.key
 
     @staticmethod
     def _make(sysv_ipc: Any) -> Any:
-        # sysv_ipc's own fresh keys are the same in every process that starts within one second.
+        # sysv_ipc generates the same keys in all processes that start within the same second.
         for _ in range(_KEY_ATTEMPTS):
             key = int.from_bytes(os.urandom(4), "little") & 0x7FFFFFFF
             try:
-                if key:  # Zero is IPC_PRIVATE, which nobody else could open.
+                if key:  # Zero is IPC_PRIVATE, which no other process could open.
                     return sysv_ipc.Semaphore(key, sysv_ipc.IPC_CREX, mode=0o600)
             except sysv_ipc.ExistentialError:
                 continue
         raise FileExistsError(errno.EEXIST, "no free key for a System V semaphore")
 
     def post(self, count: int = 1) -> None:
-        """One call for the whole batch."""
+        """Add ``count`` in a single system call."""
         if count:
             try:
                 self._semaphore.release(count)
@@ -277,7 +277,7 @@ class SystemVSemaphore:
         return True
 
     def take(self, count: int) -> int:
-        """The only reader takes what it saw in one call."""
+        """Subtract the available amount in one operation, which is safe because there is only one reader."""
         count = min(count, self.value())
         if count:
             try:
@@ -308,7 +308,7 @@ class SystemVSemaphore:
                 raise OSError(number, os.strerror(number))
 
     def unlink(self) -> None:
-        """Remove it; System V semaphores outlive their users otherwise."""
+        """Remove the semaphore, which would otherwise outlive its users."""
         self._semaphore.remove()
 
     def close(self) -> None:

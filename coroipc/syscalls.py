@@ -26,7 +26,7 @@ def pidfd_open(pid: int) -> int:
 
 
 def pidfd_send_signal(pidfd: int, number: int) -> None:
-    """Send a signal to the process behind a descriptor. Raises OSError."""
+    """Send a signal to the process that a pidfd refers to. Raises OSError."""
     if hasattr(signal, "pidfd_send_signal"):
         signal.pidfd_send_signal(pidfd, number)
     else:

@@ -1,7 +1,7 @@
-"""The events that wait for the clients of a server: whose ring has room again, and how much one user may have waiting.
+"""Tracks the events queued for a server's clients: refills their rings, and enforces the per-user limit.
 
-A client takes the wake-up byte of every event off its socket. The kernel reports that as room in the socket, and the ring is
-refilled at once.
+A client reads one wake-up byte from its socket for each event. The kernel then reports the socket as writable, which triggers an
+immediate refill of the ring.
 
 Source: docs/protocol/ipc.md §4.2 and §4.6; epoll(7), "edge-triggered".
 """
@@ -14,46 +14,46 @@ import select
 from typing import Protocol
 
 OVERFLOW_LIMIT = 128 << 20
-"""Bytes of events that wait for one client at most."""
+"""Maximum bytes of events queued for one client."""
 
 USER_OVERFLOW_LIMIT = 2 * OVERFLOW_LIMIT
-"""The same for all clients of one user; it follows the limit of one client where that is configured."""
+"""Maximum bytes of events queued for all clients of one user. It scales with a configured per-client limit."""
 
 SHORTEST_RETRY = 0.0005
 LONGEST_RETRY = 0.05
-"""Seconds between two looks at rings that were full. The timer is for clients that take the bytes before the events."""
+"""Bounds, in seconds, of the retry interval for full rings. The timer covers clients that read wake-up bytes before events."""
 
 TRIM_BYTES = 32 << 20
-"""Where so much has waited and most of it is gone, the memory goes back to the system."""
+"""Once a backlog of this size has mostly drained, its memory is returned to the operating system."""
 
 _libc = ctypes.CDLL(None)
 _malloc_trim = getattr(_libc, "malloc_trim", None)
-"""glibc keeps what was freed between other blocks until it is asked; other C libraries have no such call."""
+"""glibc retains freed memory in the middle of the heap until this is called. Other C libraries lack the function."""
 _M_TRIM_THRESHOLD = -1
 _M_MMAP_THRESHOLD = -3
 _LARGEST_MESSAGE = 2 << 20
-"""More than any request or event has."""
+"""An upper bound on the size of any request or event."""
 
 
 class Waiting(Protocol):
-    """The event side of one connection: an ``EventQueue`` whose ring was full."""
+    """An ``EventQueue`` whose ring is full, as the backlog sees it."""
 
     descriptor: int
     uid: int
     queued_bytes: int
 
     def retry(self) -> bool:
-        """Move what fits into the ring; whether anything did."""
+        """Move as many queued events as fit into the ring, and return whether any moved."""
 
     def overflow(self, reason: str) -> None:
-        """Too much waits."""
+        """Handle a queue that has exceeded a limit."""
 
 
 class Backlog:
-    """The clients of a server for which events wait."""
+    """The clients of a server that have queued events."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, limit: int = OVERFLOW_LIMIT) -> None:
-        """``limit`` is that of one client, in bytes."""
+        """``limit`` is the per-client limit in bytes."""
         self.limit = limit
         self.user_limit = limit * USER_OVERFLOW_LIMIT // OVERFLOW_LIMIT
         self._loop = loop
@@ -63,28 +63,28 @@ class Backlog:
         self._handle: asyncio.TimerHandle | None = None
         self._delay = SHORTEST_RETRY
         if _malloc_trim is not None:
-            # By default glibc gives 128 KiB back at once, and takes them anew with the next large message: 50 µs of page faults.
+            # By default glibc returns blocks of 128 KiB immediately, and the next large message pays 50 µs in page faults.
             _libc.mallopt(_M_TRIM_THRESHOLD, TRIM_BYTES)
             _libc.mallopt(_M_MMAP_THRESHOLD, _LARGEST_MESSAGE)
         self._poll = select.epoll()
         loop.add_reader(self._poll.fileno(), self._taken)
 
     def close(self) -> None:
-        """Let go of the loop, after the last client. Repeatable."""
+        """Detach from the event loop, once all clients are closed. Idempotent."""
         if not self._poll.closed:
             self._loop.remove_reader(self._poll.fileno())
             self._poll.close()
 
     def add(self, client: Waiting) -> None:
-        """Refill the client's ring until it is removed."""
+        """Keep refilling the client's ring until ``remove`` is called."""
         if client.descriptor not in self._waiting:
             self._waiting[client.descriptor] = client
-            # The present room is reported, too: what the client has taken since its ring was full is not missed.
+            # epoll also reports the initial state, so reads made since the ring filled up are not missed.
             self._poll.register(client.descriptor, select.EPOLLOUT | select.EPOLLET)
             self._look_soon()
 
     def remove(self, client: Waiting) -> None:
-        """Nothing waits for it any more. Its socket must still be open."""
+        """Stop refilling the client's ring. Its socket must still be open."""
         if self._waiting.pop(client.descriptor, None) is not None:
             self._poll.unregister(client.descriptor)
         if not self._waiting and self._handle is not None:
@@ -92,7 +92,7 @@ class Backlog:
             self._handle = None
 
     def count(self, uid: int, size: int) -> None:
-        """``size`` more bytes wait for a user's clients, or fewer. Past the limit, the client with the most gives way."""
+        """Add ``size``, which may be negative, to a user's queued bytes. Over the limit, the user's largest queue overflows."""
         self._total += size
         self._peak = max(self._peak, self._total)
         waiting = self._by_user.pop(uid, 0) + size
@@ -107,12 +107,12 @@ class Backlog:
                 self._loop.call_soon(_malloc_trim, 0)
 
     def fill(self, client: Waiting) -> float:
-        """How much of what may wait for a client does so, 0 to 1. Its user's other programs may have left less than its limit."""
+        """Return the fraction of its allowance that a client has queued. The user's other clients can reduce the allowance."""
         others = self._by_user.get(client.uid, 0) - client.queued_bytes
         return client.queued_bytes / max(1, min(self.limit, self.user_limit - others))
 
     def _taken(self) -> None:
-        """Clients have taken wake-up bytes."""
+        """Refill the rings of the clients that have read wake-up bytes."""
         for descriptor, _events in self._poll.poll(0):
             client = self._waiting.get(descriptor)
             if client is not None and not client.retry():

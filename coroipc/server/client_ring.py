@@ -1,9 +1,8 @@
-"""A ring that a client shares with the server, and the note of whose memory the server is using.
+"""A ring buffer shared with a client, and a note that records which client's memory the server is accessing.
 
-A client owns its files. A client that cuts them ends the server by SIGBUS at the next access; one that spoils a semaphore's
-inner words ends it by SIGABRT, which is the C library's doing. The note lies in memory that outlives the process and names the
-client for exactly as long as its memory is in use. ``ClientRing`` is the only way to that memory: nothing else in the server
-holds the ring below it.
+A client owns its files. If it truncates them, the server's next access raises SIGBUS; if it corrupts a semaphore, the C library
+raises SIGABRT. The note is kept in memory that outlives the process, and identifies the client for exactly the duration of each
+access. The server reaches client memory only through ``ClientRing``.
 """
 
 from __future__ import annotations
@@ -17,11 +16,11 @@ Arguments = TypeVarTuple("Arguments")
 Result = TypeVar("Result")
 
 _IN_USE: Final = 1 << 32
-"""Set while a client is noted: a process of another PID namespace has pid 0."""
+"""Set during an access. The pid alone cannot indicate that, because it is 0 for a process in another PID namespace."""
 
 
 class ClientProcess(NamedTuple):
-    """Who connected, as the kernel says: the pid (0: it lives in another PID namespace) and the real user and group id."""
+    """A client's credentials as reported by the kernel: its pid (0 in another PID namespace) and its real user and group ids."""
 
     pid: int
     uid: int
@@ -29,34 +28,34 @@ class ClientProcess(NamedTuple):
 
 
 class MemoryNote:
-    """The client whose memory is in use, in ``SIZE`` bytes shared with the supervising process."""
+    """Records the client whose memory is being accessed, in ``SIZE`` bytes shared with the supervising process."""
 
     SIZE: Final = 16
 
     def __init__(self, memory: memoryview | None = None) -> None:
-        """``memory`` is SIZE bytes, aligned to 8; None: nobody looks."""
+        """``memory`` is SIZE bytes, aligned to 8. With None, the note is private to this process."""
         self.words = (memoryview(bytearray(self.SIZE)) if memory is None else memory).cast("Q")
 
     def client(self) -> ClientProcess | None:
-        """The client whose memory is in use; None outside every access."""
+        """Return the client whose memory is being accessed, or None."""
         process, user = self.words
         return ClientProcess(process & 0xFFFFFFFF, user >> 32, user & 0xFFFFFFFF) if process else None
 
     def release(self) -> None:
-        """Let go of the memory."""
+        """Release the view of the shared memory."""
         self.words.release()
 
 
 class ClientRing:
-    """One ring of one client. All that it does is done by a ``RingBuffer``, and the client is noted meanwhile."""
+    """Wraps a client's ``RingBuffer`` so that every access is recorded in the ``MemoryNote``."""
 
     def __init__(self, make: Callable[[], RingBuffer], client: ClientProcess, note: MemoryNote) -> None:
-        """``make`` makes the ring, which nobody else may use. Raises what ``make`` raises."""
+        """``make`` creates the ring buffer, which must not be used elsewhere. Its exceptions propagate."""
         words = note.words
         process = _IN_USE | client.pid
         user = client.uid << 32 | client.gid
 
-        # Functions made once for each ring: methods that do the same take half as long again, on the hot path.
+        # These are closures because equivalent methods take 50 % longer, and this is the hot path.
         def noted(operation: Callable[[*Arguments], Result]) -> Callable[[*Arguments], Result]:
             def use(*arguments: *Arguments) -> Result:
                 words[1] = user
@@ -80,5 +79,5 @@ class ClientRing:
         self.refuse: Callable[[], None] = noted(ring.refuse)
         self.close: Callable[[], None] = noted(lambda: ring.close(destroy=True))
         self.flow_control: Callable[[], int] = noted(lambda: ring.user_word)
-        """The header's user word, which means that on a request ring."""
+        """Returns the header's user word, which is the flow-control value on a request ring."""
         self.set_flow_control: Callable[[int], None] = noted(lambda value: setattr(ring, "user_word", value))

@@ -1,4 +1,4 @@
-"""One client of a server: its requests in batches, its responses and events, and its end.
+"""The server's end of a client connection: batched requests, responses, events and disconnection.
 
 Source: docs/protocol/ipc.md §4.6 to §4.9 and §6.
 """
@@ -19,18 +19,20 @@ from coroipc.server.event_queue import PORTION, EventQueue
 from coroipc.server.files import ConnectionFiles
 
 BATCH: Final = 64
-"""Requests taken at most before other connections have their turn."""
+"""Maximum number of requests read before yielding to other connections."""
 
 SURPLUS_WAKEUPS: Final = 4096
-"""Wake-up bytes without a request that a client may send before it is taken for hostile. C clients send none."""
+"""Wake-up bytes without a request after which a client is considered hostile. C clients send none."""
 
 STREAM_WAKEUPS: Final = 6
 COALESCE_SECONDS: Final = 0.001
-"""After that many wake-ups with nothing sent back in between, the socket is ignored for so long. A server at real-time priority
-would otherwise preempt a streaming client for every single request."""
+"""After STREAM_WAKEUPS wake-ups without a response or event, the socket is ignored for this many seconds.
+
+A server at real-time priority would otherwise preempt a streaming client on every request.
+"""
 
 _WAKEUPS: Final = bytearray(65536)
-"""Where the wake-up bytes of all clients are read to: only their number counts."""
+"""Scratch buffer for the wake-up bytes of all clients. Only their number matters."""
 _HEADER_SIZE: Final[int] = REQUEST_HEADER.size
 _SOL_SOCKET: Final = socket.SOL_SOCKET
 _SO_ERROR: Final = socket.SO_ERROR
@@ -38,40 +40,41 @@ _unpack_header: Final = REQUEST_HEADER.unpack_from
 
 
 class Handler(Protocol):
-    """What a server tells the engine's host. Nothing here may block."""
+    """The callbacks from a server to the engine's host. None of them may block."""
 
     def authorize(self, pid: int, uid: int, gid: int) -> int:
-        """May this process connect? 0, or a negative errno (-EAGAIN: not yet, -EACCES: no). The ids are the real ones."""
+        """Return 0 to admit a process with these real ids, -EAGAIN to make it retry, or -EACCES to deny it."""
 
     def connected(self, connection: Connection) -> None:
-        """A client is there; it may be written to."""
+        """Handle a new connection, which is ready for writing."""
 
     def not_connected(self, client: tuple[int, int, int], reason: str) -> None:
-        """A client (pid, uid, gid) was refused for lack of descriptors or memory, or because of its user's limit."""
+        """Report that a client (pid, uid, gid) was refused for lack of descriptors or memory, or because of its user's limit."""
 
     def budget(self, connection: Connection) -> int:
-        """Bytes of requests that may be taken from this client now; 0 or less: none until ``resume``.
+        """Return how many bytes of requests may be read from this client. Zero or less suspends reading until ``resume``.
 
-        It must be able to reach the client's max_message_size, or a larger request waits for ever.
+        The budget must eventually reach the client's max_message_size, or a large request would wait forever.
         """
 
     def requests(self, connection: Connection, requests: list[bytes]) -> None:
-        """Requests in order, whole, at least 16 bytes each; id, size and content are the client's words."""
+        """Handle complete requests, in order. Each has at least 16 bytes, but its id, size and content are untrusted."""
 
     def slow(self, connection: Connection, queued_bytes: int) -> None:
-        """The client does not read its events: so many bytes wait (told at steps)."""
+        """Report that a client is not reading its events. Called as ``queued_bytes`` passes each warning threshold."""
 
     def missed(self, connection: Connection, reason: str) -> None:
-        """The events that waited for a client were dropped. It may go on sending; its connection ends when it reads."""
+        """Report that a client's queued events were dropped. It can still send, and is disconnected when it next reads."""
 
     def gone(self, connection: Connection, reason: str) -> None:
-        """The client's connection has ended, and all that it had sent before has been handed over. Comes last, once."""
+        """Report a disconnection, after all the client's requests have been handled. This is the last call for a connection."""
 
 
 def orphan(client: socket.socket) -> None:
-    """End a connection from another process, through a copy of its socket, and set ``Connection.orphaned``. Raises OSError.
+    """Shut down a connection from another process, through a copy of its socket, and set ``Connection.orphaned``.
 
-    The mark is an option that means nothing on a Unix socket. Unlike a message, it cannot arrive after the hang-up.
+    The flag is carried by a socket option that has no effect on Unix sockets. Unlike a message, it cannot arrive after the
+    hang-up. Raises OSError.
     """
     client.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
     client.shutdown(socket.SHUT_RDWR)
@@ -85,12 +88,12 @@ class Registry(Protocol):
     backlog: Backlog
 
     def departed(self, connection: Connection, reason: str) -> None:
-        """The connection is closed; tell the handler in a turn of its own."""
+        """Schedule ``Handler.gone`` for a closed connection."""
 
 
 @dataclass(slots=True, eq=False, repr=False)
 class Connection:
-    """One client, from the end of the handshake on. The counters are those of the stats map (``stats.ipcs.service…``)."""
+    """A client connection that has completed the handshake. Its counters appear under ``stats.ipcs.service…``."""
 
     _server: Registry
     _socket: socket.socket
@@ -105,9 +108,9 @@ class Connection:
     procname: str = field(init=False)
     closed: bool = False
     orphaned: bool = False
-    """Whether ``orphan`` has ended it."""
+    """Whether ``orphan`` shut the connection down."""
     state: object | None = None
-    """The handler's own."""
+    """Reserved for the handler."""
     requests: int = 0
     responses: int = 0
     recv_retries: int = 0
@@ -132,11 +135,11 @@ class Connection:
         self._event_queue = EventQueue(self, self._files.events, self._socket, self._server.loop, self._server.backlog)
 
     def start(self) -> None:
-        """Begin to read."""
+        """Start reading requests."""
         self._server.loop.add_reader(self._socket.fileno(), self._readable)
 
     def respond(self, response: bytes) -> None:
-        """Answer the oldest unanswered request. A client that has gone is ignored."""
+        """Reply to the oldest pending request. Ignored if the client has disconnected."""
         if self.closed or self._leaving:
             return
         self._streak = 0
@@ -151,22 +154,22 @@ class Connection:
         self.responses += 1
 
     def notify(self, events: Sequence[bytes]) -> None:
-        """Hand events to the client, in order and with one wake-up for all: much cheaper than one by one.
+        """Send events in order with one write to the socket, which is much cheaper than sending them one by one.
 
-        A client that has gone is ignored; for one past its limit see ``EventQueue.overflow``.
+        Ignored if the client has disconnected. For a client over its limit, see ``EventQueue.overflow``.
         """
         if events and not (self.closed or self._leaving):
             self._streak = 0
             self._event_queue.put(events)
 
     def notify_in_place(self, pieces: Sequence[Buffer]) -> None:
-        """As ``notify``, for one event that these pieces make up."""
+        """Like ``notify``, for a single event given in pieces."""
         if not (self.closed or self._leaving):
             self._streak = 0
             self._event_queue.put_in_place(pieces)
 
     def set_flow_control(self, value: int) -> None:
-        """Store the word that clients look at before each request: 0 go, 1 stop, 2 stop multicasts."""
+        """Set the flow-control value that clients check before each request: 0 proceed, 1 stop, 2 stop multicasts."""
         if self.closed:
             return
         ring = self._files.requests
@@ -175,13 +178,13 @@ class Connection:
         ring.set_flow_control(value)
 
     def resume(self) -> None:
-        """The budget has grown: go on reading."""
+        """Resume reading after the budget has increased."""
         if self._gated:
             self._gated = False
             self._schedule()
 
     def close(self, reason: str) -> None:
-        """End the connection now; ``gone`` follows in a turn of its own. Repeatable."""
+        """Close the connection immediately. ``Handler.gone`` is called in a later loop iteration. Idempotent."""
         if self.closed:
             return
         self.closed = True
@@ -198,7 +201,7 @@ class Connection:
         self._server.departed(self, reason)
 
     def hang_up(self, reason: str = "the client has gone") -> None:
-        """The client has gone, or must go: hand over what it had committed, under the budget, and close."""
+        """Process the requests that the client has already committed, within the budget, and then close the connection."""
         if self.closed or self._leaving:
             return
         self._leaving = True
@@ -207,14 +210,14 @@ class Connection:
         self._event_queue.stop()
         ring = self._files.requests
         ring.refuse()
-        # A child of the dead client may still hold the memory, and the semaphore may lie: the drain ends here.
+        # Bound the drain: a child of the dead client may still be writing, and the semaphore may be corrupt.
         self._drain = min(ring.unread(), ring.largest // 12)
         self.has_read()
         if not self._gated:
             self._schedule()
 
     def has_read(self) -> None:
-        """Called by the event queue: there is no reason to pause any more."""
+        """End any pause in reading requests, because the client has read events."""
         if self._pause is not None:
             self._pause.cancel()
             self._pause = None
@@ -222,15 +225,15 @@ class Connection:
             self._schedule()
 
     def slow(self, queued_bytes: int) -> None:
-        """Called by the event queue."""
+        """Forward the event queue's slow-client warning to the handler."""
         self._server.handler.slow(self, queued_bytes)
 
     def missed(self, reason: str) -> None:
-        """Called by the event queue."""
+        """Forward the event queue's report of dropped events to the handler."""
         self._server.handler.missed(self, reason)
 
     def statistics(self) -> dict[str, int | str]:
-        """The counters under their names in the stats map, in the order in which upstream tells of them."""
+        """Return the counters by their names in the stats map, in upstream's order."""
         event_queue = self._event_queue
         return {
             "queueing": int(event_queue.queued > 0),
@@ -249,14 +252,14 @@ class Connection:
         }
 
     def clear_statistics(self) -> None:
-        """Set the counters back (``stats.clear.ipc``)."""
+        """Reset the counters (``stats.clear.ipc``)."""
         self._wakeups -= self.requests
         self.requests = self.responses = self.recv_retries = self.flow_control_count = 0
         self.invalid_request = self.overload = 0
         self._event_queue.sent = self._event_queue.dispatched = self._event_queue.send_retries = 0
 
     def _readable(self) -> None:
-        # Bytes first, then chunks: a client commits a chunk before it sends its byte, so that no chunk is left behind.
+        # Read wake-up bytes before chunks. A client commits a chunk before sending its byte, so no chunk is missed.
         try:
             count = self._socket.recv_into(_WAKEUPS)
         except BlockingIOError:
@@ -276,7 +279,7 @@ class Connection:
         self._streak += int(count < BATCH)
         if not (self._scheduled or self._gated):
             self._serve()
-        # A client that ended without reading its events leaves an error behind its last bytes. uvloop reports that once only.
+        # A client that exits with unread events leaves a socket error after its last bytes, which uvloop reports only once.
         if not self.closed and self._socket.getsockopt(_SOL_SOCKET, _SO_ERROR):
             self.hang_up()
         if self._streak >= STREAM_WAKEUPS and not (self.closed or self._leaving):
@@ -300,7 +303,7 @@ class Connection:
             self._serve()
 
     def _serve(self) -> None:
-        """Take one batch of requests and hand it over; take another turn if more are there."""
+        """Pass one batch of requests to the handler, and schedule another if more are waiting."""
         handler = self._server.handler
         budget = handler.budget(self)
         if budget <= 0:
@@ -347,20 +350,20 @@ class Connection:
             self._schedule()
 
     def _rest(self, pending: int, budget: int) -> None:
-        """Nothing was taken; ``pending`` is the size of the next request, 0 for none."""
+        """Handle a read that returned no requests. ``pending`` is the size of the next request, or 0 if there is none."""
         if self._leaving and (pending == 0 or self._drain <= 0):
             self.close(self._end_reason)
         elif pending > self.max_message_size:
-            # No budget ever reaches it: it would hold up its client, and the drain of a client that has gone, for ever.
+            # No budget can cover this request, so it would block the connection and its final drain forever.
             self.close(f"a request of {pending} bytes")
         elif pending > budget:
             self._gated = True
         elif pending:
-            # It came between the look at the semaphore and this one.
+            # The request arrived between the two reads of the semaphore.
             self._schedule()
 
     def _check(self, requests: list[bytes]) -> str:
-        """Cut the batch at the first request that ends the connection; the reason, empty for none."""
+        """Truncate the batch at the first disconnect or invalid request. Return the reason, or "" if there is none."""
         limit = self.max_message_size
         checked = b""
         for index, request in enumerate(requests):

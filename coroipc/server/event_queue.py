@@ -1,4 +1,4 @@
-"""Events on their way to one client: ring first, overflow queue behind it, one wake-up byte each.
+"""The events for one client: they go into its ring with one wake-up byte each, or into an overflow queue if it is full.
 
 Source: docs/protocol/ipc.md §4.2 and §4.6.
 """
@@ -18,24 +18,24 @@ from coroipc.server.backlog import Backlog
 from coroipc.server.client_ring import ClientRing
 
 WARNING_STEPS: Final = (1 << 20, 4 << 20, 16 << 20, 64 << 20)
-"""Overflow at which a slow client is reported, once each until its queue is empty again."""
+"""Queue sizes in bytes at which a slow client is reported. Each is reported once until the queue empties."""
 
 READ_ONLY_OVERFLOW_LIMIT: Final = 1 << 20
-"""Bytes of events that may wait for a read-only client."""
+"""Maximum bytes of events queued for a read-only client."""
 
 REFILL_PARTS: Final = 4
-"""A refilled ring is announced in so many parts: the next refill comes while the client still reads."""
+"""The wake-up bytes of a refill are sent in this many parts, so that the next refill starts while the client is reading."""
 
 PAUSE_FROM: Final = 1 / 64
-"""Share of its limit from which on a client that reads too slowly has to pause between its requests."""
+"""The fraction of its limit above which a slow reader's requests are throttled."""
 PAUSE: Final = 0.01
 LONGEST_PAUSE: Final = 1.0
-"""Seconds: ``PAUSE`` at first, twice as long at a quarter of the limit, and the longest from half of it on."""
+"""The pause in seconds starts at ``PAUSE``, doubles at a quarter of the limit, and reaches this value at half of it."""
 PORTION: Final = 65536
 LARGEST_PORTION: Final = 1 << 20
-"""Bytes of requests between two pauses: twice as many after each pause in which the client did not read."""
+"""Bounds on the bytes of requests read between pauses. The amount doubles after each pause in which the client read nothing."""
 ACTIVE_SECONDS: Final = 5.0
-"""A client that has read nothing for so long does not read, and one that has asked for nothing for so long does not send."""
+"""Seconds without a read or a request after which a client no longer counts as reading or sending, respectively."""
 _NO_SIGNAL: Final = int(socket.MSG_NOSIGNAL)
 
 
@@ -46,27 +46,27 @@ class Owner(Protocol):
     read_only: bool
 
     def close(self, reason: str) -> None:
-        """The client has lost its connection by its own doing."""
+        """Close the connection immediately because the client has misbehaved."""
 
     def hang_up(self, reason: str = "") -> None:
-        """The client is dead, or must be taken for it: hand over what it had sent, and close."""
+        """Treat the client as dead: process its remaining requests, then close the connection."""
 
     def slow(self, queued_bytes: int) -> None:
-        """The overflow has reached a warning step."""
+        """Report that the overflow queue has reached a warning threshold."""
 
     def missed(self, reason: str) -> None:
-        """The overflow was dropped."""
+        """Report that the overflow queue was dropped."""
 
     def has_read(self) -> None:
-        """The client has made room, and some of the overflow has moved up."""
+        """Report that the client has read events, and that queued events have moved into the ring."""
 
 
 @dataclass(slots=True, eq=False, repr=False)
 class EventQueue:
-    """The event side of one connection.
+    """The outgoing events of one connection.
 
-    ``dispatched`` counts events in the ring; so does ``sent``, which as in upstream begins anew where events begin or cease to
-    wait.
+    ``dispatched`` counts the events written to the ring. So does ``sent``, but as upstream does, it is reset whenever queueing
+    starts or stops.
     """
 
     _owner: Owner
@@ -82,11 +82,11 @@ class EventQueue:
     _portion: int = PORTION
     _taken: int = 0
     _read_at: float = -inf
-    """When the client made room while events waited for it."""
+    """When the client last read from the ring while events were queued."""
     _asked_at: float = -inf
-    """When it made a request while events waited for it."""
+    """When the client last sent a request while events were queued."""
     _free_at_loss: int = -1
-    """Free bytes of the ring when the overflow was dropped; -1: it never was."""
+    """The ring's free bytes when the overflow queue was dropped, or -1 if it never was."""
     queued_bytes: int = 0
     dispatched: int = 0
     sent: int = 0
@@ -102,7 +102,7 @@ class EventQueue:
         return len(self._queue)
 
     def put(self, events: Sequence[bytes]) -> None:
-        """Hand events to the client, in order, however full its ring is."""
+        """Send events to the client in order, queueing those that do not fit in its ring."""
         if self._queue:
             self._enqueue(events)
             return
@@ -114,7 +114,7 @@ class EventQueue:
             self.sent += len(events)
 
     def put_in_place(self, pieces: Sequence[Buffer]) -> None:
-        """Hand one event to the client. Its pieces are joined only if it has to wait."""
+        """Send one event. Its pieces are joined only if it has to be queued."""
         try:
             written = not self._queue and self._ring.write(pieces)
         except (RingCorrupt, ValueError) as error:
@@ -128,7 +128,7 @@ class EventQueue:
             self.put([b"".join(pieces)])
 
     def retry(self) -> bool:
-        """Move overflow into the ring; whether any went."""
+        """Move queued events into the ring, and return whether any moved."""
         self.send_retries += 1
         if self._free_at_loss >= 0:
             self._look_for_reader()
@@ -150,14 +150,14 @@ class EventQueue:
         return True
 
     def asked(self) -> None:
-        """The client makes a request while events wait for it."""
+        """Record that the client has sent a request while events are queued."""
         self._asked_at = self._loop.time()
         self.retry()
 
     def pause(self, size: int) -> float:
-        """Seconds until the next request is taken, unless the client reads before: it gets more events than it reads.
+        """Account for ``size`` bytes of requests, and return the seconds to pause before reading more.
 
-        ``size`` bytes of its requests have been taken now.
+        This throttles a client that receives events faster than it reads them. The pause ends early if the client reads.
         """
         fill = self._backlog.fill(self)
         if fill < PAUSE_FROM or self._loop.time() - self._read_at > ACTIVE_SECONDS:
@@ -170,16 +170,16 @@ class EventQueue:
         return min(LONGEST_PAUSE, PAUSE / (1 - 2 * fill)) if fill < 0.5 else LONGEST_PAUSE
 
     def overflow(self, reason: str) -> None:
-        """Too much waits: the client is disconnected, unless it is sending.
+        """Disconnect a client that has exceeded its limit, unless it is actively sending.
 
-        What waits for such a one is dropped, and its connection ends when it reads. Ended now, a C program that sends more than
-        1 MiB at once would go on and never know: libcpg's send_fragments overlooks the end of a connection.
+        In that case its queued events are dropped, and it is disconnected when it next reads. libcpg's send_fragments does not
+        detect a closed connection, so a C client sending more than 1 MiB would never notice an immediate disconnection.
         """
         if self._loop.time() - self._asked_at > ACTIVE_SECONDS:
             self._owner.close(reason)
             return
         self._count(-self.queued_bytes)
-        # Never empty again: ``put`` must not write behind the gap.
+        # Keep the queue non-empty, so that ``put`` never writes events after the gap.
         self._queue = deque((b"",))
         try:
             self._free_at_loss = self._ring.free_bytes()
@@ -189,7 +189,7 @@ class EventQueue:
         self._owner.missed(reason)
 
     def stop(self) -> None:
-        """Drop everything: the client cannot be reached any more."""
+        """Discard all queued events and wake-ups, because the client is unreachable."""
         self._queue.clear()
         if self.queued_bytes:
             self._count(-self.queued_bytes)
@@ -210,9 +210,9 @@ class EventQueue:
             self._owner.close(f"event ring: {error}")
 
     def _write(self, events: Sequence[bytes] | deque[bytes], parts: int = 1) -> int:
-        """Put what fits into the ring and wake the client; how many events, -1 if that ended the connection.
+        """Write the events that fit and wake the client. Return their number, or -1 if the connection was closed.
 
-        The kernel tells of wake-ups that were taken when all that were sent together are: hence ``parts``.
+        The kernel signals free socket space only after a whole write has been read, so the wake-ups are sent in ``parts``.
         """
         try:
             written = self._ring.write_many(events)
@@ -250,7 +250,7 @@ class EventQueue:
             self._owner.slow(queued)
 
     def _wake(self, count: int) -> bool:
-        """Send ``count`` wake-up bytes, now or as soon as the socket takes them; False when the client has gone."""
+        """Send ``count`` wake-up bytes, deferring those that do not fit. Return False if the client has disconnected."""
         if self._unsent_wakeups:
             self._unsent_wakeups += count
             return True

@@ -1,4 +1,4 @@
-"""The directory of a connection in /dev/shm with its six files, and what dead daemons leave there.
+"""Creates and removes a connection's directory and six files in /dev/shm, and cleans up after dead daemons.
 
 Source: docs/protocol/ipc.md §2.
 """
@@ -24,7 +24,7 @@ from coroipc.server.client_ring import ClientProcess, ClientRing, MemoryNote
 DEFAULT_DIRECTORY = "/dev/shm"
 
 SPARE_DESCRIPTORS = 50
-"""Descriptors that are kept for the process itself."""
+"""File descriptors reserved for the process's own use."""
 
 _libc = ctypes.CDLL(None, use_errno=True)
 _LEFTOVER = re.compile(r"qb-(\d+)-\d+-\d+-.{6}")
@@ -32,7 +32,7 @@ _RING_FILE = re.compile(r"qb-(request|response|event)-[^/]+-(header|data)|qb-con
 
 
 class ConnectionFiles:
-    """The three rings of one connection and where they lie."""
+    """The three ring buffers of one connection, and their paths."""
 
     __slots__ = ("_identity", "_names", "directory", "events", "prefixes", "requests", "responses")
 
@@ -45,9 +45,9 @@ class ConnectionFiles:
         note: MemoryNote,
         base: str = DEFAULT_DIRECTORY,
     ) -> None:
-        """Make everything for a client, or raise OSError and leave nothing.
+        """Create the directory and the rings for a client. On failure, clean up and raise OSError.
 
-        The directory is handed to the client last: until then nobody else can put anything into it.
+        The client is given ownership of the directory last, so that it cannot plant files there in the meantime.
         """
         pid, uid, gid = client
         self.directory = _make_directory(os.path.join(base, f"qb-{os.getpid()}-{pid}-{descriptor}-XXXXXX"))
@@ -74,7 +74,7 @@ class ConnectionFiles:
         self.prefixes = (os.fsencode(prefixes[0]), os.fsencode(prefixes[1]), os.fsencode(prefixes[2]))
 
     def remove(self) -> None:
-        """Close the rings and remove the files. The client owns the directory, so nothing but itself is followed."""
+        """Close the rings and remove the files. The client owns the directory, so check that it has not been replaced."""
         for ring in (self.responses, self.events, self.requests):
             ring.close()
         try:
@@ -90,16 +90,16 @@ class ConnectionFiles:
                     os.unlink(name, dir_fd=descriptor)
         finally:
             os.close(descriptor)
-        with suppress(OSError):  # The client may have put something of its own there.
+        with suppress(OSError):  # The client may have created other files there.
             os.rmdir(self.directory)
 
 
 def sweep(pid_is_dead: Callable[[int], bool], base: str = DEFAULT_DIRECTORY, seconds: float = math.inf) -> list[str]:
-    """Remove the connection directories of servers that ``pid_is_dead`` says are no more; returns what was removed.
+    """Remove the connection directories of servers for which ``pid_is_dead`` is true, and return their paths.
 
-    Their clients may still have the rings: libqb would ask them for ever to try again where a ring was full or stopped.
-    Only what has the names of connection files is touched, and no links are followed. Anybody can put any number of such names
-    there: what is not done after so many ``seconds`` is left for the next time.
+    The rings are first marked as closed, or libqb would make surviving clients retry forever on a full or stopped ring. Only
+    files with the expected names are touched, and symbolic links are not followed. Any user can create any number of such files,
+    so the sweep stops after ``seconds`` and leaves the rest for next time.
     """
     end = time.monotonic() + seconds
     removed = []
@@ -134,8 +134,7 @@ def sweep(pid_is_dead: Callable[[int], bool], base: str = DEFAULT_DIRECTORY, sec
 
 
 def is_spare(descriptor: int) -> bool:
-    """Whether a descriptor is one of those that no client may take. They are handed out from the lowest: the number says how many
-    are in use."""
+    """Return whether a descriptor is in the reserved range. The kernel allocates the lowest free number, so few remain."""
     limit = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
     return limit != resource.RLIM_INFINITY and descriptor >= limit - SPARE_DESCRIPTORS
 
@@ -149,11 +148,11 @@ def _make_directory(template: str) -> str:
 
 
 def _hand_over(directory: str, uid: int, gid: int) -> None:
-    """Through a descriptor, because a confined engine may change only the files that it can open."""
+    """Give the directory to the client. This uses a descriptor, because a confined engine cannot chown by path."""
     descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC)
     try:
         os.fchmod(descriptor, 0o770)
-        with suppress(PermissionError):  # Not root: the peer is our own user, or its open fails.
+        with suppress(PermissionError):  # Not root: either the client has the same user, or its open fails.
             os.fchown(descriptor, uid, gid)
     finally:
         os.close(descriptor)

@@ -1,4 +1,4 @@
-"""The listening socket of a service, made before the engine's process exists so that connects queue instead of failing.
+"""A service's listening socket. It is created before the engine's process, so that connections queue instead of failing.
 
 Source: docs/protocol/ipc.md §1.1 and §1.2.
 """
@@ -13,19 +13,19 @@ from contextlib import suppress
 from coroipc.handshake import listener_of, socket_address, socket_directory
 
 BACKLOG = 512
-"""Connects that may queue while an engine is restarted (upstream: 128)."""
+"""Connections that may queue while an engine restarts (upstream: 128)."""
 
 
 def listen(service: str, *, instance: str | None = None, directory: str | None = None) -> socket.socket:
-    """Bind and listen, non-blocking; abstract, or in ``directory`` where given or where libqb's marker file asks for it.
+    """Return a non-blocking listening socket. It is abstract unless ``directory`` or libqb's marker file selects a path.
 
-    Raises OSError: EADDRINUSE where a daemon, of either kind, has the abstract name; ENOENT without the directory. A stale
-    path is replaced: the daemon's pid lock has shown that nobody uses it.
+    Raises OSError: EADDRINUSE if Corosync or corosyncd holds the abstract name, ENOENT if the directory is missing. An existing
+    path is replaced, because the daemon's pid lock proves that it is stale.
     """
     address = socket_address(service, instance, socket_directory(directory))
     listening = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_CLOEXEC | socket.SOCK_NONBLOCK)
     try:
-        # Accepted sockets inherit it: credentials come with data that was sent before accept().
+        # Accepted sockets inherit this option, so data sent before accept() also carries credentials.
         listening.setsockopt(socket.SOL_SOCKET, socket.SO_PASSCRED, 1)
         if isinstance(address, str):
             with suppress(FileNotFoundError):
@@ -37,7 +37,7 @@ def listen(service: str, *, instance: str | None = None, directory: str | None =
                 raise OSError(error.errno, f"{error.strerror} by {_holder(address)}") from error
             raise
         if isinstance(address, str):
-            # Every user may connect; credentials decide after that.
+            # Any user may connect. Access is then checked against the client's credentials.
             os.chmod(address, 0o777)
         listening.listen(BACKLOG)
     except BaseException:

@@ -1,4 +1,4 @@
-"""Whether a client belongs to a local Unix group.
+"""Checks whether a client belongs to a local Unix group.
 
 The group file is read directly: getgrnam(3) may wait for a directory server, and would stall every other client meanwhile.
 """
@@ -14,18 +14,18 @@ from contextlib import suppress
 from typing import Final
 
 MONITOR_GROUP: Final = "corosync-monitor"
-"""Its members get read-only connections, unless they are admitted otherwise."""
+"""Members of this group get read-only connections, unless they are otherwise authorised."""
 
 GROUP_FILE: Final = "/etc/group"
 LARGEST_GROUP_FILE: Final = 4 << 20
-"""Bytes of the group file that are searched."""
+"""Maximum bytes of the group file that are searched."""
 
 _SO_PEERGROUPS: Final = 59
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
 class LocalGroup:
-    """A group by its name. It may be created, renumbered or removed at any time."""
+    """A Unix group identified by name, which may be created, renumbered or removed at any time."""
 
     def __init__(self, name: str, path: str = GROUP_FILE) -> None:
         self._entry = re.compile(rb"^%s:[^:\n]*:(\d{1,10}):" % re.escape(name.encode()), re.MULTILINE)
@@ -35,7 +35,7 @@ class LocalGroup:
         self.gid()
 
     def gid(self) -> int | None:
-        """Return the group's id, or None if there is no such group. While the file cannot be read, the last answer holds."""
+        """Return the group's id, or None if it does not exist. If the file is unreadable, return the previous result."""
         with suppress(OSError):
             status = os.stat(self._path)
             version = (status.st_dev, status.st_ino, status.st_size, status.st_ctime_ns)
@@ -52,7 +52,7 @@ class LocalGroup:
 
 
 def peer_groups(connection: socket.socket) -> list[int]:
-    """Return the supplementary groups that the peer had when it connected; none if the kernel does not tell.
+    """Return the supplementary groups that the peer had when it connected, or an empty list if they are unavailable.
 
     ``socket.getsockopt`` has room for only 256 groups.
     """

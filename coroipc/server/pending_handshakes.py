@@ -15,40 +15,40 @@ from coroipc.messages import AUTHENTICATE
 from coroipc.server.client_ring import ClientProcess
 
 HALF_OPEN_LIMIT = 128
-"""Half-open connections of a server; one more closes the oldest."""
+"""Maximum half-open connections per server. Beyond it, the oldest is closed."""
 
 HANDSHAKE_TIMEOUT = 5.0
-"""Seconds that a client may take for its 24 bytes."""
+"""Seconds allowed for a client to send its 24-byte connection request."""
 
 Complete = Callable[[socket.socket, ClientProcess, int], None]
 
 
 class PendingHandshakes:
-    """The half-open connections of a server; each becomes complete or is closed."""
+    """The half-open connections of a server, each of which either completes its handshake or is closed."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, complete: Complete) -> None:
-        """``complete`` gets the socket, the client and the wanted message size; the socket is its own from then on."""
+        """``complete`` is called with the socket, the client and the requested message size, and takes over the socket."""
         self._loop = loop
         self._complete = complete
         self._sockets: dict[socket.socket, _Request] = {}
 
     def __len__(self) -> int:
-        """How many there are."""
+        """Return the number of half-open connections."""
         return len(self._sockets)
 
     def add(self, connection: socket.socket) -> None:
-        """Take an accepted, non-blocking socket."""
+        """Start the handshake on an accepted, non-blocking socket."""
         connection.setsockopt(socket.SOL_SOCKET, socket.SO_PASSCRED, 1)
         if len(self._sockets) >= HALF_OPEN_LIMIT:
             self._discard(next(iter(self._sockets)))
         expiry = self._loop.call_later(HANDSHAKE_TIMEOUT, self._discard, connection)
         self._sockets[connection] = _Request(expiry)
         self._loop.add_reader(connection.fileno(), self._readable, connection)
-        # C clients have sent their request before we accept.
+        # C clients have usually sent their request by the time it is accepted.
         self._readable(connection)
 
     def close(self) -> None:
-        """Close them all."""
+        """Close all half-open connections."""
         for connection in list(self._sockets):
             self._discard(connection)
 

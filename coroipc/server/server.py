@@ -1,4 +1,4 @@
-"""A service's server in an asyncio process: it accepts, authorises and keeps the connections.
+"""An asyncio IPC server for one service, which accepts, authorises and tracks its connections.
 
 Source: docs/protocol/ipc.md §1.2 to §1.6 and §6.
 """
@@ -23,14 +23,16 @@ from coroipc.server.listener import close_listener
 from coroipc.server.pending_handshakes import PendingHandshakes
 
 MAX_MESSAGE_SIZE_LIMIT = 1 << 20
-"""Largest max_msg_size that is granted, and what Corosync's libraries ask for. Three rings of that size are made for a client:
-larger ones would take more of /dev/shm, and other clients would wait while their pages are made."""
+"""The largest max_msg_size granted, which is what Corosync's libraries request.
+
+Each client gets three rings of this size. Larger rings would use more of /dev/shm, and allocating them would delay other clients.
+"""
 
 USER_CONNECTION_LIMIT = 512
-"""Connections of one user that is not root."""
+"""Maximum connections per user other than root."""
 
 READ_ONLY_CONNECTION_LIMIT = 32
-"""Read-only connections of all users together."""
+"""Maximum read-only connections across all users."""
 
 READ_ONLY_MESSAGE_SIZE_LIMIT = SMALL_MESSAGES
 """Largest max_msg_size of a read-only connection."""
@@ -39,7 +41,7 @@ _ACCEPT_PAUSE = 0.1
 
 
 class Server:
-    """All clients of one service. ``connections`` is by identifier; ``closed_count`` counts those that have ended."""
+    """The IPC server of one service. ``connections`` is keyed by identifier, and ``closed_count`` counts closed ones."""
 
     def __init__(
         self,
@@ -57,11 +59,11 @@ class Server:
         overflow_limit: int = OVERFLOW_LIMIT,
         user_connection_limit: int = USER_CONNECTION_LIMIT,
     ) -> None:
-        """``note`` names the client whose memory is in use; ``directory`` is where the rings are made.
+        """``note`` records whose memory is being accessed, and ``directory`` is where the rings are created.
 
-        Nothing is accepted before ``start``. Once ``may_accept`` has said no, clients queue in the socket until ``resume``.
+        Nothing is accepted before ``start``. After ``may_accept`` returns False, clients queue on the socket until ``resume``.
         ``is_read_only`` admits a client without ``Handler.authorize``, under tighter limits; the handler restricts its requests.
-        ``on_accept`` sees each accepted socket before the client is answered; ``on_accept_error`` is told why accept(2) failed.
+        ``on_accept`` is called with each accepted socket before the reply, and ``on_accept_error`` if accept(2) fails.
         """
         self.service = service
         self.handler = handler
@@ -85,7 +87,7 @@ class Server:
         self._closed = False
 
     def start(self) -> None:
-        """Accept clients from now on."""
+        """Start accepting clients."""
         self._accept_pause = None
         self.loop.add_reader(self._listening.fileno(), self._accept)
 
@@ -96,7 +98,7 @@ class Server:
             self.start()
 
     def close(self, reason: str = "the service is shutting down") -> None:
-        """Close every connection, telling the handler, then the listening socket. Repeatable."""
+        """Close every connection, notify the handler, and close the listening socket. Idempotent."""
         if self._closed:
             return
         self._closed = True
@@ -111,7 +113,7 @@ class Server:
         close_listener(self._listening)
 
     def departed(self, connection: Connection, reason: str) -> None:
-        """A connection is closed; the handler learns it in a turn of its own, never from inside its own call."""
+        """Schedule ``Handler.gone`` for a later loop iteration, so that the handler is never re-entered."""
         if not self._departed:
             self.loop.call_soon(self._report_departed)
         self._departed.append((connection, reason))
@@ -124,7 +126,7 @@ class Server:
                 self.handler.gone(connection, reason)
 
     def _accept(self) -> None:
-        """Accept one client: before the next one's rings are made, the others have their turn."""
+        """Accept a single client, so that existing clients are served before the next one's rings are allocated."""
         if not self._may_accept():
             self._suspended = True
             self.loop.remove_reader(self._listening.fileno())
@@ -135,7 +137,7 @@ class Server:
             return
         except OSError as error:
             self._on_accept_error(self._reason(error))
-            # Out of descriptors or memory: the socket stays readable, and looking again at once would spin.
+            # Out of descriptors or memory. The socket stays readable, so retrying immediately would spin.
             self.loop.remove_reader(self._listening.fileno())
             self._accept_pause = self.loop.call_later(_ACCEPT_PAUSE, self.start)
             return
@@ -143,7 +145,7 @@ class Server:
         self._pending_handshakes.add(connection)
 
     def _complete(self, connection: socket.socket, client: ClientProcess, max_message_size: int) -> None:
-        """A connection request is whole: accept it or say why not."""
+        """Accept or refuse a complete connection request."""
         read_only = self._is_read_only(client, connection)
         refusal = 0 if read_only else self.handler.authorize(*client)
         if refusal:
@@ -178,7 +180,7 @@ class Server:
             raise OSError(errno.EMFILE, os.strerror(errno.EMFILE))
         readers = (other.read_only and not other.closed for other in self.connections.values())
         if read_only and sum(readers) >= READ_ONLY_CONNECTION_LIMIT:
-            # Libraries report EMFILE as they do a daemon that is down, which would be a false alarm.
+            # Libraries report EMFILE as if the daemon were down, which would be a false alarm.
             raise OSError(errno.EAGAIN, f"the limit of {READ_ONLY_CONNECTION_LIMIT} read-only connections is reached")
         same_user = (other.uid == client.uid and not other.closed for other in self.connections.values())
         if client.uid and sum(same_user) >= self._user_connection_limit:
@@ -197,7 +199,7 @@ class Server:
 
 
 def _answer(connection: socket.socket, response: bytes) -> bool:
-    """Send a connection response whole: C clients do not read it in pieces, and an empty socket takes it at once."""
+    """Send a connection response in one write, as C clients require. It always fits in the empty socket buffer."""
     try:
         return connection.send(response, socket.MSG_NOSIGNAL) == len(response)
     except OSError:

@@ -1,7 +1,7 @@
-"""A file in /dev/shm that a client shares with the server beside its rings: opened with distrust, read and written, never mapped.
+"""An untrusted file in /dev/shm that a client shares with the server. It is read and written, but never mapped.
 
-Its owner may change it at any time. A mapping would let the owner kill the server (SIGBUS behind the end of a file that
-was cut); a read is only short then. Source: docs/protocol/client-api.md §3.7; open(2), unlink(2), fcntl(2) on leases.
+The owner can change the file at any time. Truncating a mapped file would kill the server with SIGBUS, whereas a read merely comes
+up short. Source: docs/protocol/client-api.md §3.7; open(2), unlink(2), fcntl(2) on leases.
 """
 
 from __future__ import annotations
@@ -18,15 +18,15 @@ from coroipc.owned_file import open_owned
 from coroipc.server.files import DEFAULT_DIRECTORY, is_spare
 
 SIZE_LIMIT: Final = 16 << 20
-"""Bytes of a file that is taken."""
+"""The maximum size of a shared file in bytes."""
 ZERO_COPY_PREFIX: Final = "corosync_zerocopy-"
-"""Of the files that programs of libcpg share; the daemon does not import that library for it."""
+"""The name prefix of libcpg's zero-copy files. It is repeated here so that the daemon need not import that library."""
 _SUFFIX: Final = rb"[A-Za-z0-9]{6}"
-"""What mkstemp(3) makes of XXXXXX."""
+"""Matches the suffix that mkstemp(3) substitutes for XXXXXX."""
 
 
 class SharedFile:
-    """One file of a client. Its name is gone: only the two sides that have it open know it now."""
+    """A client's file, already unlinked, so that only the client and the server can reach it."""
 
     __slots__ = ("_descriptor", "size")
 
@@ -37,12 +37,11 @@ class SharedFile:
 
     @classmethod
     def take(cls, path: bytes, prefix: str, size: int, uid: int, directory: str = DEFAULT_DIRECTORY) -> SharedFile:
-        """Open ``directory``/``prefix``XXXXXX as ``path`` names it, of ``size`` bytes at least, and remove its name.
+        """Open and unlink ``path``, which must match ``directory``/``prefix``XXXXXX and hold at least ``size`` bytes.
 
-        Refused, and left alone, is every other path (InvalidParameter), what is a link or no regular file of user ``uid``
-        (AccessDenied) and what cannot be opened (NotExist, AccessDenied). Refused without its name, since C programs do not
-        look at the answer and never remove it, is another size (InvalidParameter) and one more when descriptors run out
-        (NoResources).
+        The file is left in place if the path does not match (InvalidParameter), is not a regular file of user ``uid``
+        (AccessDenied), or cannot be opened (NotExist, AccessDenied). It is unlinked even if it is refused for its size
+        (InvalidParameter) or for lack of descriptors (NoResources), because C clients ignore the reply and never remove it.
         """
         folder = os.fsencode(directory)
         pattern = re.escape(folder + b"/" + os.fsencode(prefix)) + _SUFFIX
@@ -65,7 +64,7 @@ class SharedFile:
         return cls(descriptor, size)
 
     def read(self, offset: int, length: int) -> bytes:
-        """Bytes of the file. Raises InvalidParameter beyond its size, and where its owner has cut it meanwhile."""
+        """Read from the file. Raises InvalidParameter if the range is out of bounds or the owner has truncated the file."""
         self._check(offset, length)
         data = os.pread(self._descriptor, length, offset)
         if len(data) < length:
@@ -73,7 +72,7 @@ class SharedFile:
         return data
 
     def write(self, offset: int, data: bytes) -> None:
-        """Store bytes in the file. Raises InvalidParameter beyond its size, and by errno (NoSpace) where it takes none."""
+        """Write to the file. Raises InvalidParameter if the range is out of bounds, or an error such as NoSpace on failure."""
         self._check(offset, len(data))
         try:
             os.pwrite(self._descriptor, data, offset)
@@ -81,7 +80,7 @@ class SharedFile:
             raise _failed(error, "a shared file") from error
 
     def close(self) -> None:
-        """Let go of it. A second call does nothing."""
+        """Close the file. Idempotent."""
         if self._descriptor >= 0:
             os.close(self._descriptor)
             self._descriptor = -1
@@ -92,16 +91,16 @@ class SharedFile:
 
 
 def sweep(prefix: str = ZERO_COPY_PREFIX, directory: str = DEFAULT_DIRECTORY) -> list[str]:
-    """Remove the files that programs made to share and no process has open any more; returns their paths.
+    """Remove the shared files that no process has open, and return their paths.
 
-    A program that ends between making its file and handing it over leaves it behind.
+    A client leaves such a file behind if it exits between creating the file and passing it to the server.
     """
     removed = []
     pattern = re.compile(re.escape(prefix) + _SUFFIX.decode())
     for name in filter(pattern.fullmatch, os.listdir(directory)):
         path = os.path.join(directory, name)
         with suppress(OSError), open(open_owned(path, os.lstat(path).st_uid), "rb", buffering=0) as file:
-            # Given only for a file that nobody else has open or mapped.
+            # A write lease is granted only if no other process has the file open or mapped.
             fcntl.fcntl(file, fcntl.F_SETLEASE, fcntl.F_WRLCK)
             os.unlink(path)
             removed.append(path)
@@ -113,8 +112,8 @@ def _failed(error: OSError, what: str) -> CorosyncError:
 
 
 def _remove(path: bytes, found: os.stat_result) -> None:
-    """Unlink the name, unless it is another file's by now."""
-    with suppress(FileNotFoundError):  # Its owner may be quicker.
+    """Unlink the path, unless it now refers to a different file."""
+    with suppress(FileNotFoundError):  # The owner may have removed it first.
         now = os.stat(path, follow_symlinks=False)
         if (now.st_dev, now.st_ino) == (found.st_dev, found.st_ino):
             os.unlink(path)
