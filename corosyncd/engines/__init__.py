@@ -1,1 +1,1 @@
-"""Service engines: plain objects without I/O, one child process each."""
+"""Service engines: plain objects without I/O, which run in child processes."""

@@ -1,7 +1,7 @@
-"""Admission of client requests, by the state of synchronisation and the credit for ring messages.
+"""Admission control for client requests, based on the synchronisation state and the credit for ring messages.
 
 Source: docs/protocol/services.md §1.3, docs/protocol/ipc.md §4.6; docs/internals/architecture.md "Limits". Upstream drops a
-multicast that it cannot take; here it waits in its client's ring.
+multicast that it cannot accept; here it waits in the client's ring buffer.
 """
 
 from __future__ import annotations
@@ -14,36 +14,36 @@ from corosyncd.engines.engine import Description
 MESSAGE_OVERHEAD: Final = 1024
 """Bytes by which a ring message may be longer than the request that it comes from."""
 LARGEST_REQUEST: Final = 1024 * 1024
-"""A request that goes to the ring may be this long: more never fits one ring message."""
+"""The maximum size of a request that is forwarded to the ring. A larger one cannot fit in a ring message."""
 
 
 class Admission(Enum):
-    """What becomes of a request."""
+    """How a request is handled."""
 
     SERVE = auto()
     WAIT = auto()
-    """It stays queued, and so do the later requests of its client."""
+    """The request stays queued, as do the client's later requests."""
     TRY_AGAIN = auto()
     INVALID = auto()
     DENY = auto()
-    """It would change something, and its client is read-only."""
+    """The request would modify state, and the client is read-only."""
     DROP = auto()
-    """It has no response and can never be sent."""
+    """The request is one-way and too large ever to be sent."""
 
 
 class RequestAdmission:
-    """The credit for ring messages, and whether a synchronisation runs.
+    """Decides whether to admit requests, from the available credit and the synchronisation state.
 
-    ``flow`` is the flow control value of the connections: 2 (no multicasts, nothing is read) while synchronising or short of
-    room, else 0. Short means less than a quarter of the most there ever was, until half of it is back (upstream: a queue 75 %
-    full).
+    ``flow`` is the connections' flow-control value: 2 (no multicasts, nothing is read) during synchronisation or while credit is
+    low, otherwise 0. Credit is low from when it falls below a quarter of its peak until it is back at half (upstream: a queue
+    that is 75 % full).
     """
 
     def __init__(self, description: Description) -> None:
         """Nothing is admitted, and there is no credit, until the executive grants both."""
         self._description = description
         self._in_sync = True
-        """Whether a synchronisation runs, or none has been completed yet."""
+        """Whether a synchronisation is in progress, or none has completed yet."""
         self._credit = 0
         self._high = 0
         self._short = True
@@ -52,21 +52,21 @@ class RequestAdmission:
 
     @property
     def credit(self) -> int:
-        """Bytes of NORMAL messages that the executive still takes."""
+        """Bytes of NORMAL messages that the executive will still accept."""
         return max(0, self._credit)
 
     def close(self) -> None:
-        """A synchronisation begins."""
+        """Close admission at the start of a synchronisation."""
         self._in_sync = True
         self._decide()
 
     def open(self) -> None:
-        """The synchronisation is complete."""
+        """Reopen admission after a synchronisation."""
         self._in_sync = False
         self._decide()
 
     def grant(self, size: int) -> None:
-        """The executive has room for so many more bytes."""
+        """Add ``size`` bytes of credit."""
         self._credit += size
         self._high = max(self._high, self._credit)
         if self._credit * 2 >= self._high:
@@ -74,7 +74,7 @@ class RequestAdmission:
         self._decide()
 
     def spend(self, size: int) -> None:
-        """A NORMAL message was handed over."""
+        """Deduct the credit for a submitted NORMAL message."""
         self._credit -= size
         if not self._short and self._credit * 4 < self._high:
             self._short = True
@@ -86,11 +86,11 @@ class RequestAdmission:
         self.flow = 2 if closed or (self._short and needs_credit) else 0
 
     def admits_batch(self, size: int) -> bool:
-        """Whether one-way requests may be served that become ring messages of ``size`` bytes in all."""
+        """Return whether there is room for one-way requests that produce ``size`` bytes of ring messages in total."""
         return not self._in_sync and size <= LARGEST_REQUEST and size + MESSAGE_OVERHEAD <= self._credit
 
     def judge(self, request: int, size: int, read_only: bool = False) -> Admission:
-        """What becomes of a request of ``size`` bytes."""
+        """Return how to handle a request of ``size`` bytes."""
         description = self._description
         if not 0 <= request < description.requests:
             return Admission.INVALID

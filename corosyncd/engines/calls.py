@@ -1,4 +1,4 @@
-"""The calls that an engine may make: most become messages to the executive."""
+"""Implements the calls from an engine to its host. Most of them become messages to the executive."""
 
 from __future__ import annotations
 
@@ -23,11 +23,11 @@ _NORMAL: Final = MulticastClass.NORMAL
 _SAFE: Final = MulticastClass.SAFE
 
 LOG_BURST: Final = 3
-"""Throttled events per subject and minute: clients can cause some events at will."""
+"""Throttled log events allowed per subject and minute, since clients can trigger some events at will."""
 
 
 class Calls:
-    """The ``Host`` of one engine (``corosyncd.engines.engine``). ``EngineHost`` makes it and keeps its public attributes."""
+    """The ``Host`` of one engine. ``EngineHost`` creates it and keeps its public attributes up to date."""
 
     def __init__(
         self,
@@ -38,22 +38,22 @@ class Calls:
         clients: Clients,
         log: Emit,
     ) -> None:
-        """``log`` takes the engine's log events."""
+        """``log`` receives the engine's log events."""
         self.node_id = node_id
         self.machine = machine
         self.in_sync = True
         self.time = 0.0
         self.ring_id = NO_RING
         self.step_open = False
-        """Whether the engine may send sync data, and has not said that it is done."""
+        """Whether the engine's sync step is in progress, so that it may send sync data."""
         self.activation_open = False
         self.rejected_sync_messages = 0
         """Sync multicasts dropped because they came outside the engine's step."""
         self.events = 0
-        """Counts the events for clients."""
+        """The number of events queued for clients since ``EngineHost`` last reset it."""
         self.admission = RequestAdmission(description)
         self.replica = ConfigMap()
-        """The tracked keys."""
+        """The local copy of the tracked keys."""
         self.timers = Timers()
         self.send = writer.send
         self._service_id = description.service_id
@@ -62,7 +62,7 @@ class Calls:
         self._tokens: dict[int, Hashable] = {}
         self._next_token = 1
         self._notify = clients.notify
-        # Calls that need nothing of this class.
+        # These calls are delegated directly.
         self.respond = clients.respond
         self.notify_in_place = clients.notify_in_place
         self.disconnect = clients.disconnect
@@ -118,18 +118,18 @@ class Calls:
         self.send(messages.Reload(self._expect(token)))
 
     def _expect(self, token: Hashable) -> int:
-        """A number that stands for the engine's token on the link: tokens may be anything hashable."""
+        """Return a number that represents the engine's token on the engine link, since a token can be any hashable."""
         number = self._next_token
         self._next_token += 1
         self._tokens[number] = token
         return number
 
     def answered(self, number: int) -> Hashable:
-        """The engine's token of an answer."""
+        """Return and forget the engine's token for the number in a reply."""
         return self._tokens.pop(number)
 
     def set_quorate(self, quorate: bool, members: Sequence[int], ring_id: RingId) -> None:
-        """The decision's frame bears the ring id that it was made for."""
+        """Send the decision in a frame stamped with the id of the ring that it applies to."""
         self._writer.ring_id = ring_id
         self.send(messages.SetQuorate(quorate, tuple(members)))
         self._writer.ring_id = self.ring_id
@@ -139,13 +139,13 @@ class Calls:
         self.send(messages.SetMajority(tuple(votes.items()), needed))
 
     def sync_process_done(self) -> None:
-        """Ignored when no step is open: an abort overtook it."""
+        """Report the end of the sync step. Ignored if the round has been aborted."""
         if self.step_open:
             self.step_open = False
             self.send(messages.SyncProcessDone())
 
     def sync_activated(self) -> None:
-        """Ignored when no activation is open: an abort overtook it."""
+        """Report the end of the activation. Ignored if the round has been aborted."""
         if self.activation_open:
             self.activation_open = False
             self.send(messages.SyncActivated())

@@ -1,4 +1,4 @@
-"""Who serves the connections of an engine's clients: the daemon's IPC server, or a simulated one."""
+"""The interface to an engine's client connections, implemented by the daemon's IPC server and by the simulator."""
 
 from __future__ import annotations
 
@@ -10,61 +10,61 @@ from corosyncd.icmap.values import Value
 
 
 class Clients:
-    """What the engine's host needs of them. As it stands here it is that of an engine without requests: nobody connects.
+    """The operations that an engine's host needs on its clients. This base class suits an engine that has none.
 
-    No method calls back into the engine. A client that has gone is ignored.
+    No method calls back into the engine. Calls for a disconnected client are ignored.
     """
 
     def respond(self, client: Client, response: bytes) -> None:
         """Write the response to the client's outstanding request."""
 
     def count_refusal(self, client: Client, status: int) -> None:
-        """Count a request that the engine does not see: TRY_AGAIN is overload, everything else an invalid request."""
+        """Count a refused request: as overload if the status is TRY_AGAIN, otherwise as invalid."""
 
     def notify(self, client: Client, event: bytes) -> None:
         """Queue an event for the client."""
 
     def notify_many(self, client: Client, events: list[bytes]) -> None:
-        """Queue several events for the client. The list remains the caller's."""
+        """Queue several events for the client. The caller keeps ownership of the list."""
         for event in events:
             self.notify(client, event)
 
     def notify_in_place(self, client: Client, pieces: Sequence[Buffer]) -> None:
-        """Hand the client the event that these pieces make up, behind those that are queued."""
+        """Send the client one event, given in pieces, after those already queued."""
         self.notify(client, b"".join(pieces))
 
     def disconnect(self, client: Client, reason: str) -> None:
-        """Close the connection soon; ``EngineHost.gone`` follows."""
+        """Close a client's connection. ``EngineHost.gone`` is called later."""
 
     def take_file(self, client: Client, path: bytes, prefix: str, size: int) -> SharedFile:
-        """Map the file that a client shares for zero-copy messages."""
+        """Open the file that a client shares for zero-copy messages."""
         raise NotSupported("a shared file")
 
     def set_flow_control(self, client: Client, value: int) -> None:
-        """The engine's own wish for the flow-control word of one connection."""
+        """Set the flow-control value that the engine requests for one connection."""
 
     def set_admission(self, flow: int) -> None:
-        """Store the flow-control word of all present connections; 0: requests that waited are looked at again."""
+        """Set the flow-control value of all current connections. A value of 0 also retries waiting requests."""
 
     def resume(self) -> None:
         """Retry the requests and connections that waited for the executive."""
 
     def accept(self, accepting: bool) -> None:
-        """Whether clients may connect (else they are told to try again)."""
+        """Set whether clients may connect. While they may not, they get TRY_AGAIN."""
 
     def refuse(self, users: Sequence[int], groups: Sequence[int]) -> None:
-        """From now on refuse these user ids, and clients that only one of these group ids lets in."""
+        """Ban these user ids, and clients that are admitted solely through one of these group ids."""
 
     def flush(self) -> None:
         """Write the queued events."""
 
     def close_all(self) -> list[Client]:
-        """Close every connection and the listening socket, at once; the clients that were connected."""
+        """Close every connection and the listening socket, and return the clients that were connected."""
         return []
 
     def statistics(self) -> dict[str, Value]:
-        """Counters by their keys in the stats map."""
+        """Return the counters by their keys in the stats map."""
         return {}
 
     def clear_statistics(self) -> None:
-        """Counters begin at zero."""
+        """Reset the counters."""

@@ -1,6 +1,6 @@
-"""Ring messages that an engine cannot decode: counted by reason, and the log has the first of each.
+"""Counts the ring messages that an engine cannot decode, and logs the first for each reason.
 
-Reasons are as many as an engine has functions: nothing that stands in a message makes one more.
+The number of reasons depends only on the engine's functions, so message contents cannot make it grow.
 """
 
 from __future__ import annotations
@@ -12,11 +12,11 @@ from typing import Final
 from corosyncd.log.api import Logger
 
 _DETAIL_LENGTH: Final = 120
-"""Characters of what the log says about a message."""
+"""Maximum characters of detail logged about a message."""
 
 
 class DecodeErrors:
-    """``counts`` is by reason: ``unknown_function``, ``short_N`` and ``malformed_N`` for function N."""
+    """Counts decoding errors by reason: ``unknown_function``, and ``short_N`` or ``malformed_N`` for function N."""
 
     def __init__(self, engine: str, log: Logger) -> None:
         self.counts: Counter[str] = Counter()
@@ -24,20 +24,20 @@ class DecodeErrors:
         self._log = log
 
     def unknown_function(self, source: int, function: int) -> None:
-        """The engine has no such function."""
+        """Count a message for a function that the engine does not have."""
         self._count("unknown_function", source, f"function {function}")
 
     def refused(self, source: int, function: int, error: Exception) -> None:
-        """The engine's decoder has raised."""
+        """Count a message that the engine's decoder rejected with ``error``."""
         kind = "short" if isinstance(error, struct.error) else "malformed"
         self._count(f"{kind}_{function}", source, f"function {function}: {error}")
 
     def keys(self) -> dict[str, int]:
-        """The counts as keys of the stats map, their sum first."""
+        """Return the total and the individual counts as keys of the stats map."""
         return {self._prefix: self.counts.total()} | {f"{self._prefix}.{reason}": count for reason, count in self.counts.items()}
 
     def clear(self) -> None:
-        """Begin at zero."""
+        """Reset the counts."""
         self.counts.clear()
 
     def _count(self, reason: str, source: int, detail: str) -> None:

@@ -38,35 +38,40 @@ class Description:
     """The static properties of an engine."""
 
     name: str
-    """Short name: the IPC service name and the part of key names (``cpg``)."""
+    """The short name (``cpg``), used as the IPC service name and in key names."""
     service_id: int
     """0-7 are the upstream engines, 8-63 are free for engines that the configuration loads."""
     load_name: str
-    """``corosync_cpg``: the value of ``internal_configuration.service.<id>.name``."""
+    """The value of ``internal_configuration.service.<id>.name``, such as ``corosync_cpg``."""
     title: str
-    """What the log says when the engine is loaded."""
+    """The name that is logged when the engine is loaded."""
     functions: int = 0
     """Number of ring message functions (executive handlers)."""
     requests: int = 0
     """Number of library requests; 0 means that the engine has no socket."""
     flow_controlled: frozenset[int] = frozenset()
-    """Requests refused with TRY_AGAIN while the ring has no room or a synchronisation runs."""
+    """Requests that are refused with TRY_AGAIN while the ring is congested or synchronising."""
     one_way: frozenset[int] = frozenset()
-    """Requests that get no response (CPG mcast): they wait in the client's ring rather than be refused."""
+    """Requests that have no response, such as CPG mcast. They wait in the client's ring buffer instead of being refused."""
     synchronised: bool = False
     """Whether the engine takes part in the sync round."""
     priority: int = 1
     """Engines stop in descending priority, then ascending id."""
     tracked: tuple[str, ...] = ()
-    """Prefixes of the map that the host keeps a replica of; ``""`` is everything."""
+    """The key prefixes that the host replicates locally. ``""`` selects the whole map."""
     orders: Mapping[int, Unconfirmed] = field(default_factory=dict)
-    """Functions of ring messages that can stop a node or take its vote: they are delivered one rotation later, when the ring has
-    confirmed their sender. With what becomes of them if the ring changes before."""
+    """The functions of ring messages that can stop a node or remove its vote.
+
+    They are delivered one rotation late, once the token has confirmed their sender. Each value specifies how to handle a message
+    that is still unconfirmed when the ring changes.
+    """
     serves_during_sync: bool = False
-    """votequorum keeps reading requests while a synchronisation runs."""
+    """Whether the engine keeps reading requests during synchronisation, as votequorum does."""
     confirms_lazily: bool = False
-    """Deliveries that follow each other closely are confirmed together. Only for an engine that takes no harm if, after a
-    restart, it gets messages again that its previous process had handled."""
+    """Whether to confirm deliveries in batches.
+
+    Set this only if the engine can tolerate receiving messages after a restart that its previous process had already handled.
+    """
     unanswered: frozenset[int] = frozenset()
     """Deprecated name of ``one_way``."""
     open_during_sync: bool = False
@@ -100,11 +105,11 @@ class Client:
     __slots__ = ("account", "administrator", "gid", "identifier", "orphaned", "pid", "read_only", "state", "uid")
 
     def __init__(self, identifier: int, pid: int, uid: int, gid: int, daemon_uid: int = 0, *, read_only: bool = False) -> None:
-        """``identifier`` is unique in this engine process for its whole life (u64, opaque on the ring)."""
+        """``identifier`` is a u64 that is unique for the lifetime of this engine process, and opaque to other nodes."""
         self.administrator = uid in (0, daemon_uid)
-        """It runs as root or as the daemon's own user."""
+        """Whether the client runs as root or as the daemon's own user."""
         self.read_only = read_only
-        """It was admitted for monitoring: the engine sees only its ``Description.reading`` requests."""
+        """Whether the client was admitted for monitoring only, which limits it to the ``Description.reading`` requests."""
         self.account = READ_ONLY_ACCOUNT if read_only else uid
         """The key for per-user limits. All read-only clients count as one user."""
         self.identifier = identifier
@@ -120,13 +125,13 @@ class SharedFile(Protocol):
     """A file shared by a client, which may modify or truncate it at any time."""
 
     size: int
-    """Bytes that it had when it was taken."""
+    """The size in bytes that was passed to ``take_file``."""
 
     def read(self, offset: int, length: int) -> bytes:
         """Read from the file. Raises InvalidParameter if the range does not exist."""
 
     def write(self, offset: int, data: bytes) -> None:
-        """Store bytes in the file. Raises InvalidParameter, NoSpace."""
+        """Write to the file. Raises InvalidParameter or NoSpace."""
 
     def close(self) -> None:
         """Close the file. Call this no later than ``client_gone``."""
@@ -139,12 +144,12 @@ class Host(Protocol):
     in_sync: bool
     """True from ``configuration_changed`` until the round is complete (and before the first one)."""
     machine: Machine
-    """Readings and devices of the host that this runs on."""
+    """Access to the local machine's resource usage and devices."""
     logger: Logger
     """Logs named events with fields under the engine's subsystem: ``logger.notice("lock_granted", node=2)``."""
 
     def now(self) -> float:
-        """Seconds on the monotonic clock, as the host read it for this step."""
+        """Return the monotonic time in seconds, as sampled at the start of this step."""
 
     def multicast(self, function: int, pieces: Sequence[Buffer], kind: MulticastClass = MulticastClass.NORMAL) -> None:
         """Send a ring message: ``pieces`` follow the 16-byte header (id, size) that the host writes.
@@ -177,17 +182,19 @@ class Host(Protocol):
         """
 
     def set_flow_control(self, client: Client, value: int) -> None:
-        """Store the flow-control word of one client's request ring (0 go, 1 stop, 2 stop multicasts)."""
+        """Set the flow-control value of a client's request ring: 0 proceed, 1 stop, 2 stop multicasts."""
 
     def key(self, name: str) -> Value | None:
-        """The value of a key in the local replica (only tracked prefixes are there)."""
+        """Return a key's value from the local replica, which contains only the tracked prefixes."""
 
     def keys(self, prefix: str = "") -> Iterator[tuple[str, Value]]:
-        """Keys of the local replica in byte order."""
+        """Iterate over the local replica's keys under ``prefix``, in byte order."""
 
     def change_keys(self, operations: Sequence[KeyOperation], token: Hashable = None) -> None:
-        """Ask the executive to change the map; with a token, ``keys_changed_result(token, statuses)`` follows
-        once every tracking engine has confirmed."""
+        """Ask the executive to change the map.
+
+        If a token is given, ``keys_changed_result(token, statuses)`` is called once every tracking engine has confirmed.
+        """
 
     def after(self, seconds: float, token: Hashable) -> None:
         """Start or restart the timer for ``token``. ``timer(token)`` is called when it expires."""
@@ -196,10 +203,10 @@ class Host(Protocol):
         """Disarm a timer; unknown tokens are ignored."""
 
     def set_quorate(self, quorate: bool, members: Sequence[int], ring_id: RingId) -> None:
-        """Publish a quorum decision; ``quorate_confirmed`` follows when the quorum engine has told its clients."""
+        """Publish a quorum decision. ``quorate_confirmed`` is called once the quorum engine has notified its clients."""
 
     def set_majority(self, votes: Mapping[int, int], needed: int) -> None:
-        """Tell the quarantine each node's votes, and how many are a majority; 0 without quorum."""
+        """Supply the quarantine with each node's votes and the votes needed for a majority, or 0 if not quorate."""
 
     def sync_process_done(self) -> None:
         """Complete a step for which ``sync_process`` returned False, so that the barrier can be sent."""
@@ -276,7 +283,7 @@ class Engine:
         """Discard the data of a round that a configuration change has aborted."""
 
     def sync_complete(self) -> None:
-        """All engines have activated; clients are served again."""
+        """Called when all engines have activated and clients are served again."""
 
     def deliver(self, source: int, function: int, message: bytes) -> None:
         """Handle a ring message, including its header. Called in total order."""
@@ -302,7 +309,7 @@ class Engine:
         """Called after a client has disconnected."""
 
     def keys_changed(self, changes: list[KeyChange]) -> None:
-        """Keys of the tracked prefixes changed; the replica has the new values already."""
+        """Called when tracked keys have changed. The replica already has the new values."""
 
     def keys_changed_result(self, token: Hashable, statuses: list[int]) -> None:
         """Receive the result of ``host.change_keys``: one ``coroipc.errors.Status`` per operation."""
@@ -311,7 +318,7 @@ class Engine:
         """Receive a quorum decision. Called before votequorum's ``quorate_confirmed``."""
 
     def quorate_confirmed(self) -> None:
-        """The decision given with ``host.set_quorate`` is known everywhere on this node."""
+        """Called when all local engines have received the decision passed to ``host.set_quorate``."""
 
     def statistics(self, token: Hashable, values: Mapping[str, Value]) -> None:
         """Receive the result of ``host.request_statistics``."""
@@ -326,7 +333,7 @@ class Engine:
         """Called, only on cfg, when the operator requests a cluster-wide reload."""
 
     def timer(self, token: Hashable) -> None:
-        """A timer armed with ``host.after`` has expired."""
+        """Called when a timer started with ``host.after`` expires."""
 
     def stop(self) -> None:
         """Send any final ring messages at shutdown. The clients are already disconnected."""

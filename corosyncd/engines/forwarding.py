@@ -7,7 +7,7 @@ from typing import Final
 from corosyncd.engines.engine import Client, Engine, MulticastClass
 
 EVENTS_AT_ONCE: Final = 8192
-"""Events, counted over all clients, after which the host writes them and reports its progress to the executive."""
+"""The number of events, across all clients, after which the host writes them and reports progress to the executive."""
 
 
 class ForwardingEngine(Engine):

@@ -1,4 +1,4 @@
-"""What drives an engine, without I/O: the executive's messages and the clients' requests become calls of the engine.
+"""Drives an engine without doing I/O, turning the executive's messages and the clients' requests into method calls.
 
 The daemon's engine process and the simulator feed it with frames, requests, connections and the time. See
 docs/internals/architecture.md "The boundary between executive and engine".
@@ -31,9 +31,9 @@ from corosyncd.totem.events import RingId
 
 CONFIRMATION_INTERVAL: Final = 0.02
 CONFIRMATION_BYTES: Final = 256 * 1024
-"""An engine that confirms lazily does so after so many seconds, or so many bytes of deliveries."""
+"""An engine with ``confirms_lazily`` confirms deliveries after CONFIRMATION_INTERVAL seconds or this many bytes."""
 _ACCESS_KEYS: Final = "uidgid."
-"""Say which users and groups may connect: corosync.conf(5) "uidgid", cmap_keys(8)."""
+"""The prefix of the keys that list the users and groups allowed to connect: corosync.conf(5) "uidgid", cmap_keys(8)."""
 _REQUEST: Final = struct.Struct("=i12x")
 _REQUEST_SIZE: Final[int] = _REQUEST.size
 _unpack_request: Final = _REQUEST.unpack_from
@@ -41,10 +41,11 @@ _DELIVER: Final = messages.Deliver
 
 
 class EngineHost:
-    """One engine, and the ``calls`` that it may make.
+    """Hosts one engine, and provides the ``calls`` that it can make.
 
-    Driver: ``hello`` once; ``receive`` for each frame, ``serve``/``connected``/``gone`` for clients, ``handle_timer`` at
-    ``next_timer``; each with ``at(now)`` before. After each turn it writes client events first, then the frames of ``writer``.
+    The driver calls ``hello`` once, then ``receive`` for each frame, ``serve``, ``connected`` and ``gone`` for clients, and
+    ``handle_timer`` at ``next_timer``. It calls ``at(now)`` before each. After each turn it writes the client events first, and
+    then the frames in ``writer``.
     """
 
     def __init__(
@@ -57,7 +58,7 @@ class EngineHost:
         log: Emit,
         machine: Machine | None = None,
     ) -> None:
-        """``log`` takes the engine's log events; without a ``machine`` readings and devices fail."""
+        """``log`` receives the engine's log events. Without a ``machine``, all operations on ``host.machine`` fail."""
         self.description = engine.description
         self.write: Callable[[], None] = lambda: None
         """Writes events and frames before the turn ends; the driver sets it."""
@@ -74,17 +75,17 @@ class EngineHost:
         self._liveness = ExecutiveLiveness(writer.send, clients.resume)
         self._transitional: tuple[int, ...] = (node_id,)
         self._unconfirmed = 0
-        """Bytes of deliveries that are handled, and of which the executive has not heard that."""
+        """Bytes of deliveries that have been handled but not yet confirmed to the executive."""
         self._next_confirmation = 0.0
         self._engine = engine(host_for(engine, self.calls), saved_state)
         self._forwarding = self._engine if isinstance(self._engine, ForwardingEngine) else None
 
     def at(self, now: float) -> None:
-        """The time (monotonic seconds) of what is called next."""
+        """Set the monotonic time, in seconds, for the calls that follow."""
         self.calls.time = now
 
     def hello(self) -> None:
-        """Introduce the engine; the executive answers with the snapshot of its keys."""
+        """Send HELLO. The executive replies with a snapshot of the tracked keys."""
         description = self.description
         needs_access_keys = description.requests and not _ACCESS_KEYS.startswith(description.tracked)
         self._send(
@@ -102,14 +103,14 @@ class EngineHost:
         )
 
     def next_timer(self) -> float | None:
-        """When ``handle_timer`` is wanted."""
+        """Return the time at which ``handle_timer`` is due, or None."""
         due = self.calls.timers.next()
         if self._unconfirmed and (due is None or self._next_confirmation < due):
             return self._next_confirmation
         return due
 
     def handle_timer(self) -> None:
-        """Tell the engine which timers have expired."""
+        """Confirm pending deliveries and run the engine's expired timers."""
         self._confirm()
         for token in self.calls.timers.expired(self.calls.time):
             self._engine.timer(token)
@@ -118,24 +119,24 @@ class EngineHost:
     # Clients.
 
     def allowed(self, uid: int, gid: int | None) -> bool:
-        """Whether the map lets a client of that user or group in; no group (None) lets nobody in."""
+        """Return whether the map authorises this user or group. If ``gid`` is None, only the user is checked."""
         names = [f"uid.{uid}", f"config.uid.{uid}", *([f"gid.{gid}", f"config.gid.{gid}"] if gid is not None else [])]
         return any(self.calls.replica.get(_ACCESS_KEYS + name) == uint8(1) for name in names)
 
     def connected(self, client: Client) -> None:
-        """A client has connected."""
+        """Notify the engine of a new client."""
         self._engine.client_connected(client)
 
     def gone(self, client: Client) -> None:
-        """A client's connection has ended; for each ``connected`` exactly once."""
+        """Notify the engine of a disconnection. Call this exactly once for each ``connected``."""
         self._engine.client_gone(client)
 
     def connection_changed(self, added: bool, values: dict[str, Value]) -> None:
-        """What the stats map has of a connection now, or had: a client may live shorter than a snapshot."""
+        """Report a connection's statistics as it opens or closes, since a short-lived client may appear in no snapshot."""
         self._send(messages.ConnectionChanged(added, values))
 
     def serve(self, client: Client, message: bytes) -> bool:
-        """One request. False: it must wait, with all that follows from this client, until ``Clients`` is told to resume."""
+        """Handle one request. Return False if it, and the client's later requests, must wait until ``Clients`` is resumed."""
         if len(message) < _REQUEST_SIZE:
             self._clients.disconnect(client, f"a request of {len(message)} bytes")
             return True
@@ -191,17 +192,17 @@ class EngineHost:
             self._set_admission()
 
     def _set_admission(self) -> None:
-        """Also where the flow stays the same: a request may wait for less room than the flow-control word reports."""
+        """Apply the flow value even if it is unchanged, so that requests waiting for credit are retried."""
         self._flow = self._admission.flow
         self._clients.set_admission(self._flow)
 
     # The executive's messages.
 
     def receive(self, frame: Frame) -> None:
-        """Handle a frame's messages in order. Only the engine's own failure raises: the process must then end."""
+        """Handle a frame's messages in order. An exception means that the engine has failed and the process must exit."""
         self._liveness.heard(self.calls.time)
         for message in frame.messages:
-            if type(message) is _DELIVER:  # Nearly all are, and a pattern costs more.
+            if type(message) is _DELIVER:  # The common case; ``match`` is slower.
                 self._deliver(message[0])
             else:
                 self._handle(message, frame.ring_id)
@@ -351,7 +352,7 @@ class EngineHost:
             self._next_confirmation = self.calls.time + CONFIRMATION_INTERVAL
 
     def _change_keys(self, confirm: int, changes: list[KeyChange]) -> None:
-        """Bring the replica up to date, then tell the engine; it starts with the last part of the snapshot."""
+        """Update the replica and notify the engine. The last part of the initial snapshot starts the engine."""
         self.calls.replica.apply(changes)
         if self._started:
             tracked = [change for change in changes if change.name.startswith(self.description.tracked)]
@@ -374,5 +375,5 @@ class EngineHost:
 
 
 def _is_done(step: Callable[[], object]) -> bool:
-    """Run a step. Compiled, a direct call would reject a loadable engine's result unless it is exactly a bool."""
+    """Run a sync step and coerce its result. Compiled code would reject a loadable engine's result unless it is a bool."""
     return bool(step())

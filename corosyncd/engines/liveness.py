@@ -1,7 +1,8 @@
-"""An engine's evidence that the executive is running.
+"""Tracks whether the executive is running, on behalf of an engine.
 
-A hung Corosync daemon stops answering, and its clients rely on that: sbd stops feeding the watchdog, and corosync-qdevice stops
-its heartbeat, so that the other side gets the vote. An engine therefore answers only if it has just heard from the executive.
+A hung Corosync daemon stops replying, and its clients rely on that: sbd stops feeding the watchdog, and corosync-qdevice stops
+its heartbeat so that the other partition gets the vote. An engine therefore replies only if it has recently heard from the
+executive.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ VALIDITY: Final = 0.25
 
 
 class ExecutiveLiveness:
-    """Pings the executive on demand, so an idle engine is never woken and a busy one never asks."""
+    """Pings the executive only on demand, so an idle engine never wakes up for it and a busy one never needs to."""
 
     def __init__(self, send: Callable[[Ping], None], resume: Callable[[], None]) -> None:
         """``resume`` is called when clients that had to wait can be served."""
@@ -36,7 +37,7 @@ class ExecutiveLiveness:
             self._resume()
 
     def check(self, now: float) -> bool:
-        """Whether a client may be answered now. Pings ahead of the expiry, so that a stream of requests does not pause."""
+        """Return whether a client may get a reply now. Ping before the validity expires, so that steady requests never wait."""
         age = now - self._heard_at
         if age >= VALIDITY / 2 and not self._pinged:
             self._pinged = True

@@ -37,7 +37,7 @@ _CONVERTERS: Final[dict[str, Callable[[Any], object]]] = {
     "MulticastClass": MulticastClass,
     "RingId": RingId._make,
 }
-"""By the annotation of a parameter in ``Host``."""
+"""Converters, keyed by the annotation of a parameter in ``Host``."""
 
 
 class LoadableHost:

@@ -1,7 +1,7 @@
-"""What an engine may ask of the machine that it runs on: readings, the watchdog, and to be restarted or powered off.
+"""An engine's access to the local machine: resource usage, the watchdog, reboot and power-off.
 
-Engines have no I/O: their host gives them one of these as ``host.machine`` (the daemon's is
-``corosyncd.daemon.engine_process.machine``).
+Engines do no I/O themselves, so their host provides this interface as ``host.machine``. The daemon's implementation is in
+``corosyncd.daemon.engine_process.machine``.
 """
 
 from __future__ import annotations
@@ -10,13 +10,13 @@ from typing import Protocol
 
 
 class Watchdog(Protocol):
-    """A watchdog timer that runs: unless it is told to go on in time, it resets the machine."""
+    """A running watchdog timer, which resets the machine unless it is fed in time."""
 
     def keep_alive(self) -> None:
-        """Begin the timeout anew. Raises OSError."""
+        """Restart the timer. Raises OSError."""
 
     def set_timeout(self, seconds: int) -> int | None:
-        """Wish for another timeout; the one in force, None where the device does not say."""
+        """Request a new timeout. Return the timeout in effect, or None if the device does not report it."""
 
     def disarm(self) -> None:
         """Stop the timer and close the device ("magic close"). Raises OSError."""

@@ -1,4 +1,4 @@
-"""How many things of one kind the programs of one user may hold of an engine together, however many connections they have."""
+"""Per-user limits on an engine's resources, counted across all of a user's connections."""
 
 from __future__ import annotations
 
@@ -6,22 +6,22 @@ from collections import Counter
 
 
 class Quota:
-    """Counts what each user's programs hold. Root's are counted and never refused."""
+    """Counts one kind of resource per user. Root is counted but never refused."""
 
     def __init__(self, limit: int) -> None:
-        """``limit`` is for each user."""
+        """``limit`` applies to each user separately."""
         self._limit = limit
         self._held: Counter[int] = Counter()
 
     def take(self, account: int) -> bool:
-        """One more for that user; False where it has as many as it may."""
+        """Charge one unit to an account. Return False if it has reached the limit."""
         if account and self._held[account] >= self._limit:
             return False
         self._held[account] += 1
         return True
 
     def give_back(self, account: int, count: int = 1) -> None:
-        """The user's programs hold so many fewer."""
+        """Return ``count`` units to an account."""
         self._held[account] -= count
         if not self._held[account]:
             del self._held[account]

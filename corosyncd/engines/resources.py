@@ -1,4 +1,4 @@
-"""What mon writes and wd reads below ``resources.``: the states of a resource, and its poll period.
+"""The keys under ``resources.`` that mon writes and wd reads: each resource's state and poll period.
 
 Sources: cmap_keys(8), docs/protocol/services.md §6.5 and §6.7.
 """
@@ -23,7 +23,7 @@ _NUMBER = re.compile(r"\s*([+-]?(?:\d+\.?\d*|\.\d+)(?:[eE][+-]?\d+)?)", re.ASCII
 
 
 def leading_number(value: Value | None) -> float | None:
-    """The number that a value is, or that its text begins with ("80 %" is 80); None where there is none."""
+    """Return a numeric value, or the number at the start of a string ("80 %" gives 80), or None."""
     if value is None:
         return None
     plain = value.python()
@@ -39,9 +39,9 @@ def publish(host: Host, *pairs: tuple[str, Value]) -> None:
 
 
 def poll_period(host: Host, prefix: str, default: int) -> int:
-    """The poll period in milliseconds that a resource's key asks for, or ``default``, with a warning for one that cannot be had.
+    """Return a resource's poll period in milliseconds, or ``default`` if it is unset or invalid. An invalid one is logged.
 
-    Upstream takes only texts for one resource and only u64 for another; here every number counts.
+    Upstream accepts only strings for some resources and only u64 for others; here any numeric value is accepted.
     """
     value = host.key(prefix + "poll_period")
     if value is None:

@@ -1,4 +1,4 @@
-"""Timers by token, without a clock: the time comes in, the next deadline goes out."""
+"""Timers identified by tokens. The caller supplies the current time."""
 
 from __future__ import annotations
 
@@ -7,14 +7,13 @@ from operator import itemgetter
 
 
 class Timers:
-    """At most one timer a token; the earliest deadline first, equal ones in the order of arming. An engine has few."""
+    """At most one timer per token, expiring by deadline and then in the order armed. Designed for a small number."""
 
     def __init__(self) -> None:
-        """Nothing is armed."""
         self._deadlines: dict[Hashable, float] = {}
 
     def arm(self, deadline: float, token: Hashable) -> None:
-        """Arm a token's timer; it replaces the one before."""
+        """Arm a token's timer, replacing any previous one."""
         self.cancel(token)
         self._deadlines[token] = deadline
 
@@ -27,7 +26,7 @@ class Timers:
         return min(self._deadlines.values()) if self._deadlines else None
 
     def expired(self, now: float) -> Iterator[Hashable]:
-        """Take the tokens whose deadlines have come; one armed or cancelled meanwhile is not among them."""
+        """Remove and yield the expired tokens, skipping any that are re-armed or cancelled during the iteration."""
         due = [(deadline, token) for token, deadline in self._deadlines.items() if deadline <= now]
         for deadline, token in sorted(due, key=itemgetter(0)):
             if self._deadlines.get(token) == deadline:

@@ -1,7 +1,7 @@
-"""What service messages on the ring have in common: the 16-byte header, and the limits of names.
+"""Definitions common to all service messages on the ring: the 16-byte header and the limits on names.
 
-Layouts: docs/protocol/services.md §1.1. Integers are little endian, as every upstream daemon on x86-64 writes them; every field
-sits on a slot of eight bytes. Padding is written as zeros and never read: upstream daemons leave garbage there.
+The layouts are in docs/protocol/services.md §1.1. Integers are little-endian, as upstream writes them on x86-64, and every field
+is aligned to eight bytes. Padding is written as zeros and never read, because upstream leaves it uninitialised.
 """
 
 from __future__ import annotations
@@ -23,21 +23,21 @@ MESSAGE_ID: Final = Layout(("function", "H"), ("service", "H"))
 """The two halves of the id that starts the header."""
 
 CPG_NAME_MAX: Final = 128
-"""Bytes of the name of a closed process group."""
+"""Maximum length of a closed process group's name, in bytes."""
 
 NAME_MAX: Final = 256
-"""Bytes of any other name."""
+"""Maximum length of any other name, in bytes."""
 
 
 def header(service: int, function: int, size: int) -> bytes:
-    """The header of a ring message whose whole length, header included, is ``size``."""
+    """Return the header of a ring message. ``size`` includes the header."""
     return _pack_header(service << 16 | function, size)
 
 
 def decode(kind: type[M], message: bytes) -> M:
-    """A ring message that is declared as in ``coroipc.layouts``, with ``MESSAGE`` for its header.
+    """Decode a ring message that is declared with ``coroipc.layouts`` and the header ``MESSAGE``.
 
-    Raises struct.error for one that is too short, and what the fields' own rules say.
+    Raises struct.error if the message is too short; field converters may raise their own errors.
     """
     try:
         return layouts.decode(kind, message)

@@ -1,1 +1,1 @@
-"""Closed process groups: ordered messages and membership for groups of programs on all nodes."""
+"""Closed process groups: totally ordered messages and membership for groups of processes across the cluster."""

@@ -19,7 +19,7 @@ from corosyncd.engines.wire import CPG_NAME_MAX, header
 from libcpg.messages import Deliver, Guarantee, McastRequest, Request, Response
 
 SMALL: Final = 4096
-"""Bytes of data below which a message is batched. From there on, a view costs less than a copy."""
+"""Messages with less data than this are batched. For larger ones, a memoryview is cheaper than a copy."""
 
 _MCAST: Final = int(Request.MCAST)
 _SAFE: Final = int(Guarantee.SAFE)

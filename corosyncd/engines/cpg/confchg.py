@@ -1,8 +1,8 @@
-"""Configuration changes of a group as events that a client can hold: at most 128 entries a list.
+"""Encodes a group's configuration changes as events with at most 128 entries per list.
 
-C clients copy each list into an array of 128 addresses without looking (docs/protocol/services.md §8 P9,
-docs/protocol/client-api.md §3.4). A change of more processes at once becomes several events, each of which lists the members as
-they are after its own part of the change; of a group with more members, the first 128 are listed.
+C clients copy each list into an array of 128 addresses without a bounds check (docs/protocol/services.md §8 P9,
+docs/protocol/client-api.md §3.4). A larger change is split into several events, each listing the members after its part of the
+change. For a group with more than 128 members, only the first 128 are listed.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from libcpg.messages import LIST_LIMIT, Address, ConfigurationChange
 def configuration_changes(
     name: bytes, members: Sequence[Place], joined: Sequence[Place], left: Sequence[Place], reason: int
 ) -> Iterator[ConfigurationChange]:
-    """The events for one change: ``members`` are those after it; ``joined`` or ``left`` are those it is about, in their order."""
+    """Yield the events for one change. ``members`` is the resulting membership; ``joined`` and ``left`` keep their order."""
     if len(joined) <= LIST_LIMIT and len(left) <= LIST_LIMIT:
         yield ConfigurationChange(name, _addresses(members), _addresses(left, reason), _addresses(joined, reason))
         return

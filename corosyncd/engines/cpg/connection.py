@@ -1,8 +1,8 @@
-"""One client's place in a group, and what it may ask for there.
+"""A client's group membership state, and the requests that each state allows.
 
-The tables are those of docs/protocol/client-api.md §3.3 and docs/protocol/services.md §3.2, with one difference that no program
-can depend on: once its leave is delivered, a connection is unjoined and may join again (the upstream daemon forgets to reset it,
-so that a second join never succeeds). While the leave is on its way the answer to a join is BUSY, which the C library repeats.
+The tables follow docs/protocol/client-api.md §3.3 and docs/protocol/services.md §3.2, with one difference that no client can
+depend on: once its leave is delivered, a connection may join again. Upstream never resets the state, so a second join always
+fails. While the leave is in flight, a join returns BUSY, which the C library retries.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from libcpg.messages import IterationNextResponse
 
 
 class State(Enum):
-    """Where a connection stands."""
+    """A connection's membership state."""
 
     UNJOINED = "unjoined"
     JOIN_STARTED = "join started"
@@ -33,7 +33,7 @@ JOIN: Final = {
     State.JOINED: Status.EXIST,
     State.LEAVE_STARTED: Status.BUSY,
 }
-"""Answer to a join request."""
+"""The status of a join request, by state."""
 
 LEAVE: Final = {
     State.UNJOINED: Status.NOT_EXIST,
@@ -41,34 +41,34 @@ LEAVE: Final = {
     State.JOINED: Status.OK,
     State.LEAVE_STARTED: Status.NOT_EXIST,
 }
-"""Answer to a leave request."""
+"""The status of a leave request, by state."""
 
 
 @dataclass(slots=True, eq=False)
 class Connection:
-    """A client of this engine."""
+    """The cpg engine's state for one client."""
 
     client: Client
     state: State = State.UNJOINED
     sends: bool = False
-    """Whether it may send messages and fragments: what follows from the state, kept apart for the hot path."""
+    """Whether the client may send messages. Derived from ``state``, and cached for the hot path."""
     group: bytes = b""
     pid: int = 0
     initial_owed: bool = False
-    """It asked for the totem membership with its first configuration change and has not had it yet."""
+    """Whether the client asked for the Totem membership with its first configuration change and has yet to receive it."""
     knows_safe_delivery: bool = False
-    """It understands ``TransitionalConfiguration`` events; the C library would fail on them."""
+    """Whether the client understands ``TransitionalConfiguration`` events. The C library would fail on them."""
     listening: bool = True
-    """False once the client has finalised or gone: no more events."""
+    """Whether the client receives events. False once it has finalised or disconnected."""
     transitions: int = 0
-    """Configuration changes that it was told of."""
+    """The number of configuration changes sent to the client."""
     transitions_at_first: int = 0
-    """The same when it began its present fragmented message."""
+    """The value of ``transitions`` when the client started its current fragmented message."""
     buffers: Buffers = field(default_factory=Buffers)
     iterations: dict[int, Iterator[IterationNextResponse | None]] = field(default_factory=dict)
     next_iteration: int = 1
     warned: bool = False
-    """A message or a buffer of it was refused, and the log says so already."""
+    """Whether a warning about a rejected message or buffer has already been logged for this client."""
 
     def enter(self, state: State) -> None:
         """Change the state."""

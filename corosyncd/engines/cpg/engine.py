@@ -1,6 +1,6 @@
-"""The cpg service engine: client requests, ring messages, and events to clients, in that order.
+"""The cpg service engine, which handles client requests and turns ring messages into client events.
 
-Sources: cpg_overview(8); docs/protocol/services.md §3, docs/protocol/client-api.md §3. ``membership`` keeps the groups.
+Sources: cpg_overview(8); docs/protocol/services.md §3, docs/protocol/client-api.md §3. ``membership`` tracks the groups.
 """
 
 from __future__ import annotations
@@ -45,11 +45,11 @@ _LIMIT: Final = ATOMIC_MESSAGE_LIMIT
 _FRAGMENTS: Final = frozenset(Fragment)
 
 _COPIED_ONCE: Final = 4096
-"""From this many bytes on, a view costs less than the copy that a slice makes."""
+"""The size from which a memoryview is cheaper than copying a slice."""
 _IN_PLACE: Final = 64 * 1024
-"""From this many bytes on, a copy costs more than a wake-up of its own. Several receivers share one copy while it waits."""
+"""The size from which a separate wake-up is cheaper than a copy. With several receivers, one shared copy is queued instead."""
 
-# Whole structures also on errors: C libraries read the other fields without looking at the error first.
+# Error responses are complete structures, because the C libraries read the other fields before checking the status.
 _REFUSED_NAME: Final[dict[int, bytes]] = {
     Request.JOIN: status_response(Response.JOIN, Status.NAME_TOO_LONG),
     Request.LEAVE: status_response(Response.LEAVE, Status.NAME_TOO_LONG),
@@ -83,7 +83,7 @@ class CpgEngine(ForwardingEngine):
             set(Request)
             - {Request.MEMBERSHIP_GET, Request.LOCAL_GET}
             - {Request.ITERATION_INITIALIZE, Request.ITERATION_NEXT, Request.ITERATION_FINALIZE}
-            # Upstream refuses these without room on the ring; libcpg does not look at the answer, and its file would stay.
+            # Upstream refuses these when the ring is congested, but libcpg ignores the reply and would leak its file.
             - {Request.ZERO_COPY_ALLOCATE, Request.ZERO_COPY_FREE}
         ),
         one_way=frozenset({Request.MCAST}),
@@ -93,7 +93,6 @@ class CpgEngine(ForwardingEngine):
     )
 
     def __init__(self, host: Host, saved_state: bytes | None = None) -> None:
-        """A restarted engine ignores ring messages until its first synchronisation."""
         super().__init__(host, saved_state)
         self._tracer = tracing.Tracer(host)
         self._membership = Membership(host, self._tracer, saved_state)
@@ -122,26 +121,26 @@ class CpgEngine(ForwardingEngine):
         self._tracer.configure()
 
     def keys_changed(self, changes: list[KeyChange]) -> None:
-        """Follow a change of the log level or of the addresses."""
+        """Update the tracer if the log level or a node address has changed."""
         if any(change.name.startswith(tracing.TRACKED) for change in changes):
             self._tracer.configure()
 
     # Clients.
 
     def client_connected(self, client: Client) -> None:
-        """A connection in no group."""
+        """Create the state of a new client, which belongs to no group yet."""
         client.state = connection = Connection(client)
         self._membership.listen(connection)
 
     def client_gone(self, client: Client) -> None:
-        """Its process leaves the group, and its buffers are freed."""
+        """Free the client's buffers and iterations, and remove its process from its group."""
         connection: Connection = client.state
         connection.buffers.close()
         self._iterations.give_back(client.account, len(connection.iterations))
         self._membership.gone(connection)
 
     def request(self, client: Client, request_id: int, body: bytes) -> None:
-        """Answer at once; a message (MCAST) has no answer."""
+        """Handle a request and reply immediately. MCAST has no reply."""
         connection: Connection = client.state
         if request_id == _MCAST:
             if self._tracer.trace:
@@ -183,12 +182,12 @@ class CpgEngine(ForwardingEngine):
             host.multicast(_RING_MCAST, (head, memoryview(body)[_MCAST_REQUEST_DATA : _MCAST_REQUEST_DATA + length]), kind)
 
     def _dropped(self, connection: Connection, why: str) -> None:
-        """The call has no answer."""
+        """Log a dropped message, since MCAST has no reply that could report it."""
         if self._first_warning(connection):
             self.host.logger.warning("cpg_message_dropped", client_pid=connection.client.pid, reason=why)
 
     def _first_warning(self, connection: Connection) -> bool:
-        """Only the first warning about each client is logged."""
+        """Return True only the first time for each client, so that one warning is logged."""
         first, connection.warned = not connection.warned, True
         return first
 
@@ -199,7 +198,7 @@ class CpgEngine(ForwardingEngine):
         return status_response(Response.PARTIAL_MCAST, status)
 
     def _send_fragment(self, connection: Connection, request: messages.PartialMcastRequest) -> int:
-        """A change of the group after the first fragment ends the message: receivers that came or went would not agree on it."""
+        """Multicast a fragment. A membership change since the first fragment aborts the message, as receivers would disagree."""
         if not connection.sends:
             return Status.NOT_EXIST
         if request.fragment not in _FRAGMENTS or len(request.data) > min(request.total, ATOMIC_MESSAGE_LIMIT):
@@ -216,7 +215,7 @@ class CpgEngine(ForwardingEngine):
         return Status.OK
 
     def _zero_copy_allocate(self, connection: Connection, body: bytes) -> bytes:
-        """A program that was refused its buffer finds no address in it; C programs do not look at the status."""
+        """Register a zero-copy buffer. C clients ignore the status, and see a refusal only as a missing address in the buffer."""
         request = decode(AllocateRequest, body)
         try:
             file = self.host.take_file(connection.client, request.path, FILE_PREFIX, request.size)
@@ -232,7 +231,7 @@ class CpgEngine(ForwardingEngine):
         return status_response(Response.JOIN, Status.OK if known else Status.NOT_EXIST)
 
     def _zero_copy_mcast(self, connection: Connection, body: bytes) -> bytes:
-        """Admission has seen a request of a few bytes: whether there is room for the message is judged here."""
+        """Multicast a zero-copy buffer. Credit is checked here, because admission saw only the short request."""
         if self._tracer.trace:
             self._tracer.request(connection, zero_copy=True)
         address = decode(ExecuteRequest, body).address
@@ -248,7 +247,7 @@ class CpgEngine(ForwardingEngine):
         return status_response(Response.MCAST)
 
     def _join(self, connection: Connection, body: bytes) -> bytes:
-        """The answer comes before the join has come round."""
+        """Start a join, and reply without waiting for its delivery."""
         request = decode(messages.JoinRequest, body)
         status = self._membership.start_join(connection, request)
         if status == Status.OK and connection.knows_safe_delivery:
@@ -256,12 +255,12 @@ class CpgEngine(ForwardingEngine):
         return status_response(Response.JOIN, status)
 
     def _leave(self, connection: Connection, body: bytes) -> bytes:
-        """The answer comes before the leave has come round."""
+        """Start a leave, and reply without waiting for its delivery."""
         group = decode(messages.LeaveRequest, body).group
         return status_response(Response.LEAVE, self._membership.start_leave(connection, group))
 
     def _finalize(self, connection: Connection, body: bytes) -> bytes:
-        """No more events; the group is left when the connection ends."""
+        """Stop sending events to the client. It leaves its group when it disconnects."""
         self._membership.stop_listening(connection)
         return status_response(Response.FINALIZE)
 
@@ -281,7 +280,7 @@ class CpgEngine(ForwardingEngine):
 
     def _iteration_initialize(self, connection: Connection, body: bytes) -> bytes:
         request = decode(messages.IterationRequest, body)
-        # C programs leave the name uninitialised where it does not count.
+        # C clients leave the name uninitialised for the iteration types that do not use it.
         group = request.group if request.kind == messages.Iteration.ONE_GROUP else b""
         if group is None:
             raise NameTooLong("cpg_iteration_initialize")
@@ -314,13 +313,13 @@ class CpgEngine(ForwardingEngine):
         return status_response(Response.ITERATION_FINALIZE, Status.OK if known else Status.LIBRARY)
 
     def timer(self, token: Hashable) -> None:
-        """The former members have had their time to rejoin."""
+        """Remove the former members that did not rejoin in time."""
         self._membership.drop_former()
 
     # The ring.
 
     def deliver(self, source: int, function: int, message: bytes) -> None:
-        """One ring message, in total order."""
+        """Handle a ring message, in total order."""
         if not self._hears_ring:
             return
         if function == _RING_MCAST:
@@ -335,7 +334,7 @@ class CpgEngine(ForwardingEngine):
         elif function == Function.JOIN_LIST:
             self._membership.join_list(source, wire.decode_join_list(message))
         elif function == Function.DOWN_LIST:
-            # Every node trusts its own list of who left; the others' are only checked.
+            # Each node relies on its own list of departed nodes, so received lists are only validated.
             wire.decode_down_list(message)
         elif function == Function.DOWN_LIST_OLD:
             wire.decode_down_list_old(message)
@@ -343,7 +342,7 @@ class CpgEngine(ForwardingEngine):
             raise ValueError(f"unknown cpg function {function}")
 
     def deliver_transitional(self, source: int, function: int, message: bytes, nodes: tuple[int, ...]) -> None:
-        """Clients that understand it are warned before the message."""
+        """Deliver the message, after a ``TransitionalConfiguration`` event to the clients that understand it."""
         if self._hears_ring and function in (Function.MCAST, Function.PARTIAL_MCAST):
             self._membership.announce_transitional(wire.decode_group(message), source, nodes)
         self.deliver(source, function, message)
@@ -392,21 +391,21 @@ class CpgEngine(ForwardingEngine):
     # Synchronisation.
 
     def configuration_changed(self, transitional: tuple[int, ...], members: tuple[int, ...], ring_id: RingId) -> None:
-        """A round begins; from the first one on, what the ring says can be followed."""
+        """Start a round. Ring messages are processed from the first round onwards."""
         self._hears_ring = True
         self._pinger.ring_changed()
         self._membership.begin_round(transitional, members, ring_id)
 
     def sync_process(self) -> bool:
-        """Say which nodes left and which local processes there are."""
+        """Multicast the departed nodes and the local processes."""
         self._membership.send_round()
         return True
 
     def sync_abort(self) -> None:
-        """The round's data are void."""
+        """Discard the round's data."""
         self._membership.abort_round()
 
     def sync_activate(self) -> bool:
-        """Clients are told what the round has brought."""
+        """Apply the round's membership changes and notify the clients."""
         self._membership.activate_round()
         return True

@@ -1,7 +1,8 @@
-"""Iterations over groups and their processes: a snapshot in the upstream daemon's order.
+"""Iteration over a snapshot of the groups and their processes, in the same order as upstream.
 
-Groups come last found first, where finding walks the process list by node id and pid; within a group the first process leads and
-the others follow in descending order. After the end an iteration starts over. Source: docs/protocol/client-api.md §3.6.
+Groups are found by scanning the process list by node id and pid, and are returned in reverse order of discovery. Within a group,
+the first process comes first and the others follow in descending order. An iteration restarts after its end. Source:
+docs/protocol/client-api.md §3.6.
 """
 
 from __future__ import annotations
@@ -12,14 +13,14 @@ from itertools import cycle
 from libcpg.messages import Iteration, IterationNextResponse
 
 ITERATIONS_OF_ONE_CLIENT = 64
-"""Open at the same time; each is a copy of the process list."""
+"""Maximum open iterations per client. Each holds a copy of the process list."""
 ITERATIONS_OF_ONE_USER = 64
 
 
 def listing(processes: Iterable[tuple[int, int, bytes]], kind: int, name: bytes) -> Iterator[IterationNextResponse | None]:
-    """A snapshot of ``processes`` (node, pid, group; in list order) as ``kind`` asks for it, over and over, None at each end.
+    """Return an endless iterator over a snapshot of ``processes`` (node, pid, group), with None after each pass.
 
-    ``name`` counts for one group only. Raises ValueError for an unknown kind.
+    ``name`` is used only if ``kind`` is ONE_GROUP. Raises ValueError for an unknown kind.
     """
     wanted = Iteration(kind)
     found: dict[bytes, list[tuple[int, int]]] = {}

@@ -1,7 +1,7 @@
-"""The members of each group, and the events of local clients when they change.
+"""Tracks the members of each group, and notifies local clients of changes.
 
-Joins and leaves take effect when they come round the ring, in the order of all messages; a change of the ring takes effect when
-its synchronisation is complete. Source: docs/protocol/services.md §3.3.
+Joins and leaves take effect when they are delivered, in total order with all other messages. A ring change takes effect when its
+synchronisation completes. Source: docs/protocol/services.md §3.3.
 """
 
 from __future__ import annotations
@@ -23,26 +23,26 @@ from libcpg.messages import Address, JoinFlag, JoinRequest, Reason, TotemConfigu
 from libcpg.safe_delivery import TransitionalConfiguration, asks_for_safe_delivery
 
 Changes = list[tuple[bytes, list[Place]]]
-"""(group, processes), one for each group concerned, by the groups' names."""
+"""One (group, processes) pair for each affected group, sorted by group name."""
 
 
 class Round:
-    """One round, from its configuration to its activation."""
+    """The state of one synchronisation round, from its configuration to its activation."""
 
     def __init__(self, ring_id: RingId, members: tuple[int, ...], left: tuple[int, ...]) -> None:
-        """``left``: members of the last activated ring that did not come along from it (they may be back already)."""
+        """``left`` lists the members of the last activated ring that have dropped out since, even if they have rejoined."""
         self.ring_id = ring_id
         self.members = members
         self.left = left
         self._join_lists: dict[int, list[tuple[int, bytes]]] = {}
 
     def store(self, source: int, entries: list[tuple[int, bytes]]) -> None:
-        """A node's processes, as (pid, group); a second list of the node replaces its first."""
+        """Store a node's processes as (pid, group), replacing any earlier list from that node."""
         self._join_lists.pop(source, None)
         self._join_lists[source] = entries
 
     def downs(self, known: ProcessList) -> Changes:
-        """Processes of the nodes that left, in list order."""
+        """Return the processes of the departed nodes, in list order."""
         gone = set(self.left)
         by_group: dict[bytes, list[Place]] = {}
         for node_id, pid, name in known:
@@ -51,8 +51,10 @@ class Round:
         return sorted(by_group.items())
 
     def ups(self, known: ProcessList, own_node: int) -> Changes:
-        """Enter the processes of other nodes that were not known. Each group lists them in reverse order of arrival, as the
-        upstream daemon does: its clients on all nodes see the same order."""
+        """Add and return the previously unknown processes of other nodes.
+
+        Each group lists them in reverse order of arrival, as upstream does, so that clients on all nodes see the same order.
+        """
         by_group: dict[bytes, list[Place]] = {}
         for source in reversed(self._join_lists):
             if source == own_node:
@@ -63,47 +65,46 @@ class Round:
         return sorted(by_group.items())
 
     def zombies(self, known: ProcessList, own_node: int) -> list[tuple[int, int, bytes]]:
-        """Processes of other nodes that no join list names: they ended while nobody here could hear of it."""
+        """Return the remote processes that no join list mentions. They exited while this node was out of contact."""
         alive = {(source, pid, name) for source, entries in self._join_lists.items() for pid, name in entries}
         return [process for process in known if process[0] != own_node and process not in alive]
 
 
 class Membership:
-    """The groups of the whole ring, as this node's clients see them."""
+    """The membership of all groups in the cluster, as seen by this node's clients."""
 
     def __init__(self, host: Host, tracer: Tracer, saved_state: bytes | None = None) -> None:
-        """Nobody is known, and nobody listens."""
         self._host = host
         self._tracer = tracer
         self._rejoin = Rejoin(host, saved_state)
         self.processes = ProcessList()
         # Connections that get events, in order of arrival.
         self._connections: dict[int, Connection] = {}
-        # Local processes from the answered join until their leave has come round; the program may be gone by then.
+        # Local processes, from the accepted join until the leave is delivered. The client may have disconnected by then.
         self._claims: dict[tuple[int, bytes], Connection] = {}
         self._round: Round | None = None
         self._members: tuple[int, ...] = ()
-        # Which of them came along in every change since then: rounds that were begun and not completed count too.
+        # The subset of ``_members`` present in every transitional configuration since, including those of aborted rounds.
         self._transitional: frozenset[int] = frozenset()
         self._ring_id: RingId = NO_RING
 
-    # What clients do.
+    # Client requests.
 
     def listen(self, connection: Connection) -> None:
-        """A connection from which events are expected."""
+        """Register a connection to receive events."""
         self._connections[connection.client.identifier] = connection
 
     def stop_listening(self, connection: Connection) -> None:
-        """No more events for this one; its process stays in the group."""
+        """Stop sending events to a connection. Its process stays in the group."""
         connection.listening = False
         self._connections.pop(connection.client.identifier, None)
         self._withdraw(connection)
 
     def start_join(self, connection: Connection, request: JoinRequest) -> int:
-        """A status; the join itself takes effect when it comes round."""
+        """Multicast a join and return the status for the client. The join takes effect on delivery."""
         claim = self._claims.get((request.pid, request.group))
         if claim is not None and claim is not connection:
-            # A claim without a listener is a leave on its way.
+            # If the claiming connection is no longer listening, its leave is pending.
             return Status.EXIST if claim.listening else Status.TRY_AGAIN
         replaces_itself = request.pid in self.drop_former(request.group)
         if claim is None and not replaces_itself and (self._host.node_id, request.pid, request.group) in self.processes:
@@ -123,8 +124,11 @@ class Membership:
         return Status.OK
 
     def start_leave(self, connection: Connection, group: bytes) -> int:
-        """A status. Only the group that the connection is in can be left; the upstream daemon multicasts a leave for any
-        (docs/protocol/services.md §8 P8)."""
+        """Multicast a leave and return the status for the client.
+
+        Only the connection's own group can be left, whereas upstream multicasts a leave for any (docs/protocol/services.md §8
+        P8).
+        """
         status = LEAVE[connection.state]
         if status != Status.OK:
             return status
@@ -135,7 +139,7 @@ class Membership:
         return Status.OK
 
     def gone(self, connection: Connection) -> None:
-        """The cluster is told that the process is down, unless its leave is on the ring already or it may rejoin."""
+        """Multicast that a disconnected process is down, unless its leave is already in flight or it may rejoin."""
         self.stop_listening(connection)
         if (
             connection.client.orphaned
@@ -149,32 +153,34 @@ class Membership:
             connection.enter(State.LEAVE_STARTED)
 
     def drop_former(self, group: bytes | None = None) -> list[int]:
-        """Send the leaves of the members that ``Rejoin`` has kept in one group, or in all; returns their process ids."""
+        """Multicast leaves for the members that ``Rejoin`` holds in one group, or in all, and return their process ids."""
         former = self._rejoin.release(group)
         for pid, name in former:
             self._send_leave(name, pid, Reason.PROCESS_DOWN)
         return [pid for pid, _ in former]
 
     def _send_leave(self, name: bytes, pid: int, reason: int) -> None:
-        """Always NORMAL: a leave that overtook the round would leave the process in the join list just sent."""
+        """Multicast a leave, always as NORMAL: if it overtook the round, the join list just sent would still name the process."""
         self._rejoin.leaving((pid, name))
         self._host.multicast(Function.PROCESS_LEAVE, (wire.encode_process(name, pid, reason),), MulticastClass.NORMAL)
 
-    # What the ring says.
+    # Ring messages.
 
     def joined(self, source: int, process: wire.Process) -> None:
-        """A process of that node has joined."""
+        """Handle the delivered join of a process on node ``source``."""
         name, pid, _ = process
         if not self.processes.add(source, pid, name):
             return
         self._announce(name, joined=[(source, pid)], reason=Reason.JOIN)
         if source == self._host.node_id and (pid, name) not in self._claims:
-            # The previous process of this engine sent it and died, and its client's connection with it.
+            # This engine's previous process sent the join and then died, taking the client's connection with it.
             self._send_leave(name, pid, Reason.PROCESS_DOWN)
 
     def left(self, source: int, process: wire.Process) -> None:
-        """A process of that node has left. One that nobody knows is not announced (the upstream daemon's clients see it,
-        docs/protocol/services.md §8 P8)."""
+        """Handle the delivered leave of a process on node ``source``.
+
+        Unlike upstream, this does not announce the leave of an unknown process (docs/protocol/services.md §8 P8).
+        """
         name, pid, reason = process
         known = (source, pid, name) in self.processes
         if known:
@@ -185,7 +191,7 @@ class Membership:
             self.processes.remove(source, pid, name)
 
     def join_list(self, source: int, entries: list[tuple[int, bytes]]) -> None:
-        """A node's processes, for the round that runs; outside of one it is nobody's data."""
+        """Store a node's join list for the current round. It is ignored outside a round."""
         if self._round is not None:
             self._round.store(source, entries)
 
@@ -193,7 +199,7 @@ class Membership:
         connection = self._claims.get((pid, name))
         if connection is None:
             return
-        if connection.state is State.JOIN_STARTED:  # Else the program has left meanwhile: the leave ends what this begins.
+        if connection.state is State.JOIN_STARTED:  # Otherwise the client has since left, and its leave will follow.
             connection.enter(State.JOINED)
             self._rejoin.joined((pid, name))
         receivers = self.processes.groups[name].receivers
@@ -209,22 +215,22 @@ class Membership:
             del self._claims[pid, name]
             connection.enter(State.UNJOINED)
         else:
-            # The previous process of this engine had sent it for the same pid and group. This connection's join is yet to come.
+            # This engine's previous process sent the leave for the same pid and group. This connection's join is still to come.
             connection.enter(State.JOIN_STARTED)
 
     def _withdraw(self, connection: Connection) -> None:
-        """Its group's messages are not for it any more."""
+        """Remove a connection from its group's receivers."""
         group = self.processes.groups.get(connection.group)
         if group is not None and connection.client in group.receivers:
             group.receivers.remove(connection.client)
 
-    # What clients are told.
+    # Client notifications.
 
     def _announce(self, name: bytes, joined: Sequence[Place] = (), left: Sequence[Place] = (), reason: int = 0) -> None:
-        """One change of a group to its local clients, then the totem membership to those who asked for it at their join.
+        """Send a group change to its local clients, followed by the Totem membership to those that requested it on joining.
 
-        ``joined`` are in the process list already, ``left`` are there still. The upstream daemon sends the totem membership
-        behind a change of whatever group comes next, which may be in front of the first one that the client sees.
+        ``joined`` must already be in the process list, and ``left`` must still be in it. Upstream sends the Totem membership
+        after the next change of any group, which may precede the first change that the client sees.
         """
         for node_id, pid in joined:
             if node_id == self._host.node_id:
@@ -241,7 +247,7 @@ class Membership:
                 self._host.notify(client, self._totem_event())
 
     def announce_transitional(self, name: bytes, source: int, nodes: tuple[int, ...]) -> None:
-        """The next message, from node ``source``, is safe only among ``nodes``."""
+        """Warn the group's clients that the next message, from node ``source``, is safe only among ``nodes``."""
         group = self.processes.groups.get(name)
         if group is None or source not in group.nodes:
             return
@@ -261,17 +267,17 @@ class Membership:
     # Synchronisation.
 
     def begin_round(self, transitional: tuple[int, ...], members: tuple[int, ...], ring_id: RingId) -> None:
-        """Members of the last activated ring that were missing from any configuration since have left.
+        """Start a round. A member of the last activated ring counts as departed if any configuration since has lacked it.
 
-        It may have completed a round on the way, and delivered messages that were not delivered here; an upstream node forgets
-        the rounds in between and shows its programs as companions (docs/protocol/services.md §8 P13).
+        Such a node may have completed another round meanwhile, and delivered messages that this node did not. Upstream ignores
+        the intermediate rounds and reports that node's processes as continuous members (docs/protocol/services.md §8 P13).
         """
         self._transitional &= frozenset(transitional)
         left = tuple(node for node in self._members if node not in self._transitional and node != self._host.node_id)
         self._round = Round(ring_id, members, left)
 
     def send_round(self) -> None:
-        """The down list, as upstream nodes send it, then the local processes, if there are any."""
+        """Multicast the down list, as upstream does, and then the local processes, if any."""
         if self._round is None:
             return
         down_list = wire.encode_down_list(len(self._members), self._round.left)
@@ -283,14 +289,14 @@ class Membership:
             self._host.multicast_raw(wire.encode_join_list(own), MulticastClass.SYNC)
 
     def abort_round(self) -> None:
-        """Join lists of a void round are forgotten; an upstream 3.1 node replays them, which makes ghosts.
+        """Discard the join lists of an aborted round. Upstream 3.1 replays them, which creates phantom members.
 
         Source: docs/protocol/services.md §8 P12.
         """
         self._round = None
 
     def activate_round(self) -> None:
-        """Processes of the nodes that left, processes learned from other nodes, processes that are gone; then the ring itself."""
+        """Announce the processes of departed nodes, then new remote processes, then vanished ones, and finally the new ring."""
         completed, self._round = self._round, None
         if completed is None:
             return

@@ -1,6 +1,6 @@
-"""Test messages on behalf of read-only clients, which may not join a group to find out whether the ring delivers.
+"""Test messages that let read-only clients, which cannot join a group, check that the ring is delivering.
 
-A ping is an empty message to a group without members, so every node, also one that runs Corosync, discards it.
+A ping is an empty message to a group without members, so every node discards it, including nodes that run Corosync.
 """
 
 from __future__ import annotations
@@ -16,11 +16,11 @@ PINGS_PER_SECOND: Final = 10
 
 
 class Pinger:
-    """All clients share one ping in flight, so they cannot load the ring."""
+    """Sends pings. All clients share a single ping in flight, so they cannot overload the ring."""
 
     def __init__(self, host: Host) -> None:
         self.delivered = 0
-        """Counts this node's pings that have come round."""
+        """The number of this node's pings that have been delivered."""
         self._host = host
         self._in_flight = False
         self._sent_at = -inf
@@ -33,7 +33,7 @@ class Pinger:
             host.multicast(wire.Function.MCAST, (wire.MCAST.pack(len(GROUP), GROUP, 0, 0, host.node_id, 0),))
 
     def deliver(self, source: int) -> None:
-        """Note a node's ping."""
+        """Count a delivered ping if this node sent it."""
         if source == self._host.node_id:
             self._in_flight = False
             self.delivered += 1

@@ -1,6 +1,6 @@
-"""The processes that are known to be in a group, in the order that every node lists them: by node id, then pid.
+"""The known members of all groups, in the order that every node uses: by node id, then by pid.
 
-Source: docs/protocol/services.md §3.2. One entry per (node, pid, group); a program may be in several groups.
+Source: docs/protocol/services.md §3.2. There is one entry per (node, pid, group), as a process may be in several groups.
 """
 
 from __future__ import annotations
@@ -21,11 +21,11 @@ class Group:
     __slots__ = ("members", "name", "nodes", "receivers")
 
     def __init__(self, name: bytes) -> None:
-        """A group without members, which its process list does not keep for long."""
+        """Create an empty group, to which the caller adds the first member."""
         self.name = name
         self.members: list[Place] = []
         self.nodes: dict[int, int] = {}
-        """How many members live on each node: a message from any other node is not for this group."""
+        """The number of members on each node. Messages from other nodes are not delivered to this group."""
         self.receivers: list[Client] = []
         """Local clients that get the group's messages and changes, newest first."""
 
@@ -34,20 +34,19 @@ class ProcessList:
     """All known processes and their groups."""
 
     def __init__(self) -> None:
-        """Nobody is known."""
         self.groups: dict[bytes, Group] = {}
         self._known: dict[tuple[int, int, bytes], None] = {}
         """(node, pid, name) in the order in which they became known."""
 
     def __iter__(self) -> Iterator[tuple[int, int, bytes]]:
-        """(node, pid, name) in list order, as of now; processes of the same place keep the order in which they became known."""
+        """Iterate over a snapshot of (node, pid, name), sorted by node and pid, and then by insertion order."""
         return iter(sorted(self._known, key=itemgetter(0, 1)))
 
     def __contains__(self, process: tuple[int, int, bytes]) -> bool:
         return process in self._known
 
     def add(self, node_id: int, pid: int, name: bytes) -> bool:
-        """Enter a process; False where it is known already."""
+        """Add a process. Return False if it is already known."""
         if (node_id, pid, name) in self._known:
             return False
         self._known[node_id, pid, name] = None
@@ -60,7 +59,7 @@ class ProcessList:
         return True
 
     def remove(self, node_id: int, pid: int, name: bytes) -> None:
-        """Forget a known process; a group without members is forgotten with its last one. KeyError where it is unknown."""
+        """Remove a process, and its group if that is now empty. Raises KeyError if the process is unknown."""
         del self._known[node_id, pid, name]
         group = self.groups[name]
         del group.members[bisect_left(group.members, (node_id, pid))]
@@ -71,10 +70,10 @@ class ProcessList:
             del self.groups[name]
 
     def members(self, name: bytes) -> list[Place]:
-        """The group's processes in list order; none for an unknown group."""
+        """Return the group's processes in list order, or an empty list for an unknown group."""
         group = self.groups.get(name)
         return list(group.members) if group is not None else []
 
     def of_node(self, node_id: int) -> list[tuple[int, bytes]]:
-        """(pid, name) of one node's processes in list order."""
+        """Return (pid, name) for each process of a node, in list order."""
         return [(pid, name) for node, pid, name in self if node == node_id]

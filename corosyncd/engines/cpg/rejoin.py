@@ -1,8 +1,8 @@
-"""Time for a cluster manager's daemons to rejoin their groups after an engine has died.
+"""A grace period in which a cluster manager's daemons can rejoin their groups after an engine has died.
 
-Pacemaker restarts its daemons within a few seconds, but fences a node as soon as they leave their groups. After a crash of
-Corosync, the other nodes would not notice before the token and consensus timeouts. So members that lose their connections to an
-engine's death stay in their groups for that long, or until a local process takes their place. See docs/reference/failover.md.
+Pacemaker restarts its daemons within a few seconds, but fences a node as soon as they leave their groups. If Corosync crashes,
+the other nodes notice only after the token and consensus timeouts. Members disconnected by an engine's death therefore stay in
+their groups for the same time, or until a local process replaces them. See docs/reference/failover.md.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ Member = tuple[int, bytes]
 """Process id and group."""
 
 MEMBERS_LIMIT: Final = 128
-"""With more local members, none survives cpg's own death: the whole list is saved at each change."""
+"""The most local members that can survive a cpg restart, because the whole list is saved on every change."""
 _TIMEOUTS: Final = ("runtime.config.totem.token", "runtime.config.totem.consensus")
 TRACKED: Final = (CLUSTER_MANAGER, *_TIMEOUTS)
 
@@ -40,12 +40,12 @@ class Rejoin:
         self._save()
 
     def leaving(self, member: Member) -> None:
-        """Record a leave before it is sent, for the same reason."""
+        """Record a leave before it is sent, so that a restart never restores a member that has left."""
         self._current.pop(member, None)
         self._save()
 
     def keeps(self, member: Member) -> bool:
-        """Hold a member that another engine's death has disconnected; returns whether it is held."""
+        """Hold a member that was disconnected by another engine's death, and return whether it is held."""
         if not self._hold([member]):
             return False
         self.leaving(member)
@@ -59,7 +59,7 @@ class Rejoin:
         return former if former and self._hold(former) else []
 
     def release(self, group: bytes | None = None) -> list[Member]:
-        """Give up the held members of one group, or of all."""
+        """Stop holding the members of one group, or of all groups, and return them."""
         released = [member for member in self._held if group in (None, member[1])]
         self._held = [member for member in self._held if group not in (None, member[1])]
         return released

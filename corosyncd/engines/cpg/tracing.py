@@ -18,7 +18,7 @@ from corosyncd.log import settings
 from corosyncd.log.levels import Priority
 
 TRACKED: Final = (settings.PREFIX, "nodelist.", RESOLVED)
-"""Not ``runtime.members.``: it also has the addresses, but would cost messages at every membership change."""
+"""``runtime.members.`` also has the addresses, but tracking it would cost messages at every membership change."""
 _ESCAPES: Final = {code: f"\\x{code:02X}" for code in range(256) if not 0x20 <= code < 0x7F} | {ord("\\"): "\\\\"}
 
 
@@ -32,7 +32,7 @@ class Tracer:
         self._addresses: dict[int, str] = {}
 
     def configure(self) -> None:
-        """Follow the tracked keys."""
+        """Update the log level and the node addresses from the tracked keys."""
         self._addresses.clear()
         threshold = settings.from_keys(self._host.keys(settings.PREFIX), "/")[0].threshold("CPG")
         self.debug, self.trace = threshold >= Priority.DEBUG, threshold >= Priority.TRACE

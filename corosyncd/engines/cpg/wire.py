@@ -1,7 +1,7 @@
 """The ring messages of closed process groups.
 
-Layouts: docs/protocol/services.md §3.1. Encoders return what follows the 16-byte header; decoders take the whole message and
-raise ValueError or struct.error for one that a node of this protocol cannot have sent.
+The layouts are in docs/protocol/services.md §3.1. Encoders return the part after the 16-byte header. Decoders take the whole
+message, and raise ValueError or struct.error if it is malformed.
 """
 
 from __future__ import annotations
@@ -38,14 +38,14 @@ _JOIN_LIST_HEADER: Final = struct.Struct("<i4xi4xi4x")
 _JOIN_LIST_ENTRY: Final = struct.Struct("<I4x" + _NAME)
 
 MCAST: Final = struct.Struct("<" + _NAME + "I4xI4xI4xQ")
-"""name length, name, message length, pid, source node, source connection; the data follows."""
+"""The MCAST body before the data: name length, name, message length, pid, source node, source connection."""
 MCAST_DATA: Final = wire.HEADER_SIZE + MCAST.size
 MCAST_VIEW: Final = struct.Struct("<16xI132xI4xI")
-"""What a receiver needs of a whole MCAST: name length, message length, pid; the name begins at ``NAME_VALUE``."""
+"""The MCAST fields that a receiver needs: name length, message length and pid. The name starts at ``NAME_VALUE``."""
 NAME_VALUE: Final = 24
 
 PARTIAL_MCAST: Final = struct.Struct("<" + _NAME + "I4xI4xI4xI4xI4xQ")
-"""name length, name, whole length, fragment length, pid, type, source node, source connection; the fragment follows."""
+"""The PARTIAL_MCAST body before the data: name length, name, total length, fragment length, pid, type, node, connection."""
 PARTIAL_MCAST_DATA: Final = wire.HEADER_SIZE + PARTIAL_MCAST.size
 
 DOWN_LIST_SLOTS: Final = 384
@@ -53,11 +53,11 @@ _DOWN_LIST: Final = struct.Struct(f"<I4xI4x{DOWN_LIST_SLOTS}I")
 _DOWN_LIST_OLD: Final = struct.Struct(f"<I4x{DOWN_LIST_SLOTS}I")
 
 MEMBERS_IN_JOIN_LIST: Final = 7000
-"""Processes of one node: their join list must fit a ring message of 1 MiB."""
+"""Maximum processes per node, so that its join list fits in a ring message of 1 MiB."""
 
 
 class Process(NamedTuple):
-    """PROCESS_JOIN and PROCESS_LEAVE: which process of the sender, and why."""
+    """The body of PROCESS_JOIN and PROCESS_LEAVE: a process on the sending node, and the reason."""
 
     name: bytes
     pid: int
@@ -75,30 +75,30 @@ class Partial(NamedTuple):
 
 
 def encode_process(name: bytes, pid: int, reason: int) -> bytes:
-    """PROCESS_JOIN and PROCESS_LEAVE."""
+    """Encode the body of a PROCESS_JOIN or PROCESS_LEAVE."""
     return _PROCESS.pack(len(name), name, pid, reason)
 
 
 def decode_process(message: bytes) -> Process:
-    """PROCESS_JOIN and PROCESS_LEAVE."""
+    """Decode a PROCESS_JOIN or PROCESS_LEAVE."""
     length, value, pid, reason = _PROCESS.unpack_from(message, wire.HEADER_SIZE)
     return Process(_name(length, value), pid, reason)
 
 
 def decode_group(message: bytes) -> bytes:
-    """The group of an MCAST or PARTIAL_MCAST."""
+    """Return the group name of an MCAST or PARTIAL_MCAST."""
     return _name(*_GROUP.unpack_from(message, wire.HEADER_SIZE))
 
 
 def encode_join_list(processes: Sequence[tuple[int, bytes]]) -> bytes:
-    """The whole message: this one has the 24-byte header of a response. ``processes`` are (pid, name)."""
+    """Encode a complete JOIN_LIST of (pid, name) pairs. Unlike the other messages, it has a 24-byte response header."""
     size = _JOIN_LIST_HEADER.size + _JOIN_LIST_ENTRY.size * len(processes)
     head = _JOIN_LIST_HEADER.pack(SERVICE_ID << 16 | Function.JOIN_LIST, size, 0)
     return head + b"".join(_JOIN_LIST_ENTRY.pack(pid, len(name), name) for pid, name in processes)
 
 
 def decode_join_list(message: bytes) -> list[tuple[int, bytes]]:
-    """(pid, name) of every process; the header's size counts no further than the message does."""
+    """Return the (pid, name) pairs of a JOIN_LIST. The size in its header is capped at the message's length."""
     _, announced, _ = _JOIN_LIST_HEADER.unpack_from(message)
     entries = min(announced, len(message)) - _JOIN_LIST_HEADER.size
     if entries < 0 or entries % _JOIN_LIST_ENTRY.size:
@@ -109,25 +109,25 @@ def decode_join_list(message: bytes) -> list[tuple[int, bytes]]:
 
 
 def encode_down_list(old_members: int, left: Sequence[int]) -> bytes:
-    """DOWN_LIST: how many members there were, and those who left (as many as there are slots)."""
+    """Encode a DOWN_LIST: the previous number of members, and as many departed nodes as fit."""
     shown = left[:DOWN_LIST_SLOTS]
     return _DOWN_LIST.pack(old_members, len(shown), *shown, *(0,) * (DOWN_LIST_SLOTS - len(shown)))
 
 
 def decode_down_list(message: bytes) -> tuple[int, ...]:
-    """The nodes that a DOWN_LIST says have left."""
+    """Return the departed nodes in a DOWN_LIST."""
     _, count, *slots = _DOWN_LIST.unpack_from(message, wire.HEADER_SIZE)
     return _left(count, slots)
 
 
 def decode_down_list_old(message: bytes) -> tuple[int, ...]:
-    """The nodes that a DOWN_LIST_OLD says have left."""
+    """Return the departed nodes in a DOWN_LIST_OLD."""
     count, *slots = _DOWN_LIST_OLD.unpack_from(message, wire.HEADER_SIZE)
     return _left(count, slots)
 
 
 def decode_partial(message: bytes) -> Partial:
-    """PARTIAL_MCAST."""
+    """Decode a PARTIAL_MCAST."""
     length, value, total, size, pid, fragment, _, _ = PARTIAL_MCAST.unpack_from(message, wire.HEADER_SIZE)
     if size > len(message) - PARTIAL_MCAST_DATA or size > total:
         raise ValueError(f"fragment of {size} bytes of {total} in a message of {len(message)}")

@@ -1,8 +1,8 @@
-"""The zero-copy buffers of one connection: files that its program shares, each with a message that it may send again and again.
+"""The zero-copy buffers of one connection: files shared by the client, each holding a message that it can send repeatedly.
 
-The name is the interface's: what is sent is read from the file, since a mapping would be in its owner's hands
-(``coroipc.server.shared_file``). Nothing in a file is trusted, and what was read once is not read again.
-Source: docs/protocol/client-api.md §3.7.
+Despite the API's name, the message is copied out of the file, because the owner could crash the engine through a mapping
+(``coroipc.server.shared_file``). The content is untrusted, so each field is read only once. Source: docs/protocol/client-api.md
+§3.7.
 """
 
 from __future__ import annotations
@@ -16,11 +16,11 @@ from libcpg.messages import ATOMIC_MESSAGE_LIMIT, McastRequest
 from libcpg.zero_copy import ADDRESS, ADDRESS_OFFSET, DATA_OFFSET, MESSAGE_OFFSET
 
 BUFFERS_OF_ONE_CLIENT: Final = 1024
-"""At the same time; each is an open file."""
+"""Maximum buffers per client. Each holds a file descriptor."""
 
 
 class Buffers:
-    """Buffers by the address that the program knows them by: a number, not an address here."""
+    """A client's buffers, keyed by the opaque handle that the protocol calls an address."""
 
     __slots__ = ("_files", "_next")
 
@@ -29,9 +29,9 @@ class Buffers:
         self._next = 1
 
     def add(self, file: SharedFile) -> None:
-        """Keep a file and write its address into it.
+        """Register a file and write its address into it.
 
-        Raises NoResources (the client has as many as it may), InvalidParameter (too small), NoSpace; the file is closed then.
+        On failure, close the file and raise NoResources (too many buffers), InvalidParameter (too small) or NoSpace.
         """
         try:
             if len(self._files) >= BUFFERS_OF_ONE_CLIENT:
@@ -46,7 +46,7 @@ class Buffers:
         self._next += 1
 
     def mcast(self, address: int) -> bytes:
-        """The mcast request that the buffer at that address holds. Raises NotExist, TooBig, InvalidParameter."""
+        """Return the MCAST request stored in a buffer. Raises NotExist, TooBig or InvalidParameter."""
         file = self._files.get(address)
         if file is None:
             raise NotExist(f"no zero-copy buffer at {address:#x}")
@@ -58,7 +58,7 @@ class Buffers:
         return head + file.read(DATA_OFFSET, length)
 
     def free(self, address: int) -> bool:
-        """Let go of one; False where there is none."""
+        """Close a buffer. Return False if it does not exist."""
         file = self._files.pop(address, None)
         if file is None:
             return False
@@ -66,7 +66,7 @@ class Buffers:
         return True
 
     def close(self) -> None:
-        """Let go of all."""
+        """Close all buffers."""
         for file in self._files.values():
             file.close()
         self._files.clear()
