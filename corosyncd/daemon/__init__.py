@@ -1,1 +1,1 @@
-"""Processes, sockets, signals and timers around the core."""
+"""The daemon's processes, sockets, signals and timers, which drive the I/O-free core."""

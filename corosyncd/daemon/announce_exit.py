@@ -1,4 +1,4 @@
-"""``corosyncd --announce-exit``: the init system reports a daemon whose processes were all killed."""
+"""``corosyncd --announce-exit``, which the init system runs to notify the cluster that the daemon was killed."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ DEFAULT_PID_FILE: Final = "/var/run/corosync.pid"
 
 
 def configured_pid_file(config_file: str) -> str:
-    """The pid file that a configuration selects.
+    """Return the path of the pid file that a configuration selects.
 
     Nothing else is checked or resolved: the other nodes are waiting, and the file may have become invalid since the start.
     """

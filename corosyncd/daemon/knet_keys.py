@@ -21,12 +21,12 @@ _HANDLE: Final = (
     "tx_crypt_byte_overhead",
 )
 _TIMED: Final = ("tx_compress", "rx_compress", "tx_crypt", "rx_crypt")
-"""Upstream measures these; here they stay as they are before the first measurement."""
+"""Timings that upstream measures. Here they keep their initial values."""
 _NEVER: Final = (1 << 64) - 1
 
 
 def knet_keys(knet: Knet) -> dict[str, Value]:
-    """``stats.knet.*``: every link to every node, this node's own one among them, and what is encrypted."""
+    """Return ``stats.knet.*``: the counters of every link, including the local loopback link, and of encryption."""
     own = f"stats.knet.node{knet.config.node_id}.link0."
     keys = _link_keys(own, Link(knet.config.node_id, 0, "", LinkConfig(1.0, 1.0), PathMtu(0, Overhead(), 1.0, 0, 0.0), 0.0))
     keys |= {own + "connected": uint8(1), own + "up_count": uint32(1), own + "mtu": uint32(LARGEST_PACKET)}

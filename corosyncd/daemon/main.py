@@ -1,4 +1,4 @@
-"""The daemon's entry point: it holds signals back and then loads the rest, which takes a third of a second or more."""
+"""The daemon's entry point. It blocks signals before importing the rest, which takes a third of a second or more."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ from corosyncd import version_text
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """Run the daemon; returns its exit status.
+    """Run the daemon and return its exit status.
 
-    A reload that is asked for while it starts is done once it runs; until there is something to clean up, signals that stop it
-    end it at once.
+    A reload requested during startup is deferred until the daemon is running. Until there is anything to clean up, stop signals
+    terminate it immediately.
     """
     words = sys.argv[1:] if arguments is None else arguments
-    if words == ["-v"]:  # pcs and crmsh ask often, and nothing has to be loaded for the answer.
+    if words == ["-v"]:  # pcs and crmsh call this often, so skip the imports.
         sys.stdout.write(version_text())
         return 0
     if "--announce-exit" in words:
@@ -28,7 +28,7 @@ def main(arguments: list[str] | None = None) -> int:
 
     signal.pthread_sigmask(signal.SIG_BLOCK, set(process.SIGNALS) - set(process.STOP_SIGNALS))
     signal.signal(signal.SIGINT, signal.SIG_DFL)
-    # Modules are no garbage, and the collector would take a tenth of the start. Later the node and the engines see to it.
+    # Imports create little garbage, and collection would take a tenth of the startup time. Each process resumes it later.
     gc.disable()
     with needs("daemon"):
         preload_structlog()
@@ -38,7 +38,7 @@ def main(arguments: list[str] | None = None) -> int:
 
 
 def _announce_exit(words: list[str]) -> int:
-    """Load as little as possible, because the failover waits for this."""
+    """Announce the exit with as few imports as possible, because the failover is waiting for it."""
     from corosyncd.daemon.announce_exit import DEFAULT_PID_FILE, announce_exit, configured_pid_file
 
     if len(words) == 1 and os.path.exists(DEFAULT_PID_FILE):

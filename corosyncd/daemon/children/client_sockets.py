@@ -1,4 +1,4 @@
-"""The executive's copies of the client sockets, which make a process lose all its connections together.
+"""The executive's copies of the client sockets, which ensure that a process loses all its connections together.
 
 Clients of Corosync rely on that: sbd reconnects to cmap only when cpg fails, and otherwise spins on the dead descriptor. While
 the executive holds a copy, an engine's death does not close the socket, so no client sees one connection fail before the others.
@@ -21,7 +21,7 @@ from coroipc.server.connection import orphan
 from corosyncd.log.api import Logger
 
 RESERVED_DESCRIPTORS: Final = 1024
-"""Copies get higher numbers, so that clients cannot use up the executive's own descriptors."""
+"""Copies are moved to descriptors from this number up, so that clients cannot exhaust the executive's own."""
 _PIDS_LOGGED: Final = 20
 _NAME_LIMIT: Final = 256
 _CREDENTIALS: Final = struct.Struct("=iII")
@@ -34,7 +34,7 @@ class _Copy(NamedTuple):
 
 
 def register(channel: socket.socket, engine: str, client: socket.socket) -> None:
-    """In an engine: pass a copy of a new client's socket to the executive. Raises OSError."""
+    """Pass a copy of a new client's socket from an engine to the executive. Raises OSError."""
     rights = (socket.SOL_SOCKET, socket.SCM_RIGHTS, array.array("i", [client.fileno()]))
     channel.sendmsg([engine.encode()], [rights], socket.MSG_DONTWAIT | socket.MSG_NOSIGNAL)
 
@@ -43,7 +43,7 @@ class ClientSockets:
     """Holds each copy until either side shuts the connection down. Engines get ``channel``, for ``register``."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, log: Logger) -> None:
-        """Raises this process's soft descriptor limit to the hard limit. The fork server and its children keep theirs."""
+        """Raise this process's soft descriptor limit to the hard limit. The fork server and its children keep theirs."""
         self._loop = loop
         self._log = log
         self._inbox, self.channel = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
@@ -64,7 +64,7 @@ class ClientSockets:
         # Every process outside the daemon's pid namespace has id 0.
         pids = {copy.pid for copy in self._copies.values() if copy.engine == engine and copy.pid}
         ending = [copy for copy in self._copies.values() if copy.engine == engine or copy.pid in pids]
-        # A client that wakes up may preempt this loop, so start with the connection whose end it most likely acts on.
+        # A woken client may preempt this loop, so first close the connection that it is most likely to react to.
         ending.sort(key=lambda copy: (copy.engine != "cpg", copy.engine == engine))
         for copy in ending:
             with suppress(OSError):
@@ -77,7 +77,7 @@ class ClientSockets:
             )
 
     def close(self) -> None:
-        """Release every copy; the connections then end with their engines."""
+        """Release every copy, so that each connection closes when its engine exits."""
         self._loop.remove_reader(self._poll.fileno())
         for copy in list(self._copies.values()):
             self._release(copy)

@@ -1,7 +1,7 @@
-"""The executive's end of every engine: its process (through the fork server), its link, its log lines, its listening socket.
+"""The executive's handle on each engine: its process, its engine link, its log relay and its listening socket.
 
-A death is reported once, when the link has been read dry and the process was reaped, so that a restarted engine never meets its
-predecessor.
+A death is reported once, after the engine link has been drained and the process reaped, so a restarted engine never overlaps with
+its predecessor.
 """
 
 from __future__ import annotations
@@ -32,17 +32,16 @@ from corosyncd.log.log_relay import log_channel, read_events
 from corosyncd.totem.events import RingId
 
 _BY_FOREIGN_MEMORY: Final = frozenset({signal.SIGBUS, signal.SIGABRT})
-"""Signals by which a program's shared memory can end an engine: a truncated file, or a semaphore at which the C library
-aborts."""
+"""The signals that a client can cause in an engine, by truncating a shared file or corrupting a semaphore."""
 
 Frames = Callable[[str, list[Frame]], None]
 Death = Callable[[str, str, bool], None]
-"""Name, reason, and whether a client was the cause that is refused from now on."""
+"""Called with the engine's name, the reason, and whether the cause was a client that is now banned."""
 Loss = Callable[[str], None]
 
 
 class _Child:
-    """One process and its link."""
+    """An engine's process and its engine link."""
 
     __slots__ = ("by_client", "end", "exit_reason", "link_gone", "log", "loop", "pid")
 
@@ -57,7 +56,7 @@ class _Child:
 
 
 class EngineLinks:
-    """All engines of a node."""
+    """Manages the processes and engine links of all engines on a node."""
 
     def __init__(
         self,
@@ -70,8 +69,10 @@ class EngineLinks:
         log: Logger,
         policies: Mapping[str, Policy] | None = None,
     ) -> None:
-        """``listeners``: the sockets of engines that serve clients. ``settings`` are the daemon's: the kind of the links, the
-        engines' priority, and the limits of clients. ``policies``: of the engines that are confined."""
+        """``listeners`` has the sockets of the engines that serve clients, and ``policies`` covers those that are confined.
+
+        ``settings`` supplies the semaphore type of the engine links, the engines' priority and the client limits.
+        """
         self._loop = loop
         self._fork_server = fork_server
         self._specs = {spec.name: spec for spec in specs}
@@ -85,12 +86,12 @@ class EngineLinks:
         self._touched: list[_Child] = []
         self._polled: dict[str, LinkLoop] = {}
         self._sharing: list[NewEngine] = []
-        """Engines that get one process, in the next turn of the loop."""
+        """Engines to be forked as one shared process in the next loop iteration."""
         self._refused_users: dict[int, int] = {}
-        """Refused users: user id to group id. Each has ended an engine through shared memory."""
+        """The group id of each user who is banned for crashing an engine through shared memory."""
 
     def start(self, frames: Frames, death: Death, loss: Loss) -> None:
-        """From now on frames and deaths are reported, and ``loss`` of the fork server: no engine can follow another then."""
+        """Start reporting frames and deaths. ``loss`` is called if the fork server dies, after which no engine can restart."""
         self._frames = frames
         self._death = death
         self._loss = loss
@@ -160,13 +161,13 @@ class EngineLinks:
             log.close()
 
     def kill(self, name: str) -> None:
-        """End an engine's process at once; its death is reported as usual."""
+        """Kill an engine's process. Its death is reported as usual."""
         child = self._children.get(name)
         if child is not None and child.pid:
             try:
                 os.kill(child.pid, signal.SIGKILL)
             except ProcessLookupError:
-                pass  # it is being reaped, or its end has broken the link
+                pass  # The process has already exited.
 
     def disable(self, name: str) -> None:
         """Close the socket of an engine that will not be restarted."""
@@ -174,19 +175,19 @@ class EngineLinks:
             close_listener(self._listeners[name])
 
     def pids(self, names: Iterable[str]) -> list[int]:
-        """The process ids of those of these engines that are running."""
+        """Return the process ids of the named engines that are running."""
         return [child.pid for name in names if (child := self._children.get(name)) and child.pid and not child.exit_reason]
 
     def cpu_time(self, name: str) -> float | None:
-        """CPU seconds that an engine's process has had, if it is ready to run.
+        """Return the CPU seconds used by an engine's process if it is runnable, otherwise None.
 
-        An engine without a process waits for the fork server, which may still load its modules.
+        An engine that has no process yet is waiting for the fork server to load its modules, so that process is measured instead.
         """
         child = self._children.get(name)
         return process.ran(child.pid or self._fork_server.pid) if child is not None else None
 
     def send(self, name: str, messages: list[tuple[RingId, ToEngine]]) -> None:
-        """Queue messages for an engine; ``flush`` writes them. Those for a dead one are dropped: it has no reader."""
+        """Queue messages for an engine until ``flush``. Messages for a dead engine are dropped."""
         child = self._children.get(name)
         if child is None or child.link_gone:
             return
@@ -209,7 +210,7 @@ class EngineLinks:
             self._touched.clear()
 
     def set_polled(self, polled: bool) -> None:
-        """True: ``poll`` will be called again and again, so that engines with clients' messages need not wake this process."""
+        """Switch polling on or off. While it is on, high-traffic engines skip the doorbell and rely on calls of ``poll``."""
         loops = self._polled
         if polled:
             children = self._children.items()
@@ -219,11 +220,11 @@ class EngineLinks:
             loop.set_polled(polled)
 
     def poll(self) -> list[tuple[str, list[Frame]]]:
-        """What those engines have said without a doorbell."""
+        """Return the frames that the polled engines have written."""
         return [(name, frames) for name, loop in self._polled.items() if (frames := loop.poll())]
 
     def close(self) -> None:
-        """Let go of every link; the processes end when their doorbells close."""
+        """Close every engine link. The engines exit when their doorbells close."""
         self._loop.remove_reader(self._fork_server.fileno())
         if self._client_sockets is not None:
             self._client_sockets.close()
@@ -278,15 +279,16 @@ class EngineLinks:
         return reason
 
     def _refuse(self, user: int, group: int) -> None:
-        """Running engines are told when the death is reported, later ones by their options."""
+        """Ban a user. Running engines are sent a message, and later ones get the ban in their options."""
         self._refused_users[user] = group
         for name, child in self._children.items():
             self.send(name, [(child.end.writer.ring_id, Refuse(tuple(self._refused_users), self._refused_groups()))])
 
     def _refused_groups(self) -> tuple[int, ...]:
-        """Groups of which two users are refused.
+        """Return the groups that have at least two banned users.
 
-        Whoever is let in by its group alone may have 65,536 user ids (user_namespaces(7), subuid(5)): the second one ends that.
+        A user admitted by group alone may control 65,536 user ids (user_namespaces(7), subuid(5)), so the second ban covers the
+        group.
         """
         return tuple(group for group, users in Counter(self._refused_users.values()).items() if users > 1)
 

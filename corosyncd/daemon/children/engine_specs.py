@@ -11,25 +11,25 @@ from corosyncd.link.link import RING_BYTES, SMALL_RING_BYTES
 
 @dataclass(frozen=True, slots=True)
 class EngineSpec:
-    """How to start one engine."""
+    """The parameters for starting one engine."""
 
     name: str
     path: str
-    """``module:Class``."""
+    """The engine's class, as ``module:Class``."""
     subsystem: str
-    """What its log lines are filed under."""
+    """The subsystem under which the engine logs."""
     serves_clients: bool = True
     ring_bytes: int = SMALL_RING_BYTES
-    """Size of each of the link's two rings."""
+    """The size of each of the engine link's two ring buffers."""
     shares_process: bool = False
-    """It has so little to do that it lives in one process with the others that say so: each would take 4 MB of its own."""
+    """Whether the engine shares one process with the other lightly loaded engines, which saves 4 MB per engine."""
     crash_policy: str = "restart"
-    """After the engine's death: "restart" starts it again, "leave" stops the node."""
+    """What to do when the engine dies: "restart" restarts it, "leave" stops the node."""
     confined: bool = True
 
     @property
     def module(self) -> str:
-        """The module that holds its class."""
+        """The module that defines the engine's class."""
         return self.path.partition(":")[0]
 
 
@@ -43,16 +43,16 @@ UPSTREAM_ENGINES: Final = (
     EngineSpec("votequorum", "corosyncd.engines.votequorum.engine:VoteQuorumEngine", "VOTEQ"),
     EngineSpec("quorum", "corosyncd.engines.quorum.engine:QuorumEngine", "QUORUM"),
 )
-"""In the order of loading. Clients' messages go through cpg and loaded engines: the others do with small rings."""
+"""The built-in engines in load order. Only cpg carries client messages, so the others use small ring buffers."""
 
 
 def uses_votequorum(settings: DaemonSettings) -> bool:
-    """Whether votes decide about quorum."""
+    """Return whether votequorum is the quorum provider."""
     return bool(settings["quorum_provider"] == "corosync_votequorum")
 
 
 def engine_specs(settings: DaemonSettings) -> list[EngineSpec]:
-    """Every engine of a node with these settings, in the order of loading."""
+    """Return the engines of a node with these settings, in load order."""
     specs = [spec for spec in UPSTREAM_ENGINES if spec.name != "votequorum" or uses_votequorum(settings)]
     for loaded in settings["engines"]:
         spec = EngineSpec(loaded["name"], loaded["import"], loaded["name"].upper()[:6], ring_bytes=RING_BYTES)

@@ -1,8 +1,8 @@
-"""The process that forks engines and helpers: it has loaded every engine's modules, so that a fork is quick and shares memory.
+"""The process that forks engines and helpers. It preloads all engine modules, so that forks are fast and share memory.
 
-The executive forks it first, before it has the key, a loop, sockets or real-time priority, and asks it for processes over a
-seqpacket socket; their descriptors and their policy travel with the request. When that socket closes, the server kills its
-engines, sends the exit notice, waits for its helpers to finish what they were sent, and exits.
+The executive forks it first, before acquiring the key, an event loop, sockets or real-time priority. It then requests processes
+over a seqpacket socket, passing their descriptors and policy with each request. When that socket closes, the server kills its
+engines, sends the exit notice, waits for its helpers to finish their pending work, and exits.
 """
 
 from __future__ import annotations
@@ -31,9 +31,9 @@ from corosyncd.daemon.system.engine_options import EngineOptions
 from corosyncd.daemon.system.process import die_with_parent, ignore_stop_signals, outlive_parent, set_realtime, set_title
 
 EXIT_ENGINE_FAILED: Final = 70
-"""Exit status of an engine's process that ended by an error of its own, after logging it (EX_SOFTWARE)."""
+"""The exit status of an engine process after it has logged an internal error (EX_SOFTWARE)."""
 _REQUEST_LIMIT: Final = 1 << 18
-"""Bytes; a policy may name a log file for each subsystem."""
+"""Maximum request size in bytes. A policy may name a log file for each subsystem."""
 _REPORT_LIMIT: Final = 4096
 _REPORTS_AT_ONCE: Final = 64
 _DESCRIPTOR_LIMIT: Final = 16
@@ -50,27 +50,27 @@ class NewEngine(NamedTuple):
     name: str
     options: EngineOptions
     sockets: tuple[socket.socket, ...]
-    """Its ends of the doorbell and of the log, and the socket at which its clients connect, if it has any."""
+    """The engine's ends of the doorbell and the log relay, followed by its client-facing sockets, if any."""
     policy: Policy | None = None
-    """Engines that share a process must have the same."""
+    """The confinement policy, which must be the same for engines that share a process."""
 
 
 class Spawned(NamedTuple):
-    """An engine's process runs."""
+    """Reports that an engine's process has started."""
 
     name: str
     pid: int
 
 
 class SpawnFailed(NamedTuple):
-    """No process could be made."""
+    """Reports that a process could not be forked."""
 
     name: str
     reason: str
 
 
 class Exited(NamedTuple):
-    """An engine's process has ended: ``status`` is its exit status, or minus the number of the signal that killed it."""
+    """Reports that an engine's process has exited. ``status`` is the exit status, or the negated signal number."""
 
     name: str
     pid: int
@@ -78,13 +78,13 @@ class Exited(NamedTuple):
 
 
 class PriorityRefused(NamedTuple):
-    """Real-time priority is not permitted here: engines run at ordinary priority. Said once."""
+    """Reports, once, that real-time priority is not permitted and engines run at normal priority."""
 
     reason: str
 
 
 class _Confined(NamedTuple):
-    """What a process has given up. It reports this itself, before it reads any input."""
+    """The confinement in effect in a process, which sends this report itself before reading any input."""
 
     names: list[str]
     active: list[str]
@@ -96,11 +96,11 @@ _REPORTS: Final[dict[str, type[Any]]] = {kind.__name__: kind for kind in (Spawne
 
 
 class ServerGone(ConnectionError):
-    """The fork server has died: ``strerror`` says how."""
+    """The fork server has died. ``strerror`` gives the cause."""
 
 
 class ForkServer:
-    """The executive's side. ``fileno`` becomes readable when there are reports; ``closed`` when the server has died."""
+    """The executive's handle on the fork server. ``fileno`` is readable when reports wait; ``closed`` is set if it dies."""
 
     def __init__(self, pid: int, control: socket.socket) -> None:
         """Use ``start``."""
@@ -149,7 +149,7 @@ class ForkServer:
         return self._control.fileno()
 
     def load(self, modules: Sequence[str]) -> None:
-        """Import engines' modules: behind what was asked for before, and ahead of the engines. Raises OSError."""
+        """Have the server import modules, after earlier requests and before later ones. Raises OSError."""
         self._ask([_LOAD, *modules])
 
     def run(self, title: str, target: str, *descriptors: int, policy: Policy | None = None) -> None:
@@ -163,16 +163,16 @@ class ForkServer:
             raise ServerGone(error.errno, self.describe_end()) from error
 
     def describe_end(self) -> str:
-        """How a server that is gone has ended; its socket stays, for the loop that may still watch it."""
+        """Reap the dead server and describe its exit. The socket stays open, because the event loop may still watch it."""
         status = self._wait()
         how = f"was killed by {signal.Signals(-status).name}" if status < 0 else f"exited with status {status}"
         return f"the fork server {how}, and the engines with it"
 
     def spawn(self, engines: Sequence[NewEngine], realtime: bool = False) -> None:
-        """Ask for one process for these engines; Spawned and at its end Exited follow for each.
+        """Request one process for these engines. Each is reported with Spawned, and later with Exited.
 
-        The caller closes its copies of the sockets. ``realtime``: schedule it in real time, one step below the executive. Raises
-        OSError when the server has died or does not read.
+        The caller closes its copies of the sockets. With ``realtime``, the process runs one priority level below the executive.
+        Raises OSError if the server has died or is not reading.
         """
         descriptor = memfd_create("engine options")
         try:
@@ -185,7 +185,7 @@ class ForkServer:
             os.close(descriptor)
 
     def read_reports(self) -> list[Report]:
-        """The reports that have arrived; sets ``closed`` when the server has died."""
+        """Return the reports that have arrived, and set ``closed`` if the server has died."""
         reports: list[Report] = []
         while len(reports) < _REPORTS_AT_ONCE:
             try:
@@ -205,10 +205,7 @@ class ForkServer:
         return reports
 
     def close(self) -> int:
-        """End the server and with it all its engines; waits for it. Its exit status, or minus the killing signal's number.
-
-        A second call returns the same.
-        """
+        """Stop the server and its engines, and return its exit status or the negated signal number. Idempotent."""
         self._control.close()
         return self._wait()
 
@@ -219,7 +216,7 @@ class ForkServer:
 
 
 def engine_label(name: str) -> str:
-    """What ``on_confined`` calls an engine, which may have the name of a helper."""
+    """Return an engine's name as passed to ``on_confined``, distinct from that of any helper."""
     return f"engine {name}"
 
 
@@ -236,7 +233,7 @@ def _keep_pages_shared() -> None:
 
 
 class _Server:
-    """The forked side: a request forks a process, and a dead one is reaped and reported."""
+    """The fork server itself: it forks a process for each request, and reaps and reports those that exit."""
 
     def __init__(self, control: socket.socket, parent: int, private: Sequence[int], sweeper_policy: Policy | None) -> None:
         self._control = control
@@ -244,7 +241,7 @@ class _Server:
         self._private = private
         self._sweeper_policy = sweeper_policy
         self._children: dict[int, tuple[int, list[str], int]] = {}
-        """Process descriptor to kind, names and pid."""
+        """The kind, names and pid of each child, by pidfd."""
         self._realtime_permitted = True
         self._poll = select.poll()
 
@@ -269,11 +266,11 @@ class _Server:
             os.waitpid(pid, 0)
 
     def _request(self) -> bool:
-        """Read and serve one request; False when the executive has gone."""
+        """Read and serve one request. Return False if the executive has closed the socket."""
         try:
             message, descriptors, _flags, _ = socket.recv_fds(self._control, _REQUEST_LIMIT, _DESCRIPTOR_LIMIT)
         except ConnectionResetError:
-            return False  # It has closed without reading all reports.
+            return False  # The executive closed the socket with reports unread.
         if not message:
             return False
         kind, *arguments = unpackb(message, unicode_errors="surrogateescape")
@@ -285,14 +282,14 @@ class _Server:
         return True
 
     def _load(self, modules: list[str]) -> None:
-        # Not at the top: the executive imports this module, and engines' code has no place there.
+        # Imported here because the executive also imports this module, and must not load engine code.
         for module in (_HOST, *modules):
-            with suppress(Exception):  # The engine's own process fails again, and logs it.
+            with suppress(Exception):  # The import fails again in the engine's process, which logs it.
                 importlib.import_module(module)
         _keep_pages_shared()
 
     def _fork(self, kind: int, names: list[str], detail: Any, descriptors: list[int], policy: Policy | None) -> None:
-        """``detail``: whether an engine runs in real time, or what a helper runs."""
+        """Fork a child. ``detail`` is an engine's real-time flag, or a helper's ``module:function``."""
         server = os.getpid()
         try:
             pid = os.fork()
@@ -306,7 +303,7 @@ class _Server:
             self._children[descriptor] = (kind, names, pid)
             self._poll.register(descriptor, select.POLLIN)
             if kind == _ENGINE:
-                outlive_parent()  # No earlier: importing a loadable engine may hang.
+                outlive_parent()  # Not earlier, because importing a loadable engine may hang.
                 if detail and self._realtime_permitted:
                     self._raise_priority(pid)
                 for name in names:
@@ -318,7 +315,7 @@ class _Server:
         try:
             set_realtime(pid, below_maximum=1)
         except ProcessLookupError:
-            pass  # It has ended already, which is reported by itself.
+            pass  # The process has already exited, which is reported separately.
         except OSError as error:
             self._realtime_permitted = False
             self._report(PriorityRefused(str(error)))
@@ -326,7 +323,7 @@ class _Server:
     def _become(
         self, kind: int, names: list[str], detail: Any, server: int, descriptors: list[int], policy: Policy | None
     ) -> None:
-        """In the child: never returns."""
+        """Run the engines or the helper in the forked child. Never returns."""
         status = EXIT_ENGINE_FAILED
         try:
             for descriptor in (*self._children, *self._private):
@@ -358,7 +355,7 @@ class _Server:
         self._poll.unregister(descriptor)
         os.close(descriptor)
         status = os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
-        if kind == _ENGINE:  # The end of a helper is told by its socket.
+        if kind == _ENGINE:  # A helper's exit is detected through its socket.
             if status:
                 self._fork(_SWEEP, ["sweeper"], f"{__name__}:sweep_connections", [], self._sweeper_policy)
             for name in names:
@@ -377,20 +374,20 @@ class _Server:
         try:
             self._control.send(packb([type(report).__name__, *report]))
         except OSError:
-            pass  # The executive has gone: the next poll says so.
+            pass  # The executive has exited, which the next poll detects.
 
 
 def sweep_connections() -> None:
-    """Remove the connections' files that killed engines have left.
+    """Remove the connection files left by killed engines.
 
-    Anybody can put so many names into /dev/shm that this takes seconds: it has a process of its own, and nobody waits for it.
+    Any user can create enough files in /dev/shm to make this take seconds, so it runs in its own background process.
     """
     os.nice(_SWEEPER_NICENESS)
     files.sweep(is_dead, seconds=_SWEEPER_SECONDS)
 
 
 def _run_engines(descriptors: list[int]) -> int:
-    """Run engines until their links end: the descriptors are those of ``ForkServer.spawn``. The process's exit status."""
+    """Run engines with the descriptors from ``ForkServer.spawn`` until an engine link closes. Return the exit status."""
     memory, *numbers = descriptors
     with open(memory, "rb") as file:
         file.seek(0)

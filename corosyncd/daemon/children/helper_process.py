@@ -1,4 +1,4 @@
-"""Small processes that do for the executive what may have to wait for a disk. One that is killed is started again."""
+"""Helper processes, which do blocking disk I/O for the executive and are restarted if they are killed."""
 
 from __future__ import annotations
 
@@ -13,20 +13,20 @@ from corosyncd.daemon.children.fork_server import ForkServer, ServerGone
 from corosyncd.log.api import Logger
 
 SEND_BUFFER: Final = 1 << 20
-"""Bytes that may wait for a helper (the kernel's limit may be lower)."""
+"""Bytes that can be queued for a helper. The kernel may impose a lower limit."""
 RESTART_PAUSE: Final = 1.0
-"""Seconds between the end of a helper and its next start: one that cannot live does not take the processor."""
+"""Seconds before a helper is restarted, so that a crash loop cannot monopolise the CPU."""
 _REASON_LIMIT: Final = 1024
 
 
 class HelperProcess:
-    """The executive's end of a helper, which reads datagrams from its socket and ends when that is closed.
+    """The executive's handle on a helper, which reads datagrams from its socket and exits when the socket is closed.
 
-    A helper that cannot do its work says why, in one datagram, and ends. One that ends without a word was killed.
+    A helper that fails sends the reason in one datagram and exits. One that exits silently is assumed to have been killed.
     """
 
     def __init__(self, fork_server: ForkServer, title: str, target: str, *descriptors: int, policy: Policy | None = None) -> None:
-        """``target`` is ``module:function``, called with the descriptors of the socket and of whatever else it needs.
+        """Start ``target`` (``module:function``), passing it the socket's descriptor and ``descriptors``.
 
         Raises OSError.
         """
@@ -37,14 +37,14 @@ class HelperProcess:
         self._policy = policy
         self._renewed: Callable[[], None] = lambda: None
         self._waiting: socket.socket | None = None
-        """The other end of ``socket``, until a process has it."""
+        """The peer of ``socket``, until it has been passed to a process."""
         self._renew()
         self._running = self.socket
-        """Leads to the process that was started last."""
+        """The socket connected to the most recently started process."""
         self._start()
 
     def _renew(self) -> None:
-        """Let what is sent from now on queue for the next process. Raises OSError."""
+        """Create the socket for the next process, so that further datagrams queue for it. Raises OSError."""
         if self._waiting is None:
             self.socket, self._waiting = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
             self.socket.setblocking(False)
@@ -63,9 +63,9 @@ class HelperProcess:
     def watch(
         self, loop: asyncio.AbstractEventLoop, log: Logger, renewed: Callable[[], None], failed: Callable[[str], None]
     ) -> None:
-        """Start it again whenever it was killed. ``renewed`` gives each new ``socket`` what a new process must know.
+        """Restart the helper whenever it is killed, and call ``renewed`` to send the initial state on each new ``socket``.
 
-        ``failed`` is told what a helper said that ended by itself; that one is not started again.
+        If the helper reports a failure, ``failed`` is called with the reason and the helper is not restarted.
         """
         self._renewed = renewed
 
@@ -83,8 +83,8 @@ class HelperProcess:
                 self._renew()
                 self._start()
             except ServerGone:
-                return  # The node ends, and says so.
-            except OSError:  # No descriptors or memory at the moment.
+                return  # The node is shutting down, and logs the reason.
+            except OSError:  # Temporarily out of descriptors or memory.
                 loop.call_later(RESTART_PAUSE, start_again, was_killed)
                 return
             loop.add_reader(self._running.fileno(), ended)
@@ -94,11 +94,11 @@ class HelperProcess:
         loop.add_reader(self._running.fileno(), ended)
 
     def replace(self, policy: Policy | None) -> None:
-        """Let a watched helper work off what it was sent, and then start another with this policy."""
+        """Let a watched helper finish its pending work, then replace it with one that has this policy."""
         self._policy = policy
         with suppress(OSError):
             self._running.shutdown(socket.SHUT_WR)
-        with suppress(OSError):  # Without descriptors, it is replaced like one that was killed.
+        with suppress(OSError):  # If this fails, the helper is replaced as if it had been killed.
             self._renew()
 
     def _final_messages(self) -> str:
@@ -108,7 +108,7 @@ class HelperProcess:
             return ""
 
     def close(self) -> None:
-        """Let it work off what it was sent, and wait for its end."""
+        """Let the helper finish its pending work, and wait for it to exit."""
         self._drain()
         if self._waiting is not None:
             try:
@@ -120,7 +120,7 @@ class HelperProcess:
         self.socket.close()
 
     def _drain(self) -> None:
-        with suppress(OSError):  # It has ended already.
+        with suppress(OSError):  # The helper may already have exited.
             self._running.shutdown(socket.SHUT_WR)
             self._running.setblocking(True)
             while self._running.recv(_REASON_LIMIT):

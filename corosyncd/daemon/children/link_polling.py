@@ -1,6 +1,6 @@
-"""Engines need not wake the executive for each message while the token rotates: it reads their links when the token comes.
+"""Polls the engine links on each token visit, so that engines need not wake the executive for every message.
 
-Nothing can be sent before that anyway. A wake-up costs both sides more than the message itself.
+Nothing can be sent until the token arrives anyway, and a wake-up costs both sides more than the message itself.
 """
 
 from __future__ import annotations
@@ -11,14 +11,14 @@ from typing import Final
 from corosyncd.daemon.children.engine_links import EngineLinks
 
 PATIENCE: Final = 0.01
-"""Seconds without a token after which engines have to ring their doorbells again: it may be lost."""
+"""Seconds without a token after which polling stops, since the token may have been lost."""
 
 
 class LinkPolling:
-    """Decides at each visit of the token whether links are polled."""
+    """Decides on each token visit whether to poll the engine links."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, links: EngineLinks) -> None:
-        """Doorbells ring at first."""
+        """Start with polling off."""
         self._loop = loop
         self._links = links
         self._timer: asyncio.TimerHandle | None = None
@@ -26,7 +26,7 @@ class LinkPolling:
         self.active = False
 
     def token_came(self, *, soon_again: bool) -> None:
-        """A visit of the token is over, and whether the next one follows without a pause."""
+        """Record a token visit. ``soon_again`` is whether the token is rotating without being held."""
         self._token_came = True
         if soon_again is not self.active:
             self._set(soon_again)

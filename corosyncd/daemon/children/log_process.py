@@ -16,7 +16,7 @@ from corosyncd.log.settings import Settings
 
 
 class LogProcess(Channel):
-    """Starts the process. Raises OSError."""
+    """Starts the log process and sends records to it. The constructor raises OSError."""
 
     def __init__(self, fork_server: ForkServer, settings: Settings, policy: Callable[[Settings], Policy | None]) -> None:
         self._policy = policy
@@ -25,7 +25,7 @@ class LogProcess(Channel):
         super().__init__(self._process.socket, settings)
 
     def watch(self, loop: asyncio.AbstractEventLoop) -> None:
-        """From now on the process can be replaced, and is if it is killed."""
+        """Start supervising the log process, so that it can be replaced, and is restarted if killed."""
         self._process.watch(loop, self.logger, lambda: self.reconnect(self._process.socket), lambda _reason: None)
 
     def apply(self, settings: Settings) -> None:
@@ -36,7 +36,7 @@ class LogProcess(Channel):
             self.reopen()
 
     def reopen(self) -> None:
-        """Open the log files again. Records keep their order."""
+        """Reopen the log files, preserving the order of records."""
         self._process.replace(self._policy(self.settings))
 
     def close(self) -> None:

@@ -16,11 +16,11 @@ from corosyncd.daemon.system import process
 
 MODULE: Final = "corosyncd.daemon.children.name_lookup"
 STUCK_SECONDS: Final = 300.0
-"""A lookup cannot be cancelled: after so long without any result, the process ends and the daemon starts another."""
+"""A lookup cannot be cancelled, so after this many seconds without a result the process exits and is restarted."""
 
 
 def main(parent: int, ip_version: str, names: list[str]) -> None:
-    """Never returns. Resolved names are repeated, because the daemon may have rejected the previous answer."""
+    """Resolve the names forever. Results are repeated, because the daemon may have rejected an earlier one."""
     process.ignore_stop_signals()
     process.die_with_parent(parent)
     signal.signal(signal.SIGALRM, signal.SIG_DFL)

@@ -1,8 +1,8 @@
-"""Numbers that survive a restart: the ring sequence number and, with expected_votes_tracking, the highest expected votes.
+"""Counters that survive a restart: the ring sequence number and, with expected_votes_tracking, the highest expected votes.
 
-Each is a file of a few bytes in the state directory, laid out as upstream's, written by a small process: the executive never
-waits for a disk. It sends each number to the writer, which ends behind the last one; a writer that is killed is replaced.
-Source: docs/protocol/totem.md §4, votequorum(5).
+Each is a small file in the state directory, in upstream's format. A helper process writes it, so that the executive never waits
+for the disk. The writer exits after storing the last number, and is replaced if it is killed. Source: docs/protocol/totem.md §4,
+votequorum(5).
 """
 
 from __future__ import annotations
@@ -30,25 +30,25 @@ EXIT_RING_STORE = 21
 
 
 class StoreError(StartError):
-    """The file cannot be read or written; the text names it."""
+    """A counter file cannot be read or written. The message includes its path."""
 
     def __init__(self, message: str) -> None:
-        """Also raised by a node that runs, which ends then."""
+        """This error is also raised at run time, and then stops the node."""
         super().__init__(message, EXIT_RING_STORE)
 
 
 @dataclass(frozen=True, slots=True)
 class CounterFile:
-    """A number with its file."""
+    """The file that stores one counter."""
 
     title: str
-    """In messages, and of the writer's process."""
+    """The counter's name in messages and in the writer's process title."""
     path: Path
     layout: struct.Struct
     largest: int
 
     def read(self) -> int | None:
-        """What is stored, None where the file is missing or short. Raises StoreError."""
+        """Return the stored number, or None if the file is missing or has the wrong size. Raises StoreError."""
         try:
             content = self.path.read_bytes() if self.path.exists() else b""
         except OSError as error:
@@ -62,7 +62,7 @@ class CounterFile:
         return number
 
     def load(self) -> int:
-        """What is stored; a missing or short file counts as 0 and is created. Raises StoreError."""
+        """Return the stored number, initialising a missing or wrongly sized file to 0. Raises StoreError."""
         number = self.read()
         if number is not None:
             return number
@@ -78,13 +78,13 @@ class CounterFile:
 
 
 def ring_sequence(state_directory: Path, node_id: int) -> CounterFile:
-    """The sequence number of the node's last ring."""
+    """Return the file that stores the sequence number of the node's last ring."""
     path = state_directory / f"ringid_{node_id}"
     return CounterFile("ring id", path, struct.Struct("=Q"), MAXIMUM_RING_SEQUENCE)
 
 
 def highest_expected_votes(state_directory: Path) -> CounterFile:
-    """The most votes that this node ever expected."""
+    """Return the file that stores the highest expected votes that this node has seen."""
     return CounterFile("expected votes", state_directory / "ev_tracking", struct.Struct("=I"), (1 << 32) - 1)
 
 
@@ -92,11 +92,11 @@ class PersistentCounter:
     """Sends numbers to the process that writes them."""
 
     def __init__(self, stored: CounterFile, fork_server: ForkServer, policy: Policy | None = None) -> None:
-        """Raises StoreError when the file cannot be used, ServerGone."""
+        """Raises StoreError if the file is unusable, or ServerGone."""
         self._stored = stored
         self.title = stored.title
         self.number = stored.load()
-        """The newest one."""
+        """The most recent value."""
         try:
             self._file = os.open(stored.path, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600)
         except OSError as error:
@@ -104,17 +104,17 @@ class PersistentCounter:
         self.process = HelperProcess(fork_server, stored.title, f"{__name__}:write_numbers", self._file, policy=policy)
 
     def store(self, number: int) -> None:
-        """Hand over one number. Raises StoreError when the writer is so far behind that the socket's buffer is full."""
+        """Send a number to the writer. Raises StoreError if the writer is so far behind that the socket buffer is full."""
         self.number = number
         try:
             self.process.socket.send(self._stored.layout.pack(number))
         except BlockingIOError as error:
             raise StoreError(f"the {self._stored.title} cannot be stored: the disk of {self._stored.path} is too slow") from error
         except OSError:
-            pass  # The writer was killed: the next one gets the newest number.
+            pass  # The writer was killed. Its replacement gets the latest number.
 
     def watch(self, loop: asyncio.AbstractEventLoop, log: Logger, failed: Callable[[str], None]) -> None:
-        """Replace a writer that was killed; ``failed`` is told why the file cannot be written any more."""
+        """Restart the writer whenever it is killed. ``failed`` is called with the reason if the file becomes unwritable."""
         unwritable = f"the {self._stored.title} file {self._stored.path} cannot be written"
         self.process.watch(loop, log, lambda: self.store(self.number), lambda reason: failed(f"{unwritable}: {reason}"))
 
@@ -125,7 +125,7 @@ class PersistentCounter:
 
 
 def write_numbers(source: int, file: int) -> None:
-    """The writer: every datagram is the file's new content. It ends with the socket, or says why the file cannot be written."""
+    """Write each datagram to the file until the socket closes. On a write error, send back the reason and exit."""
     with socket.socket(fileno=source) as numbers:
         while content := numbers.recv(_LARGEST_NUMBER):
             try:

@@ -1,4 +1,4 @@
-"""What each process of the daemon may keep. docs/howto/security.md has the same as a table."""
+"""The confinement policy of each daemon process. docs/howto/security.md shows them as a table."""
 
 from __future__ import annotations
 
@@ -18,18 +18,18 @@ from corosyncd.knet.key import KEY_FILE
 from corosyncd.log.settings import Settings
 
 _FOR_CLIENTS: Final = Capability.CHOWN | Capability.DAC_OVERRIDE | Capability.FOWNER
-"""A connection's files are given to the client's user, and removed later."""
+"""Needed to give a connection's files to the client's user, and to remove them later."""
 _FOR_THE_RING: Final = Capability.NET_ADMIN | Capability.NET_BIND_SERVICE | Capability.IPC_LOCK
-"""Large socket buffers, ports below 1024, and locked memory."""
+"""Needed for large socket buffers, ports below 1024, and locked memory."""
 _FOR_CHILDREN: Final = Capability.SYS_NICE | Capability.KILL
 _TIME_ZONES: Final = ("/etc/localtime", "/usr/share/zoneinfo")
 
 
 class Policies:
-    """Each method returns None, or nothing, for what stays unconfined."""
+    """Builds the policies. A process whose policy is None or absent stays unconfined."""
 
     def __init__(self, outcome: Outcome, specs: Sequence[EngineSpec]) -> None:
-        """Create it before any other process or thread."""
+        """Call this before starting any other process or thread."""
         keys = dict(outcome.keys)
         self._settings = outcome.settings
         self._enabled = outcome.settings["confinement"]
@@ -37,24 +37,25 @@ class Policies:
         self._secrets = (outcome.settings["file"], KEY_FILE, text_of(keys.get("totem.keyfile")) or KEY_FILE)
         self._watchdog = text_of(keys.get("resources.watchdog_device")) or "off"
         if self._enabled:
-            fatal_mechanisms()  # Children inherit the answer.
+            fatal_mechanisms()  # Children inherit the cached result.
 
     def executive(self) -> Policy | None:
-        """It needs the network and the configuration, and so do the programs that it runs."""
+        """Return the executive's policy. It and the programs that it runs need the network and the configuration."""
         kept = _FOR_THE_RING | _FOR_CHILDREN | Capability.DAC_OVERRIDE
         with suppress(OSError):
-            if not is_held(Capability.SYS_NICE):  # Then it can schedule only engines that have no capability that it lacks.
+            # Without SYS_NICE, it can reschedule only engines whose capabilities are a subset of its own..
+            if not is_held(Capability.SYS_NICE):
                 kept |= _FOR_CLIENTS
         return self._if_enabled(Policy(kept, sandbox=False))
 
     def fork_server(self) -> Policy | None:
-        """It keeps what its children need, and sends the exit notice."""
+        """Return the policy of the fork server, which keeps what its children need and sends the exit notice."""
         if not all(spec.confined for spec in self._specs):
             return None
         return self._if_enabled(Policy(_FOR_CLIENTS | _FOR_CHILDREN | Capability.SYS_BOOT, sandbox=False))
 
     def engines(self) -> dict[str, Policy]:
-        """By name. Engines that share a process have the same."""
+        """Return the engines' policies by name. Engines that share a process get the same policy."""
         return {
             spec.name: self._watchdog_process() if spec.shares_process else self._engine(spec)
             for spec in self._specs
@@ -62,15 +63,15 @@ class Policies:
         }
 
     def sweeper(self) -> Policy | None:
-        """It removes what clients own."""
+        """Return the policy of the sweeper, which removes files owned by clients."""
         return self._if_enabled(self._sandbox(Capability.DAC_OVERRIDE | Capability.FOWNER)._replace(directories=[SHARED_MEMORY]))
 
     def state_writer(self) -> Policy | None:
-        """Its file is open already."""
+        """Return the policy of a counter's writer, which needs no access because its file is already open."""
         return self._if_enabled(Policy())
 
     def log(self, settings: Settings) -> Policy | None:
-        """Its files may belong to another user."""
+        """Return the policy of the log process, whose files may belong to another user."""
         policy = self._sandbox(Capability.DAC_OVERRIDE)._replace(
             calls=["syslog"],
             readable=[*_TIME_ZONES, "/proc/sys/kernel/random/boot_id"],

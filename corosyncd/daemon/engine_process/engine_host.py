@@ -1,7 +1,7 @@
-"""What is around an engine in its process: its link to the executive, its programs' connections, its timer.
+"""The I/O of an engine process: the engine link to the executive, the client connections and the timer.
 
-In one turn of the loop everything that has arrived is worked off; then the events for programs are written, and only then the
-link: what the executive is told has happened, the programs can see.
+Each turn handles all pending input, then writes the client events, and only then writes to the engine link. Anything reported to
+the executive is therefore already visible to the clients.
 """
 
 from __future__ import annotations
@@ -33,11 +33,11 @@ _clock: Final = time.monotonic
 
 
 class NoEngine(Exception):
-    """The configuration names an engine that cannot be loaded; the text is one line for the operator."""
+    """A configured engine cannot be loaded. The message is a single line for the operator."""
 
 
 def load_engine(path: str) -> type[Engine]:
-    """The class that ``module:Class`` names. Raises NoEngine, and what the module raises."""
+    """Import and return the class ``module:Class``. Raises NoEngine, or any exception from importing the module."""
     module, _, name = path.partition(":")
     try:
         engine = getattr(importlib.import_module(module), name)
@@ -49,7 +49,7 @@ def load_engine(path: str) -> type[Engine]:
 
 
 class EngineDriver:
-    """Drives an ``EngineHost``: the only place where an engine meets the clock and descriptors."""
+    """Drives an ``EngineHost`` with the real clock and file descriptors."""
 
     def __init__(
         self,
@@ -60,7 +60,7 @@ class EngineDriver:
         listener: socket.socket | None = None,
         socket_channel: socket.socket | None = None,
     ) -> None:
-        """Attach to the link and create the engine. Raises OSError, and what the engine's constructor raises."""
+        """Attach to the engine link and create the engine. Raises OSError, or any exception from the engine's constructor."""
         self.status = 0
         self._loop = loop
         self._log = LogWriter(log)
@@ -84,19 +84,19 @@ class EngineDriver:
         self.finish_turn()
 
     def host_now(self) -> EngineHost:
-        """The host at the present time; the caller ends the turn by ``finish_turn``."""
+        """Return the host with its time updated. The caller must call ``finish_turn``."""
         self.host.at(_clock())
         return self.host
 
     def begin_turn(self) -> EngineHost:
-        """The host at the present time; the turn ends with this iteration of the loop."""
+        """Return the host with its time updated, and schedule ``finish_turn``."""
         if not self._turn_due:
             self._turn_due = True
             self._loop.call_soon(self.finish_turn)
         return self.host_now()
 
     def finish_turn(self) -> None:
-        """Write events, then the link, and set the timer."""
+        """Flush the client events, then the engine link, and re-arm the timer."""
         self._turn_due = False
         self._write()
         deadline = self.host.next_timer()
@@ -114,9 +114,9 @@ class EngineDriver:
         self._link.flush()
 
     def close(self) -> None:
-        """Let go of everything: this process's names of sockets and shared memory go too.
+        """Close the connections and the engine link, and remove their socket paths and shared memory.
 
-        After a failure, the executive ends the connections, together with the clients' others.
+        After a failure the connections are left to the executive, which closes them together with the clients' other connections.
         """
         if not self.status:
             self._clients.close_all()
@@ -134,13 +134,13 @@ class EngineDriver:
         self.finish_turn()
 
     def _link_ended(self, _reason: str) -> None:
-        """End this process: the executive has closed the link or died."""
+        """Stop the event loop, because the executive has closed the engine link or died."""
         self._loop.stop()
 
     def _loop_failed(self, loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
-        """An error outside a program's request: the engine's state can no longer be trusted.
+        """Exit after an exception outside a client request, since the engine's state can no longer be trusted.
 
-        Where engines share a process, the last one reports it for all; the traceback says whose error it is.
+        In a shared process the last engine logs the error for all of them, and the traceback identifies the culprit.
         """
         error = context.get("exception")
         text = "".join(traceback.format_exception(error)) if error is not None else context.get("message", "")
@@ -150,9 +150,9 @@ class EngineDriver:
 
 
 def run_engines(engines: Sequence[tuple[EngineOptions, Sequence[socket.socket]]]) -> int:
-    """Run the engines of this process until the executive closes a link; returns the exit status.
+    """Run this process's engines until the executive closes an engine link, and return the exit status.
 
-    Each has its options, and the sockets of ``NewEngine``.
+    Each engine is given as its options and its ``NewEngine.sockets``.
     """
     ignore_stop_signals()
     loop = new_event_loop()
@@ -166,7 +166,7 @@ def run_engines(engines: Sequence[tuple[EngineOptions, Sequence[socket.socket]]]
                 return EXIT_ENGINE_FAILED
             except Exception:
                 if _has_ended(doorbell):
-                    return 0  # The executive has given up the start, and taken the link's names away.
+                    return 0  # The executive has aborted the startup and removed the shared memory.
                 make_logger(LogWriter(log).write).crit("engine_start_failed", engine=options.engine, exc_info=True)
                 return EXIT_ENGINE_FAILED
         loop.run_forever()

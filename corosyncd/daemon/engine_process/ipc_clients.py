@@ -1,7 +1,7 @@
-"""An engine's client programs: between the IPC server's connections and the engine's host.
+"""Connects the IPC server's client connections to the engine's host.
 
-Requests that cannot be served yet are kept in order, and nothing more is read from their client. Events are gathered for a turn
-of the loop and written together, one batch and one wake-up a client.
+Requests that cannot be served yet are queued in order, and no more are read from their client. Events are collected during a turn
+and written together, with one batch and one wake-up per client.
 """
 
 from __future__ import annotations
@@ -37,20 +37,20 @@ _ORDERLY_ENDS: Final = frozenset({"the client has gone", "it has disconnected", 
 
 
 class Turns(Protocol):
-    """The engine's driver. A turn is some calls of the engine; at its end, events are written, and then the link."""
+    """The engine's driver. A turn is a series of engine calls, after which events and then the engine link are flushed."""
 
     def begin_turn(self) -> EngineHost:
-        """The host at the present time. The turn ends with this iteration of the loop."""
+        """Return the host with its time updated, and schedule ``finish_turn``."""
 
     def host_now(self) -> EngineHost:
-        """The same for a caller that ends the turn itself, which spares the loop an iteration."""
+        """Like ``begin_turn``, but the caller calls ``finish_turn`` itself, which saves a loop iteration."""
 
     def finish_turn(self) -> None:
-        """End the turn."""
+        """Flush the client events, then the engine link."""
 
 
 class _ConnectedClient:
-    """One connection, and what waits in either direction."""
+    """A client's connection, with its pending requests and events."""
 
     __slots__ = ("admission_flow", "client", "connection", "engine_flow", "events", "waiting")
 
@@ -59,7 +59,7 @@ class _ConnectedClient:
         self.connection = connection
         self.events: list[bytes] = []
         self.waiting: list[bytes] = []
-        # A connection made while admission is closed starts open, as in upstream: what needs no ring is served at once.
+        # As in upstream, a new connection starts unblocked even if admission is closed, so local requests are served.
         self.admission_flow = 0
         self.engine_flow = 0
 
@@ -80,9 +80,9 @@ class IpcClients(Clients):
         turns: Turns,
         socket_channel: socket.socket | None = None,
     ) -> None:
-        """Programs are told to try again until ``accept``; those of a restarted engine wait unanswered in the socket's queue.
+        """Until ``accept`` is called, clients get TRY_AGAIN or, after an engine restart, wait in the listen queue.
 
-        ``note`` names the client whose memory is in use. ``socket_channel`` is ``ClientSockets.channel``.
+        ``note`` records whose memory is being accessed. ``socket_channel`` is ``ClientSockets.channel``.
         """
         self._loop = loop
         self._description = description
@@ -97,7 +97,7 @@ class IpcClients(Clients):
         self._connected: dict[int, _ConnectedClient] = {}
         self._with_events: list[_ConnectedClient] = []
         self._resume_due = False
-        # Unique among all processes that this engine will have: identifiers travel on the ring.
+        # Identifiers are sent on the ring, so include the pid to keep them unique across engine restarts.
         self._identifier_base = os.getpid() << 32
         self._closed_before = 0
         self._server = Server(
@@ -117,10 +117,10 @@ class IpcClients(Clients):
         if self._started:
             self._server.start()
 
-    # What the IPC server tells.
+    # Callbacks from the IPC server.
 
     def authorize(self, pid: int, uid: int, gid: int) -> int:
-        """0, -EAGAIN before the first synchronisation, or -EACCES (docs/protocol/ipc.md §1.6)."""
+        """Return 0, -EAGAIN before the first synchronisation, or -EACCES (docs/protocol/ipc.md §1.6)."""
         if not self._accepting:
             return -errno.EAGAIN
         if self._admits(uid, gid):
@@ -142,7 +142,7 @@ class IpcClients(Clients):
         return self._may_monitor(client.uid) and self._monitors.includes(client.gid, connection)
 
     def _may_monitor(self, uid: int) -> bool:
-        """A member may have thousands of user ids (subuid(5)), so a second ban ends read-only access for everybody."""
+        """Return whether read-only access is allowed. One person may have many uids (subuid(5)), so two bans end it for all."""
         return uid not in self._refused_users and len(self._refused_users) < 2
 
     def _register(self, client: socket.socket) -> None:
@@ -165,7 +165,7 @@ class IpcClients(Clients):
         host.connected(client)
 
     def not_connected(self, client: tuple[int, int, int], reason: str) -> None:
-        """Programs try again without a pause, so that the log gets some of it only."""
+        """Log a refused connection. The message is throttled, because clients retry without a delay."""
         pid, uid, _gid = client
         self._throttled_log(reason.partition(",")[0]).error("client_refused", client_pid=pid, uid=uid, reason=reason)
 
@@ -174,7 +174,7 @@ class IpcClients(Clients):
         return host.logger.throttled(host.calls.time, subject)
 
     def budget(self, connection: Connection) -> int:
-        """Room on the ring is judged request by request: what has none waits here."""
+        """Return the read budget. Credit is checked per request, and a client with a waiting request gets no budget."""
         program = self._program_of(connection)
         held = program.waiting or program.admission_flow or program.engine_flow == 1
         return 0 if held else connection.max_message_size
@@ -221,7 +221,7 @@ class IpcClients(Clients):
         return program
 
     def _serve(self, program: _ConnectedClient) -> None:
-        """Hand what waits to the engine, as far as it admits them."""
+        """Pass the client's waiting requests to the engine for as long as it admits them."""
         waiting = program.waiting
         host = self._turns.host_now()
         client = program.client
@@ -231,7 +231,7 @@ class IpcClients(Clients):
             served += 1
         del waiting[:served]
         if (waiting or program.admission_flow) and served:
-            # The room on the ring is short, and it had some: the others are first when there is more.
+            # Credit is short and this client has had a share, so move it to the back of the queue.
             self._connected[client.identifier] = self._connected.pop(client.identifier)
         self._turns.finish_turn()
 
@@ -239,7 +239,7 @@ class IpcClients(Clients):
         self._resume_due = False
         for program in self._connected.values():
             if program.waiting:
-                # In a turn of its own, as those have whose requests are still to be read.
+                # Use a separate callback, for fairness with clients whose requests are still unread.
                 self._loop.call_soon(self._serve_waiting, program)
             elif not program.admission_flow:
                 program.connection.resume()
@@ -250,10 +250,10 @@ class IpcClients(Clients):
             if not program.waiting:
                 program.connection.resume()
 
-    # What the engine's host says.
+    # Calls from the engine's host.
 
     def respond(self, client: Client, response: bytes) -> None:
-        """Events that the engine sent before its answer are visible before it."""
+        """Send a response, after any events that the engine queued before it."""
         program = self._connected.get(client.identifier)
         if program is not None:
             if program.events:
@@ -338,14 +338,14 @@ class IpcClients(Clients):
         return self._closed
 
     def flush(self) -> None:
-        """Write the events of this turn."""
+        """Write the events collected in this turn."""
         for program in self._with_events:
             if program.events:
                 self._write_events(program)
         self._with_events.clear()
 
     def statistics(self) -> dict[str, Value]:
-        """Closed connections are counted under the service's own name, since only the executive can add them up."""
+        """Return the counters. Closed connections are reported per service, and the executive adds them up."""
         closed = uint64(self._server.closed_count - self._closed_before)
         values: dict[str, Value] = {f"stats.ipcs.{self._description.name}\0closed": closed}
         for program in self._connected.values():

@@ -1,4 +1,4 @@
-"""The machine as engines see it: /proc for readings, a watchdog device, and reboot(2).
+"""The daemon's implementation of ``Machine``, based on /proc, a watchdog device and reboot(2).
 
 Sources: proc(5), reboot(2), the kernel's watchdog-api.rst.
 """
@@ -29,10 +29,10 @@ _libc = ctypes.CDLL(None, use_errno=True)
 
 
 class WatchdogDevice:
-    """A /dev/watchdog that is open. If this process ends without ``disarm``, the timer runs on."""
+    """An open watchdog device. If this process exits without ``disarm``, the timer keeps running."""
 
     def __init__(self, path: str, marker: WatchdogMarker | None = None) -> None:
-        """Opening starts the timer. Raises OSError."""
+        """Open the device, which starts the timer. Raises OSError."""
         self._descriptor = os.open(path, os.O_WRONLY | os.O_CLOEXEC | os.O_NONBLOCK)
         self._marker = marker
 
@@ -40,10 +40,10 @@ class WatchdogDevice:
         os.write(self._descriptor, _KEEP_ALIVE)
 
     def set_timeout(self, seconds: int) -> int | None:
-        """A device that cannot be set keeps its own timeout, and one that is no watchdog has none."""
+        """Return the timeout in effect: the device's own if it cannot be set, or None if the file is not a watchdog."""
         in_force = self._negotiate_timeout(seconds)
         if self._marker is not None:
-            with suppress(OSError):  # A full file system must not stop the feeding.
+            with suppress(OSError):  # A full file system must not stop the keepalives.
                 self._marker.write(in_force or seconds)
         return in_force
 
@@ -78,7 +78,7 @@ class LocalMachine(Machine):
             name, _, rest = line.partition(":")
             sizes[name] = int(rest.split()[0])
         total = sizes["MemTotal"] + sizes["SwapTotal"]
-        # What caches hold can be had. Upstream takes all of "Cached" for that, shared memory and tmpfs too.
+        # Reclaimable caches count as free. Upstream counts all of "Cached", including shared memory and tmpfs.
         free = sizes["MemAvailable"] + sizes["SwapFree"]
         return (total - free) * 100 // total
 

@@ -11,7 +11,7 @@ from corosyncd.log.api import Logger
 
 
 class Confinement:
-    """``keys`` are ``stats.confinement.*``; see docs/reference/statistics.md."""
+    """Collects the ``stats.confinement.*`` keys in ``keys``; see docs/reference/statistics.md."""
 
     def __init__(self, log: Logger) -> None:
         self.keys: dict[str, Value] = {}
@@ -19,7 +19,7 @@ class Confinement:
         self._logged: set[str] = set()
 
     def confine_executive(self, policy: Policy | None) -> None:
-        """Call it before the key is loaded. None means that confinement is turned off."""
+        """Confine this process, before the key is loaded. A policy of None means that confinement is turned off."""
         if policy is None:
             self._log.notice("confinement_off")
             self.expect(["executive"])
@@ -32,7 +32,7 @@ class Confinement:
         self.record(names, Result((), {}))
 
     def record(self, names: Iterable[str], result: Result) -> None:
-        """Take the report of a process, which may run several engines."""
+        """Record the report of a process, which may host several engines."""
         for name in names:
             prefix = f"stats.confinement.{name.replace(' ', '-')}"
             self.keys[f"{prefix}.active"] = text(" ".join(result.active))

@@ -72,9 +72,9 @@ def _own_links(outcome: Outcome) -> tuple[dict[int, str], dict[int, int]]:
 
 
 def _config(outcome: Outcome, knet: KnetSettings) -> KnetConfig:
-    """The settings of knet, in the units that it uses."""
+    """Convert the knet settings to a ``KnetConfig``, with times in seconds."""
     assert outcome.local is not None
-    own = outcome.local.links  # It lacks a link while this node's name on it does not resolve.
+    own = outcome.local.links  # Excludes links on which this node's name is still unresolved.
     return KnetConfig(
         node_id=outcome.local.node_id,
         links={

@@ -37,7 +37,7 @@ def with_address(outcome: Outcome, late: UnresolvedLink, address: str) -> Outcom
             raise ValueError(f"{address} and {other} are of different address families")
     nodes = {node.position: node for node in outcome.nodes}
     links = {**(nodes[late.position].links if late.position in nodes else {}), late.link: address}
-    if not links.keys() & outcome.local.links.keys():  # The ring would have to choose between that node and this one.
+    if not links.keys() & outcome.local.links.keys():  # The ring could not include both that node and this one.
         raise ValueError(f"node {late.node_id} and this node have no resolved link in common yet")
     nodes[late.position] = RingNode(late.position, late.node_id, late.name, dict(sorted(links.items())))
     return replace(
@@ -49,7 +49,7 @@ def with_address(outcome: Outcome, late: UnresolvedLink, address: str) -> Outcom
 
 
 class LateNames:
-    """Works until every name has resolved, or a reload has replaced the configuration."""
+    """Retries unresolved names until all have resolved, or a reload has replaced the configuration."""
 
     def __init__(self, reload: Reload, log: Logger) -> None:
         self._reload = reload
@@ -57,7 +57,7 @@ class LateNames:
         self._status = ""
 
     def start(self, loop: asyncio.AbstractEventLoop) -> asyncio.Task[None]:
-        """Begin once the loop runs. An internal error goes to the loop's exception handler."""
+        """Start the background task. An internal error goes to the loop's exception handler."""
         task = loop.create_task(self._run())
         task.add_done_callback(lambda done: done.cancelled() or done.result())
         return task
@@ -65,14 +65,14 @@ class LateNames:
     async def _run(self) -> None:
         while self._reload.outcome.unresolved:
             self._report()
-            with suppress(OSError):  # No descriptors or memory at the moment.
+            with suppress(OSError):  # Temporarily out of descriptors or memory.
                 await self._follow(self._reload.outcome.unresolved)
             if self._reload.outcome.unresolved:
                 await asyncio.sleep(RETRY_SECONDS)
         notify("STATUS=")
 
     async def _follow(self, links: list[UnresolvedLink]) -> None:
-        """Take the answers of one lookup process, until none is needed or it has died."""
+        """Start a lookup process and apply its results, until all names are resolved or the process dies."""
         arguments = [str(os.getpid()), self._reload.outcome.settings["ip_version"], *(each.host for each in links)]
         answers, (reader, writer) = asyncio.StreamReader(), os.pipe()
         with open(reader, "rb", 0) as pipe:

@@ -1,9 +1,9 @@
 """Excludes running members that a reload has removed from the nodelist.
 
-All remaining nodes must act alike and at about the same time, or they take each other's joins for a differing nodelist. corosyncd
-nodes therefore count from the last reload report, which they all see at the same point, and then re-form the ring without a
-stall. An upstream node never reports. It only stops talking to the removed member, and asks for it in its joins until the timers
-declare it failed, so in a mixed ring this node does the same.
+All remaining nodes must do so at about the same time, or they interpret each other's joins as a nodelist mismatch. corosyncd
+nodes therefore time the removal from the last reload report, which they all see at the same point, and then re-form the ring
+without a stall. An upstream node sends no report: it just stops sending to the removed member, and lists it in its joins until
+the timers declare it failed. In a mixed ring this node does the same.
 """
 
 from __future__ import annotations
@@ -20,11 +20,11 @@ from corosyncd.transport.protocol import Transport
 
 POLL_SECONDS: Final = 0.05
 PATIENCE: Final = 3
-"""Token plus consensus timeouts after which a removed member is excluded in any case."""
+"""The deadline for excluding a removed member, as a multiple of the token plus consensus timeouts."""
 
 
 async def remove_members(ring: Ring, transport: Transport, keys: ConfigMap, listed: Mapping[int, str]) -> None:
-    """Restrict the transport and the ring to the ``listed`` nodes, each at the right moment."""
+    """Restrict the transport and the ring to the ``listed`` nodes, in step with the other members."""
     clock, token = asyncio.get_running_loop().time, ring.config.token
     started = unfinished_at = clock()
     deadline = started + PATIENCE * (token + ring.config.consensus)

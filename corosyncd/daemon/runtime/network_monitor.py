@@ -1,6 +1,6 @@
-"""Watches what the ring itself cannot see: datagrams from unknown addresses, members that the node list lacks, isolation.
+"""Detects problems that the ring cannot see: datagrams from unknown addresses, unlisted members, and isolation.
 
-Only warns; the ring's logger limits how often a warning is logged.
+It only logs warnings, which the ring's logger rate-limits.
 """
 
 from __future__ import annotations
@@ -13,14 +13,14 @@ from corosyncd.totem.ring import Ring
 from corosyncd.transport.datagrams import Counters
 
 ISOLATION_WARNING_DELAY: Final = 30.0
-"""Seconds without any other member of the node list, after which a warning is logged."""
+"""Seconds of isolation from all other listed nodes after which a warning is logged."""
 
 
 class NetworkMonitor:
     """Watches one node's counters and configurations."""
 
     def __init__(self, ring: Ring, counters: Counters, listed: Callable[[], Collection[int]], port: int, group: str = "") -> None:
-        """``listed``: the node ids of the present node list; ``port``: the ring's UDP port; ``group``: where multicasts go."""
+        """``listed`` returns the ids in the current node list. ``port`` and ``group`` are the UDP port and multicast address."""
         self._ring = ring
         self._counters = counters
         self._listed = listed
@@ -32,7 +32,7 @@ class NetworkMonitor:
         self._alone_since: float | None = None
 
     def configuration(self, configuration: Configuration, now: float) -> None:
-        """A configuration was installed."""
+        """Check a new configuration for unlisted members and for isolation."""
         if configuration.kind is not ConfigurationKind.REGULAR:
             return
         members = configuration.members
@@ -44,9 +44,9 @@ class NetworkMonitor:
         self._alone_since = (self._alone_since if self._alone_since is not None else now) if alone else None
 
     def check(self, now: float) -> None:
-        """What has happened since the last look."""
+        """Log warnings for problems since the last check."""
         counters = self._counters
-        # They may have been cleared meanwhile.
+        # Compare with the previous values, since the counters may have been cleared.
         unlisted, self._foreign = self._foreign, counters.foreign_source
         if counters.foreign_source > unlisted:
             self._ring.logger.throttled(now, counters.foreign_address).warning(

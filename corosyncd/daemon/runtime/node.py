@@ -1,4 +1,4 @@
-"""The executive's process: sockets, links and timers around the core, on one asyncio loop.
+"""The executive's process: its sockets, engine links and timers, on one asyncio loop.
 
 It supplies the I/O of ``corosyncd.executive.driver``, which decides the order of steps. See docs/internals/architecture.md.
 """
@@ -38,41 +38,41 @@ if TYPE_CHECKING:
     from corosyncd.executive.key_change import KeyChange
 
 EXIT_FAILED: Final = 15
-"""After an error of the executive's own."""
+"""The exit status after an internal error in the executive."""
 FULL_COLLECTION: Final = 200
-"""Checks between two collections of the whole young heap; the others collect its youngest generation."""
+"""Checks between full garbage collections. The other checks collect only the young generations."""
 TIMER_ROUNDING: Final = 0.0006
-"""Seconds. uvloop rounds to milliseconds: a timer that it rounds down comes early, again and again until its clock has moved."""
+"""Seconds added to deadlines. uvloop rounds to milliseconds, and a timer rounded down would fire early repeatedly."""
 WATCH_PERIODS: Final = 2
-"""Checks of the driver's own scheduling within the shortest pause that it must notice."""
+"""The number of scheduling checks within the shortest pause that must be detected."""
 
 
 @dataclass(slots=True)
 class Parts:
-    """What boot has made for the node."""
+    """The components that ``Boot`` creates for the node."""
 
     ring: Ring
     executive: Executive
     transport: Transport
     ring_store: PersistentCounter
     votes_store: PersistentCounter | None
-    """With expected_votes_tracking."""
+    """None unless expected_votes_tracking is enabled."""
     links: EngineLinks
     priority: Priority
     log: Logger
     reload: Reload
     reopen_logs: Callable[[], None]
     delays: Delays
-    """Is told when this process was not scheduled."""
+    """Records the periods in which this process was not scheduled."""
     exit_notice: ExitNotice
     key_change: KeyChange | None
 
 
 class Node:
-    """One running node; ``run`` returns the daemon's exit status."""
+    """Runs one node on an event loop, providing the driver's I/O."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, parts: Parts) -> None:
-        """Nothing starts before ``run``."""
+        """Nothing is started until ``run`` is called."""
         self._loop = loop
         self._parts = parts
         self._ring = parts.ring
@@ -94,18 +94,18 @@ class Node:
         self._soon = False
 
     def run(self) -> int:
-        """Start the engines and work until an exit is decided."""
+        """Start the engines, run the event loop until the node stops, and return the exit status."""
         loop = self._loop
         loop.set_exception_handler(self._failed)
         for number in process.SIGNALS:
             loop.add_signal_handler(number, self._on_signal, number)
-        # What came during the start waits for the running loop (uvloop hears no signal before it runs).
+        # Keep signals from startup pending until the loop runs, because uvloop would miss them before then.
         found_mask = signal.pthread_sigmask(signal.SIG_BLOCK, process.SIGNALS)
         loop.call_soon(signal.pthread_sigmask, signal.SIG_UNBLOCK, process.SIGNALS)
         self._parts.ring_store.watch(loop, self._parts.log, lambda reason: self._stop(EXIT_RING_STORE, reason))
         if self._parts.votes_store is not None:
             self._parts.votes_store.watch(loop, self._parts.log, self._on_votes_store_lost)
-        # Not collected first: a start leaves a few hundred objects of garbage, and looking for them takes 20 ms.
+        # Freeze without collecting first: startup leaves only a few hundred garbage objects, and finding them takes 20 ms.
         gc.freeze()
         gc.disable()
         self.start()
@@ -116,7 +116,7 @@ class Node:
         return EXIT_FAILED if self._status is None else self._status
 
     def start(self) -> None:
-        """Ask for the engines; the rest happens on the loop."""
+        """Spawn the engines. Everything else happens in event loop callbacks."""
         self._parts.links.start(self._on_frames, self._on_engine_death, self._on_fork_server_death)
         now = self._loop.time()
         self._executive.start(now)
@@ -124,7 +124,7 @@ class Node:
         self._watch_due = self._loop.time()
         self._watch()
 
-    # What comes in.
+    # Input callbacks.
 
     def _on_datagrams(self) -> None:
         now = self._now()
@@ -178,7 +178,7 @@ class Node:
             log.notice("reload_signal", signal=name)
             self._executive.request_reload(now)
         else:
-            # Support tools ask upstream's daemon for its flight record by SIGUSR2.
+            # Support tools send SIGUSR2 to make Corosync dump its flight record.
             log.notice("signal_ignored", signal=name)
         self._driver.step(now)
 
@@ -201,9 +201,9 @@ class Node:
         return now
 
     def _watch(self) -> None:
-        """Keep ``_alive_at`` young on an idle ring, so that only a real pause looks like one; collect garbage between tokens.
+        """Run periodic checks. They refresh ``_alive_at``, so that an idle ring is not mistaken for a scheduling pause.
 
-        The hot path makes no cycles, so the collector runs here and never in the middle of a visit.
+        The hot path creates no reference cycles, so garbage is collected only here and never during a token visit.
         """
         now = self._now()
         self._parts.priority.timer_came(now - self._watch_due, now)
@@ -323,7 +323,8 @@ class Node:
         """An internal error interrupted a step, so this node's state may differ from the others'. Stop immediately."""
         error = context.get("exception")
         if error is None:
-            self._parts.log.error("event_loop_error", reason=str(context.get("message")))  # No step was lost.
+            # A loop warning; no step was interrupted..
+            self._parts.log.error("event_loop_error", reason=str(context.get("message")))
             return
         self._parts.log.crit("daemon_crashed", status=EXIT_FAILED, exc_info=error)
         self._status = EXIT_FAILED
@@ -344,7 +345,7 @@ class Node:
             self._loop.call_soon(self._on_soon)
         if self._timer is not None:
             if due >= self._timer_at:
-                return  # a timer that fires early only looks again
+                return  # The earlier timer re-arms itself when it fires.
             self._timer.cancel()
         self._timer_at = due
         self._timer = self._loop.call_at(due + TIMER_ROUNDING if due > now else due, self._on_timer)

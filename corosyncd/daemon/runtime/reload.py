@@ -1,4 +1,4 @@
-"""Reading the configuration again while the node runs."""
+"""Reloads the configuration of a running node."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def file_keys(outcome: Outcome) -> dict[str, Value]:
 
 
 def totem_settings(keys: Iterable[tuple[str, Value]]) -> dict[str, int]:
-    """The arguments of ``totem.config.derive``, from the map. Raises ValueError for a value that is no number, yes or no."""
+    """Return the arguments of ``totem.config.derive``. Raises ValueError unless each value is a number, yes or no."""
     settings: dict[str, int] = {}
     for key, value in keys:
         if key == DEVICE_KEY and value.python():
@@ -65,19 +65,19 @@ def totem_settings(keys: Iterable[tuple[str, Value]]) -> dict[str, int]:
 
 @dataclass(slots=True)
 class Reload:
-    """Takes another configuration over whole or not at all."""
+    """Applies a new configuration atomically."""
 
     outcome: Outcome
-    """In force."""
+    """The configuration in effect."""
     read: Callable[[], Coroutine[Any, Any, Outcome]]
     """Reads the file in a helper."""
     addresses: dict[int, str]
-    """Of the present node list; the executive looks here, too."""
+    """The addresses in the current node list. The executive shares this dictionary."""
     ring: Ring
     control: TransportControl
     executive: Executive
     key_change: KeyChange | None
-    """With knet."""
+    """None unless the transport is knet."""
     log: Channel
     _reading: asyncio.Lock = field(default_factory=asyncio.Lock)
     _removal: asyncio.Task[None] | None = None
@@ -85,15 +85,15 @@ class Reload:
     _tasks: set[asyncio.Task[None]] = field(default_factory=set)
 
     def start(self, answer: Callable[[int], None]) -> None:
-        """Read the file again; ``answer`` gets a status of ``coroipc.errors.Status``."""
+        """Start a reload. ``answer`` is called with the resulting ``coroipc.errors.Status``."""
         task = asyncio.get_running_loop().create_task(self._reload(answer))
         self._tasks.add(task)
         task.add_done_callback(self._done)
 
     def apply_settings(self, keys: Sequence[tuple[str, Value]]) -> None:
-        """Apply settings of this process after a reload or a program's change of a key.
+        """Apply this process's settings after a reload, or after a client has changed a key.
 
-        A program may set what makes no ring: then the parameters in force stay, and the log says so.
+        If a client has set invalid ring parameters, an error is logged and the current parameters are kept.
         """
         self._apply_logging(keys)
         try:
@@ -118,11 +118,11 @@ class Reload:
             self.log.logger.warning("config_warning", reason=complaint)
 
     def add_addresses(self, outcome: Outcome) -> None:
-        """Take over the configuration in force, with more of its names resolved. Raises BindError."""
+        """Apply a copy of the current configuration in which more names are resolved. Raises BindError."""
         self.control.set_links(outcome)
         self._admit(outcome.addresses, asyncio.get_running_loop().time() + self.ring.config.token)
         self.outcome = outcome
-        self.apply_settings(list(self.executive.keys.space.items()))  # Programs may have changed the file's values.
+        self.apply_settings(list(self.executive.keys.space.items()))  # Clients may have overridden the file's values.
 
     def publish(self) -> None:
         """Update ``runtime.config.`` and the members' addresses from the running ring and transport."""
@@ -137,7 +137,7 @@ class Reload:
             task.result()
 
     async def _reload(self, answer: Callable[[int], None]) -> None:
-        async with self._reading:  # one by one, or the older file could be taken over last
+        async with self._reading:  # Serialised, or an older file could be applied last.
             if self.key_change is not None:
                 self.key_change.reading_begins()
             outcome = await self.read()
@@ -152,7 +152,7 @@ class Reload:
             answer(Status.INVALID_PARAM if problems else Status.OK)
 
     def _take(self, outcome: Outcome) -> list[str]:
-        """Take a configuration over; return what is against it."""
+        """Apply a configuration, or return the reasons for rejecting it."""
         if problems := refusals(outcome, dict(self.executive.keys.space.items()), self.outcome.links, self.ring.members):
             return problems
         try:
@@ -169,7 +169,7 @@ class Reload:
         return []
 
     def _admit(self, wanted: dict[int, str], deadline: float) -> None:
-        """Tell the ring of new nodes once their links are up: a ring that forms earlier loses its token and stalls."""
+        """Add new nodes to the ring once their links are up. A ring formed earlier would lose its token and stall."""
         self._cancel_admission()
         loop = asyncio.get_running_loop()
         if loop.time() >= deadline or self.control.reaches(wanted.keys() - self.addresses.keys()):
@@ -183,7 +183,7 @@ class Reload:
             self._admission = None
 
     def _take_nodes(self, wanted: dict[int, str]) -> None:
-        """Let nodes of another node list in, and those that it lacks out. Raises BindError.
+        """Switch to a new node list, admitting added nodes and excluding removed ones. Raises BindError.
 
         Members of the ring stay until ``remove_members`` excludes them.
         """

@@ -21,20 +21,20 @@ from corosyncd.transport.datagrams import Counters
 
 DELAYS_KEPT: Final = 10
 DELAY_FRACTION: Final = 0.8
-"""Of the token timeout: a pause longer than this is worth a key, as in upstream."""
+"""Pauses longer than this fraction of the token timeout are recorded, as upstream does."""
 
 _TRANSPORT: Final = ("foreign_source", "send_full", "send_refused", "send_unreachable", "truncated")
 _U32: Final = ("continuous_gather", "continuous_sendmsg_failures", "mtt_rx_token", "avg_token_workload", "avg_backlog_calc")
 
 
 def ring_keys(statistics: Statistics) -> dict[str, Value]:
-    """``stats.srp.*``, ``stats.pg.*``, and counters under ``stats.totem.*``, which upstream does not have."""
+    """Return ``stats.srp.*``, ``stats.pg.*``, and corosyncd's own counters under ``stats.totem.*``."""
     keys: dict[str, Value] = {f"stats.srp.{name}": uint64(getattr(statistics, name)) for name in COUNTERS}
     keys |= {f"stats.totem.{name}": uint64(getattr(statistics, name)) for name in OWN_COUNTERS}
     keys["stats.srp.time_since_token_last_received"] = uint64(statistics.time_since_token_last_received)
     keys |= {f"stats.srp.{name}": counter32(getattr(statistics, name)) for name in _U32}
     keys["stats.srp.firewall_enabled_or_nic_failure"] = uint8(statistics.firewall_enabled_or_nic_failure)
-    # Upstream never updates the first of these two; tools that compare the maps expect both.
+    # Upstream never updates msg_queue_avail, but tools that compare the maps expect both keys.
     keys["stats.pg.msg_queue_avail"] = uint32(0)
     keys["stats.pg.msg_reserved"] = uint32(1)
     keys |= {f"stats.srp.dropped.{reason}": uint64(statistics.dropped.get(reason, 0)) for reason in Reason}
@@ -42,12 +42,12 @@ def ring_keys(statistics: Statistics) -> dict[str, Value]:
 
 
 def transport_keys(counters: Counters) -> dict[str, Value]:
-    """``stats.net.*``: what the transport could not receive or send."""
+    """Return ``stats.net.*``, the transport's counts of receive and send failures."""
     return {f"stats.net.{name}": uint64(getattr(counters, name)) for name in _TRANSPORT}
 
 
 class Delays:
-    """``stats.schedmiss.*``: the last times that the kernel let this process wait for long, the newest first."""
+    """The most recent long scheduling delays of this process, newest first (``stats.schedmiss.*``)."""
 
     def __init__(self, token_timeout: float, clock: Callable[[], float]) -> None:
         """``clock`` gives seconds since the epoch."""
@@ -61,11 +61,11 @@ class Delays:
             self._seen.appendleft((self._clock(), seconds))
 
     def clear(self) -> None:
-        """Forget them."""
+        """Discard the recorded delays."""
         self._seen.clear()
 
     def keys(self) -> dict[str, Value]:
-        """Two keys a delay, milliseconds both."""
+        """Return the timestamp and duration of each delay, both in milliseconds."""
         keys: dict[str, Value] = {}
         for position, (at, seconds) in enumerate(self._seen):
             keys[f"stats.schedmiss.{position}.timestamp"] = uint64(int(at * 1000))
@@ -74,7 +74,7 @@ class Delays:
 
 
 def link_keys(links: Sequence[PairStatus]) -> dict[str, Value]:
-    """``stats.totem.broken_pair.*`` and ``stats.totem.silent_node.*``, which upstream does not have."""
+    """Return corosyncd's own keys ``stats.totem.broken_pair.*`` and ``stats.totem.silent_node.*``."""
     keys = {"stats.totem.broken_pairs": uint32(sum(not link.silent for link in links))}
     for link in links:
         low, high = link.ends
@@ -87,7 +87,7 @@ def link_keys(links: Sequence[PairStatus]) -> dict[str, Value]:
 
 
 def quarantine_keys(nodes: Sequence[QuarantineStatus]) -> dict[str, Value]:
-    """``stats.totem.quarantine*``, which upstream does not have."""
+    """Return corosyncd's own keys ``stats.totem.quarantine*``."""
     keys = {"stats.totem.quarantined": uint32(sum(status.held for status in nodes))}
     for status in nodes:
         values = {

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from corosyncd.knet.crypto import Encryption
 
 NAMES = {"knet": "Kronosnet", "udpu": "UDP/IP Unicast", "udp": "UDP/IP Multicast"}
-"""What upstream's log calls them."""
+"""The transports' names in upstream's log."""
 
 
 class TransportControl(Protocol):
@@ -27,15 +27,15 @@ class TransportControl(Protocol):
     def transport(self) -> Transport: ...
 
     def set_links(self, outcome: Outcome) -> None:
-        """Open the links that a reload adds, and close those that it removes. Raises BindError, and then changes nothing."""
+        """Open the links that a reload adds, and close those that it removes. On BindError, nothing is changed."""
 
     def reaches(self, nodes: Iterable[int]) -> bool:
         """Whether frames can be sent to all of these nodes, which ``set_links`` has added."""
 
     def apply_settings(self, outcome: Outcome, keys: Mapping[str, Value], ring_settings: Mapping[str, int]) -> None:
-        """Apply the live ``totem.`` keys of the map to the links of ``outcome``.
+        """Apply the map's runtime-changeable ``totem.`` keys to the links of ``outcome``.
 
-        Raises ValueError, and then changes nothing, if a client has stored an unavailable link mode or compression model.
+        Raises ValueError, without changing anything, if a client has stored an unavailable link mode or compression model.
         """
 
     def settings_in_force(self, ring_settings: Mapping[str, int]) -> dict[str, Value]:
@@ -55,7 +55,7 @@ def open_transport(outcome: Outcome) -> TransportControl:
     """Open and bind the sockets. Raises BindError."""
     control: TransportControl
     if outcome.settings["transport"] == "knet":
-        from corosyncd.daemon.runtime.knet_control import KnetControl  # Other nodes save the memory of knet's modules.
+        from corosyncd.daemon.runtime.knet_control import KnetControl  # Imported late to save memory with other transports.
 
         control = KnetControl.open(outcome)
     else:

@@ -33,7 +33,7 @@ class UdpControl:
         return cls(UdpuTransport(node_id, members, port, block_unlisted=block_unlisted))
 
     def set_links(self, outcome: Outcome) -> None:
-        """A reload cannot change the only link."""
+        """Do nothing, because a reload cannot change the only link."""
 
     def reaches(self, nodes: Iterable[int]) -> bool:
         return True

@@ -4,5 +4,5 @@ import sys
 
 from coroipc.cpu import REFUSAL
 
-if REFUSAL is not None:  # Here, because the modules of this package cannot even be imported on every CPU.
+if REFUSAL is not None:  # Checked here, because this package's modules fail to import on some CPUs.
     sys.exit(f"corosyncd: {REFUSAL}")

@@ -1,6 +1,6 @@
-"""Into the background, but not before the start has succeeded or failed: the caller gets the outcome as its own.
+"""Daemonises the process, while the foreground process waits to report whether startup succeeded.
 
-A service manager, or a script, would otherwise take a daemon for started that found another one running a moment later.
+Otherwise a service manager or script would see success from a daemon that is about to find another instance running.
 """
 
 from __future__ import annotations
@@ -9,19 +9,19 @@ import os
 import sys
 
 EXIT_SILENT = 1
-"""The caller's exit status when the daemon ended without reporting one."""
+"""The foreground process's exit status if the daemon exits without reporting one."""
 
 
 class Outcome:
-    """The end of a pipe at which the caller waits; ``tell`` is called once."""
+    """The daemon's end of the pipe on which the foreground process waits for the result of startup."""
 
     def __init__(self, writer: int) -> None:
-        """Processes that are forked from here on let go of it, lest the caller wait for their end."""
+        """Forked children close the pipe, so that the foreground process does not wait for them to exit."""
         self._writer: int | None = writer
         os.register_at_fork(after_in_child=self._close)
 
     def tell(self, status: int, message: str = "") -> None:
-        """End the caller's wait, with its exit status and the text that it prints."""
+        """Make the foreground process print ``message`` and exit with ``status``. Only the first call has an effect."""
         if self._writer is not None:
             os.write(self._writer, bytes([status]) + message.encode())
             self._close()
@@ -33,7 +33,7 @@ class Outcome:
 
 
 def become_daemon() -> Outcome:
-    """Go on in a session of its own, without a terminal. The caller's process ends when the outcome is told."""
+    """Continue in a new session without a terminal. The original process exits once the result is reported."""
     reader, writer = os.pipe()
     first = os.fork()
     if first:

@@ -1,6 +1,7 @@
-"""From a configuration to a running node: folders, lock, processes, sockets, priorities, in the order that failures need.
+"""Builds a running node from a configuration: directories, lock, processes, sockets and priorities.
 
-Whatever fails before the ring starts ends the start (``start_steps``); nothing was sent by then, and every child is gone.
+Any failure before the ring starts aborts the startup (``start_steps``). By then nothing has been sent, and all children are
+stopped.
 """
 
 from __future__ import annotations
@@ -56,18 +57,18 @@ from corosyncd.totem.ring import Ring
 from corosyncd.transport.exit_notice import SUFFIX, ExitNotice
 
 FILE_LIMIT: Final = 65_536
-"""Descriptors that a node's processes may have: three rings and a socket a client, hundreds of clients."""
+"""The descriptor limit of a node's processes, enough for hundreds of clients with three rings and a socket each."""
 
 
 class Boot:
-    """Makes the parts of a node and takes them apart again, in reverse, however far it came."""
+    """Creates the components of a node, and tears down whichever exist in reverse order."""
 
     def __init__(
         self, outcome: Outcome, key_pipe: KeyPipe, config_file: str, strict: bool, lock_file: Path | None, *, waited: bool = False
     ) -> None:
-        """``outcome`` has no errors; ``config_file`` is "" where the default is meant, which each reload looks up again.
+        """``outcome`` must have no errors. An empty ``config_file`` selects the default, which each reload looks up again.
 
-        ``key_pipe`` holds the outcome's key. If the daemon has ``waited`` for its configuration, its start is logged already.
+        ``key_pipe`` holds the outcome's key. If the daemon has ``waited`` for its configuration, its start is already logged.
         """
         assert outcome.local is not None
         self._outcome = outcome
@@ -82,16 +83,16 @@ class Boot:
 
     @property
     def has_log(self) -> bool:
-        """Whether the start came far enough to log its own failure."""
+        """Whether startup has progressed far enough to log its own failure."""
         return self._log is not None
 
     def run(self, caller: background.Outcome | None = None) -> int:
-        """Start, work, stop; the exit status. Raises START_FAILURES.
+        """Start the node, run it until it stops, and return the exit status. Raises START_FAILURES.
 
-        A ``caller`` that waits is told of the success when nothing of this process can fail any more.
+        Success is reported to a waiting ``caller`` once this process has completed every startup step that can fail.
         """
-        signal.pthread_sigmask(signal.SIG_BLOCK, process.SIGNALS)  # until the node's loop takes them; children inherit it
-        os.umask(os.umask(0o077) | 0o022)  # files are writable for their owner only, unless created otherwise
+        signal.pthread_sigmask(signal.SIG_BLOCK, process.SIGNALS)  # Until the event loop runs. Children inherit the mask.
+        os.umask(os.umask(0o077) | 0o022)  # Never grant write access to the group or others.
         with self._stack:
             try:
                 try:
@@ -103,7 +104,7 @@ class Boot:
                 return node.run()
             except start_steps.START_FAILURES as error:
                 if self._log is not None:
-                    # In the background nobody sees what the caller prints.
+                    # Log it too, because the error output of a background start may go unseen.
                     reason, status = start_steps.start_failed(error)
                     self._log.logger.error("daemon_exiting", status=status, reason=reason)
                 raise
@@ -122,11 +123,11 @@ class Boot:
         self._stack.callback(marker.remove_if_clear)
         specs = engine_specs(settings)
         policies = Policies(self._outcome, specs)
-        # Before the key, the loop, sockets, real-time priority and locked memory: children should have none of these.
+        # Fork before acquiring the key, the loop, sockets, real-time priority or locked memory, which children must not inherit.
         private = (lock.fileno(), exit_notice.fileno(), self._key_pipe.reader)
         fork_server = ForkServer.start(exit_notice.send, private, policies.fork_server(), policies.sweeper())
         self._stack.callback(fork_server.close)
-        # Before it forks anything, so that its children share them. Engines of the user may fail to load: they follow the log.
+        # Preload before the first fork, so that children share the modules. Loadable engines may fail, so they wait for the log.
         fork_server.load(["corosyncd.log.sink", *[spec.module for spec in UPSTREAM_ENGINES]])
         log = self._log = self._open_log(fork_server, policies)
         logger = log.logger
@@ -157,7 +158,7 @@ class Boot:
         confinement.expect(engine_label(spec.name) for spec in specs)
         fork_server.load([spec.module for spec in specs])
         listeners = {}
-        # Now, since a restarted engine inherits its socket: clients queue instead of being refused.
+        # Listen now. A restarted engine inherits its socket, so clients queue instead of being refused.
         for spec in specs:
             if spec.serves_clients:
                 listeners[spec.name] = start_steps.listen(spec.name, settings)
@@ -167,7 +168,7 @@ class Boot:
         control = open_transport(self._outcome)
         transport = control.transport
         self._stack.callback(transport.close)
-        process.set_title("executive", "corosync")  # What scripts and ``pcs cluster kill`` look for.
+        process.set_title("executive", "corosync")  # Scripts and ``pcs cluster kill`` look for this name.
         parameters = derive(settings["totem"], settings["node_count"])
         priority = Priority(settings["sched_rr"], settings["priority"], settings["move_to_root_cgroup"], parameters.token, logger)
         lock_memory(logger)
@@ -265,7 +266,7 @@ def _own_statistics(ring: Ring, control: TransportControl, delays: Delays, now: 
 
 
 def _close_loop(loop: asyncio.AbstractEventLoop) -> None:
-    """End what still runs on it, such as a reload in the middle of a stop."""
+    """Cancel the remaining tasks, such as a reload interrupted by shutdown, and close the loop."""
     tasks = asyncio.all_tasks(loop)
     for task in tasks:
         task.cancel()

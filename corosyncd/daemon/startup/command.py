@@ -1,4 +1,4 @@
-"""The daemon's command: options, the configuration, the background, and an exit status that says what failed."""
+"""The daemon's command: parses the options, loads the configuration, daemonises, and maps failures to exit statuses."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from corosyncd.daemon.startup.start_steps import START_FAILURES, start_failed
 
 
 def run(arguments: list[str]) -> int:
-    """Do what the command line asks for; returns the exit status."""
+    """Run the command and return its exit status."""
     options = command_line.parse(arguments)
     if options.version:
         sys.stdout.write(version_text())
@@ -35,7 +35,7 @@ def _test(outcome: Outcome, lock_file: Path | None) -> int:
     _print_problems(outcome)
     if outcome.errors:
         return outcome.exit_status
-    from corosyncd.daemon.startup.preflight import Preflight  # it loads engines, which a node's executive never does
+    from corosyncd.daemon.startup.preflight import Preflight  # Imports engines, which the executive must not.
 
     refusals = Preflight(outcome, lock_file).refusals()
     for message, _status in refusals:

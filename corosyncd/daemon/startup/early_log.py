@@ -1,4 +1,4 @@
-"""Logging for a daemon that has no log process yet: one that waits to start, or refuses to."""
+"""Logging for a daemon that has no log process yet, because its startup is waiting or has failed."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ REASONS_LOGGED: Final = 20
 
 
 def _pid_file_of(config_file: str) -> Path:
-    """The file may hold the key, which a start that succeeds later would pass on to its children: it is not read here."""
+    """Return the configured pid file. A child reads the file, so that any key in it never reaches this process's children."""
     try:
         answer, _status = in_child(lambda: os.fsencode(configured_pid_file(config_file)))
     except OSError:
@@ -37,7 +37,7 @@ def _pid_file_of(config_file: str) -> Path:
 
 
 class EarlyLog:
-    """Writes to the flight record, the log file and syslog, as far as they can be opened. Stderr is left to the caller."""
+    """Writes to whichever of the flight record, the log file and syslog can be opened. The caller handles stderr."""
 
     def __init__(self, outcome: Outcome, config_file: str, lock_file: Path | None) -> None:
         """``outcome`` may have errors. If the file could not be parsed, the default settings apply."""
@@ -47,7 +47,7 @@ class EarlyLog:
         self.pid_file = lock_file.absolute()
         state_directory = os.path.abspath(known["state_dir"] if known else default_state_directory())
         settings, _complaints = from_keys(outcome.keys, known.get("log_dir", ""), state_directory)
-        # Under systemd, stderr already leads to the journal.
+        # Under systemd, stderr already goes to the journal.
         self._settings = replace(settings, to_syslog=settings.to_syslog and "JOURNAL_STREAM" not in os.environ)
         self._events: list[LogEvent] = []
         self._logger = make_logger(self._events.append)
@@ -55,7 +55,7 @@ class EarlyLog:
         """Whether the start has been logged."""
 
     def waiting(self, reason: str) -> bool:
-        """Log what the start waits for, at most once a minute for each reason. Return whether it was logged."""
+        """Log why startup is waiting, at most once a minute per reason. Return whether it was logged."""
         self._begin()
         self._logger.throttled(time.monotonic(), reason).warning("start_waiting", reason=reason)
         return self._write()
@@ -66,7 +66,7 @@ class EarlyLog:
         self._write()
 
     def refused(self, reasons: Sequence[str], status: int) -> None:
-        """Log a refused start, unless another daemon is running: its record would seem to say that it has exited."""
+        """Log a refused start, unless another daemon is running, whose log would then seem to show that it had exited."""
         notify(f"STATUS={one_line(reasons[0])}")
         if is_held(self.pid_file):
             return
@@ -85,7 +85,7 @@ class EarlyLog:
         """Open the targets and close them again, so that no thread or descriptor is left when the daemon forks."""
         if not self._events:
             return False
-        from corosyncd.log.sink import Sink  # A start that goes well never loads these.
+        from corosyncd.log.sink import Sink  # A successful start never needs these.
         from corosyncd.log.targets import Syslog
 
         with closing(Sink(self._settings, lambda _lines: None, Syslog())) as sink:

@@ -15,10 +15,10 @@ EXIT_USAGE = 1
 
 @dataclass(slots=True)
 class Options:
-    """What the command line says."""
+    """The parsed command line."""
 
     file: str = ""
-    """"" where the command line names none."""
+    """The configuration file, or an empty string for the default."""
     foreground: bool = False
     test: bool = False
     version: bool = False
@@ -28,7 +28,7 @@ class Options:
 
 
 class _Parser(argparse.ArgumentParser):
-    """argparse with upstream's exit status for a wrong command line; the help has the same, since upstream's -h is one."""
+    """An argument parser that exits with upstream's status for usage errors, and also for -h, which upstream treats as one."""
 
     def error(self, message: str) -> NoReturn:
         self.print_usage(sys.stderr)
@@ -43,7 +43,7 @@ class _Help(argparse.Action):
 
 
 def parse(arguments: list[str]) -> Options:
-    """Raises SystemExit(1) with a text on standard error for -h and for a wrong command line."""
+    """Parse the arguments. For -h or a usage error, print to standard error and raise SystemExit(1)."""
     return build_parser().parse_args(arguments, Options())
 
 
@@ -72,5 +72,5 @@ def build_parser() -> argparse.ArgumentParser:
 
 
 def _absolute(path: str) -> Path:
-    """The daemon changes its working directory."""
+    """Make a path absolute, because the daemon changes its working directory."""
     return Path(path).absolute()

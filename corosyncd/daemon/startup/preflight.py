@@ -1,7 +1,7 @@
-"""What a start would refuse, told without one: ``corosyncd -t``, behind the rules of the configuration itself.
+"""The startup checks of ``corosyncd -t``, which run after the configuration itself has been validated.
 
-Each step is the start's own code, or fails with its words, and leaves nothing behind. A daemon that runs already is no fault:
-a changed file may be checked beside it, and what it holds (port, sockets, memory) is not looked at then.
+Each check uses the real startup code, or fails with the same message, and leaves nothing behind. A running daemon is not an
+error: a changed file can be checked alongside it, and the resources that it holds (port, sockets, memory) are then skipped.
 """
 
 from __future__ import annotations
@@ -35,11 +35,11 @@ from corosyncd.link.messages import KeysChanged, Refused, ToExecutive
 from corosyncd.totem.events import NO_RING
 
 JUDGES = ("votequorum", "quorum")
-"""Engines that judge the configuration at their start. The others are not tried: wd, for one, opens its device."""
+"""The engines that validate the configuration when they start. Others are not started: wd, for example, would open its device."""
 
 
 class Preflight:
-    """A start that goes no further than finding out whether it could."""
+    """A dry run of startup."""
 
     def __init__(self, outcome: Outcome, lock_file: Path | None) -> None:
         """``outcome`` has no errors."""
@@ -50,7 +50,7 @@ class Preflight:
         self._pid_file = start_steps.pid_file(outcome.settings, lock_file)
 
     def refusals(self) -> list[tuple[str, int]]:
-        """The line for the operator and the exit status of everything that would end a start, in its order."""
+        """Return the message and exit status of every failure that would abort startup, in startup order."""
         found = []
         own_steps = (self._check_folders, self._check_numbers, self._check_sockets, self._check_engines)
         for step in (start_steps.check_system_calls, *own_steps):
@@ -63,7 +63,7 @@ class Preflight:
     def _check_folders(self) -> None:
         start_steps.prepare_folders(self._settings, _could_make)
         try:
-            if self._pid_file.parent.exists():  # else it is made
+            if self._pid_file.parent.exists():  # Otherwise startup creates it.
                 _could_write(self._pid_file)
         except OSError as error:
             raise cannot_create(self._pid_file, error) from error
@@ -85,7 +85,7 @@ class Preflight:
         open_transport(self._outcome).transport.close()
 
     def _check_socket(self, name: str, stack: ExitStack) -> None:
-        """One in the file system would take the place of another daemon's: there only the folder is looked at."""
+        """Check an engine's socket. For a file system socket, check only the directory, to avoid replacing a live socket."""
         directory, instance = socket_directory(self._settings["socket_dir"] or None), self._settings["instance"]
         if directory is None:
             stack.callback(close_listener, start_steps.listen(name, self._settings))
@@ -96,7 +96,7 @@ class Preflight:
             raise start_steps.no_socket(name, instance, error) from error
 
     def _check_engines(self) -> None:
-        """Let the engines that judge the configuration start with it; what they do and say reaches nobody."""
+        """Start the engines that validate the configuration, discarding all their output except a refusal."""
         keys = list(self._outcome.keys)
         if start_steps.tracks_expected_votes(self._outcome):
             keys.append((EXPECTED_VOTES_BARRIER, uint32(persistent_counter.highest_expected_votes(Path.cwd()).read() or 0)))
@@ -118,7 +118,7 @@ class Preflight:
 
 
 def _sent(writer: FrameWriter) -> Iterator[ToExecutive]:
-    """The messages that an engine has for the executive."""
+    """Yield the messages that an engine has queued for the executive."""
     writer.seal()
     while (pieces := writer.head()) is not None:
         yield from decode(b"".join(pieces), TO_EXECUTIVE).messages
@@ -126,7 +126,7 @@ def _sent(writer: FrameWriter) -> Iterator[ToExecutive]:
 
 
 def _could_make(folder: Path) -> None:
-    """Fail as ``mkdir`` with all its parents would. Raises OSError."""
+    """Raise the OSError that creating a directory and its parents would raise, if any."""
     if folder.is_dir():
         return
     if os.path.lexists(folder):
@@ -136,12 +136,12 @@ def _could_make(folder: Path) -> None:
 
 
 def _could_write(file: Path) -> None:
-    """Fail as opening a file for writing would, which makes it where it is missing. Raises OSError."""
+    """Raise the OSError that opening or creating a file for writing would raise, if any."""
     try:
         if os.path.lexists(file):
             os.close(os.open(file, os.O_WRONLY | os.O_NONBLOCK | os.O_CLOEXEC))
         else:
             os.close(os.open(file.parent, os.O_TMPFILE | os.O_WRONLY | os.O_CLOEXEC, 0o600))
     except OSError as error:
-        if error.errno not in (errno.EOPNOTSUPP, errno.ENXIO):  # a file system without O_TMPFILE; a socket
+        if error.errno not in (errno.EOPNOTSUPP, errno.ENXIO):  # O_TMPFILE is unsupported, or the path is a socket.
             raise

@@ -1,6 +1,6 @@
-"""The steps of a start that can fail: ``Boot`` takes them, and ``preflight`` tries them without a start.
+"""The startup steps that can fail. ``Boot`` runs them, and ``preflight`` tests them without starting the node.
 
-Each failure is one line for the operator and an exit status (docs/protocol/configuration.md §19.2).
+Each failure has a one-line message and an exit status (docs/protocol/configuration.md §19.2).
 """
 
 from __future__ import annotations
@@ -31,25 +31,25 @@ EXIT_SERVICES: Final = 13
 EXIT_TOTEM: Final = 15
 EXIT_STATE_DIRECTORY: Final = 16
 SWEEP_SECONDS: Final = 1.0
-"""Longest time that a start spends on each kind of leftover; the rest waits for the next start."""
+"""The time limit for removing each kind of leftover file. The rest are removed at the next start."""
 
 
 START_FAILURES = (StartError, BindError)
-"""What a start raises; see ``start_failed``."""
+"""The exceptions that startup can raise; see ``start_failed``."""
 
 
 def start_failed(error: StartError | BindError) -> tuple[str, int]:
-    """The line and the exit status of a start that failed."""
+    """Return the message and exit status for a startup failure."""
     return str(error), error.status if isinstance(error, StartError) else EXIT_TOTEM
 
 
 def pid_file(settings: DaemonSettings, lock_file: Path | None) -> Path:
-    """The lock file that the command line names, or else upstream's."""
+    """Return the lock file given on the command line, or upstream's default."""
     return lock_file or Path(settings["run_dir"]) / "corosync.pid"
 
 
 def check_system_calls() -> None:
-    """Try the system calls without which no engine can be started. Raises StartError."""
+    """Check that the system calls needed to start engines are available. Raises StartError."""
     for name, call in (("pidfd_open", partial(pidfd_open, os.getpid())), ("memfd_create", partial(memfd_create, "probe"))):
         try:
             os.close(call())
@@ -63,14 +63,14 @@ def _make_folder(folder: Path) -> None:
 
 
 def prepare_folders(settings: DaemonSettings, make: Callable[[Path], None] = _make_folder) -> None:
-    """Make the folders that are missing, and work in the state directory. Raises StartError."""
+    """Create any missing directories, and change to the state directory. Raises StartError."""
     for name in ("state_dir", "run_dir", "log_dir"):
         folder = Path(settings[name])
         try:
             make(folder)
         except OSError as error:
             if name == "log_dir":
-                continue  # only a log file there would miss it, and says so itself
+                continue  # Only log files need it, and they report their own errors.
             raise StartError(f"cannot create system.{name} {folder}: {error.strerror}", EXIT_STATE_DIRECTORY) from error
     try:
         os.chdir(settings["state_dir"])
@@ -80,7 +80,7 @@ def prepare_folders(settings: DaemonSettings, make: Callable[[Path], None] = _ma
 
 
 def sweep_leftovers() -> None:
-    """Remove what killed daemons and programs have left in /dev/shm: links, IPC folders and zero-copy buffers."""
+    """Remove the engine links, IPC directories and zero-copy buffers that killed processes have left in /dev/shm."""
     segments.sweep(seconds=SWEEP_SECONDS)
     files.sweep(is_dead, seconds=SWEEP_SECONDS)
     shared_file.sweep()
@@ -94,7 +94,7 @@ def tracks_expected_votes(outcome: Outcome) -> bool:
 
 
 def listen(name: str, settings: DaemonSettings) -> socket.socket:
-    """The socket at which clients of an engine connect. Raises StartError."""
+    """Create an engine's listening socket. Raises StartError."""
     try:
         return listener.listen(name, instance=settings["instance"] or None, directory=settings["socket_dir"] or None)
     except (OSError, ValueError) as error:
@@ -102,7 +102,7 @@ def listen(name: str, settings: DaemonSettings) -> socket.socket:
 
 
 def no_socket(name: str, instance: str, error: OSError | ValueError) -> StartError:
-    """What the operator can do about an engine's socket that cannot be made."""
+    """Return the error, with advice for the operator, for an engine socket that cannot be created."""
     where = name + (f" of instance {instance}" if instance else "")
     if isinstance(error, OSError) and error.errno == errno.EADDRINUSE:
         message = (
@@ -115,7 +115,7 @@ def no_socket(name: str, instance: str, error: OSError | ValueError) -> StartErr
 
 
 def check_shared_memory(specs: Iterable[EngineSpec], settings: DaemonSettings) -> None:
-    """Check once what would make every link fail later. Raises StartError."""
+    """Check up front that /dev/shm has room for all engine links. Raises StartError."""
     needed = sum(segment_bytes(spec.ring_bytes) for spec in specs)
     room = os.statvfs(files.DEFAULT_DIRECTORY)
     if settings["link_semaphores"] == "posix" and room.f_bavail * room.f_frsize < needed:

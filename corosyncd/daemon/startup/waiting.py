@@ -1,4 +1,4 @@
-"""Waits for what a node cannot start without, such as its own name or address."""
+"""Waits for the prerequisites of startup, such as the node's own name or address."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from corosyncd.daemon.system.process import STOP_SIGNALS
 from corosyncd.log.text import one_line
 
 EXTENSION_SECONDS: Final = 600
-"""By which each attempt extends systemd's start timeout: as long as the unit allows for a whole start."""
+"""Seconds by which each attempt extends systemd's start timeout, equal to the unit's limit for a whole start."""
 REASONS_LISTED: Final = 5
 
 
@@ -36,13 +36,13 @@ def must_wait(outcome: Outcome) -> bool:
 
 
 def wait(outcome: Outcome, read: Callable[[], Outcome], log: EarlyLog, caller: background.Outcome | None) -> Outcome:
-    """Read the configuration again until the node can start or the file has errors. Raises Stopped, StartError.
+    """Reread the configuration until the node can start or the file has errors. Raises Stopped or StartError.
 
     The pid file is held meanwhile, so that the daemon can be stopped and a second one is refused.
     """
     folders = [outcome.settings["state_dir"], outcome.settings["log_dir"]] if outcome.settings else []
     for folder in (log.pid_file.parent, *map(Path, folders)):
-        with suppress(OSError):  # The start proper reports it.
+        with suppress(OSError):  # Startup reports the error later.
             folder.mkdir(parents=True, exist_ok=True)
     with ExitStack() as stack:
         stack.callback(PidLock(log.pid_file).release)

@@ -1,4 +1,4 @@
-"""What an engine's process is started with, as it travels from the executive through the fork server."""
+"""The options of an engine's process, which the executive passes through the fork server."""
 
 from __future__ import annotations
 
@@ -8,26 +8,26 @@ from typing import Any
 
 @dataclass(frozen=True, slots=True)
 class EngineOptions:
-    """Everything but the descriptors: doorbell, log, and the listening socket if the engine serves programs."""
+    """Everything that an engine needs except its descriptors: the doorbell, the log relay and any listening socket."""
 
     engine: str
     """``module:Class`` of the engine."""
     node_id: int
     link: dict[str, Any]
-    """The link's description (``LinkEnd.create``)."""
+    """The engine link's description, from ``LinkEnd.create``."""
     saved_state: bytes | None = None
-    """The state that the previous process handed over."""
+    """The state saved by the engine's previous process."""
     serves_later: bool = False
-    """A restarted engine: programs that connect wait until its first round is complete, instead of being told to try again."""
+    """Whether new clients wait for the first sync round instead of getting TRY_AGAIN. Set for a restarted engine."""
     daemon_uid: int = 0
-    """Programs of this user may connect."""
+    """The daemon's own user, whose clients may always connect."""
     refused_users: tuple[int, ...] = ()
-    """Users whose program has killed an engine by cutting the files that they share; not root, and not the daemon's own."""
+    """Users banned for crashing an engine by truncating shared files. Never includes root or the daemon's own user."""
     refused_groups: tuple[int, ...] = ()
-    """Groups whose members are all refused, because several of them have done so."""
+    """Groups that no longer grant access, because several of their members are banned."""
     client_queue_limit: int | None = None
-    """Bytes of events that may wait for one program; None: the IPC server's own limit."""
+    """Maximum bytes of events queued for one client, or None for the IPC server's default."""
     user_connection_limit: int | None = None
-    """Connections of one user that is not root; None: the IPC server's own limit."""
+    """Maximum connections per user other than root, or None for the IPC server's default."""
     run_dir: str | None = None
-    """Where an armed watchdog is recorded."""
+    """The directory in which an armed watchdog is recorded."""

@@ -1,6 +1,6 @@
-"""The event loop of the executive and of the engines: uvloop's where installed, which takes less of the processor a wake-up.
+"""The event loop of the executive and the engines: uvloop if installed, because it uses less CPU time per wake-up.
 
-It is imported before any fork: loading it costs more than starting an engine.
+It is imported before any fork, since importing it takes longer than starting an engine.
 """
 
 from __future__ import annotations

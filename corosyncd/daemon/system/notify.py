@@ -1,4 +1,4 @@
-"""Readiness for the init system: the sd_notify datagram (Type=notify)."""
+"""Notifies the init system of the daemon's state with sd_notify datagrams (Type=notify)."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from contextlib import suppress
 
 
 def notify(state: str) -> None:
-    """Send one state such as ``READY=1`` to NOTIFY_SOCKET; without that variable, or with a dead socket, nothing happens."""
+    """Send a state such as ``READY=1`` to NOTIFY_SOCKET. Do nothing if the variable is unset or the socket is dead."""
     address = os.environ.get("NOTIFY_SOCKET", "")
     if address.startswith("@"):
         address = "\0" + address[1:]

@@ -9,7 +9,7 @@ INSTALLED_UNIT: Final = Path("/etc/systemd/system/corosync.service")
 
 
 def warning(unit: Path = INSTALLED_UNIT) -> str:
-    """What to log if that unit is installed; otherwise an empty string."""
+    """Return a warning if the outdated unit is installed, otherwise an empty string."""
     try:
         lines = unit.read_text(errors="replace").splitlines()
     except OSError:

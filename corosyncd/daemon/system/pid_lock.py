@@ -1,4 +1,4 @@
-"""One daemon at a time: a pid file under an fcntl lock, as upstream keeps it (docs/protocol/configuration.md §19.4)."""
+"""The locked pid file, compatible with upstream's, that prevents a second daemon (docs/protocol/configuration.md §19.4)."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ _LOCK = struct.Struct("hhqqi4x")
 
 
 def cannot_create(file: Path, error: OSError) -> StartError:
-    """The pid file cannot be had."""
+    """Return the error for a pid file that cannot be created."""
     return StartError(f"cannot create the pid file {file}: {error.strerror}", EXIT_NO_LOCK)
 
 
 def is_held(file: Path) -> bool:
-    """Whether a daemon holds the lock; nothing is made or locked."""
+    """Return whether a daemon holds the lock, without creating or locking the file."""
     try:
         descriptor = os.open(file, os.O_WRONLY | os.O_CLOEXEC)
     except OSError:
@@ -52,10 +52,10 @@ class PidLock:
         os.write(self._descriptor, f"{os.getpid()}\n".encode())
 
     def fileno(self) -> int:
-        """Children may close their copies: the lock belongs to this process."""
+        """Return the descriptor. Children may close their copies, because the lock belongs to this process."""
         return self._descriptor
 
     def release(self) -> None:
-        """Remove the file and let the lock go."""
+        """Remove the file and release the lock."""
         self._file.unlink(missing_ok=True)
         os.close(self._descriptor)

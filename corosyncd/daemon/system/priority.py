@@ -1,19 +1,19 @@
-"""The executive's scheduling priority: real time always, never, or only while the host is overloaded.
+"""The executive's scheduling priority: real-time always, never, or only while the host is overloaded.
 
-Upstream runs in real time always. A token visit costs a Python process more of the processor than it costs upstream, and a busy
-ring rotates without a pause: in real time it would take the programs' share on a small host (docs/internals/decisions.md). So the
-default, ``auto``, is ordinary priority until the kernel keeps the executive waiting, and real time for a while after that. The
-first of these delays can last seconds. Hosts are busiest when they start, so the executive also starts in real time, and keeps it
-for a while after the node is ready.
+Upstream always runs at real-time priority. A token visit takes more CPU time in Python, and a busy ring never pauses, so on a
+small host a real-time executive would starve the applications (docs/internals/decisions.md). The default, ``auto``, therefore
+uses normal priority until a scheduling delay occurs, and real-time priority for a while afterwards. That first delay can last
+seconds. Hosts are busiest at boot, so the executive also starts at real-time priority and keeps it for a while after the node is
+ready.
 
-When a member leaves, the engines join the executive in real time. Pacemaker sleeps for a second, twice, before it decides to
-fence, unless its updates come round the ring faster than an ordinary process can be scheduled.
+When a member leaves, the engines get real-time priority too. Pacemaker sleeps twice for a second before it decides to fence,
+unless its updates are delivered faster than a normal process can be scheduled.
 
-Real-time engines run one step below the executive, except during a synchronisation. The whole ring waits for them then, so they
-inherit the executive's priority: otherwise tasks of that priority could starve them while the node stays a member.
+Real-time engines run one level below the executive, except during a synchronisation. The whole ring then waits for them, so they
+inherit the executive's priority; otherwise tasks at that priority could starve them while the node remains a member.
 
-The votequorum engine always has the executive's priority. sbd resets a node whose engine does not answer, and a real-time
-executive on an overloaded host could starve it.
+The votequorum engine always has the executive's priority, because sbd resets a node if that engine does not reply, and a
+real-time executive on an overloaded host could starve it.
 """
 
 from __future__ import annotations
@@ -26,22 +26,22 @@ from corosyncd.daemon.system import process
 from corosyncd.log.api import Logger
 
 URGENT_SECONDS = 60.0
-"""Real time lasts so long behind the last delay."""
+"""Seconds of real-time priority after the last scheduling delay."""
 START_SECONDS = 15.0
-"""Real time lasts at least so long after the node is ready."""
+"""Minimum seconds of real-time priority after the node is ready."""
 FAILOVER_SECONDS = 45.0
-"""Real time lasts so long after a member has left: a quorum device may take 30 s to vote, and fencing follows."""
+"""Seconds of real-time priority after a member leaves. A quorum device may take 30 s to vote, and fencing follows."""
 LATE_FRACTION = 0.05
-"""Fraction of the token timeout: a timer that fires so late shows that the host is overloaded."""
+"""A timer that is late by this fraction of the token timeout indicates an overloaded host."""
 
 
 class Priority:
-    """The executive's scheduling; ``mode`` is the configuration's ``system.sched_rr``: yes, no or auto."""
+    """Manages the executive's scheduling priority. ``mode`` is ``system.sched_rr``: yes, no or auto."""
 
     def __init__(self, mode: str, nice: str | None, move_to_root_cgroup: str, token_timeout: float, log: Logger) -> None:
-        """``nice`` is ``system.priority``: a nice value, max or min, for what does not run in real time.
+        """``nice`` is ``system.priority`` (a nice value, max or min), which applies while not running at real-time priority.
 
-        ``move_to_root_cgroup`` is the setting of that name: yes, no, or auto, which moves where real time is not permitted.
+        ``move_to_root_cgroup`` is yes, no or auto. With auto, the process moves only if real-time priority is denied.
         """
         self._mode = mode
         self._may_move = move_to_root_cgroup == "auto"
@@ -56,14 +56,14 @@ class Priority:
         self.engine_pids: Callable[[], Sequence[int]] = tuple
         """The processes that take part in a failover; set by the node."""
         self.polled_pids: Callable[[], Sequence[int]] = tuple
-        """Those of them whose replies clients take as the node's sign of life."""
+        """The subset of those processes whose replies clients use as a liveness check for the node."""
         if move_to_root_cgroup == "yes":
             try:
                 process.move_to_root_cgroup()
             except OSError as error:
                 self._log.warning("cgroup_move_failed", reason=error.strerror)
         if mode == "auto":
-            with contextlib.suppress(OSError):  # a warning is due when it is needed
+            with contextlib.suppress(OSError):  # Warn only when the priority is really needed.
                 self._set_realtime()
                 self._starting = True
         if mode == "yes":
@@ -76,7 +76,7 @@ class Priority:
                 self._log.warning("nice_failed", nice=value, reason=error.strerror)
 
     def node_ready(self, now: float) -> None:
-        """A synchronisation is complete and clients are served. The first one ends the start."""
+        """Handle the end of a synchronisation. The first one marks the end of startup."""
         if self._starting:
             self._starting = False
             self._until = max(self._until, now + START_SECONDS)
@@ -84,7 +84,7 @@ class Priority:
         self._schedule_engines()
 
     def configuration_changed(self, now: float, *, member_left: bool) -> None:
-        """A synchronisation begins. A failover runs in real time, where that is permitted."""
+        """Handle the start of a synchronisation. If a member has left, switch to real-time priority if permitted."""
         if member_left and self._mode == "auto":
             with contextlib.suppress(OSError):
                 self._set_realtime()
@@ -94,7 +94,7 @@ class Priority:
         self._schedule_engines()
 
     def timer_came(self, late: float, now: float) -> None:
-        """A timer that should have fired ``late`` seconds ago."""
+        """Raise or restore the priority, given that a periodic timer has fired ``late`` seconds after its deadline."""
         if self._mode != "auto":
             return
         if late > self.token_timeout * LATE_FRACTION:
@@ -149,7 +149,7 @@ def _set_ordinary(pid: int) -> None:
 
 
 def lock_memory(log: Logger) -> None:
-    """Keep the executive out of swap; one warning where that is not permitted (containers, ordinary users)."""
+    """Keep the executive out of swap, or log a warning if that is not permitted (containers, unprivileged users)."""
     try:
         process.lock_memory()
     except OSError as error:

@@ -22,21 +22,21 @@ _M_TRIM_THRESHOLD: Final = -1
 _M_TOP_PAD: Final = -2
 _M_MMAP_THRESHOLD: Final = -3
 _HEAP_KEPT: Final = 32 << 20
-"""Bytes of free heap that a process keeps, and the most that glibc takes as M_MMAP_THRESHOLD."""
+"""Bytes of free heap that a process retains. This is also the largest M_MMAP_THRESHOLD that glibc accepts."""
 _HEAP_STEP: Final = 1 << 20
 _USER_TIME: Final = 10
 _SYSTEM_TIME: Final = 11
-"""Places in /proc/PID/stat, counted behind the state."""
+"""Field indices in /proc/PID/stat, counted from the field after the state."""
 _TICKS: Final = os.sysconf("SC_CLK_TCK")
 _libc = ctypes.CDLL(None, use_errno=True)
 
 STOP_SIGNALS: Final = (signal.SIGTERM, signal.SIGINT, signal.SIGQUIT)
 SIGNALS: Final = (*STOP_SIGNALS, signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2)
-"""What terminals, init systems and support tools send, often to all processes of a daemon, and only the executive acts on."""
+"""Signals that only the executive handles. Terminals, init systems and tools often send them to all of a daemon's processes."""
 
 
 def check(result: int) -> None:
-    """Raise OSError for a function of the C library that has returned an error, not 0."""
+    """Raise OSError from errno if a C library function has returned a non-zero result."""
     if result != 0:
         number = ctypes.get_errno()
         raise OSError(number, os.strerror(number))
@@ -55,25 +55,25 @@ def set_title(role: str, name: str = "") -> None:
 
 
 def die_with_parent(parent: int) -> None:
-    """Let the kernel kill this process when process ``parent``, which forked it, ends; end at once if it has already."""
+    """Have the kernel kill this process when its parent exits. Exit immediately if ``parent`` is already gone."""
     check(_libc.prctl(_PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0))
     if os.getppid() != parent:
         os._exit(0)
 
 
 def outlive_parent() -> None:
-    """Undo ``die_with_parent``. If this process is stopped, the parent's death continues it so that it can clean up."""
+    """Undo ``die_with_parent``. The parent's death sends SIGCONT instead, so that even a stopped process can clean up."""
     check(_libc.prctl(_PR_SET_PDEATHSIG, signal.SIGCONT, 0, 0, 0))
 
 
 def ignore_stop_signals() -> None:
-    """Leave SIGNALS to the executive."""
+    """Ignore SIGNALS, which only the executive handles."""
     for number in SIGNALS:
         signal.signal(number, signal.SIG_IGN)
 
 
 def set_realtime(pid: int, below_maximum: int) -> None:
-    """Schedule a process round-robin, so many steps below the highest real-time priority. Raises OSError (PermissionError).
+    """Set SCHED_RR for a process, ``below_maximum`` levels below the highest priority. Raises OSError.
 
     Its children do not inherit the priority.
     """
@@ -82,7 +82,7 @@ def set_realtime(pid: int, below_maximum: int) -> None:
 
 
 def move_to_root_cgroup() -> None:
-    """Leave this process's control group: some kernels allow real time in the root group only. Raises OSError.
+    """Move to the root cgroup, the only one in which some kernels allow real-time scheduling. Raises OSError.
 
     Source: docs/protocol/configuration.md §19.6.
     """
@@ -92,7 +92,7 @@ def move_to_root_cgroup() -> None:
 
 
 def ran(pid: int) -> float | None:
-    """The processor time (seconds) that a process has had, if it is ready to run; None where it sleeps, is stopped or is gone."""
+    """Return the CPU seconds used by a runnable process, or None if it is sleeping, stopped or gone."""
     try:
         with open(f"/proc/{pid}/stat", "rb") as file:
             state, *numbers = file.read().rpartition(b") ")[2].split()
@@ -102,9 +102,9 @@ def ran(pid: int) -> float | None:
 
 
 def keep_heap() -> None:
-    """Let the C library keep the memory that large messages come and go in; processes forked later do the same.
+    """Make the C library retain the heap memory used for large messages. Processes forked later inherit the setting.
 
-    It would else return each block of 128 KiB and more to the kernel, and take a page fault for every 4 KiB of the next one.
+    By default it returns every block of 128 KiB or more to the kernel, and the next one incurs a page fault per 4 KiB.
     """
     if not hasattr(_libc, "mallopt"):  # musl
         return
@@ -113,18 +113,18 @@ def keep_heap() -> None:
 
 
 def lock_memory() -> None:
-    """Keep all memory of this process out of swap, from its first use on. Raises OSError (PermissionError).
+    """Lock this process's pages in memory as they are first touched. Raises OSError.
 
-    On first use: an engine's shared memory would otherwise be resident as a whole, though little of it is ever touched.
+    Locking them up front would make all of each engine link resident, although little of it is ever used.
     """
     check(_libc.mlockall(_MCL_CURRENT | _MCL_FUTURE | _MCL_ONFAULT))
 
 
 def raise_descriptor_limit(wanted: int) -> None:
-    """Allow this process and its children so many descriptors, or as many as its hard limit lets it have."""
+    """Raise the descriptor limit of this process and its children to ``wanted``, or as far as the hard limit allows."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if soft != resource.RLIM_INFINITY and soft < wanted:
         try:
             resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard if hard == resource.RLIM_INFINITY else max(wanted, hard)))
-        except (OSError, ValueError):  # An ordinary user, or a container: what is there must do.
+        except (OSError, ValueError):  # Not permitted to raise the hard limit.
             resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))

@@ -1,4 +1,4 @@
-"""Why a node does not start."""
+"""The exception for a failed startup."""
 
 from __future__ import annotations
 

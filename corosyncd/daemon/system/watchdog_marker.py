@@ -1,7 +1,7 @@
-"""A file that has content while the watchdog is armed.
+"""A marker file that is non-empty while the watchdog is armed.
 
-Opening the device restarts its timer, so a daemon that is restarted after a failure would cancel the reset. If it finds this
-file filled, it waits for the reset instead. The confined engine may write the file, but not create or remove it.
+Opening the device restarts its timer, so a daemon restarted after a failure would cancel the reset. If it finds the marker
+non-empty, it waits for the reset instead. The confined engine may write the file, but not create or remove it.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ class WatchdogMarker:
 
     def write(self, timeout_seconds: int) -> None:
         """Record that the watchdog is armed. Raises OSError."""
-        content = f"{timeout_seconds:10} {_BOOT_ID.read_text()}"  # Of one length, so a single write replaces it.
+        content = f"{timeout_seconds:10} {_BOOT_ID.read_text()}"  # Fixed length, so that one write replaces it.
         with open(os.open(self.path, os.O_WRONLY | os.O_CREAT, 0o644), "w") as file:
             file.write(content)
 
