@@ -1,1 +1,1 @@
-"""Log lines in the upstream format or JSON, written by a process of their own."""
+"""Logging in upstream's format or as JSON, written by a separate process."""

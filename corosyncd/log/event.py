@@ -10,7 +10,7 @@ from typing import Any, Final, NamedTuple
 
 MAXIMUM_FIELDS: Final = 32
 MAXIMUM_FIELD_LENGTH: Final = 512
-"""Characters of a string field, or items of a list."""
+"""Maximum characters in a string field, or items in a list field."""
 MAXIMUM_NAME_LENGTH: Final = 64
 RESERVED: Final = frozenset(
     {"event", "time", "subsystem", "dropped"}

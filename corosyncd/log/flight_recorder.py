@@ -1,6 +1,6 @@
-"""The flight recorder: the last notable records, synced to disk, so that they survive a host that is reset or fenced.
+"""The flight recorder: recent notable log records, synced to disk so that they survive a reset or fencing.
 
-Two small files take turns. A thread of its own writes them: a disk that hangs holds up neither the log nor the ring.
+Two small files are used alternately. A separate thread writes them, so a hung disk delays neither the log nor the ring.
 """
 
 from __future__ import annotations
@@ -18,21 +18,21 @@ from corosyncd.log.levels import WORDS
 from corosyncd.log.records import Record
 
 FILES: Final = ("fdata-events-0.jsonl", "fdata-events-1.jsonl")
-"""In the state directory. Support tools collect what has fdata in its name there."""
+"""The file names in the state directory. Support tools collect files there whose names contain "fdata"."""
 FILE_LIMIT: Final = 512 * 1024
-"""Bytes of a file, beyond which the other one is emptied and used."""
+"""The file size in bytes beyond which recording switches to the other file, truncating it."""
 QUEUE_LIMIT: Final = 1000
 """Records that may wait for the disk; more are dropped and counted."""
 CLOSE_SECONDS: Final = 1.0
-"""How long the end of the log process waits for the disk."""
+"""Seconds that the log process waits for the disk when it exits."""
 _BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 
 
 class FlightRecorder:
-    """Records go in, lines of JSON come out on the disk."""
+    """Writes log records to disk as JSON lines."""
 
     def __init__(self, folder: str) -> None:
-        """``folder`` is the state directory; files are made with the first record."""
+        """``folder`` is the state directory. The files are created when the first record is written."""
         self._folder = Path(folder)
         self._queue: queue.Queue[Record | None] = queue.Queue(QUEUE_LIMIT)
         self._lost = 0
@@ -43,7 +43,7 @@ class FlightRecorder:
         self._thread.start()
 
     def take(self, record: Record) -> None:
-        """Record it soon; never waits. After a loss the next record says how many there were."""
+        """Queue a record without blocking. If any are dropped, the next record carries their count."""
         if self._lost:
             record = record._replace(dropped=record.dropped + self._lost)
         try:
@@ -53,7 +53,7 @@ class FlightRecorder:
             self._lost += 1
 
     def close(self) -> None:
-        """Write what waits, within ``CLOSE_SECONDS``."""
+        """Write the queued records, waiting up to ``CLOSE_SECONDS``."""
         try:
             self._queue.put(None, timeout=CLOSE_SECONDS)
         except queue.Full:
@@ -96,7 +96,7 @@ class FlightRecorder:
 
 
 def newest(folder: Path) -> int:
-    """Which of the two files was written last."""
+    """Return the index of the more recently written file."""
     times = [path.stat().st_mtime if path.exists() else 0.0 for path in (folder / name for name in FILES)]
     return 1 if times[1] > times[0] else 0
 

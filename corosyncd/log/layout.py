@@ -1,4 +1,4 @@
-"""How a record becomes lines: the upstream layouts, byte for byte, and JSON.
+"""Formats records as lines, in upstream's exact layouts or as JSON.
 
 Source: docs/protocol/configuration.md §18.1.
 """
@@ -21,15 +21,15 @@ PROGRAM = "corosync"
 PRIORITY_WIDTH = 7
 SUBSYSTEM_WIDTH = 6
 MAXIMUM_LINE = 512
-"""Bytes of a message in the upstream layouts."""
+"""Maximum bytes of message text per line in the upstream layouts."""
 MAXIMUM_LINES = 200
-"""Of one record: a text with line ends becomes as many lines, each with its head."""
+"""Maximum lines per record. Each line of a multi-line text gets its own prefix."""
 
 _MONTHS = ("Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec")
 
 
 class Target(Enum):
-    """Where lines go; each has a layout of its own."""
+    """A log destination. Each has its own layout."""
 
     STDERR = "stderr"
     FILE = "file"
@@ -40,7 +40,7 @@ Render = Callable[[Record, Target], list[str]]
 
 
 def timestamp(seconds: float, style: str) -> str:
-    """``Nov 22 10:56:24``, with ``.mmm`` where the style is hires; local time, English months."""
+    """Format local time as ``Nov 22 10:56:24``, with English month names, and milliseconds if the style is hires."""
     local = time.localtime(seconds)
     clock = f"{local.tm_hour:02}:{local.tm_min:02}:{local.tm_sec:02}"
     stamp = f"{_MONTHS[local.tm_mon - 1]} {local.tm_mday:02} {clock}"
@@ -48,13 +48,13 @@ def timestamp(seconds: float, style: str) -> str:
 
 
 def syslog_timestamp(seconds: float) -> str:
-    """As syslog(3) writes it into its datagrams: the day padded with a blank."""
+    """Format a timestamp as syslog(3) does, with a space-padded day."""
     local = time.localtime(seconds)
     return f"{_MONTHS[local.tm_mon - 1]} {local.tm_mday:2} {local.tm_hour:02}:{local.tm_min:02}:{local.tm_sec:02}"
 
 
 def upstream_renderer(settings: Settings, host: str) -> Render:
-    """The upstream layouts; ``host`` is the kernel's host name."""
+    """Return a renderer for the upstream layouts. ``host`` is the kernel's host name."""
 
     def head(record: Record, target: Target) -> str:
         word = f"{WORDS[record.priority]:<{PRIORITY_WIDTH}}"
@@ -64,7 +64,7 @@ def upstream_renderer(settings: Settings, host: str) -> Render:
             return f"{PROGRAM}[{record.pid}]: {'  ' if stamped else ' '}{subsystem}{_where(record.where, settings)}"
         stamp = timestamp(record.seconds, settings.timestamp) + " " if stamped else ""
         if target is Target.FILE:
-            # Upstream has no blank between the program and the priority where timestamps are off.
+            # With timestamps off, upstream omits the space between the program name and the priority.
             stamp += f"[{record.pid}] {host} {PROGRAM}{' ' if stamped else ''}"
         return f"{stamp}{word} {subsystem}{_where(record.where, settings)}"
 
@@ -76,7 +76,7 @@ def upstream_renderer(settings: Settings, host: str) -> Render:
 
 
 def json_renderer(host: str) -> Render:
-    """One JSON object a record, on one line; on syslog behind the usual head."""
+    """Return a renderer that emits one line of JSON per record, after the usual prefix for syslog."""
 
     def render(record: Record, target: Target) -> list[str]:
         event: dict[str, object] = {"dropped": record.dropped} if record.dropped else {}
@@ -98,7 +98,7 @@ def json_renderer(host: str) -> Render:
 
 
 def renderer(settings: Settings) -> Render:
-    """The renderer that the settings ask for, for this host."""
+    """Return the renderer that the settings select."""
     host = os.uname().nodename
     return json_renderer(host) if settings.format == "json" else upstream_renderer(settings, host)
 
@@ -114,6 +114,6 @@ def _where(where: Where | None, settings: Settings) -> str:
 
 
 def _cut(line: str) -> str:
-    """At most MAXIMUM_LINE bytes, no character split."""
+    """Truncate a line to MAXIMUM_LINE bytes without splitting a character."""
     data = line.encode("utf-8", "surrogateescape")
     return line if len(data) <= MAXIMUM_LINE else data[:MAXIMUM_LINE].decode("utf-8", "ignore")

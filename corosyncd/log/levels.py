@@ -10,7 +10,7 @@ from typing import Final
 
 
 class Priority(IntEnum):
-    """Lower is graver. The first eight are syslog's; TRACE is one below DEBUG."""
+    """Log priorities, most severe first. The first eight are syslog's, and TRACE is more verbose than DEBUG."""
 
     EMERG = 0
     ALERT = 1
@@ -24,7 +24,7 @@ class Priority(IntEnum):
 
 
 WORDS: Final = tuple(priority.name.lower() for priority in Priority)
-"""The word of each priority, by its number."""
+"""The name of each priority, indexed by its number."""
 BY_WORD: Final[dict[str, int]] = {word: number for number, word in enumerate(WORDS)} | {"err": Priority.ERROR}
 
 _FACILITY_NAMES = ("kern", "user", "mail", "daemon", "auth", "syslog", "lpr", "news", "uucp", "cron", "authpriv", "ftp")
@@ -34,5 +34,5 @@ FACILITIES: Final[dict[str, int]] = {name: number for number, name in enumerate(
 
 
 def syslog_level(priority: int) -> int:
-    """The level that syslog is told: debug goes as info and trace as debug, since many syslogs drop debug."""
+    """Return the level to send to syslog. Debug is sent as info and trace as debug, since many syslog daemons drop debug."""
     return priority if priority < Priority.DEBUG else priority - 1

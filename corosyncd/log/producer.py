@@ -1,6 +1,6 @@
-"""The producing side: hands records to the log process over a socket and never waits for it.
+"""The producer side of logging, which sends records to the log process without ever blocking.
 
-A record that the socket has no room for is dropped and counted; the count is logged as soon as there is room again.
+A record that does not fit in the socket buffer is dropped and counted. The count is logged as soon as there is room.
 """
 
 from __future__ import annotations
@@ -18,10 +18,10 @@ from corosyncd.log.settings import ALWAYS_RECORDED, Settings
 
 
 class Channel:
-    """A process's way to the log process: filters, stamps and sends."""
+    """A connection to the log process, which filters, timestamps and sends events."""
 
     def __init__(self, sock: socket.socket, settings: Settings, clock: Callable[[], float] = time.time) -> None:
-        """Takes the socket over (SOCK_SEQPACKET or SOCK_DGRAM) and tells the log process the settings."""
+        """Take ownership of the socket (SOCK_SEQPACKET or SOCK_DGRAM), and send the settings to the log process."""
         sock.setblocking(False)
         self._socket = sock
         self._clock = clock
@@ -29,16 +29,16 @@ class Channel:
         self._thresholds: dict[str, int] = {}
         self.logger = make_logger(self._emit, enabled=self.enabled)
         self.dropped = 0
-        """Records lost since the last one that told of it."""
+        """The number of dropped records not yet reported."""
         self.apply(settings)
 
     def reconnect(self, sock: socket.socket) -> None:
-        """Go on with the socket of the next log process."""
+        """Switch to the socket of a new log process."""
         self._socket = sock
         self.apply(self.settings)
 
     def apply(self, settings: Settings) -> None:
-        """Log by these settings from now on, here and in the log process."""
+        """Apply new settings, both here and in the log process."""
         self.settings = settings
         self._thresholds = {name: settings.threshold(name) for name in (*settings.subsystems, *ALWAYS_RECORDED.values())}
         self._base = settings.threshold("")
@@ -47,7 +47,7 @@ class Channel:
         self.flush()
 
     def flush(self) -> bool:
-        """Send what had no room: the newest settings, the count of lost records. True where nothing waits any more."""
+        """Send any pending settings and the count of dropped records. Return True if nothing remains pending."""
         self._settings_sent = self._settings_sent or self._send(self.settings)
         if not self._settings_sent:
             return False

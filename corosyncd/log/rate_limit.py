@@ -1,25 +1,25 @@
-"""Keeps a repeated warning from filling the log: some at once, then a few now and then, with the number left out."""
+"""Rate-limits repeated warnings: allows a burst per interval, and counts those that are suppressed."""
 
 from __future__ import annotations
 
 from collections import OrderedDict
 
 MAXIMUM_SUBJECTS = 256
-"""Different warnings remembered; the one longest unused is forgotten first."""
+"""Maximum number of subjects tracked. The least recently used is evicted first."""
 
 
 class RateLimit:
-    """``burst`` lines of one subject within ``interval`` seconds, then none until the interval is over. Reads no clock."""
+    """Allows ``burst`` lines per subject in each ``interval`` of seconds. The caller supplies the time."""
 
     def __init__(self, burst: int = 5, interval: float = 10.0) -> None:
         """The interval of a subject begins with its first line."""
         self._burst = burst
         self._interval = interval
-        # subject -> [start of the interval, lines in it, lines left out]
+        # subject -> [start of the interval, lines logged, lines suppressed]
         self._subjects: OrderedDict[str, list[float]] = OrderedDict()
 
     def admit(self, subject: str, now: float) -> int | None:
-        """Whether a line may be logged: None for no, else how many lines of this subject were left out before it."""
+        """Return None to suppress a line, otherwise the number of suppressed lines of this subject to report with it."""
         state = self._subjects.get(subject)
         if state is None:
             if len(self._subjects) >= MAXIMUM_SUBJECTS:

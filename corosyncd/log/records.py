@@ -1,4 +1,4 @@
-"""What travels to the log process: one datagram a record, msgpack, built by the daemon's own processes."""
+"""The datagrams that the daemon's processes send to the log process, each with one msgpack-encoded record."""
 
 from __future__ import annotations
 
@@ -14,16 +14,16 @@ from corosyncd.log.settings import Settings
 from corosyncd.log.text import one_line
 
 MAXIMUM_TEXT = 16 * 1024
-"""Characters of a record, a traceback included; longer ones are cut."""
+"""Maximum characters of a record's text, including any traceback. Longer texts are truncated."""
 MAXIMUM_DATAGRAM = 256 * 1024
 LATEST_SECONDS = 253_402_300_799
-"""The end of the year 9999: later ones have no date."""
+"""The end of the year 9999, the latest time that can be formatted as a date."""
 
 _RECORD, _SETTINGS = 0, 1
 
 
 class Record(NamedTuple):
-    """One thing to log; ``seconds`` since the epoch."""
+    """A log record. ``seconds`` is the time since the epoch."""
 
     pid: int
     seconds: float
@@ -32,7 +32,7 @@ class Record(NamedTuple):
     text: str
     where: Where | None = None
     dropped: int = 0
-    """How many records were lost before this one, which says so; a field of its own in the JSON format."""
+    """The number of records lost before this one. The JSON format shows it as a separate field."""
     event: str = ""
     fields: Fields = NO_FIELDS
 
@@ -45,7 +45,7 @@ Message = Record | Settings
 
 
 def pack(message: Message) -> bytes:
-    """A datagram; too long texts are cut."""
+    """Encode a message as a datagram, truncating overlong texts."""
     if isinstance(message, Record):
         text, event = message.text[:MAXIMUM_TEXT], message.event[:MAXIMUM_NAME_LENGTH]
         content: list[Any] = [_RECORD, message._replace(text=text, event=event, fields=serializable(message.fields))]
@@ -64,7 +64,7 @@ def parse_where(where: Any) -> Where | None:
 
 
 def parse(datagram: bytes) -> Message:
-    """What a datagram holds. Raises ValueError for anything else."""
+    """Decode a datagram. Raises ValueError if it is malformed."""
     try:
         kind, body = unpackb(datagram, unicode_errors="surrogateescape")
         if kind == _SETTINGS:

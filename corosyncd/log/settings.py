@@ -1,4 +1,4 @@
-"""What is logged where: the ``logging`` keys of the map as one value that travels between processes.
+"""The ``logging`` keys of the map, parsed into one value that can be passed between processes.
 
 Source: corosync.conf(5) "logging", docs/protocol/configuration.md §7 and §18.3.
 """
@@ -17,30 +17,30 @@ from corosyncd.log.levels import BY_WORD, FACILITIES, Priority
 PREFIX = "logging."
 SUBSYSTEM_PREFIX = "logger_subsys."
 MAXIMUM_SUBSYSTEMS = 32
-"""With settings of their own; as in upstream."""
+"""Maximum number of subsystems with their own settings, the same as upstream."""
 ALWAYS_RECORDED = {"link_up": "KNET"}
 """Events at level info, with their subsystems, that the flight recorder keeps because they end a recorded fault."""
 
 
 @dataclass(frozen=True, slots=True)
 class SubsystemSettings:
-    """What one subsystem's lines must have to be written, and where; priorities are the least grave that pass."""
+    """The log destinations and thresholds of one subsystem. Each priority is the least severe that is written."""
 
     to_logfile: bool = False
     logfile: str = ""
     syslog_facility: int = FACILITIES["daemon"]
     syslog_priority: int = Priority.INFO
     logfile_priority: int = Priority.INFO
-    """Governs stderr too."""
+    """Also applies to stderr."""
     debug: int = 0
-    """0, or Priority.DEBUG or TRACE: lets these through everywhere, whatever the priorities say."""
+    """0, Priority.DEBUG or Priority.TRACE. Enables that level on all targets, overriding their priorities."""
 
     def syslog_threshold(self) -> int:
-        """The least grave priority that goes to syslog."""
+        """Return the least severe priority that is sent to syslog."""
         return max(self.syslog_priority, self.debug)
 
     def file_threshold(self) -> int:
-        """The least grave priority that goes to the log file and to stderr."""
+        """Return the least severe priority that is written to the log file and stderr."""
         return max(self.logfile_priority, self.debug)
 
 
@@ -59,12 +59,12 @@ class Settings:
     blackbox: bool = True
     """Whether the flight recorder runs."""
     state_directory: str = ""
-    """Where it writes; without one it does not run."""
+    """The flight recorder's directory. If empty, the recorder is disabled."""
     base: SubsystemSettings = SubsystemSettings()
     subsystems: Mapping[str, SubsystemSettings] = field(default_factory=dict)
 
     def of(self, subsystem: str) -> SubsystemSettings:
-        """The settings of a subsystem: its own, or those of all."""
+        """Return a subsystem's own settings, or the defaults if it has none."""
         return self.subsystems.get(subsystem, self.base)
 
     @property
@@ -74,11 +74,11 @@ class Settings:
 
     @property
     def recorded(self) -> int:
-        """The least grave priority that the flight recorder takes; -1 where it does not run."""
+        """The least severe priority that the flight recorder keeps, or -1 if it is disabled."""
         return Priority.NOTICE if self.blackbox and self.state_directory else -1
 
     def threshold(self, subsystem: str) -> int:
-        """The least grave priority that any target takes from a subsystem; -1 where none takes any."""
+        """Return the least severe priority that any target accepts from a subsystem, or -1 if none accepts any."""
         own = self.of(subsystem)
         to_file = own.file_threshold() if self.to_stderr or (own.to_logfile and own.logfile) else -1
         recorded = Priority.INFO if self.recorded >= 0 and subsystem in ALWAYS_RECORDED.values() else self.recorded
@@ -86,18 +86,18 @@ class Settings:
 
     @classmethod
     def from_document(cls, document: Mapping[str, Any]) -> Settings:
-        """What ``asdict`` made of them. Raises TypeError or KeyError for anything else."""
+        """Rebuild the settings from the output of ``asdict``. Raises TypeError or KeyError if it is malformed."""
         subsystems = {name: SubsystemSettings(**own) for name, own in document["subsystems"].items()}
         return cls(**{**document, "base": SubsystemSettings(**document["base"]), "subsystems": subsystems})
 
 
-# How the text of a key is read. KeyError means that it is none of the allowed words.
+# Parsers for the keys' values. They raise KeyError for a value that is not allowed.
 _SWITCH = {"yes": True, "on": True, "no": False, "off": False}.__getitem__
 _ON_OFF = {"on": True, "off": False}.__getitem__
 _PRIORITY: Callable[[str], Any] = lambda word: BY_WORD[word.lower()]  # noqa: E731 - one of a row of parsers
 _DEBUG = {"off": 0, "on": int(Priority.DEBUG), "trace": int(Priority.TRACE)}.__getitem__
 
-# Key -> field, and how its text is read.
+# Key -> (field, parser).
 _COMMON: dict[str, tuple[str, Callable[[str], Any]]] = {
     "to_file": ("to_logfile", _SWITCH),
     "to_logfile": ("to_logfile", _SWITCH),
@@ -122,10 +122,10 @@ _GLOBAL: dict[str, tuple[str, Callable[[str], Any]]] = {
 def from_keys(
     items: Iterable[tuple[str, Value]], log_directory: str = "", state_directory: str = ""
 ) -> tuple[Settings, list[str]]:
-    """Settings from the map's keys below ``logging.`` (others are ignored), and a sentence for each value that is none.
+    """Return the settings from the map's ``logging.`` keys, and a warning for each invalid value.
 
-    A bad value leaves its setting as if it were absent, so that a client's slip cannot silence the log. A relative logfile is
-    taken from ``log_directory``, or from the working directory. The flight recorder writes to ``state_directory``.
+    An invalid value is treated as absent, so that a client's mistake cannot silence the log. A relative logfile is resolved
+    against ``log_directory`` or the working directory. The flight recorder writes to ``state_directory``.
     """
     complaints: list[str] = []
     top: dict[str, Any] = {"state_directory": state_directory}
@@ -161,7 +161,7 @@ def from_keys(
 def without_foreign_files(
     items: Sequence[tuple[str, Value]], configured: Sequence[tuple[str, Value]], log_directory: str
 ) -> tuple[list[tuple[str, Value]], list[str]]:
-    """Return the keys with each log file outside ``log_directory`` as ``configured``, and a sentence for each that differed.
+    """Reset log file paths outside ``log_directory`` to their ``configured`` values. Return the keys and warnings.
 
     Engines can change the map, and must not make the log process append to a file of their choice.
     """
@@ -179,7 +179,7 @@ def without_foreign_files(
 
 
 def _absolute(settings: SubsystemSettings, directory: str) -> SubsystemSettings:
-    """The daemon changes its working directory later, so the path is settled now."""
+    """Make the log file's path absolute now, because the daemon changes its working directory later."""
     if not settings.logfile:
         return settings
     return replace(settings, logfile=os.path.abspath(os.path.join(directory, settings.logfile)))

@@ -1,6 +1,6 @@
-"""The log process: reads records from the daemon and writes them to stderr, files and syslog until the daemon is gone.
+"""The log process, which writes the daemon's records to stderr, files and syslog until the daemon exits.
 
-It is a process of its own so that a slow disk or syslog never holds up the ring.
+It is a separate process so that a slow disk or syslog never stalls the ring.
 """
 
 from __future__ import annotations
@@ -25,12 +25,12 @@ OWN_SUBSYSTEM = "MAIN"
 
 
 class Sink:
-    """Applies settings, filters, and hands lines to the targets. Reads no socket itself."""
+    """Filters records according to the settings, and writes them to the targets."""
 
     def __init__(
         self, settings: Settings, write_stderr: Callable[[list[str]], object], syslog: Syslog, journal: bool = False
     ) -> None:
-        """Files are opened as the settings name them. ``journal``: stderr leads to systemd's journal, as syslog does."""
+        """``journal`` means that stderr, like syslog, is connected to systemd's journal."""
         self._journal = journal
         self._write_stderr = write_stderr
         self._syslog = syslog
@@ -40,7 +40,7 @@ class Sink:
         self.apply(settings)
 
     def apply(self, settings: Settings) -> None:
-        """Write by these settings from now on; files that no setting names any more are closed."""
+        """Apply new settings, opening the log files that they name and closing the others."""
         self._settings = settings
         self._render = renderer(settings)
         if (settings.recorded >= 0) != (self._recorder is not None):
@@ -55,7 +55,7 @@ class Sink:
             self._open(self._files[path])
 
     def take(self, datagram: bytes) -> None:
-        """Work off one datagram; one that holds no record is ignored."""
+        """Handle one datagram. A malformed one is ignored."""
         try:
             message = parse(datagram)
         except ValueError:
@@ -66,7 +66,7 @@ class Sink:
             self.apply(message)
 
     def write(self, record: Record) -> None:
-        """One record to every target that takes it."""
+        """Write a record to every target that accepts it."""
         settings = self._settings
         own = settings.of(record.subsystem)
         if record.where is None and (settings.fileline or settings.function_name):
@@ -92,7 +92,7 @@ class Sink:
                 self.write(Record(os.getpid(), time.time(), OWN_SUBSYSTEM, Priority.ERROR, one_line(failure)))
 
     def close(self) -> None:
-        """Close what is open."""
+        """Close all targets."""
         if self._recorder is not None:
             self._recorder.close()
         for file in self._files.values():
@@ -106,7 +106,7 @@ class Sink:
 
 
 def _stderr_is_journal() -> bool:
-    """Source: systemd.exec(5), JOURNAL_STREAM."""
+    """Return whether stderr is connected to the journal. Source: systemd.exec(5), JOURNAL_STREAM."""
     try:
         status = os.fstat(STDERR)
     except OSError:
@@ -115,7 +115,7 @@ def _stderr_is_journal() -> bool:
 
 
 def main(descriptor: int) -> None:
-    """Serve the socket until its other end is closed and everything is written. The first message brings the settings."""
+    """Write records until the socket's peer closes it. The first message contains the settings."""
     sink = Sink(Settings(), partial(write_lines, STDERR), Syslog(), _stderr_is_journal())
     with socket.socket(fileno=descriptor) as sock:
         sock.setblocking(True)
@@ -127,4 +127,4 @@ def main(descriptor: int) -> None:
             if not datagram:
                 break
             sink.take(datagram)
-        sink.close()  # Before the socket, whose end lets the next log process start.
+        sink.close()  # First, because closing the socket starts the next log process.

@@ -1,6 +1,6 @@
-"""Where lines end: stderr, log files, syslog. Writing may block here and nowhere else.
+"""The log targets: stderr, log files and syslog. These are the only logging writes that may block.
 
-A target never raises for a full disk or a dead syslog. A file that could not take lines says how many, at its next success.
+A full disk or a dead syslog never raises an exception. A log file reports its lost lines on the next successful write.
 """
 
 from __future__ import annotations
@@ -18,16 +18,16 @@ SYSLOG_TIMEOUT: Final = 1.0
 
 
 class LogFile:
-    """A file that is appended to, and can be opened anew after a rotation. Others may not write to it, whatever the umask."""
+    """An append-only log file that can be reopened after rotation. Only its owner may write it, whatever the umask."""
 
     def __init__(self, path: str) -> None:
-        """Opened at the first line, or by ``reopen``."""
+        """The file is opened on the first write, or by ``reopen``."""
         self.path = path
         self._lost = 0
         self._descriptor = -1
 
     def reopen(self) -> str:
-        """Close and open; "" or why the file cannot be opened, in upstream's words."""
+        """Reopen the file. Return upstream's error message on failure, otherwise an empty string."""
         self.close()
         try:
             self._descriptor = os.open(self.path, os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_CLOEXEC | os.O_NOCTTY, 0o644)
@@ -36,7 +36,7 @@ class LogFile:
         return ""
 
     def write(self, lines: list[str]) -> None:
-        """Append lines; after losses the first line that fits again is preceded by their number."""
+        """Append lines, preceded by the number of lost lines if earlier writes have failed."""
         head = [f"{self._lost} lines were lost here: the file could not be written"] if self._lost else []
         if (self._descriptor >= 0 or not self.reopen()) and write_lines(self._descriptor, head + lines):
             self._lost = 0
@@ -51,15 +51,15 @@ class LogFile:
 
 
 class Syslog:
-    """The local syslog socket; connects when there is something to say, again after the syslog was restarted."""
+    """The local syslog socket. It connects on demand, and reconnects after the syslog daemon restarts."""
 
     def __init__(self, path: str = SYSLOG_SOCKET) -> None:
-        """``path`` of the socket."""
+        """``path`` is the path of the syslog socket."""
         self._path = path
         self._socket: socket.socket | None = None
 
     def write(self, lines: list[str], facility: int, priority: int, seconds: float) -> None:
-        """One datagram a line; ``facility`` and ``priority`` as numbers."""
+        """Send one datagram per line, with a numeric ``facility`` and ``priority``."""
         head = f"<{facility << 3 | syslog_level(priority)}>{syslog_timestamp(seconds)} "
         for line in lines:
             datagram = (head + line).encode("utf-8", "surrogateescape")
@@ -67,7 +67,7 @@ class Syslog:
                 self._send(datagram)
 
     def _send(self, datagram: bytes) -> bool:
-        """False where it is worth to try again, with a new connection."""
+        """Send a datagram. Return False if it is worth retrying on a new connection."""
         try:
             if self._socket is None:
                 self._socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
@@ -75,7 +75,7 @@ class Syslog:
                 self._socket.connect(self._path)
             self._socket.send(datagram)
         except TimeoutError:
-            pass  # It is there and stalls: trying the same line again would stall twice as long.
+            pass  # syslog is running but stalled, so a retry would double the delay.
         except OSError:
             self.close()
             return False
@@ -89,7 +89,7 @@ class Syslog:
 
 
 def write_lines(descriptor: int, lines: list[str]) -> bool:
-    """Write lines, all in one call where the system allows; False where it refuses."""
+    """Write lines, in one system call if possible. Return False on error."""
     view = memoryview("".join(f"{line}\n" for line in lines).encode("utf-8", "surrogateescape"))
     try:
         while view:
