@@ -10,13 +10,13 @@ from typing import Final
 from corosyncd.confinement.kernel import call
 
 _HEADER: Final = struct.pack("=Ii", 0x20080522, 0)
-"""Version 3, this thread."""
+"""The header for capget(2) and capset(2): version 3, the calling thread."""
 _SETS: Final = struct.Struct("=6I")
 """Effective, permitted and inheritable: the low halves, then the high halves."""
 
 
 class Capability(IntFlag):
-    """Those that some process of the daemon needs."""
+    """The capabilities that at least one daemon process needs."""
 
     CHOWN = 1 << 0
     DAC_OVERRIDE = 1 << 1
@@ -36,11 +36,11 @@ def _sets() -> tuple[int, ...]:
 
 
 def is_held(capability: Capability) -> bool:
-    """Whether it is in the effective set. Raises OSError."""
+    """Return whether a capability is in the effective set. Raises OSError."""
     return bool(_sets()[0] & capability)
 
 
 def keep_only(wanted: int) -> None:
-    """Drop all others. Under no_new_privs, not even root regains them by executing a program. Raises OSError."""
+    """Drop all capabilities except ``wanted``. Under no_new_privs, not even root regains them on exec. Raises OSError."""
     low = [each & wanted for each in _sets()[:3]]
     call("capset", ctypes.create_string_buffer(_HEADER), _SETS.pack(*low, 0, 0, 0))

@@ -8,13 +8,13 @@ from pathlib import Path
 
 
 def forbid() -> None:
-    """Also holds for the programs that this process executes.
+    """Disable core dumps for this process and for the programs that it executes.
 
-    PR_SET_DUMPABLE would not, and it would hide the process's entries in /proc from an unprivileged owner.
+    PR_SET_DUMPABLE would not survive exec, and would hide the process's /proc entries from an unprivileged owner.
     """
-    # A pipe to a crash handler ignores every limit except 1, and no file fits into it.
+    # A limit of 1 is the only one honoured for dumps piped to a crash handler, and is too small for any core file.
     with suppress(OSError, ValueError):
         resource.setrlimit(resource.RLIMIT_CORE, (1, resource.getrlimit(resource.RLIMIT_CORE)[1]))
-    # If a dump is written all the same, it contains no memory.
+    # If a dump is written anyway, it contains no memory.
     with suppress(OSError):
         Path("/proc/self/coredump_filter").write_bytes(b"0")

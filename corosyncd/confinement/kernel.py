@@ -1,4 +1,4 @@
-"""Calls into the kernel that Python has no function for."""
+"""Makes system calls that Python does not wrap."""
 
 from __future__ import annotations
 

@@ -22,15 +22,15 @@ _WRITE_FILE, _READ_FILE, _READ_DIR, _REMOVE_DIR, _REMOVE_FILE = (1 << bit for bi
 _MAKE_DIR, _MAKE_REG, _TRUNCATE = 1 << 7, 1 << 8, 1 << 14
 _OF_FILES: Final = _WRITE_FILE | _READ_FILE | _TRUNCATE
 _RIGHTS_BY_VERSION: Final = {1: 13, 2: 14, 3: 15}
-"""How many file system rights each version knows. Later ones concern ioctl(2), which is left to seccomp."""
+"""The number of file system rights in each ABI version. Later rights concern ioctl(2), which seccomp handles."""
 _SCOPES_SINCE: Final = 6
 _SCOPES: Final = 0b11
-"""No signals to other processes, and no connections to their abstract sockets."""
+"""Denies signals to other processes, and connections to their abstract sockets."""
 
 READ: Final = _READ_FILE | _READ_DIR
 WRITE: Final = _WRITE_FILE | _TRUNCATE
 MANAGE: Final = READ | WRITE | _MAKE_DIR | _MAKE_REG | _REMOVE_DIR | _REMOVE_FILE
-"""Everything but devices, links, pipes, sockets and execution."""
+"""All file operations except executing files and creating devices, links, pipes or sockets."""
 
 
 def restrict(rules: Iterable[tuple[str, int]]) -> None:
@@ -59,7 +59,7 @@ def _allow(ruleset: int, path: str, rights: int) -> None:
         if not stat.S_ISDIR(os.fstat(descriptor).st_mode):
             rights &= _OF_FILES
         elif not rights & _READ_DIR:
-            return  # A file was meant: the right to write it must not extend to a whole tree.
+            return  # The rule is for a file, and must not grant write access to a whole tree.
         call("syscall", _ADD_RULE, ruleset, _PATH_BENEATH, struct.pack("=Qi", rights, descriptor), 0)
     except OSError as error:
         if error.errno != errno.EBADFD:  # A pipe, such as /dev/stdout: it needs no rule.

@@ -1,4 +1,4 @@
-"""What a process may keep, and how it gives up the rest. A mechanism that is unavailable is reported, never fatal."""
+"""Defines and applies a process's confinement policy. An unavailable mechanism is reported, but is never fatal."""
 
 from __future__ import annotations
 
@@ -19,37 +19,37 @@ _LIBRARIES: Final = ("/lib", "/lib64", "/usr/lib", "/usr/lib64", "/usr/local/lib
 
 
 class Policy(NamedTuple):
-    """Plain values, because it travels to the fork server."""
+    """The rights that a process keeps. The fields are plain values, so that a policy can be sent to the fork server."""
 
     capabilities: int = 0
     sandbox: bool = True
-    """Whether files and system calls are restricted too, as the other fields say."""
+    """Whether file access and system calls are also restricted, according to the remaining fields."""
     calls: Sequence[str] = ()
     """Groups of ``syscalls.GROUPS``."""
     modules: Sequence[str] = ()
-    """It may import from the packages of these loaded modules, and from the search path. Without any, it reads no code."""
+    """Loaded modules whose packages stay importable, along with the search path. If empty, no code can be read."""
     secrets: Sequence[str] = ()
-    """Files that the right to read code must not expose."""
+    """Files that must stay unreadable although the process may read code."""
     readable: Sequence[str] = ()
     directories: Sequence[str] = ()
-    """In which it may create, change and remove files."""
+    """Directories in which the process may create, modify and remove files."""
     files: Sequence[str] = ()
-    """That it may write; created if missing."""
+    """Files that the process may write. They are created if missing."""
     devices: Sequence[str] = ()
 
 
 class Result(NamedTuple):
-    """What ``confine`` has achieved."""
+    """The mechanisms that ``confine`` did and did not activate."""
 
     active: Sequence[str]
     missing: dict[str, str]
-    """The reason, by mechanism."""
+    """The reason for each mechanism that could not be activated."""
 
 
 def _code_paths(secrets: Sequence[str], modules: Sequence[str]) -> list[str]:
-    """What a late import may read: libraries, the module search path, and the packages of these loaded modules.
+    """Return the paths that later imports may read: libraries, the module search path, and these modules' packages.
 
-    A directory that contains a secret is left out, as the working directory of ``python -m`` may.
+    Directories that contain a secret are omitted. The working directory of ``python -m`` may be one.
     """
     packages = [sys.modules.get(module.partition(".")[0]) for module in modules]
     paths = [*_LIBRARIES, f"{sys.base_prefix}/lib", *sys.path]
@@ -66,7 +66,7 @@ def _no_new_privs(_policy: Policy) -> None:
 
 def _landlock(policy: Policy) -> None:
     for path in policy.files:
-        with suppress(OSError, ValueError):  # Whoever opens it reports the error.
+        with suppress(OSError, ValueError):  # The error is reported when the file is opened.
             if not os.path.exists(path):
                 os.close(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o644))
     rights = (
@@ -84,13 +84,13 @@ _MECHANISMS: Final[dict[str, Callable[[Policy], None]]] = {
     "capabilities": lambda policy: capabilities.keep_only(policy.capabilities),
     "seccomp": lambda policy: seccomp.install(syscalls.permitted(policy.calls)),
 }
-"""In the order of use: each may forbid what the earlier ones need."""
+"""The mechanisms in the order applied, since each may forbid calls that the earlier ones need."""
 _OF_A_SANDBOX: Final = ("landlock", "seccomp")
 
 
 @cache
 def fatal_mechanisms() -> frozenset[str]:
-    """Those whose use an inherited seccomp filter punishes with death. Forks, so call it first before there is a thread."""
+    """Return the mechanisms that an inherited seccomp filter makes fatal. The first call forks, so it must precede threads."""
     with suppress(OSError):
         if call("prctl", _PR_GET_SECCOMP, 0, 0, 0, 0) and _is_fatal(list(_MECHANISMS)):
             return frozenset(name for name in _MECHANISMS if _is_fatal([name]))
@@ -109,7 +109,7 @@ def _is_fatal(names: list[str]) -> bool:
 
 
 def confine(policy: Policy) -> Result:
-    """Confine this process for good. It must have a single thread."""
+    """Confine this process irreversibly. It must be single-threaded."""
     wanted = [name for name in _MECHANISMS if policy.sandbox or name not in _OF_A_SANDBOX]
     missing = {name: "forbidden by an inherited seccomp filter" for name in wanted if name in fatal_mechanisms()}
     missing |= _apply(policy, [name for name in wanted if name not in missing])

@@ -18,7 +18,7 @@ _NUMBER, _ARCHITECTURE, _ARGUMENTS = 0, 4, 16
 _ALLOW: Final = 0x7FFF0000
 _FAIL: Final = 0x00050000
 _FIRST_RECENT_CALL: Final = 424
-"""From here on calls fail with ENOSYS, so that libraries fall back to older ones, as from clone3 to clone."""
+"""Denied calls from this number up fail with ENOSYS, so that libraries fall back to older ones (clone3 to clone)."""
 _SET_MODE_FILTER: Final = 1
 _FLAG_SPEC_ALLOW: Final = 4
 """Otherwise kernels before 5.16 would disable speculative store bypass, which slows the process down."""
@@ -26,7 +26,7 @@ _INSTRUCTION: Final = struct.Struct("=HBBI")
 
 
 class Condition(NamedTuple):
-    """The low 32 bits of an argument, masked, are one of the values."""
+    """Holds if the low 32 bits of an argument, after masking, equal one of the values."""
 
     argument: int
     values: tuple[int, ...]
@@ -38,7 +38,7 @@ Rule = tuple[str, tuple[Condition, ...]]
 
 
 def install(rules: Iterable[Rule]) -> None:
-    """Make every other call fail with an error. Needs no_new_privs. Raises OSError."""
+    """Install a filter under which all calls not matched by ``rules`` fail. Needs no_new_privs. Raises OSError."""
     machine = os.uname().machine if ctypes.sizeof(ctypes.c_void_p) == 8 else "32-bit systems"
     if machine not in ARCHITECTURES:
         raise OSError(errno.ENOTSUP, f"no filter for {machine}")

@@ -29,7 +29,7 @@ _OPEN_MODES: Final = (os.O_RDONLY, os.O_WRONLY, os.O_RDWR, os.O_WRONLY | os.O_TR
 """Landlock does not check access mode 3, nor O_TRUNC before Linux 6.2."""
 _OPEN_MASK: Final = 3 | os.O_TRUNC
 _FCNTL: Final = (fcntl.F_DUPFD, fcntl.F_DUPFD_CLOEXEC, fcntl.F_GETFD, fcntl.F_SETFD, fcntl.F_GETFL, fcntl.F_SETFL)
-"""Not F_SETOWN, which sends signals."""
+"""Excludes F_SETOWN, which can be used to send signals."""
 
 _BASE: Final = [
     # The most frequent first: before Linux 5.11 every call runs through the filter.
@@ -55,7 +55,7 @@ _BASE: Final = [
 ]
 
 GROUPS: Final[dict[str, list[Rule]]] = {
-    "clients": _any("accept accept4 fchmod fchown"),  # Not by path: Landlock would let those reach any file.
+    "clients": _any("accept accept4 fchmod fchown"),  # No chmod or chown by path, which Landlock does not restrict.
     "syslog": [_only("socket", _UNIX, Condition(1, (socket.SOCK_DGRAM,), _SOCKET_TYPE)), *_any("connect")],
     "sysv": _any("shmget shmat shmdt shmctl semget semop semtimedop semctl"),
     "watchdog": [_only("ioctl", Condition(1, (_WDIOC_SETTIMEOUT, _WDIOC_GETTIMEOUT))), *_any("reboot")],
@@ -63,6 +63,6 @@ GROUPS: Final[dict[str, list[Rule]]] = {
 
 
 def permitted(groups: Iterable[str]) -> list[Rule]:
-    """The rules for this process, which may also signal itself, as abort(3) does."""
+    """Return the rules for this process. They also allow it to signal itself, as abort(3) does."""
     own = [_only(name, Condition(0, (os.getpid(),))) for name in ("kill", "tkill", "tgkill")]
     return [*_BASE, *own, *(rule for group in groups for rule in GROUPS[group])]
