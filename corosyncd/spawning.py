@@ -21,17 +21,17 @@ NOT_EXECUTED: Final = 127
 STARVED_SECONDS: Final = 0.04
 _WATCH_SECONDS: Final = 0.01
 _CPUCLOCK_SCHED: Final = 2
-"""As in clock_getcpuclockid(3)."""
+"""The clock type in a process's CPU-time clock id, as built by clock_getcpuclockid(3)."""
 
 
 class Child:
     """A running program. Use it with ``async with``, which kills and reaps it."""
 
     def __init__(self, command: Sequence[str], environment: Mapping[str, str], outputs: Sequence[int]) -> None:
-        """``outputs`` become its descriptors from 1 on. Raises OSError."""
+        """Start ``command``, with ``outputs`` as its descriptors 1, 2 and so on. Raises OSError."""
         self._status: int | None = None
         self._started = time.monotonic()
-        mask = signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())  # The handlers are the parent's.
+        mask = signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())  # The child must not run the parent's handlers.
         try:
             self.pid = os.fork()
             if self.pid == 0:
@@ -46,9 +46,9 @@ class Child:
             raise
 
     async def wait(self, *, urgent: bool = False) -> int:
-        """Return the exit status, or minus the signal.
+        """Wait for the child to exit, and return its exit status or the negated signal number.
 
-        An ``urgent`` child that is starved gets the lowest real-time priority, if the caller runs in real time.
+        If the caller has real-time priority, an ``urgent`` child that is starved of CPU gets the lowest real-time priority.
         """
         loop, ended = asyncio.get_running_loop(), asyncio.Event()
         loop.add_reader(self._pidfd, ended.set)
@@ -85,7 +85,7 @@ class Child:
 
 
 def _execute(command: Sequence[str], environment: Mapping[str, str], outputs: Sequence[int]) -> None:
-    """In the child; never returns."""
+    """Set up the descriptors and execute the command in the forked child. Never returns."""
     try:
         for number, descriptor in enumerate((os.open(os.devnull, os.O_RDONLY), *outputs)):
             os.set_inheritable(os.dup2(descriptor, number), True)
