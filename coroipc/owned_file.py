@@ -19,7 +19,7 @@ def open_owned(path: str | bytes, uid: int) -> int:
         descriptor = os.open(path, flags)
     except OSError as error:
         if error.errno == errno.ELOOP:
-            raise NotOwned(errno.EACCES, "a link", path) from error
+            raise NotOwned(errno.EACCES, "is a symbolic link", path) from error
         raise
     found = os.fstat(descriptor)
     if not stat.S_ISREG(found.st_mode) or found.st_uid != uid:

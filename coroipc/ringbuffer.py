@@ -225,7 +225,7 @@ class RingBuffer:
         for piece in pieces:
             size += len(piece)
         if not 0 < size <= self.largest:
-            raise ValueError(f"a chunk of {size} bytes in a ring that takes 1 to {self.largest}")
+            raise ValueError(f"expected a chunk of 1 to {self.largest} bytes, got {size}")
         if size + FREE_MARGIN > self.free_bytes():
             return False
         words, start = self._words, self._write
@@ -259,10 +259,10 @@ class RingBuffer:
             size = len(chunk)
             if size + FREE_MARGIN > free:
                 if size > self.largest:
-                    raise ValueError(f"a chunk of {size} bytes in a ring that takes 1 to {self.largest}")
+                    raise ValueError(f"expected a chunk of 1 to {self.largest} bytes, got {size}")
                 break
             if size == 0:
-                raise ValueError("an empty chunk cannot be told from none")
+                raise ValueError("cannot write an empty chunk")
             length = 2 + ((size + 3) >> 2)
             if size != header_size:
                 header, header_size = _pack_chunk_header(size, COMMITTED), size
@@ -356,7 +356,7 @@ class RingBuffer:
         if chunks:
             # Decrement the semaphore before advancing the pointer: C writers rely on that order to compute free space.
             if self.semaphore.take(len(chunks)) != len(chunks):
-                raise RingCorrupt("tokens have vanished from the semaphore")
+                raise RingCorrupt("the semaphore was decremented by another process")
             self._advance_read(read)
         return chunks
 
@@ -443,7 +443,7 @@ def _map_file(path: str, uid: int, size: int | None) -> Mapping:
     try:
         actual = os.fstat(descriptor).st_size
         if actual < (size or PAGESIZE):
-            raise RingCorrupt(f"{path} has {actual} bytes only")
+            raise RingCorrupt(f"{path} is too short ({actual} bytes)")
         if actual > LARGEST_FILE:
             raise RingCorrupt(f"{path} has {actual} bytes, expected at most {LARGEST_FILE}")
         return Mapping(descriptor, size or actual)

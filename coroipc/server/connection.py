@@ -355,7 +355,7 @@ class Connection:
             self.close(self._end_reason)
         elif pending > self.max_message_size:
             # No budget can cover this request, so it would block the connection and its final drain forever.
-            self.close(f"a request of {pending} bytes")
+            self.close(f"its request is too long ({pending} bytes)")
         elif pending > budget:
             self._gated = True
         elif pending:
@@ -371,14 +371,14 @@ class Connection:
                 continue
             if len(request) < _HEADER_SIZE:
                 del requests[index:]
-                return f"a request of {len(request)} bytes"
+                return f"its request is too short ({len(request)} bytes)"
             header: tuple[int, int] = _unpack_header(request)
             identifier, size = header
             if 0 < size <= limit and identifier != DISCONNECT:
                 checked = request[:_HEADER_SIZE]
                 continue
             del requests[index:]
-            return "it has disconnected" if identifier == DISCONNECT else f"a request that claims {size} bytes"
+            return "it has disconnected" if identifier == DISCONNECT else f"its request has an invalid size field ({size})"
         return ""
 
 

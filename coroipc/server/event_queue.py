@@ -234,7 +234,7 @@ class EventQueue:
         size = 0
         for event in events:
             if not 0 < len(event) <= largest:
-                self._owner.close(f"an event of {len(event)} bytes cannot be sent through a ring that takes 1 to {largest}")
+                self._owner.close(f"expected an event of 1 to {largest} bytes, got {len(event)}")
                 return
             size += len(event)
         self._queue.extend(events)

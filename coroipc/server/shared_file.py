@@ -55,7 +55,7 @@ class SharedFile:
             found = os.fstat(descriptor)
             _remove(path, found)
             if not 0 < size <= min(found.st_size, SIZE_LIMIT):
-                raise InvalidParameter(f"{size} bytes of {path!r}, which has {found.st_size}; at most {SIZE_LIMIT} are taken")
+                raise InvalidParameter(f"invalid size {size} for {path!r}: it has {found.st_size} bytes, limit {SIZE_LIMIT}")
             if is_spare(descriptor):
                 raise NoResources("a shared file")
         except BaseException:
@@ -68,7 +68,9 @@ class SharedFile:
         self._check(offset, length)
         data = os.pread(self._descriptor, length, offset)
         if len(data) < length:
-            raise InvalidParameter(f"{length} bytes at {offset} of a shared file that was truncated to {offset + len(data)}")
+            raise InvalidParameter(
+                f"cannot read {length} bytes at {offset}: the shared file was truncated to {offset + len(data)}"
+            )
         return data
 
     def write(self, offset: int, data: bytes) -> None:
@@ -87,7 +89,7 @@ class SharedFile:
 
     def _check(self, offset: int, length: int) -> None:
         if not 0 <= offset <= offset + length <= self.size:
-            raise InvalidParameter(f"{length} bytes at {offset} of a shared file of {self.size}")
+            raise InvalidParameter(f"{length} bytes at offset {offset} exceed the shared file's size of {self.size}")
 
 
 def sweep(prefix: str = ZERO_COPY_PREFIX, directory: str = DEFAULT_DIRECTORY) -> list[str]:

@@ -138,7 +138,7 @@ class EngineHost:
     def serve(self, client: Client, message: bytes) -> bool:
         """Handle one request. Return False if it, and the client's later requests, must wait until ``Clients`` is resumed."""
         if len(message) < _REQUEST_SIZE:
-            self._clients.disconnect(client, f"a request of {len(message)} bytes")
+            self._clients.disconnect(client, f"its request is too short ({len(message)} bytes)")
             return True
         request: int = _unpack_request(message)[0]
         if request not in self.description.one_way and not self.may_answer():

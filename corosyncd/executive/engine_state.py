@@ -107,7 +107,7 @@ class EngineState:
     def describe(self, hello: Hello) -> None:
         """Store the description from an engine's HELLO. Raises ValueError if a number is out of range."""
         if not 0 <= hello.service_id <= 63 or not 0 <= hello.functions <= 64:
-            raise ValueError(f"service id {hello.service_id} (0 to 63) or {hello.functions} functions (0 to 64)")
+            raise ValueError(f"expected service id 0 to 63 and 0 to 64 functions, got {hello.service_id} and {hello.functions}")
         self.service_id = hello.service_id
         self.functions = hello.functions
         self.load_name = hello.load_name

@@ -311,7 +311,7 @@ class Executive:
         engine.describe(hello)
         other = self.router.services.setdefault(engine.service_id, engine)
         if other is not engine:
-            raise ValueError(f"engines {engine.name} and {other.name} both want service id {engine.service_id}")
+            raise ValueError(f"engines {engine.name} and {other.name} both use service id {engine.service_id}")
         engine.phase = Phase.GREETED
         self.keys.snapshot(engine)
 

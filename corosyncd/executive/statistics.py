@@ -124,7 +124,7 @@ class Connections:
     def changed(self, engine: EngineState, added: bool, values: Values) -> None:
         """Record that a connection was opened or closed. Raises ValueError if it has no keys."""
         if not values:
-            raise ValueError("a connection without keys")
+            raise ValueError("a connection was reported without keys")
         connection = next(iter(values)).rpartition(".")[0]
         known = self._open.setdefault(engine.name, {})
         if added:

@@ -36,7 +36,7 @@ pack: Final[Callable[[Any], bytes]] = Packer(unicode_errors="surrogateescape").p
 def _a(kind: Any) -> Reader:
     def read(value: Any) -> Any:
         if not isinstance(value, kind):
-            raise TypeError(f"{type(value).__name__} in the place of {kind}")
+            raise TypeError(f"expected {kind}, got {type(value).__name__}")
         return value
 
     return read
@@ -44,14 +44,14 @@ def _a(kind: Any) -> Reader:
 
 def _size(value: Any) -> int:
     if type(value) is not int or value < 0:
-        raise ValueError("a size is a number of bytes")
+        raise ValueError("expected a non-negative integer as a size")
     return value
 
 
 def _all(kind: type) -> Reader:
     def read(values: Any) -> tuple[Any, ...]:
         if type(values) is not list or not all(isinstance(value, kind) for value in values):
-            raise TypeError(f"no list of {kind}")
+            raise TypeError(f"expected a list of {kind}")
         return tuple(values)
 
     return read
@@ -59,7 +59,7 @@ def _all(kind: type) -> Reader:
 
 def _value(kind: Any, data: Any) -> Value:
     if type(kind) is not int or type(data) is not bytes:
-        raise TypeError("a value is a type's number and bytes")
+        raise TypeError("expected a value as a type number and bytes")
     return Value(kind, data)
 
 
@@ -135,7 +135,7 @@ class Codec:
                 raise ValueError(f"{kind.__name__} has {len(readers)} fields")
             return kind(*[read(entry[index + 1]) for index, read in enumerate(readers)])
         except (LookupError, TypeError, ValueError) as error:
-            raise ValueError(f"an entry of a frame is no message: {error!r}") from error
+            raise ValueError(f"a frame entry is not a valid message: {error!r}") from error
 
 
 TO_ENGINE: Final = Codec(ToEngine, Deliver)

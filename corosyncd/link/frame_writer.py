@@ -107,7 +107,7 @@ class FrameWriter:
         if size + HEAD_SIZE > largest:
             raise ValueError(f"a message of {length} bytes does not fit a frame of at most {largest}")
         if self._bytes + self._open_bytes + size > BACKLOG_LIMIT:
-            raise BacklogFull(f"{self.backlog_bytes} bytes wait for the other side of the link")
+            raise BacklogFull(f"{self.backlog_bytes} bytes are already queued on the engine link")
         if self._open_bytes + size > FRAME_BYTES or self._messages >= FRAME_MESSAGES:
             self.seal()
         self._pieces.append(_pack_entry(length, kind, source))

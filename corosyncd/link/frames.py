@@ -65,7 +65,7 @@ _multicast: Final = maker(Multicast)
 @lru_cache(maxsize=1)
 def _ring_id(head: bytes) -> RingId:
     if len(head) < HEAD_SIZE:
-        raise ValueError("a frame ends inside its head")
+        raise ValueError("truncated frame header")
     return RingId(*HEAD.unpack(head))
 
 
@@ -78,7 +78,7 @@ def decode(chunk: bytes, codec: Codec) -> Frame:
     while end < len(chunk):
         start = end + ENTRY_SIZE
         if start > len(chunk):
-            raise ValueError("a frame ends inside the head of an entry")
+            raise ValueError("truncated entry header in a frame")
         entry: tuple[int, int, int] = _unpack_entry(chunk, end)
         length, kind, source = entry
         end = start + length
@@ -127,7 +127,7 @@ class Joiner:
         size = len(chunk) - _PART_HEAD.size
         total = len(self._parts) + size + behind
         if mark != PART or (self.missing and size + behind != self.missing) or total > LARGEST_CODED_FRAME:
-            raise ValueError("a frame's parts do not fit each other")
+            raise ValueError("inconsistent frame parts")
         self._parts += memoryview(chunk)[_PART_HEAD.size :]
         self.missing = behind
         if behind:

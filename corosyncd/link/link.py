@@ -82,7 +82,7 @@ class LinkEnd:
         """
         size = segment_bytes(ring_bytes)
         if kind not in ("posix", "sysv") or ring_bytes % _PAGE or ring_bytes < SMALLEST_RING:
-            raise ValueError(f"no link of kind {kind!r} with rings of {ring_bytes} bytes")
+            raise ValueError(f"invalid engine link kind {kind!r} or ring size {ring_bytes}")
         segment: Segment = PosixSegment.create(purpose, size) if kind == "posix" else SystemVSegment.create(size)
         try:
             # A peer that exits with unread data causes a socket error, which uvloop reports only once. Unlike a stream socket, a

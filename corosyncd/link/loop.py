@@ -15,7 +15,7 @@ TURN_SECONDS: Final = 500e-6
 RETRY_SECONDS: Final = 1e-3
 """Delay before retrying a write to a full ring buffer. The writer is not notified when space becomes free."""
 FRAMES_AT_ONCE: Final = 4
-PEER_ENDED: Final = "the other side has ended"
+PEER_ENDED: Final = "the peer has exited"
 """The reason reported when the peer exits without a protocol violation."""
 
 

@@ -99,7 +99,7 @@ class PosixSegment:
                 if error.errno == errno.ENOSPC:
                     raise OSError(errno.ENOSPC, shortage(f"the link to engine {purpose}", size)) from error
                 raise
-        raise FileExistsError(errno.EEXIST, "no free name for the link's shared memory")
+        raise FileExistsError(errno.EEXIST, "no free name for the engine link's shared memory")
 
     @property
     def description(self) -> list[Any]:
@@ -134,7 +134,7 @@ class SystemVSegment:
             semaphores = SystemVSemaphore(None), SystemVSemaphore(None)
             memory.write(KEY_WORDS.pack(*(semaphore.key & 0xFFFFFFFF for semaphore in semaphores)))
             return cls(memory, semaphores)
-        raise FileExistsError(errno.EEXIST, "no free System V key for the link's shared memory")
+        raise FileExistsError(errno.EEXIST, "no free System V key for the engine link's shared memory")
 
     @classmethod
     def attach(cls, key: int) -> SystemVSegment:

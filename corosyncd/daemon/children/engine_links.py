@@ -104,7 +104,7 @@ class EngineLinks:
         try:
             end, description, doorbell = LinkEnd.create(name, self._settings["link_semaphores"], spec.ring_bytes)
         except OSError as error:
-            self._loop.call_soon(self._death, name, f"its link could not be created: {error.strerror}", False)
+            self._loop.call_soon(self._death, name, f"its engine link could not be created: {error.strerror}", False)
             return
         reader, writer = log_channel()
         child = _Child(end, reader)

@@ -167,7 +167,7 @@ class CpgEngine(ForwardingEngine):
         fields: tuple[int, int, int, int] = _unpack_request(body)
         _, _, guarantee, length = fields
         if not connection.sends:
-            self._dropped(connection, "its sender is in no group")
+            self._dropped(connection, "its sender has not joined a group")
             return
         if length > size - _MCAST_REQUEST_DATA or length > _LIMIT:
             self._dropped(connection, f"length {length} of {size} bytes")

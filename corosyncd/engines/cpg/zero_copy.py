@@ -35,9 +35,9 @@ class Buffers:
         """
         try:
             if len(self._files) >= BUFFERS_OF_ONE_CLIENT:
-                raise NoResources(f"it has {BUFFERS_OF_ONE_CLIENT} zero-copy buffers, as many as it may")
+                raise NoResources(f"the limit of {BUFFERS_OF_ONE_CLIENT} zero-copy buffers is reached")
             if file.size < DATA_OFFSET:
-                raise InvalidParameter(f"a zero-copy buffer of {file.size} bytes, {DATA_OFFSET} at least")
+                raise InvalidParameter(f"expected a zero-copy buffer of at least {DATA_OFFSET} bytes, got {file.size}")
             file.write(ADDRESS_OFFSET, ADDRESS.pack(self._next))
         except CorosyncError:
             file.close()

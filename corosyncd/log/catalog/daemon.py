@@ -47,7 +47,7 @@ SERV: Final[Templates] = {
     "engine_disabled": "Engine {engine} is disabled until the daemon is restarted: {reason}",
     "engine_killed": "Killing engine {engine}: {reason}",
     "engine_restarted": "Engine {engine} is back (restart {restarts} since this node started)",
-    "engine_protocol_error": "Engine {engine} violated the link protocol: {reason}",
+    "engine_protocol_error": "Engine {engine} violated the engine link protocol: {reason}",
     "engine_send_failed": "Cannot send to engine {engine}: {reason}",
     "clients_disconnected": "Closed the other connections of {count} process(es) that used engine {engine}: {pids}",
     "sync_interrupted": "An engine died during synchronisation: re-forming the ring",

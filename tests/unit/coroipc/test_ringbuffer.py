@@ -94,7 +94,7 @@ def test_the_largest_chunk_of_a_default_ring_is_the_one_of_the_reference(tmp_pat
     assert ring.largest == 1052660
     assert ring.write((bytes(1052660),))
     assert not ring.write((b"x",))
-    with pytest.raises(ValueError, match="1052661 bytes"):
+    with pytest.raises(ValueError, match="got 1052661"):
         ring.write((bytes(1052661),))
     ring.close()
 
@@ -116,7 +116,7 @@ def test_opening_refuses_files_that_are_no_ring(tmp_path: Path) -> None:
     RingBuffer.create(prefix, 100, os.getuid(), os.getgid()).close()
     header = bytearray(_bytes(prefix + "-header"))
     Path(prefix + "-header").write_bytes(header[:100])
-    with pytest.raises(RingCorrupt, match="100 bytes only"):
+    with pytest.raises(RingCorrupt, match=r"is too short \(100 bytes\)"):
         RingBuffer.open(prefix, os.getuid())
     header[8:12] = struct.pack("=I", 4096)
     Path(prefix + "-header").write_bytes(header)
@@ -132,7 +132,7 @@ def test_a_ring_is_opened_only_from_plain_files_of_the_right_user_and_of_a_sensi
     data, precious = Path(prefix + "-data"), tmp_path / "precious"
     data.rename(precious)
     data.symlink_to(precious)
-    with pytest.raises(NotOwned, match="a link"):
+    with pytest.raises(NotOwned, match="symbolic link"):
         RingBuffer.open(prefix, os.getuid())
     data.unlink()
     os.mkfifo(data)
@@ -180,7 +180,7 @@ def test_a_batch_writes_what_fits_in_order() -> None:
     writer, reader, _, _ = _ring_in_memory(64)
     assert writer.write_many([b"a" * 12, b"b" * 12, b"c" * 12]) == 2
     assert reader.read_many(64, 1000) == [b"a" * 12, b"b" * 12]
-    with pytest.raises(ValueError, match="53 bytes"):
+    with pytest.raises(ValueError, match="got 53"):
         writer.write_many([b"x", bytes(53)])
     with pytest.raises(ValueError, match="empty"):
         writer.write_many([b""])

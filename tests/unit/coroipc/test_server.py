@@ -124,7 +124,7 @@ def test_a_request_longer_than_any_budget_ends_its_connection(ends: bool) -> Non
             client.close()
         else:
             client.wake()
-        assert server.expect_gone(client)["reason"] == "a request of 1048592 bytes"
+        assert server.expect_gone(client)["reason"] == "its request is too long (1048592 bytes)"
         assert server.ring_directories() == []
         client.close()
 

@@ -478,7 +478,7 @@ def test_credit_comes_back_to_an_engine_although_a_later_one_has_all_of_its_own(
 def test_an_engine_that_wants_the_service_id_of_another_is_at_fault_and_gets_none_of_its_messages() -> None:
     cluster, node = idle_node()
     cfg, cpg = node.engines["cfg"], node.engines["cpg"]
-    with pytest.raises(ValueError, match="engines cpg and cfg both want service id 1"):
+    with pytest.raises(ValueError, match="engines cpg and cfg both use service id 1"):
         node.send(cpg, cpg.hello._replace(service_id=cfg.service_id))
     message = cfg.message(1, b"for cfg")
     cluster.order.append((1, Group.ENGINES, message))

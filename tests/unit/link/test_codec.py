@@ -145,5 +145,5 @@ for _ in range(400):
 )
 def test_an_entry_that_is_no_message_is_refused(entry: Any) -> None:
     sent = pack(entry)
-    with pytest.raises(ValueError, match="no message"):
+    with pytest.raises(ValueError, match="not a valid message"):
         TO_EXECUTIVE.decode(sent)

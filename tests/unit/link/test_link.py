@@ -488,7 +488,7 @@ def say_goodbye_and_die(end: LinkEnd) -> None:
 def test_the_last_frames_of_a_peer_come_before_the_news_of_its_end() -> None:
     async def run(end: LinkEnd) -> None:
         collector = Collector(end, 1)
-        assert await collector.gone == "the other side has ended"
+        assert await collector.gone == "the peer has exited"
         assert collector.bodies == [b"last"]
 
     with link_to(say_goodbye_and_die) as end:
@@ -511,7 +511,7 @@ def test_the_end_of_a_peer_is_reported_after_its_last_messages_even_if_it_has_un
             peer.writer.multicast(0, (b"last",), 4)
             peer.flush()
             peer.close()
-            assert await asyncio.wait_for(collector.gone, LIMIT_SECONDS) == "the other side has ended"
+            assert await asyncio.wait_for(collector.gone, LIMIT_SECONDS) == "the peer has exited"
             assert collector.bodies == [b"last"]
         finally:
             collector.link.close()
