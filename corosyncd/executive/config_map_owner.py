@@ -24,10 +24,10 @@ class ConfigMapOwner:
     """Applies changes to the map in order, notifies the engines and tracks outstanding confirmations."""
 
     def __init__(
-        self, space: ConfigMap, engines: Callable[[], Iterable[EngineState]], changed: Callable[[list[KeyChange]], None]
+        self, config_map: ConfigMap, engines: Callable[[], Iterable[EngineState]], changed: Callable[[list[KeyChange]], None]
     ):
         """``changed`` is called with every applied change, because the executive acts on some keys itself."""
-        self.space = space
+        self.config_map = config_map
         self._engines = engines
         self._changed = changed
         self._pending: dict[int, tuple[EngineState, KeysResult, set[str]]] = {}
@@ -36,11 +36,11 @@ class ConfigMapOwner:
 
     def publish(self, pairs: Iterable[tuple[str, Value]]) -> None:
         """Set keys on the daemon's own behalf, bypassing read-only rules and without waiting for confirmation."""
-        self._spread([self.space.set(name, value, client=False)[1] for name, value in pairs], 0)
+        self._spread([self.config_map.set(name, value, client=False)[1] for name, value in pairs], 0)
 
     def remove(self, names: Iterable[str]) -> None:
         """Delete keys on the daemon's own behalf; absent ones are ignored."""
-        self._spread([self.space.delete(name, client=False)[1] for name in names], 0)
+        self._spread([self.config_map.delete(name, client=False)[1] for name in names], 0)
 
     def change(self, requester: EngineState, token: int | None, operations: Iterable[KeyOperation]) -> None:
         """Apply an engine's key operations. The engine gets a reply only if it supplied a token."""
@@ -48,11 +48,11 @@ class ConfigMapOwner:
         changes: list[KeyChange | None] = []
         for kind, name, value, step, client in operations:
             if kind == "set":
-                status, change = self.space.set(name, value, client=client)
+                status, change = self.config_map.set(name, value, client=client)
             elif kind == "delete":
-                status, change = self.space.delete(name, client=client)
+                status, change = self.config_map.delete(name, client=client)
             elif kind == "adjust":
-                status, change = self.space.adjust(name, step, client=client)
+                status, change = self.config_map.adjust(name, step, client=client)
             else:
                 status, change = Status.INVALID_PARAM, None
             statuses.append(int(status))
@@ -94,7 +94,7 @@ class ConfigMapOwner:
         changes: list[KeyChange] = []
         size = 0
         for prefix in engine.tracked:
-            for name, value in self.space.items(prefix):
+            for name, value in self.config_map.items(prefix):
                 changes.append(KeyChange(Track.ADD, name, value, NO_VALUE))
                 size += len(name) + len(value.data)
                 if size > SNAPSHOT_BYTES:

@@ -52,7 +52,7 @@ class Executive:
         self,
         node_id: int,
         ring: RingPort,
-        space: ConfigMap,
+        config_map: ConfigMap,
         engines: Iterable[EngineState],
         addresses: Mapping[int, str],
         totem_statistics: Callable[[], Values],
@@ -67,7 +67,7 @@ class Executive:
         self.router = Router(self.orders.withhold)
         self.round = EngineRound(state, self.router, token_timeout)
         self.sync = self.round.sync
-        self.keys = ConfigMapOwner(space, state.listening, self._keys_changed)
+        self.keys = ConfigMapOwner(config_map, state.listening, self._keys_changed)
         self.reloads = Reloads(state, self.keys)
         self.supervision = Supervision(
             state, self.round, self.keys, self.orders, token_timeout, self._waits_for, self._engine_gone
@@ -216,7 +216,7 @@ class Executive:
         state = self.state
         if self._settings_changed:
             self._settings_changed = False
-            state.act(SettingsChanged(tuple(item for prefix in SETTINGS for item in self.keys.space.items(prefix))))
+            state.act(SettingsChanged(tuple(item for prefix in SETTINGS for item in self.keys.config_map.items(prefix))))
         actions, state.actions = state.actions, []
         return actions
 

@@ -64,7 +64,7 @@ class Reloads:
 
     def apply(self, wanted: Sequence[tuple[str, Value]]) -> None:
         """Update the map to match the new file."""
-        changes = plan(dict(self._keys.space.items()), dict(wanted))
+        changes = plan(dict(self._keys.config_map.items()), dict(wanted))
         for name in changes.after_restart:
             self._state.logger.notice("setting_needs_restart", key=name)
         self._state.logger.notice("config_reloaded", changes=changes.summary())

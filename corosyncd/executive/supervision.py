@@ -156,7 +156,7 @@ class Supervision:
 
     def _is_enabled(self, setting: str) -> bool:
         """Return whether a setting that defaults to yes is enabled. It is read from the map, so reloads take effect."""
-        return text_of(self._keys.space.get(setting)) != "no"
+        return text_of(self._keys.config_map.get(setting)) != "no"
 
     def _is_optional(self, engine: EngineState) -> bool:
         """Whether the node can continue without this engine. Startup needs all of them."""
@@ -164,7 +164,7 @@ class Supervision:
             return False
         return engine.name != WATCHDOG_ENGINE or not any(
             name.endswith((".watchdog_device", ".recovery")) and text_of(value) not in ("", "off", "none")
-            for name, value in self._keys.space.items("resources.")
+            for name, value in self._keys.config_map.items("resources.")
         )
 
     def _disable(self, engine: EngineState, reason: str) -> None:
@@ -188,9 +188,9 @@ class Supervision:
         A stalled Corosync daemon remains a member for the token timeout plus the consensus timeout, so a shorter stall must not
         cost clients their connections. The map holds the timeouts in force, which a reload can change.
         """
-        space = self._keys.space
-        token = integer_of(space.get("runtime.config.totem.token"), round(self.token_timeout * 1000))
-        consensus = integer_of(space.get("runtime.config.totem.consensus"), token * 6 // 5)
+        config_map = self._keys.config_map
+        token = integer_of(config_map.get("runtime.config.totem.token"), round(self.token_timeout * 1000))
+        consensus = integer_of(config_map.get("runtime.config.totem.consensus"), token * 6 // 5)
         return (token + consensus) / 1000 + PROGRESS_MARGIN
 
     # Timers.

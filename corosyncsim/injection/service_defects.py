@@ -169,7 +169,7 @@ def _half_a_reload(stack: Stack) -> None:
 
     def apply_half(keys: Sequence[tuple[str, Value]], now: float) -> None:
         changing = [name for name, _ in keys if name.startswith(SETTINGS_PREFIX)]
-        present = dict(stack.executive.keys.space.items(SETTINGS_PREFIX))
+        present = dict(stack.executive.keys.config_map.items(SETTINGS_PREFIX))
         stale = {name: present[name] for name in changing[:1] if name in present}
         apply([(name, stale.get(name, value)) for name, value in keys], now)
 

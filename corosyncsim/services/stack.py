@@ -440,7 +440,7 @@ class Stack:
             now = self.clock()
             services, executive = self.services, self.executive
             executive.apply_configuration(services.keys(self.node.node_id), now)
-            keys = tuple((name, value.python()) for name, value in executive.keys.space.items(SETTINGS_PREFIX))
+            keys = tuple((name, value.python()) for name, value in executive.keys.config_map.items(SETTINGS_PREFIX))
             services.happened(self.process, Reloaded(services.kernel.now, keys))
             if answer:
                 if self.key_change is not None:

@@ -156,10 +156,10 @@ class ScriptedNode:
 
     def __init__(self, node_id: int, order: deque[tuple[int, Group, bytes]], engines: Sequence[ScriptedEngine]) -> None:
         self.ring = ScriptedRing(node_id, order)
-        self.space = ConfigMap()
+        self.config_map = ConfigMap()
         self.engines = {engine.name: engine for engine in engines}
         records = [EngineState(engine.name) for engine in engines]
-        self.executive = Executive(node_id, self.ring, self.space, records, {1: "10.0.0.1", 2: "10.0.0.2"}, dict, 0.2, 3.65)
+        self.executive = Executive(node_id, self.ring, self.config_map, records, {1: "10.0.0.1", 2: "10.0.0.2"}, dict, 0.2, 3.65)
         self.actions: list[Action] = []
         self.now = 0.0
 

@@ -122,13 +122,13 @@ class Reload:
         self.control.set_links(outcome)
         self._admit(outcome.addresses, asyncio.get_running_loop().time() + self.ring.config.token)
         self.outcome = outcome
-        self.apply_settings(list(self.executive.keys.space.items()))  # Clients may have overridden the file's values.
+        self.apply_settings(list(self.executive.keys.config_map.items()))  # Clients may have overridden the file's values.
 
     def publish(self) -> None:
         """Update ``runtime.config.`` and the members' addresses from the running ring and transport."""
         owner = self.executive.keys
         keys = self.control.settings_in_force(self.ring.config.published) | file_keys(self.outcome)
-        owner.remove([name for name, _ in owner.space.items("runtime.config.") if name not in keys])
+        owner.remove([name for name, _ in owner.config_map.items("runtime.config.") if name not in keys])
         owner.publish([*keys.items(), *self.executive.members.set_links(self.outcome.links)])
 
     def _done(self, task: asyncio.Task[None]) -> None:
@@ -153,7 +153,7 @@ class Reload:
 
     def _take(self, outcome: Outcome) -> list[str]:
         """Apply a configuration, or return the reasons for rejecting it."""
-        if problems := refusals(outcome, dict(self.executive.keys.space.items()), self.outcome.links, self.ring.members):
+        if problems := refusals(outcome, dict(self.executive.keys.config_map.items()), self.outcome.links, self.ring.members):
             return problems
         try:
             self.control.set_links(outcome)
@@ -196,7 +196,9 @@ class Reload:
         if self._removal is not None:
             self._removal.cancel()
         if members:
-            self._removal = loop.create_task(remove_members(self.ring, self.control.transport, self.executive.keys.space, wanted))
+            self._removal = loop.create_task(
+                remove_members(self.ring, self.control.transport, self.executive.keys.config_map, wanted)
+            )
             self._removal.add_done_callback(self._done)
         udpu = self.outcome.settings["transport"] == "udpu"
         for node in wanted.keys() - known.keys():

@@ -183,13 +183,13 @@ class Boot:
         ring.deliver_runs()
         ring.set_nodes(addresses, loop.time())
         delays = Delays(parameters.token, time.time)
-        space = self._config_map()
+        config_map = self._config_map()
         if votes_store is not None:
-            space.set(EXPECTED_VOTES_BARRIER, uint32(votes_store.number), client=False)
+            config_map.set(EXPECTED_VOTES_BARRIER, uint32(votes_store.number), client=False)
         executive = Executive(
             self._node_id,
             ring,
-            space,
+            config_map,
             [EngineState(spec.name, spec.crash_policy) for spec in specs],
             addresses,
             lambda: _own_statistics(ring, control, delays, loop.time()) | confinement.keys,
@@ -252,10 +252,10 @@ class Boot:
                 logger.notice("member_added", node=node, address=address, udpu=True)
 
     def _config_map(self) -> ConfigMap:
-        space = ConfigMap(VOTEQUORUM_READ_ONLY_KEYS if uses_votequorum(self._settings) else ())
+        config_map = ConfigMap(VOTEQUORUM_READ_ONLY_KEYS if uses_votequorum(self._settings) else ())
         for name, value in [*self._outcome.keys, *runtime_keys.triggers()]:
-            space.set(name, value, client=False)
-        return space
+            config_map.set(name, value, client=False)
+        return config_map
 
 
 def _own_statistics(ring: Ring, control: TransportControl, delays: Delays, now: float) -> dict[str, Value]:

@@ -74,7 +74,7 @@ def test_the_ring_learns_of_a_peer_when_its_link_is_up_or_after_a_token_timeout(
     outcome = without(tmp_path, "b0", "b1")
     loop, ring, control, executive = Mock(), Mock(members=(1,)), Mock(), Mock()
     loop.time.return_value, ring.config.token, control.reaches.return_value = 0.0, 3.0, False
-    executive.keys.space.items.return_value = []
+    executive.keys.config_map.items.return_value = []
     monkeypatch.setattr(asyncio, "get_running_loop", lambda: loop)
     monkeypatch.setattr(Reload, "apply_settings", Mock())
     reload = Reload(outcome, None, outcome.addresses, ring, control, executive, None, Mock())

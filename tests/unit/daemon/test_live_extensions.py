@@ -156,7 +156,7 @@ def test_knet_fast_ping(tmp_path, value, pings, pongs):
 def reload_executive(node, folder, section, setting, value):
     file = File(folder)
     file.reload(**{section: {setting: value}})
-    node.space.set(f"{section}.{setting}", file.keys[f"{section}.{setting}"], client=False)
+    node.config_map.set(f"{section}.{setting}", file.keys[f"{section}.{setting}"], client=False)
 
 
 @observes("system", "engine_restart")

@@ -43,7 +43,7 @@ def test_of_two_reloads_the_later_one_stands() -> None:
     def take(keys: list[tuple[str, Value]], now: float) -> None:
         taken.append(str(keys[0][1].python()))
 
-    executive = SimpleNamespace(apply_configuration=take, keys=SimpleNamespace(space={"totem.transport": text("udpu")}))
+    executive = SimpleNamespace(apply_configuration=take, keys=SimpleNamespace(config_map={"totem.transport": text("udpu")}))
     transport = Mock()
     ring = SimpleNamespace(set_nodes=lambda nodes, now: None, members=(1,))
     reload = Reload(outcome("start"), read, {1: "127.0.0.1"}, ring, transport, executive, None, None)  # type: ignore[arg-type]
@@ -88,7 +88,7 @@ def test_a_refused_file_changes_nothing_not_even_the_key(transport: str, address
     for_key: list[object] = []
     key_change = SimpleNamespace(reading_begins=lambda: None, file_read=for_key.append)
     ring = SimpleNamespace(members=(1,))
-    executive = Mock(keys=SimpleNamespace(space={}))
+    executive = Mock(keys=SimpleNamespace(config_map={}))
     reload = Reload(outcome("knet", "127.0.0.1", b""), read, {1: "127.0.0.1"}, ring, None, executive, key_change, log)  # type: ignore[arg-type]
 
     async def answer() -> int:

@@ -30,7 +30,7 @@ def test_an_idle_engine_that_dies_comes_back_with_what_it_kept_and_the_ring_is_f
     cluster.settle()
     assert SpawnEngine("votequorum", b"state", True) in node.actions
     assert node.ring.gathers == 1
-    assert node.space.get("runtime.engines.votequorum.deaths") == uint32(1)
+    assert node.config_map.get("runtime.engines.votequorum.deaths") == uint32(1)
 
 
 def test_an_engine_without_sync_state_comes_back_without_a_new_ring() -> None:
@@ -215,7 +215,7 @@ def test_deaths_that_refused_clients_have_caused_do_not_end_the_node() -> None:
         cluster.settle()
     assert node.executive.supervision._stopping is None
     assert node.ring.gathers == 5  # A restarted engine is one all the same.
-    assert node.space.get("runtime.engines.cpg.deaths") == uint32(5)
+    assert node.config_map.get("runtime.engines.cpg.deaths") == uint32(5)
 
 
 def test_an_engine_whose_crash_policy_is_to_leave_ends_the_node_with_its_first_death() -> None:

@@ -361,7 +361,7 @@ def test_a_read_only_key_is_refused_to_clients_and_not_to_the_daemon() -> None:
     cluster.settle()
     results = cmap.received(KeysResult)
     assert results == [KeysResult(1, (11,)), KeysResult(2, (1,))]
-    assert node.space.get(name) == uint32(2)
+    assert node.config_map.get(name) == uint32(2)
 
 
 def test_the_highest_expected_votes_are_stored_when_their_engine_sets_them_and_no_client_may() -> None:
@@ -389,17 +389,17 @@ def test_members_are_published_with_address_count_and_status() -> None:
     cluster = ScriptedCluster(2)
     cluster.configure()
     cluster.settle()
-    space = cluster.nodes[0].space
-    assert space.get("runtime.members.2.ip") == text("r(0) ip(10.0.0.2) ")
-    assert space.get("runtime.members.2.join_count") == uint32(1)
-    assert space.get("runtime.members.2.status") == text("joined")
+    config_map = cluster.nodes[0].config_map
+    assert config_map.get("runtime.members.2.ip") == text("r(0) ip(10.0.0.2) ")
+    assert config_map.get("runtime.members.2.join_count") == uint32(1)
+    assert config_map.get("runtime.members.2.status") == text("joined")
     executive, ring_id = cluster.nodes[0].executive, RingId(1, 99)
     executive.configuration(Configuration(ConfigurationKind.TRANSITIONAL, ring_id, (1,), (), (2,)), 0.0)
     executive.configuration(Configuration(ConfigurationKind.REGULAR, ring_id, (1,), (), ()), 0.0)
-    assert space.get("runtime.members.2.status") == text("left")
+    assert config_map.get("runtime.members.2.status") == text("left")
     cluster.configure([1])
-    assert space.get("runtime.members.2.status") == text("joined")
-    assert space.get("runtime.members.2.join_count") == uint32(2)
+    assert config_map.get("runtime.members.2.status") == text("joined")
+    assert config_map.get("runtime.members.2.join_count") == uint32(2)
 
 
 def test_an_orderly_stop_goes_by_priority_and_waits_for_final_messages() -> None:
@@ -523,7 +523,7 @@ def test_the_votes_and_the_operator_s_release_reach_the_ring():
     node.send(node.engines["votequorum"], SetMajority(((1, 1), (2, 3)), 3))
     node.send(node.engines["cmap"], ChangeKeys(1, [KeyOperation("set", RELEASE_KEY, uint32(2))]))
     assert (node.ring.majority, node.ring.released) == (({1: 1, 2: 3}, 3), 2)
-    assert node.space.get(RELEASE_KEY) == uint32(0)
+    assert node.config_map.get(RELEASE_KEY) == uint32(0)
 
 
 def test_statistics_are_gathered_again_after_a_membership_change():
@@ -547,7 +547,7 @@ def test_writing_force_gather_forms_the_ring_anew_and_resets_the_key() -> None:
     node.send(node.engines["cmap"], ChangeKeys(1, [KeyOperation("set", "runtime.force_gather", text("yes"))]))
     cluster.settle()
     assert node.ring.gathers == 1
-    assert node.space.get("runtime.force_gather") == text("no")
+    assert node.config_map.get("runtime.force_gather") == text("no")
 
 
 CONNECTION = {"stats.ipcs.service2.9.0x1.sent": uint32(1), "stats.ipcs.service2.9.0x1.procname": text("short")}
