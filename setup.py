@@ -24,7 +24,8 @@ HOT = {
     "corosyncd/knet": "assembly compression crypto host keyring knet link packets quality survey",
     "corosyncd/transport": "datagrams knet udp udpu",
     # Between the executive and its engines.
-    "corosyncd/executive": "config_map_owner driver engine_state executive flow_control orders router state supervision sync",
+    "corosyncd/executive": "config_map_owner control_messages driver engine_state executive flow_control router state "
+    "supervision sync",
     "corosyncd/link": "codec frame_writer frames link loop",
     "corosyncd/engines": "admission calls host liveness timers wire",
     # The engine that carries programs' messages, and the shared memory through which they come and go.

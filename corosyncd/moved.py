@@ -57,7 +57,11 @@ _MOVES = (
     ("corosyncsim.services", "corosyncsim.plan", "options"),
     ("corosyncsim.services", "corosyncsim.record", "journal"),
 )
-_RENAMES = {"corosyncsim.services.defects": "corosyncsim.injection.service_defects", "corosyncsim.spread": "corosyncsim.parallel"}
+_RENAMES = {
+    "corosyncd.executive.orders": "corosyncd.executive.control_messages",
+    "corosyncsim.services.defects": "corosyncsim.injection.service_defects",
+    "corosyncsim.spread": "corosyncsim.parallel",
+}
 MOVED = {f"{old}.{name}": f"{new}.{name}" for old, new, names in _MOVES for name in names.split()} | _RENAMES
 _REMOVED_PACKAGES = ("corosyncd.keyspace", "corosyncsim.device")
 

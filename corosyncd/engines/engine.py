@@ -60,11 +60,7 @@ class Description:
     tracked: tuple[str, ...] = ()
     """The key prefixes that the host replicates locally. ``""`` selects the whole map."""
     orders: Mapping[int, Unconfirmed] = field(default_factory=dict)
-    """The functions of ring messages that can stop a node or remove its vote.
-
-    They are delivered one rotation late, once the token has confirmed their sender. Each value specifies how to handle a message
-    that is still unconfirmed when the ring changes.
-    """
+    """Deprecated name of ``control_messages``."""
     serves_during_sync: bool = False
     """Whether the engine keeps reading requests during synchronisation, as votequorum does."""
     confirms_lazily: bool = False
@@ -79,8 +75,16 @@ class Description:
     reading: frozenset[int] = frozenset()
     """Requests that change nothing outside their connection and reveal no secret. A read-only client gets ACCESS for every other
     request, and cannot connect to an engine that lists none."""
+    control_messages: Mapping[int, Unconfirmed] = field(default_factory=dict)
+    """The functions of ring messages that can stop a node or remove its vote.
+
+    They are delivered one rotation late, once the token has confirmed their sender. Each value specifies how to handle a message
+    that is still unconfirmed when the ring changes.
+    """
 
     def __post_init__(self) -> None:
+        if self.orders:
+            warn_deprecated("Description.orders", "use control_messages", stacklevel=3)
         if self.unanswered:
             warn_deprecated("Description.unanswered", "use one_way", stacklevel=3)
         if self.open_during_sync:
@@ -89,6 +93,7 @@ class Description:
         converted = {
             "flow_controlled": frozenset(self.flow_controlled),
             "reading": frozenset(self.reading),
+            "control_messages": {**self.orders, **self.control_messages},
             "one_way": frozenset({*self.one_way, *self.unanswered}),
             "tracked": (self.tracked,) if isinstance(self.tracked, str) else tuple(self.tracked),
             "synchronised": bool(self.synchronised),

@@ -98,7 +98,7 @@ class EngineHost:
                 synchronised=description.synchronised,
                 priority=description.priority,
                 tracked=(*description.tracked, *((_ACCESS_KEYS,) if needs_access_keys else ())),
-                orders=tuple(description.orders.items()),
+                orders=tuple(description.control_messages.items()),
             )
         )
 

@@ -55,7 +55,7 @@ class EngineState:
     synchronised: bool = False
     priority: int = 1
     tracked: tuple[str, ...] = ()
-    orders: dict[int, int] = field(default_factory=dict)
+    control_messages: dict[int, int] = field(default_factory=dict)
     pending_messages: list[tuple[RingId, ToEngine]] = field(default_factory=list)
     """Messages for the engine link, each with the ring id at the time it was queued. The driver takes them after each step."""
     ring_id: RingId = NO_RING
@@ -116,7 +116,7 @@ class EngineState:
         self.synchronised = hello.synchronised
         self.priority = hello.priority
         self.tracked = hello.tracked
-        self.orders = dict(hello.orders)
+        self.control_messages = dict(hello.orders)
         if len(self.rx) != hello.functions:
             self.rx = [0] * hello.functions
             self.tx = [0] * hello.functions

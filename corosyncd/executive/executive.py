@@ -13,10 +13,10 @@ from typing import Final
 from corosyncd.executive import published_keys
 from corosyncd.executive.actions import Action, Exit, ReopenLogs, SettingsChanged, StartRing, StoreExpectedVotes
 from corosyncd.executive.config_map_owner import ConfigMapOwner
+from corosyncd.executive.control_messages import ControlMessages
 from corosyncd.executive.engine_round import EngineRound
 from corosyncd.executive.engine_state import SYNC_TAG, EngineState, Phase
 from corosyncd.executive.flow_control import FlowControl
-from corosyncd.executive.orders import Orders
 from corosyncd.executive.quorum_handshake import QuorumHandshake
 from corosyncd.executive.reload import Reloads
 from corosyncd.executive.router import Router
@@ -63,14 +63,14 @@ class Executive:
         self.node_id = node_id
         self.state = state = ExecutiveState(ring, engines)
         self.engines = state.engines
-        self.orders = Orders(node_id, state, lambda: self.sync.in_process)
-        self.router = Router(self.orders.withhold)
+        self.control_messages = ControlMessages(node_id, state, lambda: self.sync.in_process)
+        self.router = Router(self.control_messages.withhold)
         self.round = EngineRound(state, self.router, token_timeout)
         self.sync = self.round.sync
         self.keys = ConfigMapOwner(config_map, state.listening, self._keys_changed)
         self.reloads = Reloads(state, self.keys)
         self.supervision = Supervision(
-            state, self.round, self.keys, self.orders, token_timeout, self._waits_for, self._engine_gone
+            state, self.round, self.keys, self.control_messages, token_timeout, self._waits_for, self._engine_gone
         )
         self.flow_control = FlowControl(state, self.router, throttle_delay)
         self.members = published_keys.Members(addresses)
@@ -96,7 +96,7 @@ class Executive:
         state = self.state
         state.now = now
         self.router.release(now)
-        self.orders.ring_changed(change.left)
+        self.control_messages.ring_changed(change.left)
         if change.kind is ConfigurationKind.TRANSITIONAL:
             self._unannounced = change.members
             self.round.abandon(change.members)
@@ -144,13 +144,13 @@ class Executive:
     @property
     def watches_ring(self) -> bool:
         """Whether ``ring_advanced`` must be called even after a token visit that delivers nothing."""
-        return self.flow_control.credit_out or bool(self.orders.waiting) or self.supervision.leaving
+        return self.flow_control.credit_out or bool(self.control_messages.waiting) or self.supervision.leaving
 
     def ring_advanced(self, now: float) -> None:
         """React to the ring's progress: release confirmed control messages, grant credit and advance a shutdown."""
         self.state.now = now
-        if self.orders.waiting:
-            self.orders.ring_advanced()
+        if self.control_messages.waiting:
+            self.control_messages.ring_advanced()
         self.flow_control.ring_advanced()
         self.supervision.ring_advanced()
 

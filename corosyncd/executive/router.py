@@ -56,7 +56,7 @@ class Router:
             self.dropped["unknown_function"] += 1
             return
         engine.rx[function] += 1
-        if mark and function not in engine.orders:
+        if mark and function not in engine.control_messages:
             function |= mark
         self._append(engine, source, function, body)
 
@@ -64,7 +64,7 @@ class Router:
         """Add a run to its engine's batch, unsplit unless the executive itself must see the messages."""
         service, function = _service_and_function(runs.first_header(run))
         engine = self.services.get(service)
-        if engine is None or function >= engine.functions or function in engine.orders or engine.name in self.watchers:
+        if engine is None or function >= engine.functions or function in engine.control_messages or engine.name in self.watchers:
             for body in runs.split(run):
                 self.add(source, body)
         else:
@@ -116,7 +116,7 @@ class Router:
             self._sift(engine, batch, now)
 
     def _sift(self, engine: EngineState, batch: list[RingMessage], now: float) -> None:
-        if engine.orders:
+        if engine.control_messages:
             batch = self._withhold(engine, batch)
         if batch:
             engine.deliver(batch, now)

@@ -10,9 +10,9 @@ from typing import Final
 
 from corosyncd.executive.actions import DisableEngine, Exit, KillEngine, SpawnEngine
 from corosyncd.executive.config_map_owner import ConfigMapOwner
+from corosyncd.executive.control_messages import ControlMessages
 from corosyncd.executive.engine_round import EngineRound
 from corosyncd.executive.engine_state import DEATH_LIMIT, SYNC_TAG, EngineState, Phase
-from corosyncd.executive.orders import Orders
 from corosyncd.executive.state import ExecutiveState
 from corosyncd.icmap.runtime_keys import engine_deaths
 from corosyncd.icmap.values import counter32, integer_of, text, text_of
@@ -51,7 +51,7 @@ class Supervision:
         state: ExecutiveState,
         round_: EngineRound,
         keys: ConfigMapOwner,
-        orders: Orders,
+        control_messages: ControlMessages,
         token_timeout: float,
         waits_for: Callable[[EngineState], bool],
         engine_gone: Callable[[EngineState], None],
@@ -64,7 +64,7 @@ class Supervision:
         self._state = state
         self._round = round_
         self._keys = keys
-        self._orders = orders
+        self._control_messages = control_messages
         self.token_timeout = token_timeout
         self._waits_for = waits_for
         self._engine_gone = engine_gone
@@ -330,7 +330,7 @@ class Supervision:
         Such a message may be this node's own, and the other members may not have seen its proof yet.
         """
         engines = self._state.engines.values() if self._is_enabled("system.drain_on_stop") else ()
-        return sum(self._state.ring.queued_bytes(engine.service_id) for engine in engines) + bool(self._orders.waiting)
+        return sum(self._state.ring.queued_bytes(engine.service_id) for engine in engines) + bool(self._control_messages.waiting)
 
     def _leave(self) -> None:
         state = self._state

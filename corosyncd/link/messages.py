@@ -223,6 +223,7 @@ class Hello(NamedTuple):
     priority: int
     tracked: tuple[str, ...]
     orders: tuple[tuple[int, int], ...]
+    """``Description.control_messages``. The name is sent on the engine link, and an older running executive requires it."""
 
 
 class Ready(_Bare):

@@ -61,7 +61,7 @@ class CfgEngine(Engine):
         flow_controlled=frozenset(
             set(Request) - {Request.GET_NODE_ADDRS, Request.LOCAL_GET, Request.REOPEN_LOG_FILES, Request.NODE_STATUS_GET}
         ),
-        orders={Function.KILL_NODE: Unconfirmed.REPEATED_TO_MEMBER, Function.SHUTDOWN: Unconfirmed.REPEATED},
+        control_messages={Function.KILL_NODE: Unconfirmed.REPEATED_TO_MEMBER, Function.SHUTDOWN: Unconfirmed.REPEATED},
         tracked=("cfg.", "nodelist.", "runtime.members.", "totem.", CPG_DEATHS, RELOAD_ERROR, RELOAD_REPORTS, RESOLVED),
     )
 

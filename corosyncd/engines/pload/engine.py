@@ -39,7 +39,7 @@ class PloadEngine(Engine):
         title="corosync profile loading service",
         functions=len(Function),
         tracked=("pload.",),
-        orders={Function.START: Unconfirmed.REPEATED},
+        control_messages={Function.START: Unconfirmed.REPEATED},
     )
 
     def __init__(self, host: Host, saved_state: bytes | None = None) -> None:

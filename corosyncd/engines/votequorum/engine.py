@@ -97,7 +97,7 @@ class VoteQuorumEngine(Engine):
         synchronised=True,
         priority=2,
         tracked=(*PREFIXES, RELOADING_KEY, RELOAD_STATUS_KEY, EXPECTED_VOTES_BARRIER),
-        orders=dict.fromkeys(wire.Function, Unconfirmed.REPEATED)
+        control_messages=dict.fromkeys(wire.Function, Unconfirmed.REPEATED)
         | dict.fromkeys((wire.Function.NODE_INFO, wire.Function.DEVICE_EXTRA_INFO), Unconfirmed.DROPPED),
         serves_during_sync=True,
     )

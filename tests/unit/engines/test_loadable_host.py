@@ -4,7 +4,7 @@ from array import array
 
 import pytest
 
-from corosyncd.engines.api import HEADER_SIZE, Description, Engine, MulticastClass
+from corosyncd.engines.api import HEADER_SIZE, Description, Engine, MulticastClass, Unconfirmed
 from corosyncd.engines.testing import Cluster, Node
 
 
@@ -46,6 +46,17 @@ def test_former_names_warn_and_reach_the_current_ones():
         "host.room",
         "host.sync_step_done",
     ]
+
+
+@pytest.mark.parametrize("positional", [False, True])
+def test_orders_warns_and_sets_control_messages(positional):
+    functions = {0: Unconfirmed.REPEATED}
+    required = ("former", 8, "former", "")
+    arguments, keywords = ((1, 0, (), (), False, 1, (), functions), {}) if positional else ((), {"orders": functions})
+    with pytest.warns(DeprecationWarning, match="Description.orders is deprecated; use control_messages") as caught:
+        description = Description(*required, *arguments, **keywords)
+    assert description.control_messages == description.orders == functions
+    assert [warning.filename for warning in caught] == [__file__]
 
 
 def test_description_holds_the_declared_types():

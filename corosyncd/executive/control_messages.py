@@ -23,7 +23,7 @@ _FIRST_FIELD: Final = slice(16, 20)
 """The first field of a ring message, after the header common to all engines."""
 
 
-class Orders:
+class ControlMessages:
     """Control messages that await confirmation, in total order. The ring's window bounds their number."""
 
     def __init__(self, node_id: int, state: ExecutiveState, in_sync: Callable[[], bool]) -> None:
@@ -39,8 +39,8 @@ class Orders:
         if engine.synchronised and self._in_sync():
             return batch
         place = self._state.ring.delivered
-        self.waiting += [(place, engine, message) for message in batch if message[1] in engine.orders]
-        return [message for message in batch if message[1] not in engine.orders]
+        self.waiting += [(place, engine, message) for message in batch if message[1] in engine.control_messages]
+        return [message for message in batch if message[1] not in engine.control_messages]
 
     def ring_advanced(self) -> None:
         """Deliver the messages that have now been confirmed."""
@@ -54,11 +54,11 @@ class Orders:
 
     def ring_changed(self, left: Collection[int]) -> None:
         """Resend this node's unconfirmed messages, deliver the last ones from or to departed nodes, and drop the rest."""
-        state, doubtful = self._state, set()
+        state, dropped_from = self._state, set()
         waiting, self.waiting = self.waiting, deque()
         for _place, engine, message in waiting:
             source, function, body = message
-            kind = engine.orders[function]
+            kind = engine.control_messages[function]
             if kind == Unconfirmed.REPEATED_TO_MEMBER and int.from_bytes(body[_FIRST_FIELD], sys.byteorder) in left:
                 engine.deliver([message], state.now)
             elif kind == Unconfirmed.DROPPED:
@@ -67,6 +67,6 @@ class Orders:
             elif source == self._node_id:
                 state.ring.submit(Group.ENGINES, [body], Queue.NORMAL, tag=engine.service_id)
             else:
-                doubtful.add(source)
-        if doubtful:
-            state.logger.warning("orders_dropped", nodes=sorted(doubtful))
+                dropped_from.add(source)
+        if dropped_from:
+            state.logger.warning("orders_dropped", nodes=sorted(dropped_from))

@@ -9,7 +9,7 @@ from corosyncd.totem.events import Configuration, ConfigurationKind, Group, Ring
 from tests.support.executive_cluster import ScriptedCluster, ScriptedEngine, ScriptedNode
 
 KILL, OTHER, REPORT, STOP = 1, 2, 3, 4
-ORDERS = {KILL: Unconfirmed.REPEATED_TO_MEMBER, STOP: Unconfirmed.REPEATED, REPORT: Unconfirmed.DROPPED}
+CONTROL_MESSAGES = {KILL: Unconfirmed.REPEATED_TO_MEMBER, STOP: Unconfirmed.REPEATED, REPORT: Unconfirmed.DROPPED}
 
 KILLS = ((KILL, 2), (KILL, 1))
 
@@ -20,7 +20,7 @@ def two_nodes() -> tuple[ScriptedCluster, ScriptedNode, ScriptedEngine]:
     cluster.configure()
     cluster.settle()
     for node in cluster.nodes:
-        node.executive.engines["cfg"].orders = ORDERS
+        node.executive.engines["cfg"].control_messages = CONTROL_MESSAGES
         node.ring.proved = False
     return cluster, cluster.nodes[0], cluster.nodes[0].engines["cfg"]
 
@@ -103,7 +103,7 @@ def test_a_round_does_not_wait_for_the_proof_of_its_data() -> None:
     votequorum = cluster.nodes[0].engines["votequorum"]
     votequorum.sync_data = [votequorum.message(REPORT, b"votes")]
     for node in cluster.nodes:
-        node.executive.engines["votequorum"].orders = ORDERS
+        node.executive.engines["votequorum"].control_messages = CONTROL_MESSAGES
         node.ring.proved = False
     cluster.configure()
     cluster.settle()
