@@ -26,7 +26,7 @@ from corosyncd.totem.events import (
 )
 
 if TYPE_CHECKING:
-    from corosyncd.executive.key_change import KeyChange
+    from corosyncd.executive.key_change import CryptoKeyChange
 
 DRY_LIMIT: Final = 64
 """Maximum number of reads before an expired timer is handled even though datagrams keep arriving."""
@@ -37,7 +37,7 @@ FEW_FRAMES: Final = 2
 class Driver:
     """Runs one node. Each public method handles one kind of input and all the work that it triggers."""
 
-    def __init__(self, ring: DrivenRing, user: RingUser, io: NodeIO, key_change: KeyChange | None = None) -> None:
+    def __init__(self, ring: DrivenRing, user: RingUser, io: NodeIO, key_change: CryptoKeyChange | None = None) -> None:
         """Datagrams stay in the sockets until ``start_ring``."""
         self.started = False
         self.tap: Callable[[Output], None] | None = None

@@ -35,7 +35,7 @@ USE, FORGET = 1, 2
 """Announced phases. USE: the sender can decrypt with the new key. FORGET: the sender no longer needs the old key."""
 
 
-class KeyChange:
+class CryptoKeyChange:
     """The local node's state in a key rotation."""
 
     def __init__(

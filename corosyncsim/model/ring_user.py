@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from typing import Protocol
 
 from corosyncd.executive import driver_ports
-from corosyncd.executive.key_change import KeyChange
+from corosyncd.executive.key_change import CryptoKeyChange
 from corosyncd.totem.events import Group, Queue, RingId
 
 
@@ -39,7 +39,7 @@ class RingUser(driver_ports.RingUser, Protocol):
     """The layer above the ring in one incarnation of a node."""
 
     @property
-    def key_change(self) -> KeyChange | None: ...
+    def key_change(self) -> CryptoKeyChange | None: ...
 
     def start(self, now: float) -> None:
         """Start up, and call ``SimulatedNode.start_ring`` when ready."""

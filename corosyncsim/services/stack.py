@@ -28,7 +28,7 @@ from corosyncd.executive.actions import (
 from corosyncd.executive.driver import dispatch
 from corosyncd.executive.engine_state import EngineState
 from corosyncd.executive.executive import Executive
-from corosyncd.executive.key_change import KeyChange
+from corosyncd.executive.key_change import CryptoKeyChange
 from corosyncd.icmap import runtime_keys
 from corosyncd.icmap.config_map import ConfigMap
 from corosyncd.icmap.rules import VOTEQUORUM_READ_ONLY_KEYS
@@ -205,10 +205,10 @@ class Stack:
         )
         self.key_file = services.key_file()
         """The key that this node read last."""
-        self.key_change: KeyChange | None = None
+        self.key_change: CryptoKeyChange | None = None
         if self.key_file is not None and node.links is not None and isinstance(core, Ring):
             random = salts(0, f"{node.process} after a rotation")
-            self.key_change = KeyChange(node.now, random, core, node.links.knet, self.key_file, self.executive.state.logger)
+            self.key_change = CryptoKeyChange(node.now, random, core, node.links.knet, self.key_file, self.executive.state.logger)
             self.executive.router.watchers["cfg"] = self.key_change.delivered
 
     # Called by the driver: see RingUser.

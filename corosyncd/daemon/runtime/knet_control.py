@@ -12,7 +12,7 @@ from corosyncd.config import knet_settings
 from corosyncd.config.problems import Outcome
 from corosyncd.config.settings import KnetSettings
 from corosyncd.daemon.runtime.knet_keys import knet_keys, settings_keys
-from corosyncd.executive.key_change import KeyChange
+from corosyncd.executive.key_change import CryptoKeyChange
 from corosyncd.icmap import runtime_keys
 from corosyncd.icmap.values import Value, text_of
 from corosyncd.knet.compression import is_available
@@ -61,8 +61,8 @@ class KnetControl:
     def encryption(outcome: Outcome) -> Encryption:
         return Encryption(outcome.knet["cipher"], outcome.knet["hash"], outcome.knet_key)
 
-    def key_change(self, outcome: Outcome, clock: Callable[[], float], ring: Ring, log: Logger) -> KeyChange:
-        return KeyChange(clock, os.urandom, ring, self.transport.knet, self.encryption(outcome), log)
+    def key_change(self, outcome: Outcome, clock: Callable[[], float], ring: Ring, log: Logger) -> CryptoKeyChange:
+        return CryptoKeyChange(clock, os.urandom, ring, self.transport.knet, self.encryption(outcome), log)
 
 
 def _own_links(outcome: Outcome) -> tuple[dict[int, str], dict[int, int]]:

@@ -35,7 +35,7 @@ from corosyncd.transport.exit_notice import ExitNotice
 from corosyncd.transport.protocol import Transport
 
 if TYPE_CHECKING:
-    from corosyncd.executive.key_change import KeyChange
+    from corosyncd.executive.key_change import CryptoKeyChange
 
 EXIT_FAILED: Final = 15
 """The exit status after an internal error in the executive."""
@@ -65,10 +65,10 @@ class Parts:
     delays: Delays
     """Records the periods in which this process was not scheduled."""
     exit_notice: ExitNotice
-    key_change: KeyChange | None
+    key_change: CryptoKeyChange | None
 
 
-class Node:
+class NodeRuntime:
     """Runs one node on an event loop, providing the driver's I/O."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, parts: Parts) -> None:

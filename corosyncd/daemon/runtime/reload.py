@@ -24,7 +24,7 @@ from corosyncd.totem.ring import Ring
 from corosyncd.transport.datagrams import BindError
 
 if TYPE_CHECKING:
-    from corosyncd.executive.key_change import KeyChange
+    from corosyncd.executive.key_change import CryptoKeyChange
 
 _TOTEM_SETTINGS: Final = frozenset((*DEFAULTS, "token_retransmit", "hold", "consensus"))
 _FLAGS: Final = {"yes": 1, "no": 0}
@@ -76,7 +76,7 @@ class Reload:
     ring: Ring
     control: TransportControl
     executive: Executive
-    key_change: KeyChange | None
+    key_change: CryptoKeyChange | None
     """None unless the transport is knet."""
     log: Channel
     _reading: asyncio.Lock = field(default_factory=asyncio.Lock)

@@ -13,7 +13,7 @@ from corosyncd.totem.ring import Ring
 from corosyncd.transport.protocol import Transport
 
 if TYPE_CHECKING:
-    from corosyncd.executive.key_change import KeyChange
+    from corosyncd.executive.key_change import CryptoKeyChange
     from corosyncd.knet.crypto import Encryption
 
 NAMES = {"knet": "Kronosnet", "udpu": "UDP/IP Unicast", "udp": "UDP/IP Multicast"}
@@ -47,7 +47,7 @@ class TransportControl(Protocol):
     def encryption(self, outcome: Outcome) -> Encryption | None:
         """Return the cipher, hash and key of ``outcome``; None if the transport cannot encrypt."""
 
-    def key_change(self, outcome: Outcome, clock: Callable[[], float], ring: Ring, log: Logger) -> KeyChange | None:
+    def key_change(self, outcome: Outcome, clock: Callable[[], float], ring: Ring, log: Logger) -> CryptoKeyChange | None:
         """Return this node's participant in key changes; None if the transport cannot encrypt."""
 
 

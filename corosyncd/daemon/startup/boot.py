@@ -31,7 +31,7 @@ from corosyncd.daemon.children.persistent_counter import PersistentCounter
 from corosyncd.daemon.children.policies import Policies
 from corosyncd.daemon.runtime.confinement import Confinement
 from corosyncd.daemon.runtime.late_names import LateNames
-from corosyncd.daemon.runtime.node import Node, Parts
+from corosyncd.daemon.runtime.node import NodeRuntime, Parts
 from corosyncd.daemon.runtime.reload import Reload
 from corosyncd.daemon.runtime.statistics_keys import Delays, link_keys, quarantine_keys, ring_keys, transport_keys
 from corosyncd.daemon.runtime.transports import NAMES, TransportControl, open_transport
@@ -109,7 +109,7 @@ class Boot:
                     self._log.logger.error("daemon_exiting", status=status, reason=reason)
                 raise
 
-    def _make(self) -> Node:
+    def _make(self) -> NodeRuntime:
         settings = self._settings
         start_steps.check_system_calls()
         start_steps.prepare_folders(settings)
@@ -133,7 +133,7 @@ class Boot:
         logger = log.logger
         if not self._waited:
             logger.notice("daemon_starting", version=UPSTREAM_RELEASE)
-        logger.info("build", compiled=not isinstance(Node.run, FunctionType))
+        logger.info("build", compiled=not isinstance(NodeRuntime.run, FunctionType))
         logger.info("config_loaded", path=settings["file"])
         for warning in self._outcome.warnings:
             logger.warning("config_warning", reason=str(warning))
@@ -223,7 +223,7 @@ class Boot:
         parts.reload.publish()
         if self._outcome.unresolved:
             self._stack.callback(LateNames(parts.reload, logger).start(loop).cancel)
-        return Node(loop, parts)
+        return NodeRuntime(loop, parts)
 
     def _open_exit_notice(self) -> ExitNotice:
         path = f"{self._pid_file}{SUFFIX}"

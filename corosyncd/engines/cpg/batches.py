@@ -11,7 +11,7 @@ from typing import Final
 from coroipc.errors import Status
 from coroipc.layouts import layout
 from corosyncd.engines.cpg import wire
-from corosyncd.engines.cpg.connection import Connection
+from corosyncd.engines.cpg.connection import CpgConnection
 from corosyncd.engines.cpg.processes import Group
 from corosyncd.engines.engine import Client, MulticastClass
 from corosyncd.engines.forwarding import EVENTS_AT_ONCE
@@ -35,7 +35,7 @@ _DELIVER_DATA: Final[int] = layout(Deliver).size
 _OK: Final = int(Status.OK)
 
 
-def to_ring(connection: Connection, node_id: int, requests: list[bytes]) -> tuple[list[bytes], MulticastClass]:
+def to_ring(connection: CpgConnection, node_id: int, requests: list[bytes]) -> tuple[list[bytes], MulticastClass]:
     """Return the ring messages for the leading MCAST requests that have the same guarantee, and their class."""
     bodies: list[bytes] = []
     if not connection.sends:

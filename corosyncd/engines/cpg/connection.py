@@ -45,7 +45,7 @@ LEAVE: Final = {
 
 
 @dataclass(slots=True, eq=False)
-class Connection:
+class CpgConnection:
     """The cpg engine's state for one client."""
 
     client: Client

@@ -11,7 +11,7 @@ from typing import ClassVar, Final
 from coroipc.errors import CorosyncError, NameTooLong, Status
 from coroipc.layouts import decode, encode, layout, status_response
 from corosyncd.engines.cpg import batches, ping, rejoin, tracing, wire
-from corosyncd.engines.cpg.connection import Connection
+from corosyncd.engines.cpg.connection import CpgConnection
 from corosyncd.engines.cpg.iteration import ITERATIONS_OF_ONE_CLIENT, ITERATIONS_OF_ONE_USER, listing
 from corosyncd.engines.cpg.membership import Membership
 from corosyncd.engines.cpg.wire import Function
@@ -100,7 +100,7 @@ class CpgEngine(ForwardingEngine):
         self._hears_ring = False
         self._pinger = ping.Pinger(host)
         self._iterations = Quota(ITERATIONS_OF_ONE_USER)
-        self._requests: dict[int, Callable[[Connection, bytes], bytes]] = {
+        self._requests: dict[int, Callable[[CpgConnection, bytes], bytes]] = {
             Request.JOIN: self._join,
             Request.LEAVE: self._leave,
             Request.MEMBERSHIP_GET: self._membership_get,
@@ -129,19 +129,19 @@ class CpgEngine(ForwardingEngine):
 
     def client_connected(self, client: Client) -> None:
         """Create the state of a new client, which belongs to no group yet."""
-        client.state = connection = Connection(client)
+        client.state = connection = CpgConnection(client)
         self._membership.listen(connection)
 
     def client_gone(self, client: Client) -> None:
         """Free the client's buffers and iterations, and remove its process from its group."""
-        connection: Connection = client.state
+        connection: CpgConnection = client.state
         connection.buffers.close()
         self._iterations.give_back(client.account, len(connection.iterations))
         self._membership.gone(connection)
 
     def request(self, client: Client, request_id: int, body: bytes) -> None:
         """Handle a request and reply immediately. MCAST has no reply."""
-        connection: Connection = client.state
+        connection: CpgConnection = client.state
         if request_id == _MCAST:
             if self._tracer.trace:
                 self._tracer.request(connection)
@@ -159,7 +159,7 @@ class CpgEngine(ForwardingEngine):
             return [], _NORMAL_CLASS
         return batches.to_ring(client.state, self.host.node_id, requests)
 
-    def _mcast(self, connection: Connection, body: bytes) -> None:
+    def _mcast(self, connection: CpgConnection, body: bytes) -> None:
         size = len(body)
         if size < _MCAST_REQUEST_DATA:
             self._dropped(connection, "shorter than its header")
@@ -181,23 +181,23 @@ class CpgEngine(ForwardingEngine):
         else:
             host.multicast(_RING_MCAST, (head, memoryview(body)[_MCAST_REQUEST_DATA : _MCAST_REQUEST_DATA + length]), kind)
 
-    def _dropped(self, connection: Connection, why: str) -> None:
+    def _dropped(self, connection: CpgConnection, why: str) -> None:
         """Log a dropped message, since MCAST has no reply that could report it."""
         if self._first_warning(connection):
             self.host.logger.warning("cpg_message_dropped", client_pid=connection.client.pid, reason=why)
 
-    def _first_warning(self, connection: Connection) -> bool:
+    def _first_warning(self, connection: CpgConnection) -> bool:
         """Return True only the first time for each client, so that one warning is logged."""
         first, connection.warned = not connection.warned, True
         return first
 
-    def _partial_mcast(self, connection: Connection, body: bytes) -> bytes:
+    def _partial_mcast(self, connection: CpgConnection, body: bytes) -> bytes:
         if self._tracer.trace:
             self._tracer.request(connection, fragment=True)
         status = self._send_fragment(connection, decode(messages.PartialMcastRequest, body))
         return status_response(Response.PARTIAL_MCAST, status)
 
-    def _send_fragment(self, connection: Connection, request: messages.PartialMcastRequest) -> int:
+    def _send_fragment(self, connection: CpgConnection, request: messages.PartialMcastRequest) -> int:
         """Multicast a fragment. A membership change since the first fragment aborts the message, as receivers would disagree."""
         if not connection.sends:
             return Status.NOT_EXIST
@@ -214,7 +214,7 @@ class CpgEngine(ForwardingEngine):
         self.host.multicast(Function.PARTIAL_MCAST, (head, request.data), kind)
         return Status.OK
 
-    def _zero_copy_allocate(self, connection: Connection, body: bytes) -> bytes:
+    def _zero_copy_allocate(self, connection: CpgConnection, body: bytes) -> bytes:
         """Register a zero-copy buffer. C clients ignore the status, and see a refusal only as a missing address in the buffer."""
         request = decode(AllocateRequest, body)
         try:
@@ -226,11 +226,11 @@ class CpgEngine(ForwardingEngine):
             return status_response(Response.JOIN, error.status)
         return status_response(Response.JOIN)
 
-    def _zero_copy_free(self, connection: Connection, body: bytes) -> bytes:
+    def _zero_copy_free(self, connection: CpgConnection, body: bytes) -> bytes:
         known = connection.buffers.free(decode(FreeRequest, body).address)
         return status_response(Response.JOIN, Status.OK if known else Status.NOT_EXIST)
 
-    def _zero_copy_mcast(self, connection: Connection, body: bytes) -> bytes:
+    def _zero_copy_mcast(self, connection: CpgConnection, body: bytes) -> bytes:
         """Multicast a zero-copy buffer. Credit is checked here, because admission saw only the short request."""
         if self._tracer.trace:
             self._tracer.request(connection, zero_copy=True)
@@ -246,7 +246,7 @@ class CpgEngine(ForwardingEngine):
         self._mcast(connection, mcast)
         return status_response(Response.MCAST)
 
-    def _join(self, connection: Connection, body: bytes) -> bytes:
+    def _join(self, connection: CpgConnection, body: bytes) -> bytes:
         """Start a join, and reply without waiting for its delivery."""
         request = decode(messages.JoinRequest, body)
         status = self._membership.start_join(connection, request)
@@ -254,31 +254,31 @@ class CpgEngine(ForwardingEngine):
             return encode(SafeJoinResponse())
         return status_response(Response.JOIN, status)
 
-    def _leave(self, connection: Connection, body: bytes) -> bytes:
+    def _leave(self, connection: CpgConnection, body: bytes) -> bytes:
         """Start a leave, and reply without waiting for its delivery."""
         group = decode(messages.LeaveRequest, body).group
         return status_response(Response.LEAVE, self._membership.start_leave(connection, group))
 
-    def _finalize(self, connection: Connection, body: bytes) -> bytes:
+    def _finalize(self, connection: CpgConnection, body: bytes) -> bytes:
         """Stop sending events to the client. It leaves its group when it disconnects."""
         self._membership.stop_listening(connection)
         return status_response(Response.FINALIZE)
 
-    def _membership_get(self, connection: Connection, body: bytes) -> bytes:
+    def _membership_get(self, connection: CpgConnection, body: bytes) -> bytes:
         name = decode(messages.MembershipRequest, body).group
         members = self._membership.processes.members(name)
         return encode(messages.MembershipResponse(tuple(messages.Address(*place) for place in members)))
 
-    def _local_get(self, connection: Connection, body: bytes) -> bytes:
+    def _local_get(self, connection: CpgConnection, body: bytes) -> bytes:
         return encode(messages.LocalResponse(self.host.node_id))
 
-    def _ping(self, connection: Connection, body: bytes) -> bytes:
+    def _ping(self, connection: CpgConnection, body: bytes) -> bytes:
         if decode(messages.PingRequest, body).magic != messages.PING_MAGIC:
             return status_response(0, Status.INVALID_PARAM)
         self._pinger.send()
         return encode(messages.PingResponse(self._pinger.delivered))
 
-    def _iteration_initialize(self, connection: Connection, body: bytes) -> bytes:
+    def _iteration_initialize(self, connection: CpgConnection, body: bytes) -> bytes:
         request = decode(messages.IterationRequest, body)
         # C clients leave the name uninitialised for the iteration types that do not use it.
         group = request.group if request.kind == messages.Iteration.ONE_GROUP else b""
@@ -297,7 +297,7 @@ class CpgEngine(ForwardingEngine):
         connection.iterations[handle] = opened
         return encode(messages.IterationResponse(handle))
 
-    def _iteration_next(self, connection: Connection, body: bytes) -> bytes:
+    def _iteration_next(self, connection: CpgConnection, body: bytes) -> bytes:
         handle = decode(messages.IterationNextRequest, body).handle
         opened = connection.iterations.get(handle)
         if opened is None:
@@ -305,7 +305,7 @@ class CpgEngine(ForwardingEngine):
         entry = next(opened)
         return encode(entry) if entry is not None else encode(messages.IterationNextResponse(), Status.NO_SECTIONS)
 
-    def _iteration_finalize(self, connection: Connection, body: bytes) -> bytes:
+    def _iteration_finalize(self, connection: CpgConnection, body: bytes) -> bytes:
         handle = decode(messages.IterationFinalizeRequest, body).handle
         known = connection.iterations.pop(handle, None) is not None
         if known:

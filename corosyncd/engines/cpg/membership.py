@@ -12,7 +12,7 @@ from coroipc.errors import Status
 from coroipc.layouts import encode
 from corosyncd.engines.cpg import wire
 from corosyncd.engines.cpg.confchg import configuration_changes
-from corosyncd.engines.cpg.connection import JOIN, LEAVE, Connection, State
+from corosyncd.engines.cpg.connection import JOIN, LEAVE, CpgConnection, State
 from corosyncd.engines.cpg.processes import Place, ProcessList
 from corosyncd.engines.cpg.rejoin import Rejoin
 from corosyncd.engines.cpg.tracing import Tracer
@@ -79,9 +79,9 @@ class Membership:
         self._rejoin = Rejoin(host, saved_state)
         self.processes = ProcessList()
         # Connections that get events, in order of arrival.
-        self._connections: dict[int, Connection] = {}
+        self._connections: dict[int, CpgConnection] = {}
         # Local processes, from the accepted join until the leave is delivered. The client may have disconnected by then.
-        self._claims: dict[tuple[int, bytes], Connection] = {}
+        self._claims: dict[tuple[int, bytes], CpgConnection] = {}
         self._round: Round | None = None
         self._members: tuple[int, ...] = ()
         # The subset of ``_members`` present in every transitional configuration since, including those of aborted rounds.
@@ -90,17 +90,17 @@ class Membership:
 
     # Client requests.
 
-    def listen(self, connection: Connection) -> None:
+    def listen(self, connection: CpgConnection) -> None:
         """Register a connection to receive events."""
         self._connections[connection.client.identifier] = connection
 
-    def stop_listening(self, connection: Connection) -> None:
+    def stop_listening(self, connection: CpgConnection) -> None:
         """Stop sending events to a connection. Its process stays in the group."""
         connection.listening = False
         self._connections.pop(connection.client.identifier, None)
         self._withdraw(connection)
 
-    def start_join(self, connection: Connection, request: JoinRequest) -> int:
+    def start_join(self, connection: CpgConnection, request: JoinRequest) -> int:
         """Multicast a join and return the status for the client. The join takes effect on delivery."""
         claim = self._claims.get((request.pid, request.group))
         if claim is not None and claim is not connection:
@@ -123,7 +123,7 @@ class Membership:
         self._host.multicast(Function.PROCESS_JOIN, (process,))
         return Status.OK
 
-    def start_leave(self, connection: Connection, group: bytes) -> int:
+    def start_leave(self, connection: CpgConnection, group: bytes) -> int:
         """Multicast a leave and return the status for the client.
 
         Only the connection's own group can be left, whereas upstream multicasts a leave for any (docs/protocol/services.md §8
@@ -138,7 +138,7 @@ class Membership:
         connection.enter(State.LEAVE_STARTED)
         return Status.OK
 
-    def gone(self, connection: Connection) -> None:
+    def gone(self, connection: CpgConnection) -> None:
         """Multicast that a disconnected process is down, unless its leave is already in flight or it may rejoin."""
         self.stop_listening(connection)
         if (
@@ -218,7 +218,7 @@ class Membership:
             # This engine's previous process sent the leave for the same pid and group. This connection's join is still to come.
             connection.enter(State.JOIN_STARTED)
 
-    def _withdraw(self, connection: Connection) -> None:
+    def _withdraw(self, connection: CpgConnection) -> None:
         """Remove a connection from its group's receivers."""
         group = self.processes.groups.get(connection.group)
         if group is not None and connection.client in group.receivers:

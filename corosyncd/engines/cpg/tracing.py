@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from corosyncd.engines.cfg.nodes import link_addresses
-from corosyncd.engines.cpg.connection import Connection
+from corosyncd.engines.cpg.connection import CpgConnection
 from corosyncd.engines.cpg.processes import Place
 from corosyncd.engines.cpg.wire import Process
 from corosyncd.engines.engine import Host
@@ -49,7 +49,7 @@ class Tracer:
             log = self._host.logger.bind(node=node, address=self._address(node), client_pid=pid, group=_escaped(name))
             log.debug("cpg_joined_with_node" if joined else "cpg_left_with_node", index=index)
 
-    def request(self, connection: Connection, fragment: bool = False, zero_copy: bool = False) -> None:
+    def request(self, connection: CpgConnection, fragment: bool = False, zero_copy: bool = False) -> None:
         """Log a multicast request."""
         self._host.logger.log(
             "trace",

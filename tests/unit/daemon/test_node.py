@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from corosyncd.daemon.runtime.node import EXIT_FAILED, Node
+from corosyncd.daemon.runtime.node import EXIT_FAILED, NodeRuntime
 from corosyncd.executive.driver import FEW_FRAMES, Driver
 from corosyncd.log.api import make_logger
 from corosyncd.totem.config import derive
@@ -79,7 +79,7 @@ def test_a_step_that_fails_ends_the_node_with_the_reason_in_the_log() -> None:
     loop.call_later(2, loop.stop)
     loop.call_soon(loop.call_exception_handler, {"message": "a task was destroyed"})
     try:
-        assert Node(loop, parts).run() == EXIT_FAILED  # type: ignore[arg-type]
+        assert NodeRuntime(loop, parts).run() == EXIT_FAILED  # type: ignore[arg-type]
     finally:
         gc.unfreeze()
         gc.enable()

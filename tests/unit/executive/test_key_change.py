@@ -12,7 +12,7 @@ import pytest
 
 from coroipc.layouts import encode
 from corosyncd.engines.cfg.wire import Function, Reload
-from corosyncd.executive.key_change import Encryption, KeyChange
+from corosyncd.executive.key_change import CryptoKeyChange, Encryption
 from corosyncd.log.api import make_logger
 from tests.support import knet_network
 from tests.support.totem_cluster import Cluster
@@ -60,7 +60,7 @@ class Member:
         self.node = encrypted.cluster[node_id]
         self.knet = encrypted.links.nodes[node_id]
         self.log: list[str] = []
-        self.change = KeyChange(
+        self.change = CryptoKeyChange(
             encrypted.clock.time,
             os.urandom,
             self.node.ring,
