@@ -177,9 +177,9 @@ class Layout:
                 items.append(values[index])
             else:
                 items += pack(values[index])
-        behind = b"".join([listed.pack(values[index]) for index, listed in self._lists])
-        items[1] = self.size + len(behind)
-        return self.head.pack(*items) + behind + self._padding
+        lists = b"".join([listed.pack(values[index]) for index, listed in self._lists])
+        items[1] = self.size + len(lists)
+        return self.head.pack(*items) + lists + self._padding
 
     def decode(self, octets: Buffer) -> Any:
         """Decode a message. Raises MessageError if it is too short; field converters may raise their own errors."""

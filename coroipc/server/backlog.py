@@ -81,7 +81,7 @@ class Backlog:
             self._waiting[client.descriptor] = client
             # epoll also reports the initial state, so reads made since the ring filled up are not missed.
             self._poll.register(client.descriptor, select.EPOLLOUT | select.EPOLLET)
-            self._look_soon()
+            self._retry_soon()
 
     def remove(self, client: Waiting) -> None:
         """Stop refilling the client's ring. Its socket must still be open."""
@@ -116,9 +116,9 @@ class Backlog:
         for descriptor, _events in self._poll.poll(0):
             client = self._waiting.get(descriptor)
             if client is not None and not client.retry():
-                self._look_soon()
+                self._retry_soon()
 
-    def _look_soon(self) -> None:
+    def _retry_soon(self) -> None:
         if self._handle is None or self._delay > SHORTEST_RETRY:
             self._arm(SHORTEST_RETRY)
 

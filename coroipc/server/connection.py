@@ -328,7 +328,7 @@ class Connection:
             self.close(f"request ring: {error}")
             return
         if not requests:
-            self._rest(pending, budget)
+            self._handle_empty_read(pending, budget)
             return
         self.requests += len(requests)
         self._drain -= len(requests)
@@ -349,7 +349,7 @@ class Connection:
         elif self._leaving or ring.unread() > 0:
             self._schedule()
 
-    def _rest(self, pending: int, budget: int) -> None:
+    def _handle_empty_read(self, pending: int, budget: int) -> None:
         """Handle a read that returned no requests. ``pending`` is the size of the next request, or 0 if there is none."""
         if self._leaving and (pending == 0 or self._drain <= 0):
             self.close(self._end_reason)

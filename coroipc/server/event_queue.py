@@ -131,7 +131,7 @@ class EventQueue:
         """Move queued events into the ring, and return whether any moved."""
         self.send_retries += 1
         if self._free_at_loss >= 0:
-            self._look_for_reader()
+            self._hang_up_if_reading()
             return False
         queue = self._queue
         written = self._write(queue, REFILL_PARTS)
@@ -202,7 +202,7 @@ class EventQueue:
         self.queued_bytes += size
         self._backlog.count(self.uid, size)
 
-    def _look_for_reader(self) -> None:
+    def _hang_up_if_reading(self) -> None:
         try:
             if self._ring.free_bytes() != self._free_at_loss:
                 self._owner.hang_up("it has missed events")

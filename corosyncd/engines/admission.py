@@ -89,7 +89,7 @@ class RequestAdmission:
         """Return whether there is room for one-way requests that produce ``size`` bytes of ring messages in total."""
         return not self._in_sync and size <= LARGEST_REQUEST and size + MESSAGE_OVERHEAD <= self._credit
 
-    def judge(self, request: int, size: int, read_only: bool = False) -> Admission:
+    def classify(self, request: int, size: int, read_only: bool = False) -> Admission:
         """Return how to handle a request of ``size`` bytes."""
         description = self._description
         if not 0 <= request < description.requests:

@@ -143,7 +143,7 @@ class EngineHost:
         request: int = _unpack_request(message)[0]
         if request not in self.description.one_way and not self.may_answer():
             return False
-        verdict = self._admission.judge(request, len(message), client.read_only)
+        verdict = self._admission.classify(request, len(message), client.read_only)
         if verdict is Admission.SERVE:
             try:
                 self._engine.request(client, request, message)
@@ -360,7 +360,7 @@ class EngineHost:
                 self._engine.keys_changed(tracked)
             if confirm:
                 self._send(messages.KeysConfirmed(confirm))
-        elif confirm != messages.SNAPSHOT_GOES_ON:
+        elif confirm != messages.SNAPSHOT_CONTINUES:
             self._started = True
             try:
                 self._engine.start()

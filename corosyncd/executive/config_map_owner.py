@@ -14,7 +14,7 @@ from corosyncd.executive.engine_state import EngineState
 from corosyncd.icmap.changes import KeyChange, KeyOperation, Track
 from corosyncd.icmap.config_map import ConfigMap
 from corosyncd.icmap.values import NO_VALUE, Value
-from corosyncd.link.messages import SNAPSHOT_GOES_ON, KeysChanged, KeysResult
+from corosyncd.link.messages import SNAPSHOT_CONTINUES, KeysChanged, KeysResult
 
 SNAPSHOT_BYTES: Final = 256 * 1024
 """Bytes of names and values per snapshot message; well below an engine link's maximum frame size."""
@@ -36,11 +36,11 @@ class ConfigMapOwner:
 
     def publish(self, pairs: Iterable[tuple[str, Value]]) -> None:
         """Set keys on the daemon's own behalf, bypassing read-only rules and without waiting for confirmation."""
-        self._spread([self.config_map.set(name, value, client=False)[1] for name, value in pairs], 0)
+        self._notify_engines([self.config_map.set(name, value, client=False)[1] for name, value in pairs], 0)
 
     def remove(self, names: Iterable[str]) -> None:
         """Delete keys on the daemon's own behalf; absent ones are ignored."""
-        self._spread([self.config_map.delete(name, client=False)[1] for name in names], 0)
+        self._notify_engines([self.config_map.delete(name, client=False)[1] for name in names], 0)
 
     def change(self, requester: EngineState, token: int | None, operations: Iterable[KeyOperation]) -> None:
         """Apply an engine's key operations. The engine gets a reply only if it supplied a token."""
@@ -58,11 +58,11 @@ class ConfigMapOwner:
             statuses.append(int(status))
             changes.append(change)
         if token is None:
-            self._spread(changes, 0)
+            self._notify_engines(changes, 0)
             return
         confirm = self._next_confirm
         self._next_confirm += 1
-        self._pending[confirm] = requester, KeysResult(token, tuple(statuses)), self._spread(changes, confirm, requester)
+        self._pending[confirm] = requester, KeysResult(token, tuple(statuses)), self._notify_engines(changes, confirm, requester)
         self._answer(confirm)
 
     def confirmed(self, engine: EngineState, confirm: int) -> None:
@@ -98,11 +98,11 @@ class ConfigMapOwner:
                 changes.append(KeyChange(Track.ADD, name, value, NO_VALUE))
                 size += len(name) + len(value.data)
                 if size > SNAPSHOT_BYTES:
-                    engine.send(KeysChanged(SNAPSHOT_GOES_ON, changes))
+                    engine.send(KeysChanged(SNAPSHOT_CONTINUES, changes))
                     changes, size = [], 0
         engine.send(KeysChanged(0, changes))
 
-    def _spread(self, outcomes: list[KeyChange | None], confirm: int, requester: EngineState | None = None) -> set[str]:
+    def _notify_engines(self, outcomes: list[KeyChange | None], confirm: int, requester: EngineState | None = None) -> set[str]:
         """Notify the engines and return those that must confirm. The requester is exempt: its reply follows the changes."""
         changes = [change for change in outcomes if change is not None]
         waiting: set[str] = set()

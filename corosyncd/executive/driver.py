@@ -28,7 +28,7 @@ from corosyncd.totem.events import (
 if TYPE_CHECKING:
     from corosyncd.executive.key_change import CryptoKeyChange
 
-DRY_LIMIT: Final = 64
+DRAIN_READ_LIMIT: Final = 64
 """Maximum number of reads before an expired timer is handled even though datagrams keep arriving."""
 FEW_FRAMES: Final = 2
 """A token visit with at most this many frames is delivered locally before it is sent."""
@@ -71,7 +71,7 @@ class Driver:
 
     def timer_expired(self, now: float) -> None:
         """Handle the timers that are due."""
-        self._read_dry(now)
+        self._drain_sockets(now)
         due = self._ring.next_timer()
         if due is not None and due <= now:
             self._io.poll_engines(now)  # A paced token waits for their messages.
@@ -86,7 +86,7 @@ class Driver:
 
     def resume(self, gap: float, now: float) -> None:
         """Catch up after the process did not run for ``gap`` seconds."""
-        self._ring.resume_after_pause(gap, now, lambda: self._read_dry(now))
+        self._ring.resume_after_pause(gap, now, lambda: self._drain_sockets(now))
         self.step(now)
 
     def step(self, now: float) -> None:
@@ -106,9 +106,9 @@ class Driver:
             self._ring.receive(content, segment, now, source)
         return bool(received)
 
-    def _read_dry(self, now: float) -> None:
+    def _drain_sockets(self, now: float) -> None:
         """Drain the sockets before handling an expired timer, since the awaited token may already have arrived."""
-        for _ in range(DRY_LIMIT):
+        for _ in range(DRAIN_READ_LIMIT):
             if not self._receive(now):
                 break
             self.step(now)

@@ -46,7 +46,7 @@ class EngineRound:
         local = [engine.service_id for engine in self._state.engines.values() if engine.synchronised]
         self.sync.start(change.members, change.ring_id, local)
 
-    def tell_configuration(self, engine: EngineState) -> None:
+    def send_configuration(self, engine: EngineState) -> None:
         """Send an engine the current round's configuration. An engine that serves clients must reply ``AdmissionClosed``."""
         engine.send(ConfigurationChanged(self._transitional, self.sync.members))
         if engine.admits_clients:
@@ -85,7 +85,7 @@ class EngineRound:
     def close_admission(self) -> bool:
         waiting = False
         for engine in self._state.running():
-            self.tell_configuration(engine)
+            self.send_configuration(engine)
             waiting |= engine.admits_clients
         return not waiting and not self._state.has_absent_engine()
 

@@ -20,7 +20,7 @@ OUTSTANDING_HIGH_MARK: Final = 8 * 1024 * 1024
 """Bytes of unprocessed deliveries per engine above which the token is delayed."""
 
 
-def _is_short(engine: EngineState) -> bool:
+def _needs_credit(engine: EngineState) -> bool:
     """Return whether the engine has spent enough credit to qualify for another grant."""
     return engine.credit_granted - engine.credit_taken <= CREDIT_LIMIT - CREDIT_QUANTUM
 
@@ -39,7 +39,7 @@ class FlowControl:
     def spend(self, engine: EngineState, size: int) -> None:
         """Charge an engine for ``size`` bytes of NORMAL messages."""
         engine.credit_taken += size
-        self.credit_out |= _is_short(engine)
+        self.credit_out |= _needs_credit(engine)
 
     def grant(self, engine: EngineState) -> None:
         """Grant an engine as much credit as the ring's queue has room for."""
@@ -56,7 +56,7 @@ class FlowControl:
             for engine in self._state.engines.values():
                 if engine.credit_taken and engine.running:
                     self.grant(engine)
-                    self.credit_out |= _is_short(engine)
+                    self.credit_out |= _needs_credit(engine)
 
     def throttle(self) -> None:
         """Delay the token while any engine is falling behind."""

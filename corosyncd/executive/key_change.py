@@ -60,9 +60,9 @@ class CryptoKeyChange:
         self._announced: CryptoPhase | None = None
         """This node's latest announcement, or None if no rotation is in progress."""
         self._announced_on: RingId | None = None
-        self._said: dict[int, CryptoPhase] = {}
+        self._announcements: dict[int, CryptoPhase] = {}
         """Each node's latest announcement on the current ring."""
-        self._said_on: RingId | None = None
+        self._announcements_ring: RingId | None = None
         self._late: list[int] = []
         """The members last logged as delaying the rotation."""
         self._reloads = self._reloads_read = 0
@@ -100,26 +100,26 @@ class CryptoKeyChange:
             self._ring.hold_token(self._clock() + self._ring.config.token * LONGEST_WAIT)
         elif function == Function.CRYPTO_RECONFIG:
             try:
-                said = wire.decode(CryptoPhase, message)
+                announcement = wire.decode(CryptoPhase, message)
             except struct.error:
                 return  # The cfg engine reports the error.
-            if self._said_on != self._ring.ring_id:
-                self._said_on = self._ring.ring_id
-                self._said.clear()
-            self._said[source] = said
+            if self._announcements_ring != self._ring.ring_id:
+                self._announcements_ring = self._ring.ring_id
+                self._announcements.clear()
+            self._announcements[source] = announcement
             self._advance()
 
-    def _announce(self, said: CryptoPhase) -> None:
-        self._announced, self._announced_on = said, self._ring.ring_id
-        self._ring.submit(Group.ENGINES, [encode(said)])
+    def _announce(self, announcement: CryptoPhase) -> None:
+        self._announced, self._announced_on = announcement, self._ring.ring_id
+        self._ring.submit(Group.ENGINES, [encode(announcement)])
 
     def _advance(self) -> None:
         """Switch to the announced key, and later drop the old keys, as soon as the other members are ready."""
-        own = self._said.get(self._ring.node_id)
+        own = self._announcements.get(self._ring.node_id)
         if self._announced is None or own is None:
             return
         number = max((number for number, mark in self._marks.items() if mark == own.mark), default=0)
-        if not self._without(own.mark):
+        if not self._members_without(own.mark):
             self._knet.use_key(number, self._clock())
         if self._knet.key < number or own != self._announced:
             return
@@ -133,14 +133,14 @@ class CryptoKeyChange:
         self.on_complete()
         self._log.notice("key_changed")
 
-    def _without(self, mark: bytes) -> list[int]:
+    def _members_without(self, mark: bytes) -> list[int]:
         """Return the members that may be unable to decrypt packets encrypted with this key.
 
         An upstream node does not announce its key. knet infers it from the node's packets.
         """
         present = CryptoPhase(FORGET, self._marks[self._knet.key])
-        said = {member: self._said.get(member, present).mark for member in self._ring.members}
-        return [member for member, its_mark in said.items() if its_mark != mark]
+        marks = {member: self._announcements.get(member, present).mark for member in self._ring.members}
+        return [member for member, its_mark in marks.items() if its_mark != mark]
 
     def handle_timer(self, now: float) -> None:
         """During a rotation, repeat the announcement on a new ring, and log the members that are delaying it."""
@@ -152,6 +152,6 @@ class CryptoKeyChange:
             return
         if self._announced_on != self._ring.ring_id:
             self._announce(self._announced)
-        elif self._knet.key < max(self._marks) and (late := self._without(self._announced.mark)) != self._late:
+        elif self._knet.key < max(self._marks) and (late := self._members_without(self._announced.mark)) != self._late:
             self._late = late
             self._log.warning("key_change_waiting", nodes=late)

@@ -33,18 +33,18 @@ class QuorumHandshake:
             confirms |= asked
             other.send(QuorumChanged(quorate, members, int(asked)))
         if not confirms:
-            self._tell(engine)
+            self._confirm(engine)
 
     def confirmed(self, ring_id: RingId) -> None:
         """Record that the quorum engine has notified its clients. A confirmation for an older ring is ignored."""
         if self._decision is not None and self._decision[1] == ring_id:
-            self._tell(self._decision[0])
+            self._confirm(self._decision[0])
 
     def waits_for(self, engine: EngineState) -> bool:
         """Return whether a decision awaits this engine's confirmation."""
         return self._decision is not None and engine.name == QUORUM_ENGINE
 
-    def _tell(self, engine: EngineState) -> None:
+    def _confirm(self, engine: EngineState) -> None:
         self._decision = None
         if engine.running:
             engine.send(QuorateConfirmed())

@@ -100,7 +100,7 @@ class Router:
                 self.held_bytes += sum(len(message[2]) for message in batch)
             return
         for engine, batch in batches.items():
-            self._sift(engine, batch, now)
+            self._deliver_or_withhold(engine, batch, now)
 
     def hold(self) -> None:
         """Hold back all further deliveries until ``release``."""
@@ -113,9 +113,9 @@ class Router:
         self.held_bytes = 0
         held, self._held = self._held, {}
         for engine, batch in held.items():
-            self._sift(engine, batch, now)
+            self._deliver_or_withhold(engine, batch, now)
 
-    def _sift(self, engine: EngineState, batch: list[RingMessage], now: float) -> None:
+    def _deliver_or_withhold(self, engine: EngineState, batch: list[RingMessage], now: float) -> None:
         if engine.control_messages:
             batch = self._withhold(engine, batch)
         if batch:

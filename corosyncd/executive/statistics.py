@@ -64,21 +64,21 @@ class Snapshots:
             if other.requests or other.functions:
                 self._missing.add(other.name)
                 other.send(RequestStatistics(self._token))
-        self._finish_if_whole(now)
+        self._finish_if_complete(now)
 
     def answer(self, engine: EngineState, token: int, values: Values, now: float) -> None:
         """Add an engine's counters to the snapshot being collected."""
         if token == self._token and engine.name in self._missing:
             self._parts.update(values)
             self._missing.discard(engine.name)
-            self._finish_if_whole(now)
+            self._finish_if_complete(now)
 
     def engine_gone(self, engine: EngineState, now: float) -> None:
         """Drop a dead engine's requests and stop waiting for its counters."""
         self._waiting = [(other, token) for other, token in self._waiting if other is not engine]
         self._later = [(other, token) for other, token in self._later if other is not engine]
         self._missing.discard(engine.name)
-        self._finish_if_whole(now)
+        self._finish_if_complete(now)
         if not self._waiting:
             self._serve_later(now)
 
@@ -90,7 +90,7 @@ class Snapshots:
         """Invalidate the cached snapshot."""
         self._outdated = True
 
-    def _finish_if_whole(self, now: float) -> None:
+    def _finish_if_complete(self, now: float) -> None:
         if self._missing or not self._waiting:
             return
         self._values = {**self._own(), **self._parts}
@@ -133,14 +133,14 @@ class Connections:
             known[connection] = values
         else:
             known.pop(connection, None)
-        self._tell(added, values)
+        self._notify(added, values)
 
     def engine_gone(self, engine: EngineState) -> None:
         """Report all connections of a dead engine as closed."""
         for values in self._open.pop(engine.name, {}).values():
-            self._tell(False, values)
+            self._notify(False, values)
 
-    def _tell(self, added: bool, values: Values) -> None:
+    def _notify(self, added: bool, values: Values) -> None:
         observer = self._observer()
         if observer is not None and observer.running:
             observer.send(ConnectionChanged(added, values))

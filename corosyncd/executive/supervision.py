@@ -71,7 +71,7 @@ class Supervision:
         self.cpu_time: Callable[[str], float | None] = lambda _engine: None
         """Returns the CPU seconds used by a runnable engine, or None if it is not runnable. Set by the driver."""
         self._next_check = 0.0
-        self._away = False
+        self._check_was_late = False
         """Whether the last check was late."""
         self._stopping: list[EngineState] | None = None
         self._stop_deadline = 0.0
@@ -107,7 +107,7 @@ class Supervision:
             state.ring.force_gather(state.now)
         elif self._round.sync.ring_id != NO_RING:
             # The previous process may have died before sending AdmissionClosed, which the current round still awaits.
-            self._round.tell_configuration(engine)
+            self._round.send_configuration(engine)
             if not self._round.sync.in_process:
                 engine.send(SyncComplete())
 
@@ -216,10 +216,10 @@ class Supervision:
         if self._leave_at is not None:
             self._leave()
             return
-        was_away, self._away = self._away, late > CHECK_PERIOD
-        if self._away:
+        previous_was_late, self._check_was_late = self._check_was_late, late > CHECK_PERIOD
+        if self._check_was_late:
             self._extend_deadlines(late, now)
-            if not was_away:
+            if not previous_was_late:
                 # Read pending replies before applying timeouts. Skip only one check, or nothing would ever time out on a busy
                 # node.
                 return
@@ -229,9 +229,9 @@ class Supervision:
                 state.act(KillEngine(engine.name, "did not stop in time"))
                 self.stopped(engine)
             return
-        judged = CHECK_PERIOD if self._away else CHECK_PERIOD + late
+        elapsed = CHECK_PERIOD if self._check_was_late else CHECK_PERIOD + late
         for engine in state.engines.values():
-            self._check_engine(engine, now, judged)
+            self._check_engine(engine, now, elapsed)
         if self._round.overdue.check(now, may_reform=self._is_enabled("totem.stall_recovery")):
             state.ring.blame(self._round.sync.owing(), now)
             state.ring.force_gather(now)
@@ -243,10 +243,10 @@ class Supervision:
         self._stop_deadline += late
         self._round.overdue.extend(late)
 
-    def _check_engine(self, engine: EngineState, now: float, judged: float) -> None:
+    def _check_engine(self, engine: EngineState, now: float, elapsed: float) -> None:
         """Ping or kill an engine as needed. ``elapsed`` is the time since the last check, less any deadline extension."""
         if engine.ready_by is not None:
-            engine.ready_by += self._cpu_starvation(engine, judged)
+            engine.ready_by += self._cpu_starvation(engine, elapsed)
             if now >= engine.ready_by:
                 reason = f"engine {engine.name} was not ready in time"
                 self._state.act(KillEngine(engine.name, reason))
@@ -263,18 +263,18 @@ class Supervision:
                 engine.send(Alive())
                 engine.ping_sent_at = now
         else:
-            engine.extend_deadlines(self._cpu_starvation(engine, judged), now)
+            engine.extend_deadlines(self._cpu_starvation(engine, elapsed), now)
             limit = self.progress_limit()
             if any(since is not None and now - since > limit for since in (engine.waiting_since, engine.ping_sent_at)):
                 engine.waiting_since = engine.ping_sent_at = None
                 self._state.act(KillEngine(engine.name, f"made no progress for {limit:.1f} s"))
 
-    def _cpu_starvation(self, engine: EngineState, judged: float) -> float:
+    def _cpu_starvation(self, engine: EngineState, elapsed: float) -> float:
         """Return the seconds since the last check in which the engine was runnable but got no CPU, and so was not hung."""
         before, engine.cpu_time = engine.cpu_time, self.cpu_time(engine.name)
         if before is None or engine.cpu_time is None:
             return 0.0
-        return max(0.0, judged - (engine.cpu_time - before))
+        return max(0.0, elapsed - (engine.cpu_time - before))
 
     # Clean shutdown.
 

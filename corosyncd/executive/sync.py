@@ -220,18 +220,18 @@ class OverdueRound:
         self._log = log
         self._sync = sync
         self._token_timeout = token_timeout
-        self._patience = REFORM_FACTOR * token_timeout
+        self._reform_timeout = REFORM_FACTOR * token_timeout
         self._waits: tuple[RingId, int | None, tuple[int, ...]] = (NO_RING, None, ())
         self._since = 0.0
-        self._told = False
+        self._warned = False
 
     def complete(self) -> None:
         """Reset the timeout after a completed round."""
-        self._patience = REFORM_FACTOR * self._token_timeout
+        self._reform_timeout = REFORM_FACTOR * self._token_timeout
 
     def set_token_timeout(self, seconds: float) -> None:
         """Scale the deadline to a new token timeout."""
-        self._patience *= seconds / self._token_timeout
+        self._reform_timeout *= seconds / self._token_timeout
         self._token_timeout = seconds
 
     def extend(self, seconds: float) -> None:
@@ -243,16 +243,16 @@ class OverdueRound:
         sync = self._sync
         waits = (sync.ring_id, sync.service, sync.owing())
         if waits != self._waits or not waits[2]:
-            self._waits, self._since, self._told = waits, now, False
+            self._waits, self._since, self._warned = waits, now, False
             return False
         seconds = now - self._since
-        reform = may_reform and seconds >= self._patience
-        if not reform and (self._told or seconds < self._token_timeout):
+        reform = may_reform and seconds >= self._reform_timeout
+        if not reform and (self._warned or seconds < self._token_timeout):
             return False
-        self._told = True
+        self._warned = True
         what = "the list of services" if waits[1] is None else f"the barrier of service {waits[1]}"
         self._log.warning("sync_overdue", nodes=waits[2], step=what, seconds=seconds, reforming=reform)
         if reform:
-            self._patience *= 2
+            self._reform_timeout *= 2
             self._since = now
         return reform

@@ -33,7 +33,7 @@ Reader = Callable[[Any], Any]
 pack: Final[Callable[[Any], bytes]] = Packer(unicode_errors="surrogateescape").pack
 
 
-def _a(kind: Any) -> Reader:
+def _instance_of(kind: Any) -> Reader:
     def read(value: Any) -> Any:
         if not isinstance(value, kind):
             raise TypeError(f"expected {kind}, got {type(value).__name__}")
@@ -48,7 +48,7 @@ def _size(value: Any) -> int:
     return value
 
 
-def _all(kind: type) -> Reader:
+def _tuple_of(kind: type) -> Reader:
     def read(values: Any) -> tuple[Any, ...]:
         if type(values) is not list or not all(isinstance(value, kind) for value in values):
             raise TypeError(f"expected a list of {kind}")
@@ -68,16 +68,16 @@ def _rows(values: dict[str, Value]) -> list[tuple[str, int, bytes]]:
     return [(name, value.type, value.data) for name, value in values.items()]
 
 
-_text, _number, _list = _a(str), _a(int), _a(list)
+_text, _number, _list = _instance_of(str), _instance_of(int), _instance_of(list)
 _READERS: Final[dict[Any, Reader]] = {
     int: _number,
     str: _text,
-    bytes: _a(bytes),
+    bytes: _instance_of(bytes),
     bool: bool,
-    int | None: _a(int | None),
+    int | None: _instance_of(int | None),
     Size: _size,
-    tuple[int, ...]: _all(int),
-    tuple[str, ...]: _all(str),
+    tuple[int, ...]: _tuple_of(int),
+    tuple[str, ...]: _tuple_of(str),
     tuple[tuple[int, int], ...]: lambda pairs: tuple((_number(first), _number(second)) for first, second in pairs),
     dict[str, Value]: lambda rows: {_text(name): _value(kind, data) for name, kind, data in _list(rows)},
     list[KeyChange]: lambda changes: [

@@ -123,14 +123,14 @@ class Joiner:
         """Add a part, and return the frame if it is now complete. Raises ValueError if the parts are inconsistent."""
         if len(chunk) <= _PART_HEAD.size:
             raise ValueError("a part of a frame is empty")
-        mark, behind = _PART_HEAD.unpack_from(chunk)
+        mark, remaining = _PART_HEAD.unpack_from(chunk)
         size = len(chunk) - _PART_HEAD.size
-        total = len(self._parts) + size + behind
-        if mark != PART or (self.missing and size + behind != self.missing) or total > LARGEST_CODED_FRAME:
+        total = len(self._parts) + size + remaining
+        if mark != PART or (self.missing and size + remaining != self.missing) or total > LARGEST_CODED_FRAME:
             raise ValueError("inconsistent frame parts")
         self._parts += memoryview(chunk)[_PART_HEAD.size :]
-        self.missing = behind
-        if behind:
+        self.missing = remaining
+        if remaining:
             return None
         frame = bytes(self._parts)
         self._parts.clear()

@@ -105,13 +105,13 @@ class LinkLoop:
         end = self.end
         gone = end.peer_gone  # Sampled first, so that the peer's last frames are read.
         try:
-            dry = self._read()
+            drained = self._read()
             if self._descriptor < 0:
                 return  # The callback closed the engine link.
             self._turn_end()  # Flush before preparing to sleep, because clients are waiting.
-            if dry and gone:
+            if drained and gone:
                 self._end(PEER_ENDED)
-            elif end.peer_gone or not (dry and (self._polled or end.sleep_prepare())):
+            elif end.peer_gone or not (drained and (self._polled or end.sleep_prepare())):
                 self._schedule()
         except LinkBroken as error:
             self._end(str(error))

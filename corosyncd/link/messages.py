@@ -23,7 +23,7 @@ INTERRUPTED: Final = 0x200
 RUN: Final = 0x400
 """Marks a function or a MulticastClass whose message is a run of several (``corosyncd.totem.runs``)."""
 Size = Annotated[int, "bytes, not negative"]
-SNAPSHOT_GOES_ON = -1
+SNAPSHOT_CONTINUES = -1
 """The value of ``KeysChanged.confirm`` in every part of a snapshot except the last."""
 
 
@@ -150,7 +150,7 @@ class Credit(NamedTuple):
 class KeysChanged(NamedTuple):
     """Changes to tracked keys. If ``confirm`` is not 0, the reply is ``KeysConfirmed``.
 
-    Before ``Ready``, these messages carry the initial snapshot of the tracked keys, in parts; see SNAPSHOT_GOES_ON.
+    Before ``Ready``, these messages carry the initial snapshot of the tracked keys, in parts; see SNAPSHOT_CONTINUES.
     """
 
     confirm: int

@@ -154,7 +154,7 @@ class EngineLinks:
                 child = self._children[engine.name]
                 child.link_gone = True
                 child.exit_reason = f"the fork server cannot be reached: {error.strerror}"
-                self._loop.call_soon(self._settle, engine.name, child)
+                self._loop.call_soon(self._report_if_dead, engine.name, child)
         for engine in engines:
             doorbell, log, *_for_clients = engine.sockets
             doorbell.close()
@@ -184,7 +184,7 @@ class EngineLinks:
         An engine that has no process yet is waiting for the fork server to load its modules, so that process is measured instead.
         """
         child = self._children.get(name)
-        return process.ran(child.pid or self._fork_server.pid) if child is not None else None
+        return process.runnable_cpu_time(child.pid or self._fork_server.pid) if child is not None else None
 
     def send(self, name: str, messages: list[tuple[RingId, ToEngine]]) -> None:
         """Queue messages for an engine until ``flush``. Messages for a dead engine are dropped."""
@@ -253,17 +253,17 @@ class EngineLinks:
             elif isinstance(report, SpawnFailed):
                 child.link_gone = True
                 child.exit_reason = report.reason
-                self._settle(report.name, child)
+                self._report_if_dead(report.name, child)
             elif isinstance(report, Exited) and report.pid == child.pid:
                 child.exit_reason = self._describe(child, report)
-                self._settle(report.name, child)
+                self._report_if_dead(report.name, child)
         if self._fork_server.closed:
             self._loop.remove_reader(self._fork_server.fileno())
             self._loss(self._fork_server.describe_end())
             for name, child in list(self._children.items()):
                 child.link_gone = True
                 child.exit_reason = child.exit_reason or "the fork server has died"
-                self._settle(name, child)
+                self._report_if_dead(name, child)
 
     def _describe(self, child: _Child, report: Exited) -> str:
         if report.status >= 0:
@@ -297,9 +297,9 @@ class EngineLinks:
         if reason != PEER_ENDED:
             self._log.error("engine_protocol_error", engine=name, reason=reason)
         self.kill(name)
-        self._settle(name, child)
+        self._report_if_dead(name, child)
 
-    def _settle(self, name: str, child: _Child) -> None:
+    def _report_if_dead(self, name: str, child: _Child) -> None:
         if child.link_gone and child.exit_reason and self._children.get(name) is child:
             assert self._client_sockets is not None
             self._client_sockets.engine_died(name)

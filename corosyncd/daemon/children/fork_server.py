@@ -150,13 +150,13 @@ class ForkServer:
 
     def load(self, modules: Sequence[str]) -> None:
         """Have the server import modules, after earlier requests and before later ones. Raises OSError."""
-        self._ask([_LOAD, *modules])
+        self._send_request([_LOAD, *modules])
 
     def run(self, title: str, target: str, *descriptors: int, policy: Policy | None = None) -> None:
         """Start a helper: ``module:function``, called with copies of the descriptors. Raises OSError as ``spawn`` does."""
-        self._ask([_HELPER, [title], target, policy], *descriptors)
+        self._send_request([_HELPER, [title], target, policy], *descriptors)
 
-    def _ask(self, request: list[Any], *descriptors: int) -> None:
+    def _send_request(self, request: list[Any], *descriptors: int) -> None:
         try:
             socket.send_fds(self._control, [packb(request, unicode_errors="surrogateescape")], descriptors)
         except ConnectionError as error:
@@ -180,7 +180,7 @@ class ForkServer:
                 file.write(packb([(len(engine.sockets), asdict(engine.options)) for engine in engines]))
             sockets = [sock.fileno() for engine in engines for sock in engine.sockets]
             policy = engines[0].policy if engines else None
-            self._ask([_ENGINE, [engine.name for engine in engines], realtime, policy], descriptor, *sockets)
+            self._send_request([_ENGINE, [engine.name for engine in engines], realtime, policy], descriptor, *sockets)
         finally:
             os.close(descriptor)
 
@@ -298,7 +298,7 @@ class _Server:
                 self._report(SpawnFailed(name, str(error)))
         else:
             if pid == 0:
-                self._become(kind, names, detail, server, descriptors, policy)
+                self._run_child(kind, names, detail, server, descriptors, policy)
             descriptor = pidfd_open(pid)
             self._children[descriptor] = (kind, names, pid)
             self._poll.register(descriptor, select.POLLIN)
@@ -320,7 +320,7 @@ class _Server:
             self._realtime_permitted = False
             self._report(PriorityRefused(str(error)))
 
-    def _become(
+    def _run_child(
         self, kind: int, names: list[str], detail: Any, server: int, descriptors: list[int], policy: Policy | None
     ) -> None:
         """Run the engines or the helper in the forked child. Never returns."""

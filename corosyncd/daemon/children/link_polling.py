@@ -10,7 +10,7 @@ from typing import Final
 
 from corosyncd.daemon.children.engine_links import EngineLinks
 
-PATIENCE: Final = 0.01
+TOKEN_SILENCE_LIMIT: Final = 0.01
 """Seconds without a token after which polling stops, since the token may have been lost."""
 
 
@@ -31,13 +31,13 @@ class LinkPolling:
         if soon_again is not self.active:
             self._set(soon_again)
             if self._timer is None:
-                self._timer = self._loop.call_later(PATIENCE, self._check)
+                self._timer = self._loop.call_later(TOKEN_SILENCE_LIMIT, self._check)
 
     def _check(self) -> None:
         self._timer = None
         if self.active and self._token_came:
             self._token_came = False
-            self._timer = self._loop.call_later(PATIENCE, self._check)
+            self._timer = self._loop.call_later(TOKEN_SILENCE_LIMIT, self._check)
         elif self.active:
             self._set(False)
 

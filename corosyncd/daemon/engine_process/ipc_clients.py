@@ -49,7 +49,7 @@ class Turns(Protocol):
         """Flush the client events, then the engine link."""
 
 
-class _ConnectedClient:
+class _Session:
     """A client's connection, with its pending requests and events."""
 
     __slots__ = ("admission_flow", "client", "connection", "engine_flow", "events", "waiting")
@@ -94,8 +94,8 @@ class IpcClients(Clients):
         self._socket_channel = socket_channel
         self._accepting = False
         self._closed: list[Client] | None = None
-        self._connected: dict[int, _ConnectedClient] = {}
-        self._with_events: list[_ConnectedClient] = []
+        self._connected: dict[int, _Session] = {}
+        self._with_events: list[_Session] = []
         self._resume_due = False
         # Identifiers are sent on the ring, so include the pid to keep them unique across engine restarts.
         self._identifier_base = os.getpid() << 32
@@ -157,11 +157,11 @@ class IpcClients(Clients):
         client = Client(
             identifier, connection.pid, connection.uid, connection.gid, self._daemon_uid, read_only=connection.read_only
         )
-        program = _ConnectedClient(client, connection)
-        connection.state = program
-        self._connected[client.identifier] = program
+        session = _Session(client, connection)
+        connection.state = session
+        self._connected[client.identifier] = session
         host = self._turns.begin_turn()
-        host.connection_changed(True, self._statistics_of(program))
+        host.connection_changed(True, self._statistics_of(session))
         host.connected(client)
 
     def not_connected(self, client: tuple[int, int, int], reason: str) -> None:
@@ -175,14 +175,14 @@ class IpcClients(Clients):
 
     def budget(self, connection: Connection) -> int:
         """Return the read budget. Credit is checked per request, and a client with a waiting request gets no budget."""
-        program = self._program_of(connection)
-        held = program.waiting or program.admission_flow or program.engine_flow == 1
+        session = self._session_of(connection)
+        held = session.waiting or session.admission_flow or session.engine_flow == 1
         return 0 if held else connection.max_message_size
 
     def requests(self, connection: Connection, requests: list[bytes]) -> None:
-        program = self._program_of(connection)
-        program.waiting.extend(requests)
-        self._serve(program)
+        session = self._session_of(connection)
+        session.waiting.extend(requests)
+        self._serve(session)
 
     def slow(self, connection: Connection, queued_bytes: int) -> None:
         self._throttled_log(connection.uid).warning(
@@ -195,11 +195,11 @@ class IpcClients(Clients):
         )
 
     def gone(self, connection: Connection, reason: str) -> None:
-        program = self._program_of(connection)
-        program.client.orphaned = connection.orphaned
-        program.events.clear()
-        program.waiting.clear()
-        del self._connected[program.client.identifier]
+        session = self._session_of(connection)
+        session.client.orphaned = connection.orphaned
+        session.events.clear()
+        session.waiting.clear()
+        del self._connected[session.client.identifier]
         host = self._turns.begin_turn()
         if reason in _ORDERLY_ENDS:
             host.logger.debug(
@@ -209,105 +209,105 @@ class IpcClients(Clients):
             self._throttled_log(connection.uid).notice(
                 "client_dropped", client_pid=connection.pid, command=connection.procname, uid=connection.uid, reason=reason
             )
-        host.connection_changed(False, self._statistics_of(program))
+        host.connection_changed(False, self._statistics_of(session))
         if self._closed is None:
-            host.gone(program.client)
+            host.gone(session.client)
         else:
-            self._closed.append(program.client)
+            self._closed.append(session.client)
 
-    def _program_of(self, connection: Connection) -> _ConnectedClient:
-        program = connection.state
-        assert isinstance(program, _ConnectedClient)
-        return program
+    def _session_of(self, connection: Connection) -> _Session:
+        session = connection.state
+        assert isinstance(session, _Session)
+        return session
 
-    def _serve(self, program: _ConnectedClient) -> None:
+    def _serve(self, session: _Session) -> None:
         """Pass the client's waiting requests to the engine for as long as it admits them."""
-        waiting = program.waiting
+        waiting = session.waiting
         host = self._turns.host_now()
-        client = program.client
-        connection = program.connection
+        client = session.client
+        connection = session.connection
         served = 0 if connection.closed else host.serve_many(client, waiting)
         while served < len(waiting) and not connection.closed and host.serve(client, waiting[served]):
             served += 1
         del waiting[:served]
-        if (waiting or program.admission_flow) and served:
+        if (waiting or session.admission_flow) and served:
             # Credit is short and this client has had a share, so move it to the back of the queue.
             self._connected[client.identifier] = self._connected.pop(client.identifier)
         self._turns.finish_turn()
 
     def _resume(self) -> None:
         self._resume_due = False
-        for program in self._connected.values():
-            if program.waiting:
+        for session in self._connected.values():
+            if session.waiting:
                 # Use a separate callback, for fairness with clients whose requests are still unread.
-                self._loop.call_soon(self._serve_waiting, program)
-            elif not program.admission_flow:
-                program.connection.resume()
+                self._loop.call_soon(self._serve_waiting, session)
+            elif not session.admission_flow:
+                session.connection.resume()
 
-    def _serve_waiting(self, program: _ConnectedClient) -> None:
-        if not program.admission_flow:
-            self._serve(program)
-            if not program.waiting:
-                program.connection.resume()
+    def _serve_waiting(self, session: _Session) -> None:
+        if not session.admission_flow:
+            self._serve(session)
+            if not session.waiting:
+                session.connection.resume()
 
     # Calls from the engine's host.
 
     def respond(self, client: Client, response: bytes) -> None:
         """Send a response, after any events that the engine queued before it."""
-        program = self._connected.get(client.identifier)
-        if program is not None:
-            if program.events:
-                self._write_events(program)
-            program.connection.respond(response)
+        session = self._connected.get(client.identifier)
+        if session is not None:
+            if session.events:
+                self._write_events(session)
+            session.connection.respond(response)
 
     def count_refusal(self, client: Client, status: int) -> None:
-        program = self._connected.get(client.identifier)
-        if program is not None:
+        session = self._connected.get(client.identifier)
+        if session is not None:
             if status == Status.TRY_AGAIN:
-                program.connection.overload += 1
+                session.connection.overload += 1
             else:
-                program.connection.invalid_request += 1
+                session.connection.invalid_request += 1
 
     def notify(self, client: Client, event: bytes) -> None:
-        program = self._connected.get(client.identifier)
-        if program is not None:
-            if not program.events:
-                self._with_events.append(program)
-            program.events.append(event)
+        session = self._connected.get(client.identifier)
+        if session is not None:
+            if not session.events:
+                self._with_events.append(session)
+            session.events.append(event)
 
     def notify_many(self, client: Client, events: list[bytes]) -> None:
-        program = self._connected.get(client.identifier)
-        if program is not None:
-            if not program.events:
-                self._with_events.append(program)
-            program.events.extend(events)
+        session = self._connected.get(client.identifier)
+        if session is not None:
+            if not session.events:
+                self._with_events.append(session)
+            session.events.extend(events)
 
     def notify_in_place(self, client: Client, pieces: Sequence[Buffer]) -> None:
-        program = self._connected.get(client.identifier)
-        if program is not None:
-            self._write_events(program)
-            program.connection.notify_in_place(pieces)
+        session = self._connected.get(client.identifier)
+        if session is not None:
+            self._write_events(session)
+            session.connection.notify_in_place(pieces)
 
     def disconnect(self, client: Client, reason: str) -> None:
-        program = self._connected.get(client.identifier)
-        if program is not None:
-            program.connection.close(reason)
+        session = self._connected.get(client.identifier)
+        if session is not None:
+            session.connection.close(reason)
 
     def take_file(self, client: Client, path: bytes, prefix: str, size: int) -> SharedFile:
         return SharedFile.take(path, prefix, size, client.uid)
 
     def set_flow_control(self, client: Client, value: int) -> None:
-        program = self._connected.get(client.identifier)
-        if program is not None:
-            program.engine_flow = value
-            program.apply_flow()
+        session = self._connected.get(client.identifier)
+        if session is not None:
+            session.engine_flow = value
+            session.apply_flow()
             self._schedule_resume()
 
     def set_admission(self, flow: int) -> None:
-        for program in self._connected.values():
-            if program.admission_flow != flow:
-                program.admission_flow = flow
-                program.apply_flow()
+        for session in self._connected.values():
+            if session.admission_flow != flow:
+                session.admission_flow = flow
+                session.apply_flow()
         if not flow:
             self._schedule_resume()
 
@@ -324,13 +324,13 @@ class IpcClients(Clients):
     def refuse(self, users: Sequence[int], groups: Sequence[int]) -> None:
         self._refused_users = frozenset(users)
         self._refused_groups = frozenset(groups)
-        for program in list(self._connected.values()):
-            client = program.client
+        for session in list(self._connected.values()):
+            client = session.client
             if client.read_only:
                 if not self._may_monitor(client.uid):
-                    program.connection.close("read-only access is withdrawn because a client has crashed an engine")
+                    session.connection.close("read-only access is withdrawn because a client has crashed an engine")
             elif (client.uid in users or client.gid in groups) and not self._admits(client.uid, client.gid):
-                program.connection.close("its user has crashed another engine")
+                session.connection.close("its user has crashed another engine")
 
     def close_all(self) -> list[Client]:
         self._closed = []
@@ -339,22 +339,22 @@ class IpcClients(Clients):
 
     def flush(self) -> None:
         """Write the events collected in this turn."""
-        for program in self._with_events:
-            if program.events:
-                self._write_events(program)
+        for session in self._with_events:
+            if session.events:
+                self._write_events(session)
         self._with_events.clear()
 
     def statistics(self) -> dict[str, Value]:
         """Return the counters. Closed connections are reported per service, and the executive adds them up."""
         closed = uint64(self._server.closed_count - self._closed_before)
         values: dict[str, Value] = {f"stats.ipcs.{self._description.name}\0closed": closed}
-        for program in self._connected.values():
-            values |= self._statistics_of(program)
+        for session in self._connected.values():
+            values |= self._statistics_of(session)
         return values
 
-    def _statistics_of(self, program: _ConnectedClient) -> dict[str, Value]:
-        connection = program.connection
-        prefix = f"stats.ipcs.service{self._description.service_id}.{connection.pid}.{program.client.identifier:#x}"
+    def _statistics_of(self, session: _Session) -> dict[str, Value]:
+        connection = session.connection
+        prefix = f"stats.ipcs.service{self._description.service_id}.{connection.pid}.{session.client.identifier:#x}"
         values: dict[str, Value] = {}
         for name, counter in connection.statistics().items():
             typed = _STATISTIC_TYPES.get(name, uint64)
@@ -363,12 +363,12 @@ class IpcClients(Clients):
 
     def clear_statistics(self) -> None:
         self._closed_before = self._server.closed_count
-        for program in self._connected.values():
-            program.connection.clear_statistics()
+        for session in self._connected.values():
+            session.connection.clear_statistics()
 
-    def _write_events(self, program: _ConnectedClient) -> None:
-        events, program.events = program.events, []
-        program.connection.notify(events)
+    def _write_events(self, session: _Session) -> None:
+        events, session.events = session.events, []
+        session.connection.notify(events)
 
     def _schedule_resume(self) -> None:
         if not self._resume_due:

@@ -19,7 +19,7 @@ from corosyncd.totem.ring import Ring, State
 from corosyncd.transport.protocol import Transport
 
 POLL_SECONDS: Final = 0.05
-PATIENCE: Final = 3
+DEADLINE_FACTOR: Final = 3
 """The deadline for excluding a removed member, as a multiple of the token plus consensus timeouts."""
 
 
@@ -27,7 +27,7 @@ async def remove_members(ring: Ring, transport: Transport, keys: ConfigMap, list
     """Restrict the transport and the ring to the ``listed`` nodes, in step with the other members."""
     clock, token = asyncio.get_running_loop().time, ring.config.token
     started = unfinished_at = clock()
-    deadline = started + PATIENCE * (token + ring.config.consensus)
+    deadline = started + DEADLINE_FACTOR * (token + ring.config.consensus)
     silenced = False
     # The extra token timeout allows for tools that copy the file and reload node by node.
     while clock() < min(unfinished_at + token, deadline) and not set(ring.members) <= listed.keys():

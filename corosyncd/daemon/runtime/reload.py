@@ -141,7 +141,7 @@ class Reload:
             if self.key_change is not None:
                 self.key_change.reading_begins()
             outcome = await self.read()
-            problems = self._take(outcome)
+            problems = self._apply(outcome)
             if self.key_change is not None:
                 self.key_change.file_read(None if problems else self.control.encryption(outcome))
             erase(outcome.knet_key)
@@ -151,13 +151,13 @@ class Reload:
                 self.executive.reloads.refuse(problems)
             answer(Status.INVALID_PARAM if problems else Status.OK)
 
-    def _take(self, outcome: Outcome) -> list[str]:
+    def _apply(self, outcome: Outcome) -> list[str]:
         """Apply a configuration, or return the reasons for rejecting it."""
         if problems := refusals(outcome, dict(self.executive.keys.config_map.items()), self.outcome.links, self.ring.members):
             return problems
         try:
             self.control.set_links(outcome)
-            self._take_nodes(outcome.addresses)
+            self._apply_node_list(outcome.addresses)
         except BindError as error:
             return [str(error)]
         for warning in outcome.warnings:
@@ -173,7 +173,7 @@ class Reload:
         self._cancel_admission()
         loop = asyncio.get_running_loop()
         if loop.time() >= deadline or self.control.reaches(wanted.keys() - self.addresses.keys()):
-            self._take_nodes(wanted)
+            self._apply_node_list(wanted)
         else:
             self._admission = loop.call_later(POLL_SECONDS, self._admit, wanted, deadline)
 
@@ -182,7 +182,7 @@ class Reload:
             self._admission.cancel()
             self._admission = None
 
-    def _take_nodes(self, wanted: dict[int, str]) -> None:
+    def _apply_node_list(self, wanted: dict[int, str]) -> None:
         """Switch to a new node list, admitting added nodes and excluding removed ones. Raises BindError.
 
         Members of the ring stay until ``remove_members`` excludes them.

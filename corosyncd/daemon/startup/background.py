@@ -20,7 +20,7 @@ class Outcome:
         self._writer: int | None = writer
         os.register_at_fork(after_in_child=self._close)
 
-    def tell(self, status: int, message: str = "") -> None:
+    def report(self, status: int, message: str = "") -> None:
         """Make the foreground process print ``message`` and exit with ``status``. Only the first call has an effect."""
         if self._writer is not None:
             os.write(self._writer, bytes([status]) + message.encode())
@@ -39,7 +39,7 @@ def become_daemon() -> Outcome:
     if first:
         os.close(writer)
         os.waitpid(first, 0)
-        _end_as_told(reader)
+        _exit_with_result(reader)
     os.setsid()
     if os.fork():
         os._exit(0)
@@ -52,9 +52,9 @@ def become_daemon() -> Outcome:
     return Outcome(writer)
 
 
-def _end_as_told(reader: int) -> None:
+def _exit_with_result(reader: int) -> None:
     with open(reader, "rb") as pipe:
-        told = pipe.read() or bytes([EXIT_SILENT]) + b"corosyncd: the daemon ended before it had started: see its log"
-    if len(told) > 1:
-        print(told[1:].decode(errors="replace"), file=sys.stderr, flush=True)
-    os._exit(told[0])
+        result = pipe.read() or bytes([EXIT_SILENT]) + b"corosyncd: the daemon ended before it had started: see its log"
+    if len(result) > 1:
+        print(result[1:].decode(errors="replace"), file=sys.stderr, flush=True)
+    os._exit(result[0])

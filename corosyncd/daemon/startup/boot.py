@@ -75,7 +75,7 @@ class Boot:
         self._key_pipe = key_pipe
         self._settings = outcome.settings
         self._node_id = outcome.local.node_id
-        self._read_again = partial(run_beside, config_file, strict, str(self._node_id))
+        self._read_configuration = partial(run_beside, config_file, strict, str(self._node_id))
         self._pid_file = start_steps.pid_file(outcome.settings, lock_file)
         self._stack = ExitStack()
         self._log: LogProcess | None = None
@@ -100,7 +100,7 @@ class Boot:
                 except ServerGone as error:
                     raise StartError(str(error.strerror), start_steps.EXIT_SERVICES) from error
                 if caller is not None:
-                    caller.tell(0)
+                    caller.report(0)
                 return node.run()
             except start_steps.START_FAILURES as error:
                 if self._log is not None:
@@ -214,7 +214,7 @@ class Boot:
             links=links,
             priority=priority,
             log=logger,
-            reload=Reload(self._outcome, self._read_again, addresses, ring, control, executive, change, log),
+            reload=Reload(self._outcome, self._read_configuration, addresses, ring, control, executive, change, log),
             reopen_logs=log.reopen,
             delays=delays,
             exit_notice=exit_notice,

@@ -72,7 +72,7 @@ def _start(options: command_line.Options) -> int:
         if caller is None:
             print(f"corosyncd: {message}", file=sys.stderr)
         else:
-            caller.tell(status, f"corosyncd: {message}")
+            caller.report(status, f"corosyncd: {message}")
         return status
 
 

@@ -34,7 +34,7 @@ from corosyncd.link.frames import Frame, decode
 from corosyncd.link.messages import KeysChanged, Refused, ToExecutive
 from corosyncd.totem.events import NO_RING
 
-JUDGES = ("votequorum", "quorum")
+VALIDATING_ENGINES = ("votequorum", "quorum")
 """The engines that validate the configuration when they start. Others are not started: wd, for example, would open its device."""
 
 
@@ -101,13 +101,13 @@ class Preflight:
         if start_steps.tracks_expected_votes(self._outcome):
             keys.append((EXPECTED_VOTES_BARRIER, uint32(persistent_counter.highest_expected_votes(Path.cwd()).read() or 0)))
         for spec in engine_specs(self._settings):
-            if spec in UPSTREAM_ENGINES and spec.name not in JUDGES:
+            if spec in UPSTREAM_ENGINES and spec.name not in VALIDATING_ENGINES:
                 continue
             try:
                 engine = load_engine(spec.path)
             except NoEngine as error:
                 raise StartError(str(error), start_steps.EXIT_SERVICES) from error
-            if spec.name in JUDGES:
+            if spec.name in VALIDATING_ENGINES:
                 writer = FrameWriter(TO_EXECUTIVE)
                 host = EngineHost(engine, self._node_id, None, writer, Clients(), lambda _event: None)
                 added = [KeyChange(Track.ADD, key, value, NO_VALUE) for key, value in keys]

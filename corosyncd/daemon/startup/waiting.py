@@ -75,4 +75,4 @@ def _report(outcome: Outcome, log: EarlyLog, caller: background.Outcome | None) 
     if log.waiting(reason):
         print(f"corosyncd: waiting for {reason}", file=sys.stderr)
     if caller is not None:
-        caller.tell(0, f"corosyncd: waiting in the background for {reason}")
+        caller.report(0, f"corosyncd: waiting in the background for {reason}")

@@ -91,7 +91,7 @@ def move_to_root_cgroup() -> None:
     file.write_text(str(os.getpid()))
 
 
-def ran(pid: int) -> float | None:
+def runnable_cpu_time(pid: int) -> float | None:
     """Return the CPU seconds used by a runnable process, or None if it is sleeping, stopped or gone."""
     try:
         with open(f"/proc/{pid}/stat", "rb") as file:

@@ -97,7 +97,7 @@ class CpgEngine(ForwardingEngine):
         self._tracer = tracing.Tracer(host)
         self._membership = Membership(host, self._tracer, saved_state)
         self._groups = self._membership.processes.groups
-        self._hears_ring = False
+        self._has_configuration = False
         self._pinger = ping.Pinger(host)
         self._iterations = Quota(ITERATIONS_OF_ONE_USER)
         self._requests: dict[int, Callable[[CpgConnection, bytes], bytes]] = {
@@ -320,7 +320,7 @@ class CpgEngine(ForwardingEngine):
 
     def deliver(self, source: int, function: int, message: bytes) -> None:
         """Handle a ring message, in total order."""
-        if not self._hears_ring:
+        if not self._has_configuration:
             return
         if function == _RING_MCAST:
             self._deliver_mcast(source, message)
@@ -343,13 +343,13 @@ class CpgEngine(ForwardingEngine):
 
     def deliver_transitional(self, source: int, function: int, message: bytes, nodes: tuple[int, ...]) -> None:
         """Deliver the message, after a ``TransitionalConfiguration`` event to the clients that understand it."""
-        if self._hears_ring and function in (Function.MCAST, Function.PARTIAL_MCAST):
+        if self._has_configuration and function in (Function.MCAST, Function.PARTIAL_MCAST):
             self._membership.announce_transitional(wire.decode_group(message), source, nodes)
         self.deliver(source, function, message)
 
     def to_clients(self, source: int, function: int, messages: list[bytes], start: int) -> tuple[list[bytes], list[Client]]:
         """Translate consecutive MCAST messages for one group."""
-        if function != _RING_MCAST or not self._hears_ring:
+        if function != _RING_MCAST or not self._has_configuration:
             return [], []
         return batches.to_clients(self._groups, source, messages, start)
 
@@ -392,7 +392,7 @@ class CpgEngine(ForwardingEngine):
 
     def configuration_changed(self, transitional: tuple[int, ...], members: tuple[int, ...], ring_id: RingId) -> None:
         """Start a round. Ring messages are processed from the first round onwards."""
-        self._hears_ring = True
+        self._has_configuration = True
         self._pinger.ring_changed()
         self._membership.begin_round(transitional, members, ring_id)
 

@@ -240,7 +240,7 @@ class Membership:
             gone = set(left)
             members = [place for place in group.members if place not in gone]
             for change in configuration_changes(name, members, joined, left, reason):
-                self._tell(group.receivers, encode(change))
+                self._notify_change(group.receivers, encode(change))
         for client in group.receivers:
             if client.state.initial_owed:
                 client.state.initial_owed = False
@@ -256,7 +256,7 @@ class Membership:
             if client.state.knows_safe_delivery:
                 self._host.notify(client, event)
 
-    def _tell(self, receivers: Sequence[Client], event: bytes) -> None:
+    def _notify_change(self, receivers: Sequence[Client], event: bytes) -> None:
         for client in receivers:
             client.state.transitions += 1
             self._host.notify(client, event)

@@ -6,7 +6,7 @@ import os
 import signal
 import subprocess
 
-from corosyncd.daemon.system.process import ran
+from corosyncd.daemon.system.process import runnable_cpu_time
 
 
 def test_cpu_time_is_given_only_for_a_process_that_is_ready_to_run() -> None:
@@ -16,15 +16,15 @@ def test_cpu_time_is_given_only_for_a_process_that_is_ready_to_run() -> None:
             child.stdout.readline()
             child.send_signal(signal.SIGSTOP)
             os.waitpid(child.pid, os.WUNTRACED)
-            assert ran(child.pid) is None
+            assert runnable_cpu_time(child.pid) is None
             child.send_signal(signal.SIGCONT)
             os.waitpid(child.pid, os.WCONTINUED)
-            first = ran(child.pid)
+            first = runnable_cpu_time(child.pid)
             assert first is not None
-            while (now := ran(child.pid)) is not None and now == first:
+            while (now := runnable_cpu_time(child.pid)) is not None and now == first:
                 os.sched_yield()
             assert now is not None
             assert now > first
         finally:
             child.kill()
-    assert ran(child.pid) is None
+    assert runnable_cpu_time(child.pid) is None

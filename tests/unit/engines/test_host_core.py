@@ -29,7 +29,7 @@ from corosyncd.link.codec import TO_EXECUTIVE
 from corosyncd.link.frame_writer import FrameWriter
 from corosyncd.link.frames import Frame, decode
 from corosyncd.link.messages import (
-    SNAPSHOT_GOES_ON,
+    SNAPSHOT_CONTINUES,
     AdmissionClosed,
     Alive,
     ChangeKeys,
@@ -267,7 +267,7 @@ def test_hello_names_everything_and_asks_for_the_access_keys_too() -> None:
 
 def test_the_engine_starts_with_the_last_part_of_the_snapshot() -> None:
     bench = Bench()
-    assert bench.answers(KeysChanged(SNAPSHOT_GOES_ON, [key("toy.b")])) == []
+    assert bench.answers(KeysChanged(SNAPSHOT_CONTINUES, [key("toy.b")])) == []
     assert bench.answers(KeysChanged(0, [key("toy.a", text("x"))])) == [Ready]
     assert bench.engine.told == ["start"]
     assert [name for name, _ in bench.host.calls.keys("toy.")] == ["toy.a", "toy.b"]

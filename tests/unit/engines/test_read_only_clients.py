@@ -37,7 +37,7 @@ def connect(node, uid, *, read_only=True):
 
 def test_a_request_is_changing_unless_its_engine_says_otherwise():
     admission = RequestAdmission(Description("toy", 9, "toy", "toy", requests=3, one_way={2}, reading={0}))
-    verdicts = [admission.judge(request, 16, read_only=True) for request in range(4)]
+    verdicts = [admission.classify(request, 16, read_only=True) for request in range(4)]
     assert verdicts == [Admission.SERVE, Admission.DENY, Admission.DENY, Admission.INVALID]
 
 

@@ -31,7 +31,7 @@ MESSAGES_TO_ENGINE = [
     messages.SyncComplete(),
     messages.Credit(1 << 20),
     messages.KeysChanged(3, [KeyChange(Track.MODIFY, "a.b", uint32(1), text("x")), KeyChange(1, "a.c", NO_VALUE, uint32(1))]),
-    messages.KeysChanged(messages.SNAPSHOT_GOES_ON, []),
+    messages.KeysChanged(messages.SNAPSHOT_CONTINUES, []),
     messages.KeysResult(7, (1, 12)),
     messages.QuorumChanged(True, (1, 2), 1),
     messages.QuorateConfirmed(),
