@@ -1,1 +1,1 @@
-"""The Totem single-ring protocol, without I/O: bytes and the time go in; frames, deliveries and deadlines come out."""
+"""The Totem single-ring protocol without I/O: takes frames and the time, returns frames, deliveries and deadlines."""

@@ -1,8 +1,7 @@
-"""Receiving: ordered frames become messages again.
+"""Reassembles messages from totally ordered frames.
 
-Source: docs/protocol/totem.md §2.4. Two sets of records exist because a synchronisation runs in between the two halves of
-messages that a configuration change cut; which set takes a frame must be decided at the same place of the total order on every
-node.
+There are two sets of reassembly records, because a synchronisation runs between the fragments of a message that spans a
+configuration change. Every node must switch sets at the same point in the total order. Source: docs/protocol/totem.md §2.4.
 """
 
 from __future__ import annotations
@@ -18,7 +17,7 @@ from corosyncd.totem.statistics import Statistics
 from corosyncd.totem.wire import MAXIMUM_NODES, ORDINARY_MCAST, Reason
 
 ASSEMBLY_LIMIT: Final = MAXIMUM_MESSAGE + (64 << 10)
-"""Bytes of one unfinished message; the size of upstream's buffer."""
+"""Maximum bytes in a partial message; the size of upstream's buffer."""
 NORMAL_SET: Final = 0
 SYNC_SET: Final = 1
 
@@ -29,14 +28,14 @@ _ENGINES_SIZE: Final = len(_ENGINES)
 _SYNC_SIZE: Final = len(_SYNC)
 _LENGTHS_AT: Final = ORDINARY_MCAST.size
 _FRAGMENT_AT: Final = _LENGTHS_AT + 2
-"""Where the only chunk of a frame begins."""
+"""Offset of the chunk in a single-chunk frame."""
 _unpack_key: Final = ORDINARY_MCAST.partial(
     "system_from", "packed_fragmented", "packed_continuation", "packed_msg_count"
 ).unpack_from
 _SWAPPED_KEY: Final = ORDINARY_MCAST.partial("system_from", "packed_fragmented", "packed_msg_count", swapped=True)
 _NATIVE_MAGIC: Final = 0x70
 _VIEW_FROM: Final = 1024
-"""Bytes from which on a view of a fragment costs less than its copy."""
+"""Fragment size in bytes from which a memoryview is cheaper than a copy."""
 
 
 class _Record:
@@ -48,20 +47,20 @@ class _Record:
         self.parts: list[bytes | memoryview] = []
         self.size = 0
         self.last = 0
-        """The ``fragmented`` number of the last frame taken; the next frame must continue it."""
+        """The ``fragmented`` number of the last accepted frame, which the next frame's ``continuation`` must match."""
         self.discarding = False
-        """The beginning of the open message was missed: discard it up to its end."""
+        """Whether the start of the partial message was missed, so that its remaining fragments are discarded."""
         self.interrupted = False
-        """The open message began on an earlier ring."""
+        """Whether the partial message began on an earlier ring."""
 
 
 class Assembly:
-    """Takes frames in their total order and puts the messages in them into the effect queue."""
+    """Unpacks frames in total order and appends their messages to the effect queue."""
 
     __slots__ = ("_effects", "_packer", "_records", "_sets", "_statistics", "barrier_seen", "delivers_runs", "in_use")
 
     def __init__(self, effects: EffectQueue, statistics: Statistics, packer: Packer | None = None) -> None:
-        """``packer`` is this node's: it still has the large messages that it has sent."""
+        """Use ``packer``, if given, to look up this node's own large messages instead of reassembling them."""
         self._packer = packer
         self._effects = effects
         self._statistics = statistics
@@ -70,28 +69,28 @@ class Assembly:
         self.in_use = SYNC_SET
         self._records = self._sets[SYNC_SET]
         self.barrier_seen = False
-        """A message of the sync group came out while the second set is in use: it may be the barrier that ends the round."""
+        """Whether a sync group message, possibly the final barrier, was delivered while ``SYNC_SET`` was in use."""
 
     def use(self, which: int) -> None:
-        """Frames from here on belong to this set of records."""
+        """Select the record set for subsequent frames."""
         self.in_use = which
         self._records = self._sets[which]
         self.barrier_seen = False
 
     def keep(self, nodes: Collection[int]) -> None:
-        """Drop unfinished messages of all other nodes, in both sets."""
+        """Drop the partial messages of all nodes except ``nodes``, in both sets."""
         for records in self._sets:
             for node in records.keys() - set(nodes):
                 del records[node]
 
     def interrupt(self) -> None:
-        """A new ring begins, whose new members have missed the start of all unfinished messages."""
+        """Mark all partial messages as spanning a ring change: new members have missed their first fragments."""
         for records in self._sets:
             for record in records.values():
                 record.interrupted = True
 
     def accept_safe(self, frame: bytes, transitional: bool) -> None:
-        """As ``accept``, and mark the messages if some members of the regular configuration may lack them."""
+        """Accept a safe frame, marking its messages if some members of the regular configuration may lack them."""
         record = self._records.get(wire.originator(frame))
         interrupted = record is not None and record.interrupted
         messages = self._effects.messages
@@ -103,7 +102,7 @@ class Assembly:
             messages[first:] = [(source, mark if group is Group.ENGINES else group, body) for source, group, body in singles]
 
     def accept(self, frame: bytes) -> None:
-        """The next frame of the order, as it came: an mcast that holds packed messages."""
+        """Unpack the next mcast frame in the total order."""
         size = len(frame)
         if size < _LENGTHS_AT:
             self._statistics.drop(Reason.PACKING)
@@ -129,7 +128,7 @@ class Assembly:
             self._deliver(originator, frame, lengths, position)
 
     def _middle(self, originator: int, fragmented: int, continuation: int, frame: bytes) -> bool:
-        """Take a frame that is only the middle of a message, as most are where messages are large; False for all others."""
+        """Fast path for a frame that holds only a middle fragment of a large message; return False for any other."""
         record = self._records.get(originator)
         size = len(frame) - _FRAGMENT_AT
         if (
@@ -174,7 +173,7 @@ class Assembly:
         return position
 
     def _deliver_other(self, originator: int, message: bytes) -> None:
-        """A message whose header is not that of the engines' group at a known place."""
+        """Deliver a message according to its group header, or drop it if the group is unknown."""
         if message.startswith(_SYNC):
             self._effects.messages.append((originator, Group.SYNC, message[_SYNC_SIZE:]))
             self.barrier_seen = self.in_use == SYNC_SET
@@ -184,7 +183,7 @@ class Assembly:
             self._statistics.drop(Reason.GROUP)
 
     def _deliver_parts(self, originator: int, parts: list[bytes | memoryview], size: int, last_frame: bytes) -> None:
-        """A message of ``size`` bytes that came in fragments. It is copied once, and not at all if this node has sent it."""
+        """Deliver a fragmented message of ``size`` bytes. It is copied once, or not at all if this node sent it."""
         if parts[0][:_ENGINES_SIZE] != _ENGINES:
             self._deliver_other(originator, b"".join(parts))
             return
@@ -195,7 +194,7 @@ class Assembly:
         self._effects.messages.append((originator, Group.ENGINES, body))
 
     def _accept_swapped(self, frame: bytes) -> None:
-        """A frame of an originator with the other byte order: this node cannot read its messages."""
+        """Count and drop the messages of an originator with the opposite byte order, which this node cannot decode."""
         originator, fragmented, count = _SWAPPED_KEY.unpack_from(frame)
         end = _LENGTHS_AT + 2 * count
         if end <= len(frame):
@@ -210,12 +209,11 @@ class Assembly:
     def _assemble(
         self, originator: int, fragmented: int, continuation: int, frame: bytes, lengths: list[int], position: int
     ) -> None:
-        """The rules of §2.4, for a frame that begins or ends within a message.
+        """Process a frame that begins or ends in the middle of a message (§2.4).
 
-        A message whose beginning was not seen here, because this node came to the ring in the middle of it, is thrown away, and
-        nothing else: what begins in its frames is whole. Upstream throws those frames away, too, and so does not hear a busy
-        sender until one of its frames happens to end with a message; it misses joins and leaves of groups meanwhile, and shows
-        processes that are gone.
+        If this node joined the ring in the middle of a message, only that message is discarded; others in the same frames are
+        delivered. Upstream discards the whole frames, so it ignores a busy sender until a frame happens to end on a message
+        boundary. It can miss group joins and leaves meanwhile, and then lists processes that have exited.
         """
         record = self._records.get(originator)
         if record is None:
@@ -238,7 +236,7 @@ class Assembly:
             del self._records[originator]
 
     def _extend(self, originator: int, record: _Record, frame: bytes, lengths: list[int], position: int) -> None:
-        """Complete the message that was open, deliver the whole ones behind it, keep the start of the one that goes on."""
+        """Complete the partial message, deliver the whole messages after it, and store any trailing fragment."""
         parts, first, count = record.parts, 0, len(lengths)
         if record.last:
             count -= 1

@@ -1,4 +1,4 @@
-"""Commit and recovery: how nodes that agree form a ring, close the old one and open the new.
+"""The COMMIT and RECOVERY states: nodes that have reached consensus close the old ring and install the new one.
 
 Source: Amir et al. 1995, sections 5 and 6; docs/protocol/totem.md §3.5, §3.6, §3.8.
 """
@@ -21,7 +21,7 @@ QUARANTINE_COUNT: Final = 1 << 16
 
 
 def enter_commit(state: RingState, token: CommitToken, now: float) -> None:
-    """§3.5: add this node's old ring to the commit token and send it on."""
+    """Enter COMMIT: add this node's old-ring state to the commit token and forward it (§3.5)."""
     queue, timers = state.queue, state.timers
     received = int(queue.aru == queue.high_seq)
     token = fill_entry(token, wire.CommitEntry(*queue.ring_id, queue.aru, queue.high_delivered, received))
@@ -60,13 +60,13 @@ def _commit_token(state: RingState, frame: bytes, swapped: bool) -> CommitToken:
 
 
 def commit_token_operational(state: RingState, frame: bytes, swapped: bool, now: float) -> None:
-    """A commit token without a round of joins before it is late."""
+    """Drop a commit token that arrives in OPERATIONAL: no gather preceded it, so it is stale."""
     _commit_token(state, frame, swapped)
     state.statistics.drop(Reason.COMMIT_TOKEN)
 
 
 def commit_token_gather(state: RingState, frame: bytes, swapped: bool, now: float) -> None:
-    """The first rotation: add this node's entry, if it proposes the same ring."""
+    """Handle the commit token's first rotation: enter COMMIT if it proposes the same ring as this node."""
     token = _commit_token(state, frame, swapped)
     acceptable = state.node_list.source in (0, token.nodeid) and state.membership.accepts(token, state.ring_id)
     if acceptable and not state.early_gather.delays_commit(now):
@@ -76,7 +76,7 @@ def commit_token_gather(state: RingState, frame: bytes, swapped: bool, now: floa
 
 
 def commit_token_commit(state: RingState, frame: bytes, swapped: bool, now: float) -> None:
-    """The second rotation: all entries are filled."""
+    """Handle the commit token's second rotation: enter RECOVERY if all entries are filled in."""
     token = _commit_token(state, frame, swapped)
     complete = token.memb_index == len(token.addresses) and token.addresses == state.new_members
     if complete and state.ring_id == wire.ring_id(token):
@@ -86,10 +86,10 @@ def commit_token_commit(state: RingState, frame: bytes, swapped: bool, now: floa
 
 
 def commit_token_recovery(state: RingState, frame: bytes, swapped: bool, now: float) -> None:
-    """The commit token has completed its second rotation: the representative starts the ring's token.
+    """At the representative, originate the ring's token once the commit token has completed its second rotation.
 
-    A retransmission of the first rotation must not count as the end of the second: the ring would start while a member still
-    waits for the lost commit token, which nobody would send again.
+    A retransmission from the first rotation must not be mistaken for the end of the second: the ring would start while a
+    member still waits for a lost commit token that is no longer retransmitted.
     """
     token = _commit_token(state, frame, swapped)
     recovery = state.recovery
@@ -106,7 +106,7 @@ def commit_token_recovery(state: RingState, frame: bytes, swapped: bool, now: fl
 
 
 def _enter_recovery(state: RingState, token: CommitToken, now: float) -> None:
-    """§3.6: send the commit token on first, since others wait for it; then start to recover the old ring's frames."""
+    """Enter RECOVERY (§3.6). The commit token is forwarded first, since the other members are waiting for it."""
     _send_commit_token(state, token)
     state.recovery = Recovery(state.node_id, token, state.queue, state.membership.members, state.config.first_sequence)
     state.new_members_wait = all_counted(token)
@@ -118,10 +118,10 @@ def _enter_recovery(state: RingState, token: CommitToken, now: float) -> None:
 
 
 def install(state: RingState, recovery: Recovery, now: float) -> None:
-    """§3.8: close the old ring, open the new one."""
+    """Deliver the rest of the old ring's messages, install the new ring and enter OPERATIONAL (§3.8)."""
     membership, ring = state.membership, state.ring_id
     if ring.sequence > membership.ring_sequence_max:
-        # A doubted sequence number is accepted once all members have used it.
+        # An implausible ring sequence number is accepted once all members have used it.
         membership.ring_sequence_max = ring.sequence
         state.effects.store(ring.sequence)
     first, rest = recovery.restore(state.queue)

@@ -1,6 +1,6 @@
-"""The parameters of the ring: what the totem section sets, what is derived from it, and the limits that upstream enforces.
+"""Ring parameters: the settings of the totem section, the values derived from them, and upstream's limits.
 
-Source: docs/protocol/totem.md §3.1, docs/protocol/configuration.md §3 and §3.2 (texts); corosync.conf(5).
+Source: docs/protocol/totem.md §3.1, docs/protocol/configuration.md §3 and §3.2 (error messages); corosync.conf(5).
 """
 
 from __future__ import annotations
@@ -15,16 +15,16 @@ MINIMUM_HOLD: Final = 14
 MINIMUM_NETMTU: Final = 256
 MAXIMUM_NETMTU: Final = 65536
 MAXIMUM_WINDOW: Final = 2048
-"""Frames: the members' queues hold 16384, half of them new ones, and what is sent stays there for up to three rotations."""
+"""In frames. A sort queue holds 16384, half of them new frames, and a frame stays queued for up to three rotations."""
 MAXIMUM_PAUSE: Final = 10_000
-"""Milliseconds for which a node may hold the token, wait to retransmit it, or refrain from looking for other rings."""
+"""Upper limit in milliseconds for the ``hold``, ``token_retransmit`` and ``merge`` timers."""
 MAXIMUM_MISS_COUNT: Final = 1000
 SEND_JOIN_PERIODS: Final = 4
-"""``send_join`` may span this many ``join`` periods: a join that is delayed beyond its period is never sent."""
+"""Upper limit for ``send_join``, in ``join`` periods: a join that is delayed beyond its period is never sent."""
 LARGEST: Final = 0xFFFFFFFF
-"""The keys that show the values in force have 32 bits."""
+"""Upper limit for any value: the ``runtime.config.totem`` keys are 32 bits wide."""
 FRAME_OVERHEAD: Final = 2 * 45
-"""Room that every frame leaves for two mcast headers, so that recovery can encapsulate it (§2.2)."""
+"""Bytes reserved in every frame for two mcast headers, so that recovery can encapsulate it (§2.2)."""
 
 EXTENSIONS: Final = (
     "adaptive_window",
@@ -62,19 +62,19 @@ DEFAULTS: Final[Mapping[str, int]] = MappingProxyType(
         **dict.fromkeys(EXTENSIONS, 1),
     }
 )
-"""Values in milliseconds, counts, or per cent, by their names in the totem section."""
+"""Defaults by key of the totem section, as milliseconds, counts or percentages."""
 DEVICE_KEY: Final = "quorum.device.model"
 """If set, ``fast_failover`` is off by default. corosync-qdevice.service restarts a crashed daemon, which then rejoins before the
 timeouts expire; an exit notice would have the node fenced instead."""
 ZERO_IS_A_VALUE: Final = ("token_warning", "token_coefficient", "quarantine_hold", *EXTENSIONS)
-"""For all other keys 0 asks for the default, which may be 0 itself."""
+"""Keys for which 0 is taken literally. For all others, 0 selects the default."""
 UNPUBLISHED: Final = ("token_coefficient", "netmtu", "quarantine_hold", *EXTENSIONS)
 """Corosync has no ``runtime.config.totem`` key for these."""
 
 
 @dataclass(frozen=True, slots=True)
 class TotemConfig:
-    """The ring's parameters in force. Times are seconds; a time of 0 switches its feature off."""
+    """The effective ring parameters. Times are in seconds; 0 disables the corresponding feature."""
 
     token: float
     token_retransmit: float
@@ -99,23 +99,23 @@ class TotemConfig:
     pause_grace: bool
     quarantine: bool
     quarantine_hold: float
-    """The longest hold-down; 0 also where the quarantine is off."""
+    """The longest hold-down; 0 if quarantine is disabled."""
     stall_recovery: bool
     token_pacing: bool
     net_mtu: int
-    """Bytes of payload in an ordinary frame, behind the mcast header."""
+    """Payload bytes in an ordinary frame, excluding the mcast header."""
     published: Mapping[str, int]
-    """The raw values for ``runtime.config.totem.*``, milliseconds where they are times."""
+    """The raw values for ``runtime.config.totem.*``, with times in milliseconds."""
     adaptive_retransmit: bool = True
-    """Whether a late token is retransmitted before ``token_retransmit``; off where that timer is configured."""
+    """Whether a late token is retransmitted before ``token_retransmit``; off if that timer is set explicitly."""
     first_sequence: int = 0
     """Where each ring's frame and token numbers start. The protocol requires 0; only the simulator starts near the wrap."""
 
 
 def derive(settings: Mapping[str, int], node_count: int) -> TotemConfig:
-    """The parameters that follow from the keys of the totem section, for a node list with ``node_count`` nodes on link 0.
+    """Derive the ring parameters from the totem section, for a node list with ``node_count`` nodes on link 0.
 
-    Raises ValueError with upstream's text (without its ``parse error in config:`` prefix) for a value below its limit.
+    Raises ValueError with upstream's message (without the ``parse error in config:`` prefix) for a value out of range.
     """
     values = {name: _setting(settings, name, default) for name, default in DEFAULTS.items()}
     token = values["token"] + max(0, node_count - 2) * values["token_coefficient"]
@@ -129,7 +129,7 @@ def derive(settings: Mapping[str, int], node_count: int) -> TotemConfig:
 
 
 def _usable(values: Mapping[str, int]) -> dict[str, int]:
-    """Limit the values that upstream accepts although no ring can form or last with them."""
+    """Clamp values that upstream accepts but that would prevent a stable ring."""
     return {
         "hold": min(values["hold"] if values["hold"] < values["token"] else values["token"] // 5, MAXIMUM_PAUSE),
         "merge": min(values["merge"], MAXIMUM_PAUSE),
@@ -163,12 +163,12 @@ def _check(values: Mapping[str, int], retransmit_is_set: bool) -> None:
     if not 0 <= values["token_warning"] <= 100:
         raise ValueError(f"The token warning parameter ({values['token_warning']}%) must be between 0 (disabled) and 100.")
     if not MINIMUM_NETMTU <= values["netmtu"] <= MAXIMUM_NETMTU:
-        # Upstream does not check; a smaller frame has no room for a header, a larger one makes an upstream peer abort.
+        # Not checked upstream. A smaller frame has no room for a header; a larger one makes an upstream peer abort.
         raise ValueError(
             f"The netmtu parameter ({values['netmtu']} bytes) must be between {MINIMUM_NETMTU} and {MAXIMUM_NETMTU}."
         )
     if not 1 <= values["window_size"] <= MAXIMUM_WINDOW:
-        # Upstream does not check; with a window larger than the queues nobody may ever send.
+        # Not checked upstream. A window larger than the sort queues would block all senders permanently.
         raise ValueError(f"The window_size parameter ({values['window_size']} frames) must be between 1 and {MAXIMUM_WINDOW}.")
     for name, value in values.items():
         if value > LARGEST:

@@ -15,13 +15,13 @@ from corosyncd.totem.packing import UNLIMITED
 from corosyncd.totem.wire import MCAST
 
 SMALL_BURST: Final = 64 << 10
-"""Bytes per visit, summed over all peers, that are taken not to delay the token."""
+"""Bytes per visit, summed over all peers, that are assumed not to delay the token."""
 MEMORY: Final = 30.0
-"""Seconds for which a reduced budget outlasts the burst that justified it."""
+"""Seconds for which a reduced budget stays in effect after its last measurement."""
 HEADROOM_SHARE: Final = 0.125
-"""The part of the time between an unloaded rotation and the token timeout that one node's burst may take."""
+"""The fraction of the margin between an unloaded rotation and the token timeout that one node's burst may use."""
 LONGEST_BASE: Final = 0.75
-"""Of the token timeout: a slower rotation is never taken as normal."""
+"""Upper limit for the unloaded rotation time, as a fraction of the token timeout."""
 GROWTH: Final = 8
 """The budget grows to at most this multiple of the last burst: a traffic shaper passes a small burst at any speed."""
 EXACT_FRAMES: Final = 4
@@ -51,11 +51,11 @@ class SendBudget:
         self._sent_at = -inf
 
     def sent(self, size: int, now: float) -> None:
-        """Record the bytes of a visit's frames. Not for a token that the representative will hold."""
+        """Record the bytes sent in a visit. Not called for a token that the representative will hold."""
         self._sent_before, self._sent, self._sent_at = self._sent, size, now
 
     def frames_requested(self, now: float) -> None:
-        """Record a retransmit request. A burst may have overflowed a queue that upstream's would fit into."""
+        """Record a retransmit request: a burst larger than upstream's may have overflowed a network queue."""
         self._lost_at = now
 
     def token_returned(self, config: TotemConfig, peers: int, now: float) -> int:
@@ -67,7 +67,7 @@ class SendBudget:
         upstream = config.max_messages * (config.net_mtu + MCAST.size)
         idle = now - self._measured_at
         if idle > MEMORY or (idle > config.token and self._budget > upstream):
-            self._budget = upstream  # A link may have changed since it was last filled.
+            self._budget = upstream  # The link may have changed since the last measurement.
         if self._sent_at > -inf:
             self._measure(now - self._sent_at, copies, min(SMALL_BURST // copies, upstream), config.token, now)
             self._sent_at = -inf
@@ -91,5 +91,5 @@ class SendBudget:
 
 
 def even_frame_size(budget: int, largest: int) -> int:
-    """The largest frame size that divides the budget: with a few large frames, rounding would distort it."""
+    """Return the largest frame size that divides ``budget`` evenly, to avoid rounding errors with few large frames."""
     return largest if budget >= EXACT_FRAMES * largest else budget // -(-budget // largest)

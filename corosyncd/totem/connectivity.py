@@ -1,21 +1,21 @@
-"""Partial connectivity: which pairs of nodes do not reach each other, and which node is excluded for it.
+"""Partial connectivity: finds pairs of nodes that cannot reach each other, and chooses the node to exclude.
 
-``Suspicions`` finds the pairs. On the wire a suspicion is a node id in the failed list of a join, whatever the reason. A
-suspicion by timeout has a history: the reporter first sent sets that contain the node, waited, then sent sets without it. If the
-suspected node sent those same first sets meanwhile, and this node received them, then the reporter did not receive what this node
-received. Other suspicions look different: nobody hears a dead node; a node that leaves an operational ring sent no sets before;
-and in an answer to a suspicion the suspected node had other sets by then.
+``Suspicions`` finds the pairs. On the wire, a suspicion is a node id in the failed list of a join, with no reason given. A
+suspicion caused by a timeout follows a pattern: the reporter proposes a membership that includes the node, waits, then
+proposes one without it. If this node received the same first proposal from the suspect meanwhile, the link from the suspect to
+the reporter must be at fault. Other suspicions look different: a dead node is not heard at all, a node that leaves an
+operational ring has sent no proposal, and a node that is suspected in retaliation has already changed its proposal.
 
-``BrokenPairs`` chooses the end to quarantine. Totem has no answer to links that are not transitive (A and B talk, B and C talk,
-A and C do not): the node in the middle merges the two again and again, and each time they fail each other.
+``BrokenPairs`` chooses the end to quarantine. Totem does not handle non-transitive connectivity (A reaches B and B reaches C,
+but A does not reach C): B merges A and C repeatedly, and each time they fail each other.
 
-- Two suspicions by timeout in a row, while this node heard both nodes, make the two a *broken pair*.
-- The *excluded node* is the end that quorum can spare, then the one with more broken pairs, then the one with the higher id. All
-  nodes in the middle hear the same joins, so they exclude the same node.
-- If others propose an excluded node three times within a quarter of its back-off, the wrong end was excluded: another node cannot
-  reach the remaining end either. That end is excluded instead. Nodes in the middle that chose differently propose each other's
-  excluded nodes; a node that has changed its choice waits for twice as many returns before it changes it again.
-- A pair that has been in one configuration is forgotten.
+- Two consecutive suspicions by timeout, while this node heard both nodes, make them a *broken pair*.
+- The *excluded node* is the end that quorum does not need, then the end with more broken pairs, then the one with the higher
+  id. All intermediate nodes receive the same joins, so they exclude the same node.
+- If other nodes propose an excluded node three times within a quarter of its back-off, the wrong end was excluded: some other
+  node cannot reach the remaining end either. That end is excluded instead. Intermediate nodes that chose differently propose
+  each other's excluded nodes, so each change of choice doubles the number of returns needed for the next.
+- A pair is forgotten once both ends are in the same configuration.
 
 Source: docs/protocol/totem.md §3.4.
 """
@@ -39,19 +39,19 @@ FULL_WAIT: Final = 0.9
 
 @dataclass(slots=True)
 class _Told:
-    """The sets of a node's latest joins, and the ring sequence they came with."""
+    """The proc and failed sets of a node's latest joins, with their ring sequence number."""
 
     proc: frozenset[int]
     failed: frozenset[int]
     ring_seq: int
     since: float
-    """When these sets were heard first."""
+    """When these sets were first received."""
     waits_since: float
-    """When they were heard first with this ring sequence: a ring that failed to form begins the wait anew."""
+    """When they were first received with this ring sequence number: a failed attempt to form a ring restarts the wait."""
     last: float
 
     def same(self, other: _Told) -> bool:
-        """Whether these are the same sets."""
+        """Return whether ``other`` has the same proc and failed sets."""
         return self.proc == other.proc and self.failed == other.failed
 
 
@@ -67,21 +67,21 @@ class Suspicions:
         self._answered: set[int] = set()
 
     def forget(self) -> None:
-        """A configuration was installed: the gather is over."""
+        """Discard the recorded joins when the gather is over."""
         self._told.clear()
         self._seen.clear()
         self._answered.clear()
 
     def heard(self, node: int) -> None:
-        """A frame of another ring came from this node."""
+        """Record that a join or a foreign frame was received from ``node``."""
         if len(self._seen) < MAXIMUM_NODES:
             self._seen.add(node)
 
     def observe(self, join: MembJoin, config: TotemConfig, now: float) -> list[int]:
         """Record a join; return the nodes that it newly suspects by timeout although this node heard them.
 
-        Only the first report of a node counts: later ones may merely repeat it, as members do. A node that also reports this one
-        as failed has heard nobody, so its reports prove nothing.
+        Only the first report about a node counts, since members repeat each other's suspicions. A sender that also lists this
+        node as failed is not receiving at all, so its reports are ignored.
         """
         sender = join.system_from
         if not join.nodeid or sender == self._node_id or (sender not in self._told and len(self._told) >= MAXIMUM_NODES):
@@ -104,10 +104,10 @@ class Suspicions:
         return sorted(node for node in heard if self._nobody_suspected(node, now - config.join / 2))
 
     def _heard_meanwhile(self, node: int, before: _Told, config: TotemConfig, now: float) -> bool:
-        """Whether ``node`` sent the reporter's sets while the reporter waited: twice, or once if all nodes sent them.
+        """Return whether ``node`` sent the reporter's sets while the reporter waited: twice, or once if all nodes did.
 
-        A node that sees that all agree waits for the commit token and does not repeat its join. The network may lose that one
-        join, but not also the token, which is retransmitted: the reporter received neither.
+        A node that has seen consensus waits for the commit token and does not repeat its join. The network may lose that one
+        join, but not the commit token too, which is retransmitted; the reporter received neither.
         """
         told = self._told.get(node)
         if told is None or not told.same(before):
@@ -125,23 +125,22 @@ class Suspicions:
         return all(node not in told.failed or told.since >= until for told in self._told.values())
 
     def never_heard(self, silent: Collection[int]) -> list[int]:
-        """Those of the silent nodes that this node never heard."""
+        """Return the nodes in ``silent`` from which nothing was received."""
         return sorted(node for node in silent if node not in self._seen)
 
     def unanswered(self, silent: Collection[int]) -> list[int]:
-        """Those of the silent nodes that this node heard, but whose joins never named it."""
+        """Return the nodes in ``silent`` that were heard, but whose joins never proposed this node."""
         return sorted(node for node in silent if node in self._seen and node not in self._answered)
 
 
 IN_A_ROW: Final = 2
-"""Suspicions that make a broken pair; of a pair that was one already, one does."""
+"""Consecutive suspicions that make a pair broken. One is enough for a pair that was broken before."""
 SOON: Final = 0.25
-"""Of a back-off: an excluded node that came back so soon was not tried, but needed by somebody."""
+"""Fraction of the back-off. An excluded node that returns sooner was proposed by another node, not released for a trial."""
 RETURNS: Final = 3
-"""Times in a row that an excluded node comes back so soon, until the other end is left out: a node that is new brings it back
-twice."""
+"""Consecutive early returns after which the other end is excluded instead. A newly started node causes two."""
 MAXIMUM_RECORDS: Final = 256
-"""Pairs that are remembered; the oldest is forgotten first."""
+"""Number of pairs remembered; the oldest is dropped first."""
 
 
 class NodePair(NamedTuple):
@@ -152,7 +151,7 @@ class NodePair(NamedTuple):
 
     @classmethod
     def of(cls, one: int, other: int) -> NodePair:
-        """In whatever order they are given."""
+        """Return the pair of two nodes given in either order."""
         return cls(min(one, other), max(one, other))
 
     def other(self, end: int) -> int:
@@ -162,31 +161,31 @@ class NodePair(NamedTuple):
 
 @dataclass(slots=True)
 class PairRecord:
-    """What is known of a pair."""
+    """The history of one pair."""
 
     seen: int = 0
-    """Suspicions in a row."""
+    """Number of consecutive suspicions."""
     seen_at: float = -inf
     gather: int = -1
-    """The gather in which it was seen last."""
+    """The gather in which the last suspicion was counted."""
     broken: bool = False
     excluded: int = 0
     """The quarantined end; 0 if this node is an end of the pair and leaves the decision to others."""
     hold: Record | None = None
     """The last hold for this pair; the quarantine drops it if the node joins a ring without the other end."""
     soon_until: float = -inf
-    """If that hold ends before this time, somebody needed the node."""
+    """If that hold ends before this time, another node needed the excluded one."""
     apart_since: float = inf
-    """When the excluded node's other end was missing from a configuration first."""
+    """When the other end was first missing from a configuration."""
     returns: int = 0
-    """Times in a row that the excluded node came back soon, in vain."""
+    """Number of consecutive early returns of the excluded node."""
     max_returns: int = RETURNS
-    """Returns after which the other end is left out; twice as many after each change, so that nodes that differ come to agree."""
+    """Returns after which the other end is excluded instead. Doubles with each change, so that the nodes converge."""
     needed: int = 0
-    """The end that kept coming back; 0: neither."""
+    """The end that kept returning, or 0."""
 
     def see(self, gather: int, window: float, now: float) -> bool:
-        """Count a suspicion, once for each gather; return whether the pair is broken."""
+        """Count a suspicion, at most once per gather; return whether the pair is broken."""
         if gather == self.gather:
             return False
         self.seen = self.seen + 1 if now - self.seen_at <= window else 1
@@ -195,24 +194,24 @@ class PairRecord:
         return self.broken
 
     def returned(self, soon: bool) -> None:
-        """The excluded node came back in vain; prefer the other end if that keeps happening ``soon``."""
+        """Count a failed return of the excluded node. Repeated early returns shift the exclusion to the other end."""
         self.returns = self.returns + 1 if soon else 0
         if self.returns == self.max_returns:
             self.needed, self.returns, self.max_returns = self.excluded, 0, 2 * self.max_returns
 
 
 class PairStatus(NamedTuple):
-    """A broken pair, or a silent node and this one, as an operator wants to see it."""
+    """The status of a broken pair, or of a silent node and this node, for display."""
 
     ends: NodePair
     excluded: int
     """The node excluded for it; 0 if this node is an end and others decide."""
     silent: bool
-    """Whether the excluded node is heard but does not answer, and nothing else is known of the two."""
+    """Whether the only evidence is that the excluded node transmits but does not respond."""
     backoff: int
-    """Seconds of the last back-off."""
+    """Length of the last back-off in seconds."""
     left: int
-    """Seconds that it still lasts."""
+    """Seconds remaining."""
 
 
 class BrokenPairs:
@@ -227,7 +226,10 @@ class BrokenPairs:
         self.pairs: dict[NodePair, PairRecord] = {}
 
     def suspected(self, reporter: int, nodes: Iterable[int], window: float, now: float) -> dict[NodePair, PairRecord]:
-        """Record suspicions by timeout; return the pairs now broken, or once more. Two within ``window`` seconds are in a row."""
+        """Record suspicions by timeout; return the pairs that are newly or again broken.
+
+        Two suspicions within ``window`` seconds count as consecutive.
+        """
         self._prune(window, now)
         fresh = {}
         for node in nodes:
@@ -241,7 +243,7 @@ class BrokenPairs:
         return fresh
 
     def _choose(self, fresh: dict[NodePair, PairRecord], now: float) -> None:
-        """Choose the excluded nodes again. Pairs seen once count already, since other nodes see them in another order."""
+        """Recompute the excluded nodes. Pairs seen only once also count, since other nodes see them in a different order."""
         quarantine = self._quarantine
         for pair in fresh.values():
             if pair.hold is not None:
@@ -280,7 +282,7 @@ class BrokenPairs:
         return free
 
     def standing(self, now: float) -> list[PairStatus]:
-        """The pairs that were found broken and have not been in one configuration since, and the silent nodes."""
+        """Return the broken pairs that have not shared a configuration since, and the silent nodes."""
         known = [(ends, pair.excluded, False) for ends, pair in self.pairs.items() if pair.broken]
         records = self._quarantine.records
         silent = [node for node, record in records.items() if record.cause is Cause.SILENT and record.backoff]
@@ -292,7 +294,7 @@ class BrokenPairs:
         ]
 
     def installed(self, members: Collection[int], now: float) -> None:
-        """A configuration was installed: its members reach each other."""
+        """Forget the pairs whose ends are both in the newly installed configuration."""
         self._gather += 1
         for ends in [ends for ends in self.pairs if ends.low in members and ends.high in members]:
             del self.pairs[ends]

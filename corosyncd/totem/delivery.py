@@ -1,9 +1,9 @@
-"""From the total order to the application: frames and configurations in sequence, with a stop at each possible barrier.
+"""Delivers frames and configuration changes in total order, pausing at each possible synchronisation barrier.
 
-A synchronisation round ends with a barrier message, and frames behind the last barrier belong to the other assembly set
-(docs/protocol/totem.md §2.4). Only the executive knows which barrier is the last. So, while a round runs, delivery stops behind
-every frame with a message of the sync group until the driver has taken the outputs: by then ``Ring.synchronization_complete`` was
-called or not.
+A synchronisation round ends with a barrier message, and frames after the last barrier belong to the other assembly set
+(docs/protocol/totem.md §2.4). Only the executive knows which barrier is the last. During a round, delivery therefore pauses
+after every frame with a sync group message until the driver has taken the outputs and has had the chance to call
+``Ring.synchronization_complete``.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from corosyncd.totem.wire import is_safe
 
 
 class _Gap:
-    """The first missing frame of the old ring. Only the unfinished messages of the ``survivors`` continue behind it."""
+    """Marks the first missing frame of the old ring. Only partial messages of the ``survivors`` continue after it."""
 
     __slots__ = ("survivors",)
 
@@ -39,7 +39,7 @@ class Delivery:
         self._packer = packer
         self._assembly = Assembly(effects, statistics, packer)
         self._pending: deque[bytes | Configuration | _Gap] = deque()
-        """The end of the old ring and the new configurations, when a barrier stands among them."""
+        """The old ring's last frames and the new configurations, while a barrier delays them."""
         self._transitional = False
         self.stopped = False
         self._resumable = False
@@ -71,14 +71,14 @@ class Delivery:
         queue.high_delivered = seq
 
     def awaits_stability(self, queue: SortQueue) -> bool:
-        """Whether the next frame is here, and is a safe one that some member may lack."""
+        """Return whether the next frame to deliver is a safe frame that some member may still lack."""
         following = (queue.high_delivered + 1) & MASK
         return queue.high_delivered != queue.aru and is_safe(queue.frames[following]) and precedes(queue.stable, following)
 
     def install(
         self, first: list[bytes], stable: int, transitional: Configuration, rest: list[bytes], regular: Configuration
     ) -> None:
-        """The change of configuration (§3.8): frames to the first gap, transitional, frames behind it, regular.
+        """Deliver a configuration change (§3.8): ``first``, ``transitional``, the frames after the first gap, ``regular``.
 
         Every member of the old ring had the first ``stable`` frames. A safe frame beyond them starts the transitional
         configuration early.
@@ -94,11 +94,11 @@ class Delivery:
 
     @property
     def installing(self) -> bool:
-        """Whether the ring is installed but its configurations stand behind a barrier: nothing may be sent on it yet."""
+        """Whether a barrier still delays the new ring's configurations, so that nothing may be sent on it yet."""
         return bool(self._pending)
 
     def outputs_taken(self) -> None:
-        """The driver has acted, or will before the next step, on everything that came out."""
+        """Record that the driver has taken all outputs and will act on them before the next step."""
         self._resumable = self.stopped
 
     @property
@@ -107,12 +107,12 @@ class Delivery:
         return self._resumable
 
     def resume(self) -> None:
-        """Go on behind a barrier."""
+        """Resume delivery after a barrier."""
         self._resumable = self.stopped = False
         self._drain()
 
     def synchronization_complete(self) -> None:
-        """The round is over at this place of the order."""
+        """Switch back to the normal queue and assembly set at this point in the total order."""
         self._packer.use(Queue.NORMAL)
         self._assembly.use(NORMAL_SET)
 
@@ -131,7 +131,7 @@ class Delivery:
                 self._assembly.barrier_seen = False
             elif item.kind is ConfigurationKind.TRANSITIONAL:
                 self._packer.use(Queue.SYNC)
-                # Here, not when the executive hears of it: the token that opens the ring takes frames along at once.
+                # This cannot wait for the executive: the new ring's first token visit already sends queued frames.
                 self._packer.end_round()
                 self._transitional = True
                 self._effects.configuration(item)

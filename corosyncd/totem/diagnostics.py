@@ -1,8 +1,7 @@
-"""Warnings about trouble on the ring: what happens, at which node, why, and what to do next.
+"""Warnings about ring problems, naming the node, the likely cause and the remedy.
 
-Each warning is throttled to one per subject and minute; the texts are in ``corosyncd.log.catalog.totem``.
-Single events (a frame that comes twice, one that is asked for again) are only counted here,
-and become a warning when there are many of one node in a short while.
+Each warning is throttled to one per subject per minute; the messages are in ``corosyncd.log.catalog.totem``. Isolated events,
+such as a duplicate or a retransmitted frame, are only counted. Many from one node in a short time cause a warning.
 """
 
 from __future__ import annotations
@@ -18,19 +17,19 @@ from corosyncd.totem.sequence import precedes
 from corosyncd.totem.wire import MAXIMUM_NODES, Reason, originator
 
 SPELL: Final = 10.0
-"""Seconds in which so many events of one kind and node are worth a warning:"""
+"""Seconds within which the following numbers of events, per kind and node, cause a warning."""
 LATE_FRAMES: Final = 20
 REPEATED_FRAMES: Final = 1000
 JOINS: Final = 2000
-"""A node that gathers sends twenty a second, and one more each time that its sets change."""
+"""A gathering node sends twenty joins per second, plus one for each change of its sets."""
 UNREADABLE: Final = 10
 TOKEN_LOSSES: Final = 3
 TOKEN_LOSS_SPELL: Final = 600.0
 MAXIMUM_LACKING: Final = 1024
-"""Missing frames that are followed; further ones are ignored."""
+"""Number of missing frames tracked; further ones are ignored."""
 MAXIMUM_TALLIES: Final = 256
 LOOK_INTERVAL: Final = 0.01
-"""Seconds between two samples of the frames that came without a request."""
+"""Seconds between samples of the frames that arrived without a retransmit request."""
 
 _UNREADABLE_TEXTS: Final = {
     Reason.MAGIC: "not Totem frames. Another program sends to this port, or a node of the cluster uses knet or encryption",
@@ -48,19 +47,19 @@ class Diagnostics:
     _effects: EffectQueue
     _tallies: OrderedDict[tuple[str, int], list[float]] = field(default_factory=OrderedDict)
     lacking: dict[int, float] = field(default_factory=dict)
-    """Frames that this node asks for, and since when; empty nearly always."""
+    """Sequence numbers that this node has requested, with the time of the first request. Usually empty."""
     _late: dict[int, list[int]] = field(default_factory=dict)
-    """Originator to the sizes of its frames that came only when asked for."""
+    """Sizes of the frames that needed a retransmit, by originator."""
     _on_time: dict[int, int] = field(default_factory=dict)
-    """Originator to the largest frame that came by itself, among those seen beside the late ones."""
+    """Size of the largest sampled frame that needed no retransmit, by originator."""
     _looked_at: float = 0.0
     may_blame_mtu: bool = True
     until: float = 0.0
-    """Until when ``check`` must be called on each visit."""
+    """``check`` must be called on every token visit until this time."""
     _lost_with: tuple[int, ...] = ()
 
     def _many(self, kind: str, node: int, threshold: int, spell: float, now: float) -> float | None:
-        """Count an event: the seconds of the spell in which it is the ``threshold``-th, then the count begins anew."""
+        """Count an event. On the ``threshold``-th in a period, reset the count and return the seconds since the first."""
         tally = self._tallies.get((kind, node))
         if tally is None or now - tally[0] > spell:
             while len(self._tallies) >= MAXIMUM_TALLIES:
@@ -72,10 +71,10 @@ class Diagnostics:
         del self._tallies[kind, node]
         return now - tally[0]
 
-    # Frames that are lost on the way
+    # Lost frames
 
     def lacks(self, seqs: Iterable[int], now: float) -> None:
-        """This node asks for frames that others have."""
+        """Record that this node has requested retransmits of these frames."""
         self.until = now + SPELL
         lacking = self.lacking
         for seq in seqs:
@@ -131,23 +130,23 @@ class Diagnostics:
         )
 
     def failed_to_receive(self, node: int, now: float) -> None:
-        """A node has failed to receive: it gets the token, but not the frames."""
+        """Report a node that receives the token but not the multicast frames."""
         self._effects.logger.throttled(now, node).error("failed_to_receive", node=node, local=node == self._node_id)
 
     def repeated(self, node: int, now: float) -> None:
-        """A frame came that was here already, or is far outside the window."""
+        """Count a frame that is a duplicate or far outside the window."""
         spell = self._many("repeated", node, REPEATED_FRAMES, SPELL, now)
         if spell is not None:
             self._effects.logger.throttled(now, node).warning("frame_flood", node=node, frames=REPEATED_FRAMES, seconds=spell)
 
     def joined(self, node: int, now: float) -> None:
-        """A join came."""
+        """Count a received join."""
         spell = self._many("join", node, JOINS, SPELL, now)
         if spell is not None:
             self._effects.logger.throttled(now, node).warning("join_flood", node=node, joins=JOINS, seconds=spell)
 
     def unreadable(self, reason: Reason, now: float) -> None:
-        """A datagram is no frame that this node understands."""
+        """Count a datagram that is not a valid Totem frame."""
         spell = self._many(reason, 0, UNREADABLE, SPELL, now)
         text = _UNREADABLE_TEXTS.get(reason)
         if spell is not None and text is not None:
@@ -155,29 +154,29 @@ class Diagnostics:
                 "datagrams_invalid", datagrams=UNREADABLE, seconds=spell, reason=text
             )
 
-    # Numbers that cannot be true
+    # Implausible sequence numbers
 
     def missing_everywhere(self, first: int, last: int, sender: int, seconds: float, now: float) -> None:
-        """Frames that the token announces reach no member that asks for them: the ring is formed anew."""
+        """Warn that the ring is re-formed because frames counted by the token reach none of the members that request them."""
         self._effects.logger.throttled(now).warning("ring_not_delivering", node=sender, first=first, last=last, seconds=seconds)
 
     def forged(self, frame: bytes, now: float) -> None:
-        """A frame is here whose number no token holder has given out, or two different frames have one number."""
+        """Report a frame whose sequence number was never assigned, or is shared with a different frame."""
         self._effects.logger.throttled(now).error("frame_forged", node=originator(frame))
 
     def blocked(self, holder: int, sender: int, seconds: float, now: float) -> None:
-        """The token circulates, but nobody may send: ``holder`` lacks frames or, if it is 0, the token's sums are false."""
+        """Warn that no node may send: ``holder`` lacks frames or, if it is 0, the token's flow control totals are wrong."""
         self._effects.logger.throttled(now).warning(
             "ring_stalled", node=holder or sender, not_receiving=bool(holder), seconds=seconds
         )
 
     def doubted_sequence(self, node: int, sequence: int, known: int, now: float) -> None:
-        """A join has a ring number that is too high to be true."""
+        """Warn of a join with an implausibly high ring sequence number."""
         self._effects.logger.throttled(now, node).warning(
             "ring_sequence_implausible", node=node, sequence=sequence, highest=known
         )
 
-    # Rings that do not form or do not last
+    # Rings that fail to form or are unstable
 
     def no_ring(self, gathers: int, silent: Collection[int], heard: Collection[int], now: float) -> None:
         """Warn of gathers that repeatedly form no ring: name the nodes that did not agree, and which of them are heard."""
@@ -185,11 +184,11 @@ class Diagnostics:
         self._effects.logger.throttled(now).warning("continuous_gather", attempts=gathers, silent=mute, disagreeing=deaf)
 
     def token_lost(self, members: tuple[int, ...]) -> None:
-        """The token of a ring that worked is lost."""
+        """Record the members of an operational ring that has lost its token."""
         self._lost_with = members
 
     def recovery_failed(self, members: tuple[int, ...], now: float) -> None:
-        """The token was lost in recovery. Warn if that repeats: no membership change tells the operator of it."""
+        """Count a token loss in RECOVERY. Warn if it repeats, since no membership change shows it to the operator."""
         spell = self._many("recovery", 0, TOKEN_LOSSES, TOKEN_LOSS_SPELL, now)
         if spell is not None:
             self._effects.logger.throttled(now).warning(
@@ -197,7 +196,7 @@ class Diagnostics:
             )
 
     def installed(self, members: tuple[int, ...], now: float) -> None:
-        """A ring was installed. If no member is missing, the token was lost although all live: warn of a slow node."""
+        """Reset for a new ring. Warn of a slow node if the token is repeatedly lost although no member has failed."""
         self.lacking.clear()
         self._late.clear()
         self._on_time.clear()

@@ -1,11 +1,12 @@
-"""A gather that begins before the token is lost must not exclude a member that still has quorum.
+"""Keeps a gather that starts before the token timeout from excluding a member that is still quorate.
 
-A node that is cut off gives up its ring after the token timeout plus the consensus timeout. Nodes that gather early, for example
-after an exit notice, would exclude it after the consensus timeout alone, so both sides would be quorate for a token timeout.
+A node that is cut off gives up its ring after the token timeout plus the consensus timeout. Nodes that gather early, for
+example after an exit notice, would exclude it after the consensus timeout alone, so both sides would be quorate for a token
+timeout.
 
-The wait delays the new ring, so it ends when a node leaves or joins: Corosync gathers then too, and does not wait.
-It also helps only if every member waits. In a ring with other members, corosyncd keeps Corosync's timing and avoids the early
-gathers that Corosync would not have. See docs/internals/membership.md.
+The wait delays the new ring, so it ends when a node leaves or joins: Corosync also gathers then, without waiting. It helps
+only if every member waits. In a mixed ring, corosyncd keeps Corosync's timing and starts no early gather that Corosync would
+not start. See docs/internals/membership.md.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ def all_counted(token: CommitToken) -> bool:
 
 
 class EarlyGather:
-    """What a gather must wait for before it excludes a member of the installed ring."""
+    """The conditions that a gather must wait for before it excludes a member of the installed ring."""
 
     __slots__ = ("_corosync_gathers", "_from_operational", "_in_step", "accused", "all_wait", "deadline", "visits_left")
 

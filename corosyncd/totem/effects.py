@@ -1,7 +1,7 @@
 """The core's outputs, in the order in which the driver must execute them.
 
-Within one configuration frames come before deliveries: whatever an application does with a message, the token does not wait
-for it. A configuration stays behind everything that belongs to the one before.
+Within a configuration, frames precede deliveries, so the token never waits for message processing. A configuration change
+follows all outputs of the previous configuration.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ _deliver: Final = maker(Deliver)
 
 
 class EffectQueue:
-    """Collects outputs, and the node's own frames on their way back to itself."""
+    """Collects the outputs, and the frames that the node loops back to itself."""
 
     __slots__ = ("_node_id", "_outputs", "logger", "loopback", "messages", "muted", "parked")
 
@@ -43,12 +43,12 @@ class EffectQueue:
         """Frames to this node itself; the core receives them in its next step."""
         self.logger = make_logger(self._log)
         self.muted = False
-        """Whether multicasts reach nobody else: this node keeps apart from the others (see ``node_list``)."""
+        """Whether multicasts are withheld because this node's node list differs from the majority's (see ``node_list``)."""
         self.parked = False
-        """The same, while this node is quarantined; ``broadcast`` still reaches the others."""
+        """Whether multicasts are withheld because this node is quarantined; ``broadcast`` is not affected."""
 
     def multicast(self, frames: list[bytes]) -> None:
-        """Frames for every other configured node: they join those of the last output, if that is a multicast."""
+        """Queue frames for all other configured nodes, appending them to the last output if that is a multicast."""
         outputs = self._outputs
         last = outputs[-1] if outputs else None
         if self.muted or self.parked:
@@ -68,23 +68,23 @@ class EffectQueue:
         self.loopback.append(frame)
 
     def unicast(self, node_id: int, frame: bytes) -> None:
-        """A token, for another node or for this one."""
+        """Queue a frame for one node, or loop it back if that is this node."""
         if node_id == self._node_id:
             self.loopback.append(frame)
         else:
             self._outputs.append(_unicast((node_id, frame)))
 
     def configuration(self, configuration: Configuration) -> None:
-        """Close the deliveries of the configuration so far."""
+        """Queue a configuration change after the pending deliveries."""
         self._close_deliveries()
         self._outputs.append(configuration)
 
     def packet_loss(self, persistent: bool) -> None:
-        """Tell the transport, ahead of the frames that follow."""
+        """Queue a packet loss hint for the transport, ahead of subsequent frames."""
         self._outputs.append(PacketLoss(persistent))
 
     def store(self, sequence: int) -> None:
-        """The ring sequence number to keep before any later frame."""
+        """Queue a ring sequence number to be persisted before any subsequent frame is sent."""
         self._outputs.append(StoreRingSequence(sequence))
 
     def _log(self, event: LogEvent) -> None:
@@ -92,7 +92,7 @@ class EffectQueue:
 
     @property
     def has_output(self) -> bool:
-        """Whether frames wait to be sent."""
+        """Whether any output other than a pending delivery is queued."""
         return bool(self._outputs)
 
     def _close_deliveries(self) -> None:

@@ -1,7 +1,7 @@
-"""What comes out of the protocol core: frames to send, messages to deliver, configurations to install.
+"""The outputs of the protocol core: frames to send, messages to deliver and configurations to install.
 
-Sources: Amir et al., "The Totem Single-Ring Ordering and Membership Protocol" (ACM TOCS 13(4), 1995); Moser et al.,
-"Extended Virtual Synchrony" (ICDCS 1994).
+Sources: Amir et al., "The Totem Single-Ring Ordering and Membership Protocol" (ACM TOCS 13(4), 1995); Moser et al., "Extended
+Virtual Synchrony" (ICDCS 1994).
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ class RingId(NamedTuple):
     sequence: int
 
     def __str__(self) -> str:
-        """Both numbers in hexadecimal, as the logs and tools of this field print them (``1.d``)."""
+        """Format both numbers in hexadecimal, as Corosync's logs and tools do (``1.d``)."""
         return f"{self.representative:x}.{self.sequence:x}"
 
 
@@ -43,10 +43,10 @@ class Group(IntEnum):
 
 
 class Queue(IntEnum):
-    """Which of the two send queues takes a message.
+    """The send queue for a message.
 
-    NORMAL waits while a synchronisation runs; SYNC is served instead of it from the installation of a configuration until
-    ``Ring.synchronization_complete``. SAFE is the NORMAL queue, for a message that is delivered only once all members have it.
+    SYNC is served instead of NORMAL from the installation of a configuration until ``Ring.synchronization_complete``. SAFE is
+    the NORMAL queue with safe delivery: the message is delivered only once all members have it.
     """
 
     NORMAL = 0
@@ -55,7 +55,7 @@ class Queue(IntEnum):
 
 
 class ConfigurationKind(Enum):
-    """Extended virtual synchrony has two: the transitional one closes the old ring, the regular one opens the new."""
+    """The configurations of extended virtual synchrony: a transitional one ends the old ring, a regular one starts the new."""
 
     TRANSITIONAL = "transitional"
     REGULAR = "regular"
@@ -68,13 +68,13 @@ class Multicast(NamedTuple):
 
 
 class Withheld(NamedTuple):
-    """Frames that a ``Multicast`` would have, if this node did not keep apart from the others: there is nothing to send."""
+    """Multicast frames that must not be sent, because this node has isolated itself."""
 
     frames: list[bytes]
 
 
 class Unicast(NamedTuple):
-    """Send one frame (a token or a commit token) to one node, after all multicasts that came out before it."""
+    """Send one frame, such as a token, to one node, after all preceding multicasts."""
 
     node_id: int
     frame: bytes
@@ -87,7 +87,7 @@ class Deliver(NamedTuple):
 
 
 class Configuration(NamedTuple):
-    """A configuration was installed; everything that comes out later belongs to it."""
+    """A newly installed configuration. All later outputs belong to it."""
 
     kind: ConfigurationKind
     ring_id: RingId
@@ -103,7 +103,7 @@ class PacketLoss(NamedTuple):
 
 
 class StoreRingSequence(NamedTuple):
-    """Keep this ring sequence number where a restart finds it, before any frame that comes out later is sent."""
+    """Persist this ring sequence number across restarts, before sending any subsequent frame."""
 
     sequence: int
 

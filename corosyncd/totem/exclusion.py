@@ -1,6 +1,6 @@
-"""Applies the quarantine to the membership protocol, and reports the faults that the protocol shows.
+"""Applies the quarantine to the membership protocol, and reports the faults that the protocol reveals.
 
-Joins, merge detects and frames of a held node are dropped; if a gather includes it, it is put into the failed set at once.
+Joins, merge detects and frames of a held node are dropped. If a gather includes the node, it is failed immediately.
 """
 
 from __future__ import annotations
@@ -19,15 +19,15 @@ from corosyncd.totem.wire import MembJoin, Reason
 IDLE_MARGIN: Final = 0.1
 """Fraction of the token timeout by which a roll call starts later than an idle ring's token is due."""
 INVITATION_JOINS: Final = 10
-"""Join periods for which a gather waits for a held node that it needs. Meanwhile it claims a quorum that may be lost."""
+"""Join periods for which a gather waits for a held node whose vote it needs. Short, since quorum may already be lost."""
 ACCUSATION_JOINS: Final = 4
-"""Join periods for which a member delays its answer when another one excludes it."""
+"""Join periods for which a member delays its reply when another member excludes it."""
 WINDOW_ROUNDS: Final = 2
-"""Two suspicions are in a row if the second comes within the time in which so many rings can form and break."""
+"""Two suspicions are consecutive if they are at most this many rounds (see ``_round``) apart."""
 
 
 def _round(state: RingState) -> float:
-    """Seconds in which rings that see each other become one."""
+    """Return the longest time, in seconds, that rings in contact with each other take to merge."""
     config = state.config
     return config.token + config.consensus + config.hold + config.merge
 
@@ -49,7 +49,7 @@ def _ignores(state: RingState, node: int, now: float) -> bool:
 
 
 def observe(state: RingState, join: MembJoin, now: float) -> bool:
-    """Learn from a join how others reach each other; False if its sender is ignored."""
+    """Record what a join reveals about connectivity; return False if its sender is ignored."""
     if not state.config.quarantine:
         return True
     quarantine, sender, node = state.quarantine, join.system_from, state.node_id
@@ -73,7 +73,8 @@ def observe(state: RingState, join: MembJoin, now: float) -> bool:
         return False
     accused = join.nodeid and member and not late and node in join.failed and state.memb_state is not State.GATHER
     if accused and quarantine.enforcing:
-        # This node's answer fails the accuser, and so would a member that has missed the accusation: let that be repeated first.
+        # This node's reply fails the accuser, and a member that missed the accusation would adopt that. Wait for it to be
+        # repeated.
         state.no_join_before = now + ACCUSATION_JOINS * state.config.join
     if join.nodeid and sender in join.failed and not late:
         blame(state, (sender,), now)  # It has failed to receive.
@@ -82,7 +83,7 @@ def observe(state: RingState, join: MembJoin, now: float) -> bool:
 
 
 def observe_frame(state: RingState, node: int, now: float) -> bool:
-    """A frame of another ring; False if its sender is ignored."""
+    """Record a frame from another ring; return False if its sender is ignored."""
     if _ignores(state, node, now):
         return False
     state.suspicions.heard(node)
@@ -90,15 +91,15 @@ def observe_frame(state: RingState, node: int, now: float) -> bool:
 
 
 def end_health_check(state: RingState, now: float) -> None:
-    """The members have readmitted this node."""
+    """End the health check because the members have readmitted this node."""
     if state.effects.parked:
-        state.suspicions.forget()  # A node that it heard long ago may be dead by now.
+        state.suspicions.forget()  # Nodes heard before the quarantine may have failed since.
     state.health_check, state.effects.parked, state.noticed_at = None, False, -inf
     state.effects.logger.throttled(now).notice("local_node_readmitted", node=state.node_id)
 
 
 def begin_gather(state: RingState, now: float) -> None:
-    """Settle who the next ring does without, and which held nodes it needs for its quorum."""
+    """Decide which nodes the next ring excludes, and which held nodes it needs for quorum."""
     quarantine, membership = state.quarantine, state.membership
     running = set(membership.candidates())
     if state.memb_state is State.OPERATIONAL:  # Another member's join may have failed a node just before this one would.
@@ -119,7 +120,7 @@ def begin_gather(state: RingState, now: float) -> None:
 
 
 def blame_for_token(state: RingState, running: Collection[int], now: float) -> None:
-    """This node has stopped waiting for a token or commit token: apply the roll call's verdict, if there was one."""
+    """Apply the roll call's verdict, if any, when this node stops waiting for a token or commit token."""
     blamed = verdict(state, running, now)
     state.roll_call.forget()
     if state.node_id in blamed:
@@ -129,7 +130,7 @@ def blame_for_token(state: RingState, running: Collection[int], now: float) -> N
 
 
 def verdict(state: RingState, candidates: Collection[int], now: float) -> list[int]:
-    """The nodes that the roll call blames, if the ring can do without them; this node alone if it is among them."""
+    """Return the nodes that the roll call blames, if they can be excluded; only this node if it is among them."""
     quarantine = state.quarantine
     blamed = state.roll_call.verdict(candidates, now)
     if state.node_id in blamed:
@@ -138,7 +139,7 @@ def verdict(state: RingState, candidates: Collection[int], now: float) -> list[i
 
 
 def blame(state: RingState, nodes: Collection[int], now: float) -> None:
-    """These members keep the ring from making progress; hold those that have done so before."""
+    """Count a fault for members that stall the ring, and hold those that have done so before."""
     quarantine, members = state.quarantine, set(state.membership.members)
     culprits = members.intersection(nodes) - {state.node_id}
     if quarantine.can_exclude(culprits.union(state.membership.failed), members):
@@ -148,7 +149,7 @@ def blame(state: RingState, nodes: Collection[int], now: float) -> None:
 
 
 def installed(state: RingState, members: tuple[int, ...], departed: Mapping[int, bool], now: float) -> None:
-    """A ring was installed; see ``Quarantine.installed``."""
+    """Update the quarantine for a newly installed ring; see ``Quarantine.installed``."""
     quarantine = state.quarantine
     blameless = state.general_fault or not quarantine.supported
     state.general_fault = False
@@ -186,12 +187,12 @@ def fail_unreachable(state: RingState, now: float, join: MembJoin | None = None)
 
 
 def report_silent(state: RingState, silent: Sequence[int], now: float) -> None:
-    """This node has waited in vain for these nodes to agree. If it is quarantined, that is no fault of theirs."""
+    """Record the nodes that missed the consensus timeout, unless this node is itself quarantined."""
     if not state.config.quarantine or now < state.noticed_at + state.config.quarantine_hold:
         return
     suspicions = state.suspicions
     outsiders = [node for node in silent if node not in state.membership.members]
-    # Of the pairs with those that only others hear, this node is an end.
+    # This node forms a suspect pair with each node that only others can hear.
     _report(state, state.broken_pairs.suspected(state.node_id, suspicions.never_heard(outsiders), _window(state), now))
     for node in suspicions.unanswered(outsiders):
         if (record := state.quarantine.unanswered(node, now)) is not None:

@@ -1,6 +1,6 @@
-"""Gather: how a node learns that the membership must change, and agrees with the others on the next one.
+"""The GATHER state: detecting that the membership must change, and reaching consensus on the next one.
 
-Source: Amir et al. 1995, section 5; docs/protocol/totem.md §3.4. The sets themselves are in ``membership``.
+Source: Amir et al. 1995, section 5; docs/protocol/totem.md §3.4. The proc and failed sets are in ``membership``.
 """
 
 from __future__ import annotations
@@ -18,29 +18,29 @@ from corosyncd.totem.timers import STOPPED
 from corosyncd.totem.wire import MembJoin, Reason
 
 CONTINUOUS_GATHER_LIMIT: Final = 3
-"""Gathers in a row without a ring, above which an operator is told to look at the firewall."""
+"""Consecutive gathers without a ring after which the log suggests checking the firewall."""
 JOIN_SPAN: Final = 0.1
-"""Seconds for which the joins of each sender are counted:"""
+"""Seconds over which each sender's joins are counted."""
 REPEATED_JOINS: Final = 50
-"""Beyond these, one that repeats the last is not read: a node that gathers sends two, and one more when its sets change."""
+"""Joins per span above which duplicates are dropped. A gathering node sends two, plus one for each change of its sets."""
 JOINS_AT_MOST: Final = 400
-"""Beyond these no join is read: as many as the largest ring could need when all its nodes start at once."""
+"""Joins per span above which all are dropped. Enough for the largest ring when all its nodes start together."""
 PARTING_JOINS: Final = 10
 """Join periods after which a node that fails to receive forms its own ring: the others continue on its first join."""
 GOLDEN_RATIO: Final = 0x9E3779B1
-"""Of 2**32: its multiples, modulo 2**32, are spread evenly."""
+"""The golden ratio's fractional part times 2**32. Its multiples are evenly distributed modulo 2**32."""
 
 _ATTEMPT_FAILED: Final = (GatherReason.TOKEN_LOST_COMMIT, GatherReason.TOKEN_LOST_RECOVERY, GatherReason.STANDSTILL)
 _SENDER: Final = slice(wire.MEMB_JOIN.offsets["system_from"], wire.MEMB_JOIN.offsets["system_from"] + 4)
 
 
 def enter_gather(state: RingState, reason: GatherReason, now: float) -> None:
-    """§3.4: send this node's sets, and wait for joins with the same sets."""
+    """Enter GATHER: send this node's proc and failed sets, and wait for matching joins (§3.4)."""
     if state.memb_state is State.OPERATIONAL:
         state.delivery.contiguous(state.queue)
         state.membership.forget_doubts()
     elif state.ring_id.sequence > state.membership.ring_sequence_max:
-        # The ring was not formed, and its number was doubted: forget it, or all later ones would be too low.
+        # The failed ring had an implausible sequence number. Forget it, or all later rings would be rejected as older.
         state.ring_id = RingId(0, state.membership.ring_sequence_max)
     state.failed_attempts += state.memb_state is not State.OPERATIONAL and reason in _ATTEMPT_FAILED
     state.recovery = None
@@ -62,7 +62,7 @@ def enter_gather(state: RingState, reason: GatherReason, now: float) -> None:
 
 
 def schedule_join(state: RingState, now: float) -> None:
-    """Send a join after this node's part of ``send_join``, then every ``join`` seconds; none before ``no_join_before``."""
+    """Send a join after this node's ``send_join`` delay, then every ``join`` seconds, but not before ``no_join_before``."""
     state.joins_sent += 1
     if now < state.no_join_before:
         state.timers.join, state.timers.send_join = state.no_join_before, STOPPED
@@ -71,24 +71,24 @@ def schedule_join(state: RingState, now: float) -> None:
     if not state.config.send_join:
         send_join(state)
         return
-    # Upstream draws a random time. Multiples of the golden ratio spread nodes and repetitions as evenly, and repeatably.
+    # Upstream uses a random delay. Multiples of the golden ratio spread the joins as evenly, and are deterministic.
     spread = ((state.node_id + 7 * state.joins_sent) * GOLDEN_RATIO & MASK) / (MASK + 1)
     state.timers.send_join = now + state.config.send_join * spread
 
 
 def send_join(state: RingState) -> None:
-    """Tell my sets."""
+    """Multicast a join with this node's proc and failed sets."""
     membership = state.membership
     join = wire.memb_join(
         sender=state.node_id, ring_seq=state.ring_id.sequence, proc=tuple(membership.proc), failed=tuple(membership.failed)
     )
-    # This node receives its own join, too: a lone node forms its ring by it, after the joins of others that came first.
+    # The join is also looped back: a lone node reaches consensus on it, after processing any earlier joins from others.
     state.effects.multicast_and_loop(wire.encode_memb_join(join))
     state.statistics.memb_join_tx += 1
 
 
 def send_leave(state: RingState) -> None:
-    """§3.10: a join with this node in its failed set, and no sender in its header."""
+    """Send a leave: a join with this node in its failed set and node id 0 in its header (§3.10)."""
     node, membership = state.node_id, state.membership
     proc = tuple(other for other in membership.proc if other != node)
     failed = (*(other for other in membership.failed if other != node), node)
@@ -107,13 +107,13 @@ def _suspect_firewall(state: RingState, silent: tuple[int, ...], now: float) -> 
 
 
 def _floods(state: RingState, frame: bytes, now: float) -> bool:
-    """Whether the sender floods this node with joins, so that this one must not be read."""
+    """Count a join against its sender; return whether to drop it as part of a flood."""
     if now >= state.joins_counted_until:
         state.join_counts.clear()
         state.joins_counted_until = now + JOIN_SPAN
     sender = frame[_SENDER]
     if sender not in state.join_counts and len(state.join_counts) >= wire.MAXIMUM_NODES:
-        sender = b""  # the flood has invented sender ids: no node to name
+        sender = b""  # A flood with forged sender ids shares one counter.
     count, last = state.join_counts.get(sender, (0, b""))
     state.join_counts[sender] = (count + 1, frame)
     return count >= REPEATED_JOINS and (frame == last or count >= JOINS_AT_MOST)
@@ -146,7 +146,7 @@ def _join(state: RingState, frame: bytes, swapped: bool, now: float) -> MembJoin
 
 
 def _accept_exit_notice(state: RingState, notice: MembJoin) -> bool:
-    """Fast failover: whether the notice is about a current member. Unlike other joins, it stays true across a pause."""
+    """Record an exit notice; return whether it is valid for a current member. Unlike a join, it survives a pause."""
     node, membership = notice.system_from, state.membership
     current = node in membership.members and node != state.node_id and notice.ring_seq >= state.queue.ring_id.sequence
     well_formed = not notice.proc and notice.failed == (node,) and state.node_list.source in (0, node)
@@ -161,13 +161,13 @@ def _accept_exit_notice(state: RingState, notice: MembJoin) -> bool:
 
 
 def join_operational(state: RingState, frame: bytes, swapped: bool, now: float) -> None:
-    """Gather with the sender, unless the join is late or has this node in its failed set."""
+    """Enter GATHER on a join, unless the join is stale or lists this node as failed."""
     join = _join(state, frame, swapped, now)
     if join is None:
         return
     membership = state.membership
     known = join.system_from in membership.members
-    # A leave of a node that is not a member changes nothing; a member's join from before this ring is late.
+    # A leave from a non-member changes nothing, and a member's join that predates this ring is stale.
     stale = join.ring_seq < state.ring_id.sequence if known else not join.nodeid
     if state.node_id in join.failed or stale:
         state.statistics.drop(Reason.JOIN_IGNORED)
@@ -178,7 +178,7 @@ def join_operational(state: RingState, frame: bytes, swapped: bool, now: float) 
 
 
 def join_gather(state: RingState, frame: bytes, swapped: bool, now: float) -> None:
-    """The round of joins."""
+    """Process a join in GATHER."""
     join = _join(state, frame, swapped, now)
     if join is None:
         if exclusion.fail_unreachable(state, now):
@@ -192,9 +192,9 @@ def join_gather(state: RingState, frame: bytes, swapped: bool, now: float) -> No
 
 
 def _gather_with(state: RingState, join: MembJoin, reason: GatherReason, now: float) -> None:
-    """Gather because of a join. If it has the sets that this node has just sent, its sender agrees.
+    """Enter GATHER because of a join, and count it towards consensus if it matches this node's new sets.
 
-    Upstream waits for its repetition, one join time later.
+    Upstream instead waits one join interval for the join to be repeated.
     """
     enter_gather(state, reason, now)
     state.early_gather.join_caused_gather(join, state.membership.members)
@@ -202,7 +202,7 @@ def _gather_with(state: RingState, join: MembJoin, reason: GatherReason, now: fl
 
 
 def follow(state: RingState, verdict: Verdict, now: float) -> None:
-    """Create the commit token if the join completed the agreement."""
+    """Create the commit token if the join completed the consensus."""
     if verdict is Verdict.CREATE_RING and not state.early_gather.delays_commit(now):
         if state.membership.failed_to_receive:
             state.membership.reset_to_self()
@@ -210,7 +210,7 @@ def follow(state: RingState, verdict: Verdict, now: float) -> None:
 
 
 def join_forming(state: RingState, frame: bytes, swapped: bool, now: float) -> None:
-    """A member of the forming ring gathers again, so this node must, too."""
+    """Process a join in COMMIT or RECOVERY: return to GATHER if a member of the forming ring has done so."""
     join = _join(state, frame, swapped, now)
     if state.memb_state is State.COMMIT and exclusion.fail_unreachable(state, now):
         # The ring that is being formed needs a link that has just been found broken.
@@ -238,7 +238,7 @@ def join_forming(state: RingState, frame: bytes, swapped: bool, now: float) -> N
 
 
 def expire_consensus(state: RingState, reason: GatherReason, now: float) -> None:
-    """The consensus timer, and the token timer in GATHER."""
+    """Handle the consensus timeout, or the token timeout in GATHER."""
     membership = state.membership
     silent = membership.silent()
     if not membership.failed_to_receive and state.early_gather.delays_consensus(silent, membership.members, now):
@@ -247,10 +247,10 @@ def expire_consensus(state: RingState, reason: GatherReason, now: float) -> None
     state.statistics.consensus_timeouts += 1
     agreed = membership.expire_consensus()
     if agreed and reason is GatherReason.CONSENSUS_TIMEOUT:
-        # Only the commit token is still to come.
+        # Consensus was reached; wait for the commit token.
         state.timers.token = now + state.config.token
     elif membership.failed_to_receive and not membership.candidates():
-        # Nobody is left to ask, and a join whose failed set has everybody would make an upstream node abort.
+        # No candidates remain, and a join that lists every node as failed would make an upstream node abort.
         follow(state, Verdict.CREATE_RING, now)
     else:
         exclusion.report_silent(state, silent, now)
@@ -265,7 +265,7 @@ def foreign(state: RingState, node: int, ring: RingId, reason: GatherReason, now
     if not node:
         state.statistics.drop(Reason.NODE_ID)
     elif node in membership.members and ring.sequence < state.ring_id.sequence:
-        # A member's ring numbers only grow: this frame is late, from a ring that both nodes have left.
+        # A member's ring sequence numbers only increase, so this is a stale frame from a ring that both nodes have left.
         state.statistics.drop(Reason.STALE_RING)
     elif not odd_node.check_originator(state, node):
         return
@@ -278,7 +278,7 @@ def foreign(state: RingState, node: int, ring: RingId, reason: GatherReason, now
 
 
 def lose_token(state: RingState, now: float) -> None:
-    """The token timer, in any state."""
+    """Handle the token timeout in any state."""
     statistics, timers = state.statistics, state.timers
     timers.token = timers.heartbeat = STOPPED
     if state.memb_state is State.OPERATIONAL:
@@ -301,7 +301,7 @@ def lose_token(state: RingState, now: float) -> None:
 
 
 def detect_merge(state: RingState) -> None:
-    """Announce an idle ring to others, if this node represents it; a busy ring shows by its frames."""
+    """At the representative, announce an idle ring with a merge detect. A busy ring is detected by its frames."""
     if state.memb_state is State.OPERATIONAL and state.ring_id[0] == state.node_id:
         merge = wire.MergeDetect(0, state.node_id, 0, state.node_id, *state.ring_id)
         state.effects.multicast_and_loop(wire.encode_merge_detect(merge))
@@ -309,7 +309,7 @@ def detect_merge(state: RingState) -> None:
 
 
 def merge_detect(state: RingState, frame: bytes, swapped: bool, now: float) -> None:
-    """Process the announcement of a ring by its representative."""
+    """Process a merge detect, and gather if it announces a foreign ring."""
     merge = wire.decode_merge_detect(frame, swapped)
     state.statistics.memb_merge_detect_rx += 1
     ring = wire.ring_id(merge)
@@ -324,5 +324,5 @@ def merge_detect(state: RingState, frame: bytes, swapped: bool, now: float) -> N
 
 
 def ignore_merge_detect(state: RingState, frame: bytes, swapped: bool, now: float) -> None:
-    """Count an announcement without acting on it: a ring is being formed."""
+    """Count and ignore a merge detect while a ring is being formed."""
     state.statistics.memb_merge_detect_rx += 1

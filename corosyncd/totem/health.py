@@ -20,7 +20,7 @@ from corosyncd.totem.timers import STOPPED
 from corosyncd.totem.wire import Reason
 
 ANNOUNCERS: Final = 2
-"""The lowest members send the regular notices: two, since a held node may be unable to hear one."""
+"""The members with the lowest ids send the periodic notices. Two do, since a held node may be unable to hear one."""
 SMALL_PROBE: Final = 32
 
 
@@ -62,7 +62,7 @@ def token_overdue(state: RingState, now: float) -> None:
 
 
 def send_beacon(state: RingState, now: float, *, padded: bool = True) -> None:
-    """Send this node's next beacon, and take the verdict when it is due."""
+    """Send this node's next beacon, and evaluate the roll call when its verdict is due."""
     beacon = state.roll_call.beacon(state.membership.candidates(), now)
     state.effects.multicast([health_wire.encode(beacon).ljust(beacon.token_size if padded else 0, b"\0")])
     state.timers.beacon = state.roll_call.next_beacon(now)
@@ -85,7 +85,7 @@ def _beacon(state: RingState, beacon: Beacon, now: float) -> None:
 
 
 def tick(state: RingState, now: float) -> None:
-    """Send the notices and probes that are due, and end what has expired."""
+    """Send the notices and probes that are due, and expire holds."""
     quarantine, timers = state.quarantine, state.timers
     quarantine.expire(now)
     _evict(state, now)
@@ -146,7 +146,7 @@ def release(state: RingState, node: int, now: float) -> None:
 
 
 def standing(state: RingState, now: float) -> list[QuarantineStatus]:
-    """This node's records of others, and the members' record of this node."""
+    """Return this node's quarantine records, plus its own status if it is quarantined."""
     found, check = state.quarantine.standing(now), state.health_check
     if check is not None:
         notice = check.notice
@@ -186,8 +186,8 @@ def _own_notice(state: RingState, notice: Notice, now: float) -> None:
         )
     state.health_check.notice, state.noticed_at = notice, now
     if operating and len(members) > 1:
-        # The members wait until this node has given up their ring. It also parts from other outsiders: once readmitted, it would
-        # propose them, and share their fate if they are held.
+        # The members wait until this node has left their ring. It also separates from other non-members: once readmitted, it
+        # would propose them, and be excluded again if they are held.
         outsiders = sorted(set(members).difference(notice.members, (state.node_id,)))
         for outsider in outsiders:
             state.effects.logger.debug("outsider_excluded", node=outsider)
@@ -199,7 +199,7 @@ def _check_health(state: RingState, now: float) -> None:
     check = state.health_check
     if check is not None and now - state.noticed_at > NOTICE_LIFETIME:
         check = state.health_check = None
-    # Alone and silent, it is not proposed by a node that has just started and does not know of the hold.
+    # While it is alone and silent, a newly started node that is unaware of the hold cannot propose it.
     state.effects.parked = check is not None and len(state.membership.proc) == 1
     if check is None or now < check.due:
         return

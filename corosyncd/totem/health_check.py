@@ -1,7 +1,8 @@
-"""The test that a quarantined node runs against the members, outside the ring.
+"""The health check that a quarantined node runs against the members, outside the ring.
 
-It sends a small and a full-size probe to one member at a time, and moves on when the full-size one is echoed. Small probes detect
-outages, pauses and heavy loss; full-size ones need only get through now and then, so that ordinary loss does not fail the test.
+It sends a small and a full-size probe to one member at a time, and moves on when the full-size probe is echoed. Small probes
+detect outages, pauses and heavy loss. Full-size probes need only succeed occasionally, so ordinary loss does not fail the
+check.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ LARGEST_PROBE: Final = 9000
 
 
 class HealthCheck:
-    """One test, from the first notice until the notices stop."""
+    """One health check, which runs from the first quarantine notice until the notices stop."""
 
     __slots__ = (
         "_began",
@@ -61,7 +62,7 @@ class HealthCheck:
         return self.notice.members[self._turn % len(self.notice.members)]
 
     def healthy(self, now: float) -> float:
-        """Seconds since every member answered, without a failure since; FAILING before that."""
+        """Return the seconds for which the check has been passing, or FAILING."""
         return inf if self.waived else FAILING if self._passed_at == inf else now - self._passed_at
 
     def blocked(self, now: float) -> bool:
@@ -69,7 +70,7 @@ class HealthCheck:
         return now - self._small[0] <= SMALL_WINDOW and now - self._large_at > LARGE_WINDOW
 
     def tick(self, now: float) -> None:
-        """Start again if echoes are missing."""
+        """Schedule the next tick, and restart the check if echoes are missing."""
         self.due = now + TICK
         self.ticks += 1
         if now - max(self._small[0], self._began) > SMALL_WINDOW or now - self._large_at > LARGE_WINDOW:

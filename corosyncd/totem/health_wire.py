@@ -1,6 +1,6 @@
-"""The frames of the quarantine: roll calls, notices, reports and probes.
+"""The quarantine's frames: beacons, notices, reports and probes.
 
-Each is a token hold cancel for ring 0.0 with more fields behind it, which Corosync and earlier releases of corosyncd ignore.
+Each is a token hold cancel for ring 0.0 with extra fields appended, which Corosync and earlier releases of corosyncd ignore.
 The layout is in docs/internals/quarantine.md.
 """
 
@@ -13,13 +13,13 @@ from typing import Final, NamedTuple
 from corosyncd.totem.wire import MAGIC, MAXIMUM_NODES, TOKEN_HOLD_CANCEL, VERSION, FrameType, MalformedFrame, Reason
 
 FAILING: Final = -1.0
-"""In place of the seconds for which a node has been healthy."""
+"""The value of ``healthy`` while the health check is failing."""
 LONGEST_TIME: Final = 2_000_000.0
-"""Seconds; longer times are sent as this."""
+"""Upper limit in seconds for transmitted times."""
 
 
 class Cause(IntEnum):
-    """What a node has done to the ring."""
+    """The kind of fault attributed to a node."""
 
     DEPARTED = 1
     """It left without notice."""
@@ -34,7 +34,7 @@ class Cause(IntEnum):
 
 
 class Beacon(NamedTuple):
-    """A node's part in a roll call."""
+    """The frame that each node multicasts periodically during a roll call."""
 
     sender: int
     left: float
@@ -62,7 +62,7 @@ class Notice(NamedTuple):
 
 
 class Report(NamedTuple):
-    """A node's account of itself."""
+    """A node's uptime, and the time for which it has passed the health check, in seconds."""
 
     sender: int
     uptime: float
@@ -70,7 +70,7 @@ class Report(NamedTuple):
 
 
 class Probe(NamedTuple):
-    """A request for an echo of the same ``size``, or that ``echo``."""
+    """An echo request of ``size`` bytes, or its reply if ``echo`` is set."""
 
     sender: int
     echo: bool
@@ -93,7 +93,7 @@ def is_health_frame(frame: bytes) -> bool:
 
 
 def encode(frame: HealthFrame) -> bytes:
-    """The bytes of a frame."""
+    """Serialise a health frame."""
     match frame:
         case Beacon(sender, left, ready, token_size, unheard):
             return _pack(sender, _BEACON, (_milliseconds(left), ready, token_size, len(unheard)), unheard)
@@ -107,7 +107,7 @@ def encode(frame: HealthFrame) -> bytes:
 
 
 def decode(frame: bytes) -> HealthFrame:
-    """Raises ``MalformedFrame`` for an unknown kind or cause, a short frame, or a bad list of nodes."""
+    """Parse a health frame. Raises ``MalformedFrame`` for an unknown kind or cause, a short frame or a bad node list."""
     kind = frame[_KIND_AT]
     if kind not in _FIELDS:
         raise MalformedFrame(Reason.TYPE)

@@ -14,18 +14,18 @@ SMOOTHING: Final = 0.125
 SMALLEST_FRAME: Final = 1300
 """Bytes of payload that fit into one encrypted packet on Ethernet."""
 LARGEST_UNCOPIED: Final = 4 * SMALLEST_FRAME
-"""Too few packets for knet to send them twice, even after some regrowth."""
+"""A frame size with too few fragments for knet to duplicate them, even after some regrowth."""
 FRAMES_PER_LOSS: Final = 3
 SAMPLE_LOSSES: Final = 32
 """The loss rate is averaged over this many losses, or over the bytes in which that many are tolerated."""
 FEWEST_LOSSES: Final = 4
-"""Fewer are not a rate."""
+"""Minimum number of losses for estimating a rate."""
 DOUBLING_TIME: Final = 1.0
-"""Seconds in which shrunken frames double again."""
+"""Seconds in which a reduced frame size doubles."""
 MOST_DOUBLINGS: Final = 6
-"""From the smallest frame to the largest."""
+"""Doublings from the smallest frame size to the largest."""
 PERSISTENT_ATTEMPTS: Final = 3
-"""Retransmits of one frame by this node that suggest more than chance."""
+"""Retransmits of one frame by this node after which the loss counts as persistent."""
 REPORT_INTERVAL: Final = 0.1
 """Seconds between two reports of the same kind to the transport."""
 
@@ -43,14 +43,14 @@ class RotationTimer:
         self._sent_at = -1.0
 
     def sent(self, now: float) -> None:
-        """The token has left, and nobody is expected to hold it."""
+        """Start a measurement: the token has been sent, and no node is expected to hold it."""
         self._sent_at = now
 
     def returned(self, now: float, lossy: bool) -> None:
-        """The token is back. The sample is capped, since it may include a retransmit or a paused node.
+        """Update the estimate on the token's return. The sample is capped, since it may include a retransmit or a pause.
 
         While the ring is ``lossy``, a late token gives no sample, as in Karn's algorithm. If every burst loses its token, a
-        rotation is the sum of the members' timeouts, and these would grow without bound.
+        rotation is the sum of the members' timeouts, which would then grow without bound.
         """
         measured = self._sent_at >= 0 and not (lossy and self.retries)
         self.retries = 0
@@ -98,7 +98,7 @@ class FrameSizer:
             self._shrunk_to, self._shrunk_at = max(fitting, float(SMALLEST_FRAME)), now
 
     def retransmits_lost(self, now: float) -> None:
-        """Cut short a shrinking that is under way: knet now sends large frames twice, which hides their loss rate."""
+        """Complete an ongoing size reduction immediately: knet now sends large frames twice, which hides their loss rate."""
         if LARGEST_UNCOPIED < self._limit(now) < self._largest:
             self._shrunk_to, self._shrunk_at = float(LARGEST_UNCOPIED), now
 
@@ -139,14 +139,14 @@ class FrameLoss:
         return self._attempts >= PERSISTENT_ATTEMPTS
 
     def visit(self, retransmitted: bytes) -> None:
-        """A token visit, with the first frame that this node has retransmitted, if any."""
+        """Record a token visit and the first frame that this node retransmitted in it, if any."""
         if retransmitted and retransmitted is not self._retransmitted:
             self._attempts = 0
         self._attempts = self._attempts + 1 if retransmitted else 0
         self._retransmitted = retransmitted
 
     def should_report(self, now: float) -> bool:
-        """Whether to tell the transport of a loss now."""
+        """Return whether to report a loss to the transport now, subject to the rate limit."""
         kind = int(self.persistent)
         if now - self._reported_at[kind] < REPORT_INTERVAL:
             return False

@@ -1,7 +1,6 @@
-"""Gather and commit: which nodes form the next ring, and whether all of them agree.
+"""The membership algorithm's sets: which nodes form the next ring, and whether they have reached consensus.
 
-Source: Amir et al. 1995, section 5 (membership); docs/protocol/totem.md §3.4, §3.5. Sets and verdicts only: the ring sends, and
-keeps the timers.
+Sending and timers are in ``gather`` and ``commit``. Source: Amir et al. 1995, section 5; docs/protocol/totem.md §3.4, §3.5.
 """
 
 from __future__ import annotations
@@ -15,15 +14,17 @@ from corosyncd.totem.sequence import precedes
 from corosyncd.totem.wire import MAXIMUM_NODES, MAXIMUM_RING_SEQUENCE, CommitEntry, CommitToken, MembJoin
 
 RING_SEQUENCE_STEP = 4
-"""How far a new ring's sequence number lies above the highest that anybody has heard of."""
+"""The increment from the highest known ring sequence number to that of a new ring."""
 LONGEST_LEAP = 1 << 32
-"""A ring number that lies further above the highest known is doubted: a ring a second for 34 years makes no such difference, and
-a forged number must not use up the field. See ``Membership.observe_ring_seq``."""
+"""The largest plausible increase of the ring sequence number: one new ring per second for 34 years.
+
+The limit keeps a forged number from exhausting the field. See ``Membership.observe_ring_seq``.
+"""
 _EMPTY_ENTRY = CommitEntry(0, 0, 0, 0, 0)
 
 
 class GatherReason(IntEnum):
-    """Why a node gathers; the numbers are those of upstream's logs."""
+    """The reason for entering GATHER. The numbers match upstream's logs."""
 
     CONSENSUS_TIMEOUT = 0
     TOKEN_LOST_OPERATIONAL = 2
@@ -41,7 +42,7 @@ class GatherReason(IntEnum):
     JOIN_RECOVERY = 14
     INTERFACE_CHANGE = 15
     STANDSTILL = 17
-    """Not in upstream: see ``operational``."""
+    """Not in upstream: see ``stall``."""
     FORGED_FRAME = 18
     """Not in upstream: see ``operational``."""
     QUARANTINE = 19
@@ -49,13 +50,13 @@ class GatherReason(IntEnum):
 
 
 class Verdict(Enum):
-    """What a join means for the round."""
+    """The outcome of processing a join."""
 
     NOTHING = "nothing"
     CHANGED = "changed"
-    """This node's sets have grown: every node must send its sets again."""
+    """This node's sets have grown, so consensus must be reached again."""
     CREATE_RING = "create ring"
-    """All agree and this node is the representative, or does not receive and forms a ring of one: create the commit token."""
+    """Consensus is reached, and this node must create the commit token: it is the representative or has failed to receive."""
 
 
 @dataclass(slots=True, eq=False)
@@ -65,7 +66,7 @@ class Membership:
     node_id: int
     ring_sequence_max: int
     members: tuple[int, ...] = ()
-    """Of the last installed configuration."""
+    """The members of the last installed configuration."""
     proc: dict[int, None] = field(default_factory=dict)
     failed: dict[int, None] = field(default_factory=dict)
     consensus: set[int] = field(default_factory=set)
@@ -74,36 +75,36 @@ class Membership:
     exited: set[int] = field(default_factory=set)
     """Members whose exit notice has arrived."""
     _doubted: dict[int, float] = field(default_factory=dict)
-    """Nodes whose joins have a number that is too high to be believed, and since when."""
+    """Nodes whose joins carry an implausible ring sequence number, with the time of the first such join."""
 
     def restart(self) -> None:
-        """Begin a round of joins: only this node has agreed."""
+        """Start a gather round, with only this node in the consensus set."""
         self.proc[self.node_id] = None
         self.consensus = {self.node_id}
 
     def add(self, node: int) -> bool:
-        """Add a node to ``proc``; False if it is there, or if there are too many."""
+        """Add a node to ``proc``; return False if it is already present or the set is full."""
         if node in self.proc or len(self.proc.keys() | self.failed.keys()) >= MAXIMUM_NODES:
             return False
         self.proc[node] = None
         return True
 
     def add_failed(self, nodes: Iterable[int]) -> bool:
-        """Add those of these nodes that are in ``proc`` to the failed set; return whether it changed."""
+        """Add those ``nodes`` that are in ``proc`` to the failed set; return whether it changed."""
         fresh = [node for node in nodes if node in self.proc and node not in self.failed]
         self.failed.update(dict.fromkeys(fresh))
         return bool(fresh)
 
     def within_reach(self, ring_sequence: int) -> bool:
-        """Whether rings can have come so far since the highest number known."""
+        """Return whether a ring sequence number is plausible, given the highest known."""
         return ring_sequence <= self.ring_sequence_max + LONGEST_LEAP
 
     def observe_ring_seq(self, node: int, ring_sequence: int, patience: float, now: float) -> bool:
-        """A join of ``node`` has this number: rings of the future must be numbered above it. False if it is doubted.
+        """Record the ring sequence number of a join, which future rings must exceed; return False if it is implausible.
 
-        A number out of reach is believed when all joins of the node had one for ``patience`` seconds of a gather: no ring forms
-        below it, and a node that lost its state directory must learn it. One that was forged does not last so long: the node in
-        whose name it came answers this node's join with its own.
+        An implausible number is accepted once all of the node's joins have carried one for ``patience`` seconds of a gather:
+        no ring can form below it, and a node that has lost its state directory must learn it. A forged number does not persist
+        that long, because the impersonated node replies to this node's join with its real number.
         """
         if not self.within_reach(ring_sequence) and now - self._doubted.setdefault(node, now) < patience:
             return False
@@ -112,11 +113,11 @@ class Membership:
         return True
 
     def forget_doubts(self) -> None:
-        """Forget doubted numbers when a gather begins: earlier joins were no answers to it."""
+        """Forget implausible numbers at the start of a gather: earlier joins were not replies to it."""
         self._doubted.clear()
 
     def candidates(self) -> tuple[int, ...]:
-        """The members of the ring that this node's sets propose, ascending; the first is its representative."""
+        """Return the proposed members in ascending order; the first is the representative."""
         return tuple(sorted(self.proc.keys() - self.failed.keys()))
 
     def agreed(self) -> bool:
@@ -124,16 +125,15 @@ class Membership:
         return self.proc.keys() - self.consensus <= self.failed.keys()
 
     def silent(self) -> tuple[int, ...]:
-        """The candidates that have not sent the same sets as this node."""
+        """Return the candidates that have not sent the same sets as this node."""
         return tuple(node for node in self.candidates() if node not in self.consensus)
 
     def merge_restarted_join(self, join: MembJoin) -> None:
-        """A member of the forming ring has begun another round: nodes that it no longer suspects have shown themselves to it.
+        """Clear the suspicions that a member of the forming ring has dropped when it restarted the gather.
 
-        Both nodes had the same failed set when the ring was agreed on, so the sender's sets are newer. Without this the members
-        that had installed the ring and those that had not would suspect the node that made them gather, and be suspected by it,
-        without end. A node that it does not name at all was forgotten when it installed the ring: neither suspect it nor wait for
-        it.
+        Both nodes had the same failed set at consensus, so the sender's sets are newer. Otherwise the members would suspect
+        the node that caused the gather, and be suspected by it, indefinitely. A node that the join omits altogether was
+        forgotten when the sender installed the ring, so it is neither suspected nor waited for.
         """
         for node in self.failed.keys() - set(join.failed):
             del self.failed[node]
@@ -141,15 +141,16 @@ class Membership:
                 self.proc.pop(node, None)
 
     def asks_for_more(self, join: MembJoin) -> bool:
-        """Whether the sender waits for a node that is not in the ring that is being committed.
+        """Return whether the sender is waiting for a node that is not in the ring being committed.
 
-        It has not had the commit token, so its join has an old ring number; and with its present sets it will never take the
-        token. Upstream holds the join to be late and waits for the token timeout: 12 s, where 16 nodes are switched on together.
+        The sender has not seen the commit token, so its join has an old ring sequence number, and with its current sets it
+        will never accept that token. Upstream drops the join as stale and waits for the token timeout: 12 s when 16 nodes
+        start together.
         """
         return not (self.proc.keys() | self.failed.keys()).issuperset(node for node in join.proc if node not in join.failed)
 
     def process_join(self, join: MembJoin) -> Verdict:
-        """Process a join (§3.4): agree with it, learn from it, or neither."""
+        """Count a join towards consensus, merge its sets, or ignore it (§3.4)."""
         sender = join.system_from
         proc, failed = self.proc.keys(), self.failed.keys()
         if not join.nodeid and join.failed and join.failed[-1] in proc and sender not in self.exited:
@@ -163,7 +164,7 @@ class Membership:
             return Verdict.NOTHING
         if sender == self.node_id and sender in join.failed:
             return Verdict.NOTHING  # forged: no node reports itself as failed
-        # Bounded together: a join with a longer list is taken by nobody, and failed empties only with a ring.
+        # Limit the union of the sets: peers reject longer lists, and the failed set is only cleared by a new ring.
         if sender in self.failed or len((proc | failed | {sender}).union(join.proc, join.failed)) > MAXIMUM_NODES:
             return Verdict.NOTHING
         before = len(self.proc), len(self.failed)
@@ -173,8 +174,8 @@ class Membership:
         elif sender in self.members:
             # Failed sets count only from members of this node's last ring.
             self.failed.update(dict.fromkeys(join.failed))
-        # Both sets only grow. Upstream gathers anew even when they did not; but then nodes that suspect different nodes, and do
-        # not count each other's suspicions, answer join with join as fast as the network carries them, and never time out.
+        # Both sets only grow. Upstream re-enters GATHER even if neither did. Nodes that ignore each other's differing
+        # suspicions then exchange joins at network speed and never time out.
         return Verdict.CHANGED if (len(self.proc), len(self.failed)) != before else Verdict.NOTHING
 
     def _conclude(self) -> Verdict:
@@ -184,13 +185,13 @@ class Membership:
         return Verdict.CREATE_RING if creates else Verdict.NOTHING
 
     def reset_to_self(self) -> None:
-        """Form a ring of one: this node does not receive what others send."""
+        """Reduce the sets to this node, so that it forms a singleton ring."""
         self.failed_to_receive = False
         self.proc = {self.node_id: None}
         self.failed = {}
 
     def expire_consensus(self) -> bool:
-        """The consensus timer: True if all had agreed, and only the commit token did not come; else the silent ones failed."""
+        """Handle the consensus timeout: return True if only the commit token is missing, else fail the silent nodes."""
         if self.agreed():
             self.consensus = {self.node_id}
             return True
@@ -208,13 +209,13 @@ class Membership:
         )
 
     def create_commit_token(self) -> CommitToken:
-        """The commit token of a new ring, with nobody's entry filled."""
+        """Return an empty commit token for the proposed ring."""
         nodes = self.candidates()
         sequence = min(self.ring_sequence_max + RING_SEQUENCE_STEP, MAXIMUM_RING_SEQUENCE)
         return CommitToken(0, self.node_id, 0, 0, self.node_id, sequence, 0, 0, nodes, (_EMPTY_ENTRY,) * len(nodes))
 
     def install(self, members: Iterable[int]) -> None:
-        """A configuration was installed: the round is over."""
+        """Reset the sets for a newly installed configuration."""
         self.members = tuple(members)
         self.proc = dict.fromkeys(self.members)
         self.failed = {}

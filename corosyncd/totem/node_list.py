@@ -1,11 +1,11 @@
-"""The node list against the running ring: which nodes are where the list says, and which have another list.
+"""Checks membership traffic against the node list, and tracks the nodes whose lists differ.
 
-Totem knows nodes by id alone, and a token reaches only ids that the node list has. A node with another id than the lists say, or
-with another list, would enter a ring that cannot carry messages; upstream lets it in. So every frame that can change the
-membership is compared with the list. The sender must be listed, at the address that the datagram came from, and must not ask for
-nodes that the list lacks; otherwise the frame is dropped. Names and the order of entries have no effect.
+Totem identifies nodes by id alone, and the token can only be sent to ids in the node list. A node with the wrong id or a
+different list would form a ring that cannot carry messages; upstream admits it. Here, a frame that can change the membership
+is dropped unless its sender is listed at the datagram's source address and proposes only listed nodes. Node names and the
+order of entries are irrelevant.
 
-What a node does about those who differ is in ``gather``. See docs/internals/membership.md, "Node lists that differ".
+``odd_node`` acts on the results. See docs/internals/membership.md, "Node lists that differ".
 """
 
 from __future__ import annotations
@@ -17,13 +17,13 @@ from typing import Final
 
 FIRST_TRIAL: Final = 5.0
 LONGEST_TRIAL: Final = 600.0
-"""Seconds until nodes that differ get another chance; twice as many after each trial."""
+"""Bounds, in seconds, of the exponential back-off before nodes with a different list are retried."""
 _UNHEARD: Final = -1
-"""Stands for all nodes that others ask for and that this node has never heard."""
+"""Placeholder id for all nodes that others propose but that this node has never heard from."""
 
 
 def contradictions(known: Mapping[int, str], wanted: Mapping[int, str], members: Collection[int], link: int = 0) -> list[str]:
-    """Why a running node cannot take another node list: no node may get another address, and no member of the ring another id."""
+    """Return the errors that prevent a reload of the node list: a changed address, or a changed id of a member."""
     owners = {address: node for node, address in known.items()}
     found = []
     for node, address in wanted.items():
@@ -40,29 +40,29 @@ def _repeated(addresses: Iterable[str]) -> list[str]:
 
 @dataclass(slots=True, eq=False)
 class NodeList:
-    """The configured nodes, and who contradicts them. An empty list accepts everybody."""
+    """The configured nodes, and the peers that conflict with them. An empty list accepts every node."""
 
     _node_id: int
     addresses: dict[int, str] = field(default_factory=dict)
     """Node id to address."""
     source: int = 0
-    """The listed node at whose address the present datagram was sent; 0 where that is not known."""
+    """The listed node at the current datagram's source address; 0 if unknown."""
     misnamed: dict[int, int] = field(default_factory=dict)
-    """A listed node to the other id that its host uses."""
+    """Maps a listed node to the different id that its host actually uses."""
     differing: dict[int, set[int]] = field(default_factory=dict)
-    """Nodes that this one cannot form a ring with, by its own list or by theirs, to the nodes they want that it lacks."""
+    """Maps each node with an incompatible list to the nodes that it proposes and the local list lacks."""
     agreeing: set[int] = field(default_factory=set)
-    """Nodes that it can form a ring with, as far as their last joins tell."""
+    """Nodes whose last joins were compatible with the local list."""
     _confirmed: set[int] = field(default_factory=set)
-    """Nodes that were heard from the address that the list gives them."""
+    """Nodes that have been heard from their listed address."""
     _sharing: dict[int, set[int]] = field(default_factory=dict)
-    """Nodes that have an address together with others, to these others."""
+    """Maps each node that shares its address to the other nodes at that address."""
     _backoff: float = 0.0
     judges_from: float = 0.0
-    """When this node may find itself to be the odd one: others need time to read a list that has lost a living node."""
+    """This node does not isolate itself before this time: peers need time to reload a list that drops a running node."""
 
     def replace(self, addresses: Mapping[int, str]) -> None:
-        """Take another list. Whatever contradicted the last one has to show itself again."""
+        """Replace the list and forget all recorded conflicts."""
         self.addresses = dict(addresses)
         at = {address: {node for node in addresses if addresses[node] == address} for address in _repeated(addresses.values())}
         self._sharing = {node: nodes - {node} for nodes in at.values() for node in nodes}
@@ -72,9 +72,9 @@ class NodeList:
         self._backoff = 0.0
 
     def confirms(self, sender: int, members: Iterable[int]) -> bool:
-        """Whether a sender is listed at the address of the present datagram.
+        """Return whether ``sender`` is listed at the current datagram's source address.
 
-        One false frame does not make a member of the installed ring count as misnamed: a forged frame must not exclude it.
+        A member of the installed ring is never recorded as misnamed, so that a forged frame cannot exclude it.
         """
         if not self.addresses:
             return True
@@ -88,7 +88,7 @@ class NodeList:
         return False
 
     def lacks(self, nodes: Iterable[int]) -> set[int]:
-        """Those of the nodes that are not in the list, or live at another address than the list says; never this node."""
+        """Return the ``nodes`` that are unlisted or use a different address from the listed one, never including this node."""
         if not self.addresses:
             return set()
         wanted = set(nodes)
@@ -98,12 +98,12 @@ class NodeList:
         if self._sharing:
             present = self._confirmed | {self._node_id}
             lacking.update(node for node in wanted & self._sharing.keys() - present if self._sharing[node] & present)
-        # Another host may use this node's id. Only the others can tell which of the two is right: they ignore the wrong one.
+        # Another host may be using this node's id. Only the peers can tell which is genuine, and they ignore the other.
         lacking.discard(self._node_id)
         return lacking
 
     def judge(self, sender: int, lacking: set[int], *, agrees: bool) -> None:
-        """Note whether a ring can be formed with a sender, and which nodes it wants that this one is ``lacking``."""
+        """Record whether the sender's list is compatible, and the nodes that it proposes but the local list lacks."""
         node = self.source or sender
         if agrees:
             self.agreeing.add(node)
@@ -113,10 +113,10 @@ class NodeList:
             self.agreeing.discard(node)
 
     def outnumbered(self, members: Iterable[int]) -> bool:
-        """Whether this node is the odd one.
+        """Return whether this node's list is in the minority.
 
-        That is so where the nodes that differ, with one at least of those that they want and this node lacks, are more than this
-        node, its ring's ``members`` and the others that agree.
+        One side is the nodes that differ, plus at least one of the unlisted nodes that they propose. The other is this node,
+        its ring's ``members`` and the other nodes that agree.
         """
         hosts = {name: node for node, name in self.misnamed.items()}
         others = {hosts.get(node, _UNHEARD) for lacking in self.differing.values() for node in lacking}.union(self.differing)
@@ -124,11 +124,11 @@ class NodeList:
         return len(others) > len(agreeing - others)
 
     def forgive(self) -> None:
-        """Give the nodes that differ another chance."""
+        """Forget which nodes agree or differ, so that all are retried."""
         self.differing.clear()
         self.agreeing.clear()
 
     def next_trial(self) -> float:
-        """Seconds until the nodes that differ get another chance."""
+        """Double the back-off and return the seconds until the next retry."""
         self._backoff = min(self._backoff * 2 or FIRST_TRIAL, LONGEST_TRIAL)
         return self._backoff

@@ -1,9 +1,8 @@
-"""Nodes whose node lists differ keep apart: what ``node_list`` finds, and what it means for the membership.
+"""Keeps nodes with different node lists out of each other's rings, using the findings of ``node_list``.
 
-Where the nodes that differ from this one outnumber those that agree with it, this node is the odd one. It tells the others not to
-wait for it, and stays alone and silent, which does not disturb their ring. It comes back when they no longer outnumber the nodes
-that agree, when its own list changes, and for a trial now and then. Where this node is not the odd one, the others are left out,
-and nothing more is done about them.
+If this node's list is in the minority, the node isolates itself: it notifies the others not to wait for it, forms a singleton
+ring and stops multicasting, so that their ring is not disturbed. It returns when it is no longer outnumbered, when its list
+changes, and for periodic retries. Otherwise, the nodes that differ are simply ignored.
 """
 
 from __future__ import annotations
@@ -17,7 +16,7 @@ from corosyncd.totem.wire import MembJoin, Reason, encode_memb_join, memb_join
 
 
 def check_join(state: RingState, join: MembJoin, now: float) -> MembJoin | None:
-    """The join, if a ring can be formed with its sender; a leave without the nodes that this node does not know."""
+    """Return the join if it is compatible with the node list, else None. Unlisted nodes are removed from a leave."""
     nodes, sender = state.node_list, join.system_from
     if not nodes.addresses or (sender == state.node_id and not nodes.source):
         return join
@@ -40,13 +39,13 @@ def check_join(state: RingState, join: MembJoin, now: float) -> MembJoin | None:
 
 
 def check_originator(state: RingState, node: int) -> bool:
-    """Whether a frame of another ring comes from a node that a ring can be formed with. Another member may have sent it again."""
+    """Return whether a foreign frame's originator is compatible with the node list. Another node may have retransmitted it."""
     nodes = state.node_list
     if not nodes.addresses:
         return True
     if node in nodes.addresses and nodes.differing.keys().isdisjoint((node, nodes.source)):
         if nodes.source in (0, node):
-            nodes.agreeing.add(node)  # A ring that was formed before this node heard it sends no joins.
+            nodes.agreeing.add(node)  # An already established ring sends no joins.
         if _is_heard(state):
             return True
     state.statistics.drop(Reason.NODE_LIST)
@@ -54,21 +53,21 @@ def check_originator(state: RingState, node: int) -> bool:
 
 
 def _is_heard(state: RingState) -> bool:
-    """Whether the others hear this node; one that keeps apart comes back when enough nodes agree with it."""
+    """End this node's isolation if it is no longer outnumbered; return whether it is sending multicasts."""
     if state.effects.muted and not state.node_list.outnumbered(state.membership.members):
         state.effects.muted = False
     return not state.effects.muted
 
 
 def _keep_apart(state: RingState, join: MembJoin, lacking: set[int], now: float) -> None:
-    """A join came from a node that no ring can be formed with: find out who is the odd one, and act if it is this node."""
+    """Handle an incompatible join: log the difference, and isolate this node if it is in the minority."""
     nodes, membership, timers = state.node_list, state.membership, state.timers
     if now < nodes.judges_from:
-        return  # The others are about to read the same list.
+        return  # The other nodes are about to reload the same list.
     odd = nodes.outnumbered(membership.members)
     alone = state.memb_state is State.OPERATIONAL and len(membership.members) <= 1
     if not odd or not (alone or state.memb_state is State.GATHER):
-        # A ring that works is not given up: the lists may be about to change on all nodes.
+        # Keep a working ring: the lists may be about to change on all nodes.
         timers.apart = min(timers.apart, now + LONGEST_TRIAL)
         if lacking - {join.system_from}:
             state.effects.logger.throttled(now, nodes.source).warning(
@@ -86,11 +85,11 @@ def _keep_apart(state: RingState, join: MembJoin, lacking: set[int], now: float)
     if state.memb_state is State.GATHER and (len(membership.proc) > 1 or membership.failed):
         membership.reset_to_self()
         membership.restart()
-        timers.join = now  # my own join, which only I hear, forms the ring
+        timers.join = now  # The looped-back join forms a singleton ring.
 
 
 def _refuse(state: RingState, sender: int) -> None:
-    """Suspect a node that asks for this one, and tell it alone: it suspects this node in return, and does not wait for it."""
+    """Unicast a join that lists ``sender`` as failed, so that it fails this node in turn instead of waiting for it."""
     me = state.node_id
     refusal = memb_join(sender=me, ring_seq=state.ring_id.sequence, proc=tuple(sorted((me, sender))), failed=(sender,))
     state.effects.unicast(state.node_list.source or sender, encode_memb_join(refusal))
@@ -98,7 +97,7 @@ def _refuse(state: RingState, sender: int) -> None:
 
 
 def replace_list(state: RingState, addresses: Mapping[int, str], now: float) -> bool:
-    """Take another node list. Whether a new ring is needed: this one has members that the list lacks, or this node kept apart."""
+    """Apply a new node list; return whether to re-form the ring, because a member was removed or this node was isolated."""
     membership, apart = state.membership, state.effects.muted
     state.node_list.replace(addresses)
     state.effects.muted = False
@@ -112,7 +111,7 @@ def replace_list(state: RingState, addresses: Mapping[int, str], now: float) -> 
 
 
 def try_again(state: RingState) -> bool:
-    """Give the nodes that differ another chance. Whether this node has to begin, since the others do not hear it."""
+    """Retry the nodes that differ; return whether this node was isolated and must therefore start the gather."""
     state.timers.apart = STOPPED
     state.node_list.forgive()
     apart, state.effects.muted = state.effects.muted, False
@@ -120,7 +119,7 @@ def try_again(state: RingState) -> bool:
 
 
 def report_sender(state: RingState, sender: int, now: float) -> None:
-    """Warn of a sender that is not where the node list says, or not in it."""
+    """Warn of a sender that is unlisted, or listed at a different address."""
     nodes = state.node_list
     log = state.effects.logger.throttled(now, nodes.source)
     if nodes.source in nodes.addresses:  # The transport learns of a new node before the ring does.
@@ -131,7 +130,7 @@ def report_sender(state: RingState, sender: int, now: float) -> None:
 
 
 def _places(state: RingState, lacking: set[int]) -> str:
-    """What is wrong with these nodes by the list of this one."""
+    """Describe how these nodes conflict with the local node list."""
     nodes = state.node_list
     hosts = {name: node for node, name in nodes.misnamed.items()}
     found = []

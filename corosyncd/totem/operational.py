@@ -1,4 +1,4 @@
-"""Rotation: the token's visits, the frames between them, and the token that rests while nobody has work.
+"""Handling of the regular token and of multicast frames, including the token hold on an idle ring.
 
 Source: Amir et al. 1995, section 4; docs/protocol/totem.md §3.7, §3.9.
 """
@@ -40,12 +40,12 @@ from corosyncd.totem.wire import (
 )
 
 RETRANSMIT_NOTICE_INTERVAL: Final = 1.0
-"""Seconds between two ``Retransmit List`` lines; a lossy network would write thousands."""
+"""Minimum seconds between ``Retransmit List`` log lines; a lossy network would otherwise produce thousands."""
 CANCEL_AT_RETRY: Final = 3
 
 
 class _Nothing:
-    """The frame source of a node whose application has not yet seen the new configuration: it sends nothing."""
+    """An empty frame source, used until the new configuration has been delivered to the application."""
 
     def backlog(self) -> int:
         return 0
@@ -64,7 +64,7 @@ _PLACE: Final[tuple[Callable[[bytes], tuple[int, int, int, int, int]], ...]] = t
 
 
 def take_train(state: RingState, train: bytes, segment: int) -> int:
-    """Take the frames at the head of a train that come in order, which are nearly always all; return where the rest begins."""
+    """Fast path: queue the leading in-order frames of a train, usually all of them; return the offset of the rest."""
     queue = state.queue
     if (
         state.memb_state is not State.OPERATIONAL
@@ -93,7 +93,7 @@ def take_train(state: RingState, train: bytes, segment: int) -> int:
 
 
 def mcast_operational(state: RingState, frame: bytes, swapped: bool, now: float) -> None:
-    """A frame of the installed ring takes its place; one of another ring shows that there is one."""
+    """Insert a frame of the installed ring into the sort queue. A foreign frame starts a merge."""
     state.statistics.mcast_rx += 1
     size = len(frame)
     if size < MCAST.size or size > MAXIMUM_FRAME_SIZE:
@@ -114,18 +114,18 @@ def mcast_operational(state: RingState, frame: bytes, swapped: bool, now: float)
 
 
 def _drop_originator(state: RingState, node: int, seq: int, frame: bytes, now: float) -> None:
-    """Drop a frame of nobody in the ring, or of this node: others may send its frames again, but it has all of them."""
+    """Drop a frame that originated at a non-member, or a peer's retransmit of one of this node's own frames."""
     own = node == state.node_id
     state.statistics.drop(Reason.DUPLICATE_OR_OUTSIDE_WINDOW if own else Reason.ORIGINATOR)
     if own and seq in state.queue.frames:
         if state.config.loss_adaptation:
-            state.frame_sizer.lost(len(frame), now)  # Another member served the request before the token came here.
+            state.frame_sizer.lost(len(frame), now)  # A peer served the request before the token arrived here.
     elif own and precedes(state.queue.released, seq):
         state.diagnostics.forged(frame, now)
 
 
 def mcast_gather(state: RingState, frame: bytes, swapped: bool, now: float) -> None:
-    """Frames of the old ring are still accepted until a commit token reports them."""
+    """Accept frames of the old ring in GATHER, until a commit token reports this node's state."""
     state.statistics.mcast_rx += 1
     encapsulated, node, seq, ring = _place(frame, swapped)
     if ring != state.ring_id:
@@ -139,14 +139,14 @@ def mcast_gather(state: RingState, frame: bytes, swapped: bool, now: float) -> N
 
 
 def mcast_commit(state: RingState, frame: bytes, swapped: bool, now: float) -> None:
-    """Neither ring takes frames now."""
+    """Drop a frame in COMMIT, where neither the old nor the new ring accepts any."""
     state.statistics.mcast_rx += 1
     _, _, _, ring = _place(frame, swapped)
     _drop_mcast(state, ring)
 
 
 def mcast_recovery(state: RingState, frame: bytes, swapped: bool, now: float) -> None:
-    """Only old frames inside new ones belong here. Upstream takes an ordinary frame into its old queue: see §8, 6."""
+    """Accept only encapsulated frames in RECOVERY. Upstream also adds ordinary frames to its old queue (§8, item 6)."""
     state.statistics.mcast_rx += 1
     encapsulated, node, seq, ring = _place(frame, swapped)
     recovery = state.recovery
@@ -174,7 +174,7 @@ def _place(frame: bytes, swapped: bool) -> tuple[int, int, int, RingId]:
 
 
 def token(state: RingState, frame: bytes, swapped: bool, now: float) -> None:
-    """A visit (§3.7): the hottest path of the daemon."""
+    """Process a token visit (§3.7). This is the daemon's hottest path."""
     if state.token_held_until > now:
         state.waiting_token = frame
         state.start_token_timers(now)
@@ -250,7 +250,7 @@ def request_gather(state: RingState, now: float) -> None:
 
 
 def _can_wait(state: RingState, token: OrfToken, frame: bytes) -> bool:
-    """Whether to hold the token for more messages: not twice, not if a retransmit is due, and not if the visit is full."""
+    """Return whether pacing may delay the token: only once per visit, with no retransmit due and no full batch queued."""
     packer = state.packer
     has_room = packer.backlog_bytes() < FULL_BATCH and packer.backlog() < state.config.window_size
     return state.config.token_pacing and has_room and not token.rtr and frame is not state.paced_token
@@ -277,9 +277,9 @@ def _adapt_to_loss(state: RingState, requested: bool, frames: list[bytes], now: 
 
 
 def _impossible_seq(state: RingState, token: OrfToken, queue: SortQueue, now: float) -> None:
-    """Drop a token whose seq is too far ahead, or below that of a frame that is here: nobody can have sent that frame yet.
+    """Drop a token whose seq is too far ahead, or lower than that of a frame already received.
 
-    A seq below that of the last visit shows that the token itself is forged; otherwise the frame is (§3.7).
+    If the seq is also lower than at the last visit, the token is forged; otherwise the frame is (§3.7).
     """
     state.statistics.drop(Reason.TOKEN_RANGE)
     last, too_low = queue.frames.get(queue.high_seq), precedes(token.seq, queue.high_seq)
@@ -288,7 +288,7 @@ def _impossible_seq(state: RingState, token: OrfToken, queue: SortQueue, now: fl
 
 
 def _frame_is_forged(state: RingState, frame: bytes, now: float) -> None:
-    """Form the ring anew: its recovery gives all members the same order, whoever has received the forged frame."""
+    """Re-form the ring, so that recovery gives all members the same order whether or not they received the forged frame."""
     state.diagnostics.forged(frame, now)
     enter_gather(state, GatherReason.FORGED_FRAME, now)
 
@@ -320,20 +320,20 @@ def _expect_token(state: RingState, now: float) -> None:
 
 
 def token_late(state: RingState, now: float) -> None:
-    """Retransmit the token, and the hold cancel in case that was what got lost."""
+    """Retransmit a late token, and also the hold cancel in case that was lost."""
     rotation = state.rotation
     rotation.retries += 1
     if state.frame_loss.should_report(now):
         state.effects.packet_loss(state.frame_loss.persistent)
     state.send_stored_token()
     _expect_token(state, now)
-    # Upstream counts duplicates as idle visits, so an upstream representative may hold the token before anybody expects it.
+    # Upstream counts duplicates as idle visits, so an upstream representative may hold the token earlier than expected.
     if state.memb_state is State.OPERATIONAL and (rotation.cancelling or rotation.retries == CANCEL_AT_RETRY):
         cancel_hold(state)
 
 
 def token_discarded(state: RingState, frame: bytes, swapped: bool, now: float) -> None:
-    """Drop a token that comes between two rings, even one with the right ring id."""
+    """Drop a token that arrives in GATHER or COMMIT, even if its ring id matches."""
     state.statistics.orf_token_rx += 1
     state.statistics.drop(Reason.TOKEN_DISCARDED)
 
@@ -366,14 +366,14 @@ def cancel_hold(state: RingState) -> None:
 
 
 def hold_cancel(state: RingState, frame: bytes, swapped: bool, now: float) -> None:
-    """Another node has messages to send: stop counting idle visits, and release the token if this node holds it."""
+    """Process a hold cancel: reset the count of idle visits, and release the token if this node holds it."""
     cancel = decode_token_hold_cancel(frame, swapped)
     state.statistics.token_hold_cancel_rx += 1
     if ring_id(cancel) != state.ring_id:
         return
     state.ordering.seq_unchanged = 0
     timers = state.timers
-    # Only if the token is held here: a token under way is not sent again for every node that asks.
+    # Send the token only if it is held here, so that each further hold cancel does not cause a retransmit.
     if timers.hold != STOPPED:
         timers.hold = STOPPED
         state.send_stored_token()

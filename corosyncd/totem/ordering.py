@@ -1,6 +1,6 @@
-"""The total order: which frames are here, and what a visit of the token does about it.
+"""Total ordering: the sort queue, and retransmission and flow control during a token visit.
 
-Source: Amir et al. 1995, section 4 (total ordering); docs/protocol/totem.md §3.7, whose steps A to H the comments name.
+Source: Amir et al. 1995, section 4; docs/protocol/totem.md §3.7. The letters A to H in comments refer to the steps there.
 """
 
 from __future__ import annotations
@@ -17,55 +17,57 @@ from corosyncd.totem.statistics import Statistics
 from corosyncd.totem.wire import MAXIMUM_RETRANSMIT_ENTRIES, OrfToken, RetransmitRequest, make_orf_token, originator
 
 WINDOW: Final = 16384
-"""Frames in a sort queue, from the first that is not released. Upstream's arrays have this size: its tokens must fit it."""
+"""Capacity of a sort queue, from the first unreleased frame. Tokens must stay within upstream's arrays of this size."""
 _HALF: Final = 0x80000000
 NEW_FRAMES: Final = WINDOW // 2
-"""Half of the window is for new frames of an operational ring. All that a member lacks may have to pass the recovery of the next
-ring, where nothing is released: the rest is room for the copies that several members send there, without which it would not end.
+"""The part of the window available to new frames in an operational ring.
+
+Every frame that a member lacks may be retransmitted in the next recovery, during which nothing is released. The other half
+leaves room for duplicates from several members, without which that recovery could not finish.
 """
 YIELD_VISITS: Final = 8
-"""One in so many visits leaves the retransmits to the next node. More often, ``FrameLoss`` would not see persistent loss."""
+"""One visit in this many leaves the retransmits to the next node. More often would hide persistent loss from ``FrameLoss``."""
 QUIET_VISITS: Final = 2
-"""Visits in a row that found the token's seq unchanged: beyond them nobody has sent anything for a whole rotation."""
+"""Consecutive visits with an unchanged token seq, beyond which no node has sent anything for a full rotation."""
 
 
 class FrameSource(Protocol):
-    """Where the frames of a visit come from: the packer, or in recovery the frames of the old ring."""
+    """The source of new frames for a token visit: the packer or, during recovery, the old ring's frames."""
 
     def backlog(self) -> int:
-        """Frames that wait."""
+        """Return the number of frames waiting to be sent."""
 
     def take(self, limit: int, seq: int, this_seqno: int, ring: RingId, budget: int) -> list[bytes]:
-        """At most ``limit`` frames for the places from ``seq`` on, of ``budget`` bytes in all, rounded to whole frames."""
+        """Return up to ``limit`` frames numbered from ``seq``, totalling ``budget`` bytes rounded to whole frames."""
 
 
 class SortQueue:
-    """The frames of one ring by their place in the order. Invariant: released ≤ high_delivered ≤ aru ≤ high_seq."""
+    """The frames of one ring, by sequence number. Invariant: released ≤ high_delivered ≤ aru ≤ high_seq."""
 
     __slots__ = ("aru", "frames", "high_delivered", "high_seq", "members", "released", "ring_id", "senders", "stable")
 
     def __init__(self, ring_id: RingId, members: Iterable[int], own: int = 0, start: int = 0) -> None:
         self.ring_id = ring_id
         self.members = frozenset(members)
-        """The only nodes whose frames belong here."""
+        """The valid originators."""
         self.senders = self.members - {own}
-        """Those whose frames come from the network; this node's ``own`` never do."""
+        """The originators whose frames are accepted from the network: all members except this node."""
         self.frames: dict[int, bytes] = {}
         self.aru = start
-        """Everything up to here is here."""
+        """All received up to: the highest sequence number with no gap before it."""
         self.high_seq = start
         self.high_delivered = start
         self.released = start
-        """Everything up to here is everywhere, and gone from ``frames``."""
+        """Frames up to this number have reached every member and were removed from ``frames``."""
         self.stable = start
-        """Every member has everything up to here: safe frames may be delivered."""
+        """Every member has the frames up to this number, so the safe ones may be delivered."""
 
     def is_of(self, representative: int, sequence: int) -> bool:
-        """Whether that is its ring's id."""
+        """Return whether this queue belongs to the given ring."""
         return self.ring_id.representative == representative and self.ring_id.sequence == sequence
 
     def insert(self, seq: int, frame: bytes) -> bool:
-        """Take a frame; False for a duplicate and for one outside the window."""
+        """Insert a frame; return False if it is a duplicate or outside the window."""
         frames = self.frames
         if ((seq - self.released - 1) & MASK) >= WINDOW or seq in frames:
             return False
@@ -81,7 +83,7 @@ class SortQueue:
         return True
 
     def append(self, frames: list[bytes]) -> None:
-        """Take this node's own new frames, which follow ``high_seq`` directly."""
+        """Append this node's new frames directly after ``high_seq``."""
         seq = self.high_seq
         if self.aru == seq:
             self.aru = (seq + len(frames)) & MASK
@@ -92,7 +94,7 @@ class SortQueue:
         self.high_seq = seq
 
     def release(self, seq: int) -> None:
-        """Forget the frames up to ``seq``: every member has them."""
+        """Free the frames up to ``seq``, which every member has received."""
         released, frames = self.released, self.frames
         if ((seq - released) & MASK) > WINDOW:
             return
@@ -108,7 +110,7 @@ class SortQueue:
 
 
 LONE_SENDER_RESERVE: Final = 10
-"""A lone sender leaves this part of the window (a tenth) to a node that begins to send: it need not wait a rotation."""
+"""A lone sender leaves a tenth of the window free, so that a new sender need not wait for a rotation."""
 
 
 @dataclass(slots=True, eq=False)
@@ -119,56 +121,59 @@ class Ordering:
     config: TotemConfig
     _statistics: Statistics
     this_seqno: int = 0
-    """Frames sent since the start: an informational field of every mcast."""
+    """Number of frames sent since startup; an informational field of every mcast."""
     last_seq: int = 0
     token_seq_seen: int = BEFORE_ZERO
     seq_unchanged: int = 0
-    """Visits in a row on which the token's seq had not moved."""
+    """Consecutive visits with an unchanged token seq."""
     held: bool = False
-    """Whether the token is believed to rest at the representative."""
+    """Whether the representative is presumed to be holding the token."""
     failed_to_receive: bool = False
     missing: tuple[RetransmitRequest, ...] = ()
     """The retransmit list after the last visit."""
     asked: tuple[RetransmitRequest, ...] = ()
-    """The list after the visit before."""
+    """The retransmit list after the visit before the last."""
     standstill: int = 0
-    """Visits in a row on which neither this node's aru nor the token's had moved."""
+    """Consecutive visits in which neither this node's aru nor the token's advanced."""
     retransmits: int = 0
     """Frames retransmitted during the last visit."""
     retransmitted_bytes: int = 0
     new_bytes: int = 0
-    """Bytes of the last visit's other frames."""
+    """Bytes of new frames sent during the last visit."""
     sends_copies: bool = False
-    """Whether the transport may be sending retransmits twice; half as many leave then, to keep the load the same."""
+    """Whether the transport may be duplicating retransmits. Half as many are then sent, to keep the load constant."""
     _own_aru: int = 0
     _misses: dict[int, int] = field(default_factory=dict)
-    """Frame to the visits that missed it. What the list has no room for keeps its count, or a long gap would take five times
-    the visits; frames that have come are forgotten with the gap, or when there are many."""
+    """Number of visits at which each frame was missing.
+
+    Counts are kept for frames that do not fit in the retransmit list, or a long gap would take five times as many visits. They
+    are dropped when the gap closes or the table grows large.
+    """
     _last_aru: int = 0
     _forwarded_aru: int = 0
     aru_count: int = 0
-    """Visits in a row on which a member has held down the token's aru."""
+    """Consecutive visits in which a member has held back the token's aru."""
     _sent_last: int = 0
     backlog_reported: int = 0
 
     def commit(self) -> None:
-        """A ring is being formed: its flow control sums have no part of this node yet."""
+        """Reset this node's contribution to the flow control totals, on entering COMMIT."""
         self._sent_last = self.backlog_reported = 0
 
     def recover(self) -> None:
-        """The token of a new ring is about to start."""
+        """Reset the token state for a new ring, on entering RECOVERY."""
         self.token_seq_seen = (self.config.first_sequence - 1) & MASK
         self.seq_unchanged = self.aru_count = self.standstill = 0
         self._misses.clear()
 
     def operational(self) -> None:
-        """The new ring is installed."""
+        """Reset the aru tracking, on entering OPERATIONAL."""
         self._last_aru = self.config.first_sequence
         self.aru_count = self.standstill = 0
         self.failed_to_receive = False
 
     def observe_seq(self, seq: int, representative: bool) -> bool:
-        """Follow the token's seq; returns whether it moved. Sets ``held``: the representative counts one visit more."""
+        """Return whether the token's seq has advanced, and update ``held``. The representative waits one extra idle visit."""
         if seq != self.last_seq:
             self.last_seq = seq
             self.seq_unchanged = 0
@@ -182,9 +187,9 @@ class Ordering:
     def visit(
         self, token: OrfToken, queue: SortQueue, source: FrameSource, target: int, release: bool, budget: int = UNLIMITED
     ) -> tuple[list[bytes], OrfToken]:
-        """Steps A to H: the frames to multicast, and the token as it goes on to node ``target``.
+        """Perform steps A to H; return the frames to multicast and the token to forward to ``target``.
 
-        ``release`` is set in an operational ring, where delivered frames may be forgotten. ``budget`` limits the bytes.
+        ``release`` is set in an operational ring, where delivered frames may be freed. ``budget`` limits the bytes sent.
         """
         seq, aru = token.seq, token.aru
         frames: list[bytes]
@@ -214,13 +219,13 @@ class Ordering:
         if self.held and self.config.cancel_token_hold_on_retransmit and (requests or sent):
             self.held = False
         allowed -= sent
-        # C and D. Numbers that would leave somebody's window are not given out: an upstream node aborts there.
+        # C and D. Never assign a sequence number outside any member's window: an upstream node would abort.
         limit = queue.released + (NEW_FRAMES if release else WINDOW) - allowed - self.config.window_size
         if backlog and allowed > 0 and budget > 0 and not precedes(limit & MASK, seq):
             new = source.take(allowed, (seq + 1) & MASK, self.this_seqno, queue.ring_id, budget)
             for frame in new:
                 self.new_bytes += len(frame)
-            # The token's seq counts frames that have not arrived here, too.
+            # The token's seq also counts frames that this node has not received.
             queue.high_seq = seq
             queue.append(new)
             seq = queue.high_seq
@@ -229,9 +234,9 @@ class Ordering:
             if release:
                 self._statistics.mcast_tx += len(new)
             frames.extend(new)
-            # Work that came just before the visit at which the token would rest has sent no hold cancel.
+            # Messages submitted just before the hold would begin have not triggered a hold cancel.
             self.held = False
-        # E. The sums change by exactly this node's contribution, or the whole ring starves or floods.
+        # E. The totals must change by exactly this node's contribution, or the whole ring starves or floods.
         fcc = (token.fcc + sent - self._sent_last) & MASK
         total_backlog = (token.backlog + backlog - self.backlog_reported) & MASK
         self._sent_last = sent
@@ -243,13 +248,13 @@ class Ordering:
         if holder == self.node_id or holder not in queue.members or precedes(mine, aru):
             aru = mine
             holder = 0 if mine == seq else self.node_id
-        # G. If this node has held the aru down for thousands of visits, it does not receive.
+        # G. A node that has held back the aru for ``fail_recv_const`` visits has failed to receive.
         if holder and aru == previous_aru:
             self.aru_count += 1
             self.failed_to_receive = self.aru_count > self.config.fail_recv_const and holder == self.node_id
         else:
             self.aru_count = 0
-        # H.
+        # H. Build the outgoing token.
         self.token_seq_seen = token.token_seq
         self._forwarded_aru = aru
         # fmt: off
@@ -259,10 +264,10 @@ class Ordering:
         return frames, onward
 
     def _yields_retransmits(self, token: OrfToken, queue: SortQueue) -> bool:
-        """Whether to leave the requests to the next node, as it does now and then while the predecessor makes no progress.
+        """Return whether to leave the retransmits to the next node, as is done periodically while the predecessor is stuck.
 
-        This node sees the predecessor's requests first. If its own frames are lost, the predecessor would be blamed.
-        It never yields for its own frames, which nobody else may have.
+        This node sees the predecessor's requests first. If its retransmits were always lost, the predecessor would be blamed.
+        It never yields for frames that it originated, which no other node may have.
         """
         config = self.config
         stuck = token.aru_addr == token.nodeid and self.aru_count > config.miss_count_const + 2
@@ -272,10 +277,10 @@ class Ordering:
         return all(frame is None or originator(frame) != self.node_id for frame in frames)
 
     def _correct_sums(self, token: OrfToken) -> OrfToken:
-        """Nobody has sent anything for a rotation, and nobody lacks anything: only this node's own part of the sums can be true.
+        """Reset the flow control totals of an idle, fully caught-up ring to this node's own contribution.
 
-        A false sum, which members would otherwise carry along for ever, ends here. That of the backlogs comes second: a false
-        fcc may be the reason why nobody sends.
+        A corrupt total would otherwise circulate forever. The fcc is corrected before the backlog, since a wrong fcc may be
+        the reason that no node sends.
         """
         if token.fcc != self._sent_last:
             return token._replace(fcc=self._sent_last)
@@ -284,15 +289,15 @@ class Ordering:
         return token
 
     def _allowed(self, token: OrfToken, backlog: int, operational: bool) -> int:
-        """Flow control: the window of the whole ring, this node's part of it, and its share of what all have waiting.
+        """Return how many frames flow control allows, given the window, ``max_messages`` and this node's backlog share.
 
-        Where nobody else has anything waiting, max_messages protects nobody: a lone sender takes what is free of the window, its
-        own frames of the last rotation counted as free, less a reserve for whoever comes next. The sums stay exact, so upstream
-        nodes see an ordinary ring whose window is used well. Recovery has no such exception: it restarts if it loses the token.
+        If no other node has a backlog, ``max_messages`` serves no purpose. A lone sender may then use the free part of the
+        window, including its own share of the last rotation, less a reserve for the next sender. The totals stay exact, so
+        upstream nodes see an ordinary busy ring. This does not apply in recovery, which restarts if it loses the token.
         """
         config = self.config
         window_size = config.window_size
-        # Below zero, as a sum that was false may be, it counts as zero.
+        # A corrupt total may be negative; treat it as zero.
         fcc = token.fcc if token.fcc < _HALF else 0
         others = (token.backlog - self.backlog_reported) & MASK
         if operational and not others and config.adaptive_window:
@@ -310,9 +315,9 @@ class Ordering:
     def _retransmit(
         self, requests: tuple[RetransmitRequest, ...], queue: SortQueue, allowed: int, budget: int
     ) -> tuple[tuple[RetransmitRequest, ...], list[bytes]]:
-        """A. Serve what is asked for and here; what is not served stays in the list for the next node.
+        """Step A: return the requests left for the next node, and the frames to retransmit.
 
-        A request for what every member has, or for another ring's frame, would stay for ever and take the room of others.
+        Requests for released frames or for another ring are dropped, since they would occupy the list forever.
         """
         unserved: list[RetransmitRequest] = []
         frames: list[bytes] = []
@@ -330,7 +335,7 @@ class Ordering:
         return tuple(unserved), frames
 
     def _request(self, requests: tuple[RetransmitRequest, ...], queue: SortQueue, seq: int) -> tuple[RetransmitRequest, ...]:
-        """B. Ask for frames that were missing on several visits; until then they may only be late."""
+        """Step B: request the frames that have been missing for ``miss_count_const`` visits and so are not merely late."""
         room = MAXIMUM_RETRANSMIT_ENTRIES - len(requests)
         asked = {request.seq for request in requests}
         representative, sequence = queue.ring_id

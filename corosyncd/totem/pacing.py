@@ -12,9 +12,9 @@ from typing import Final
 PERIOD: Final = 0.0025
 """Seconds between two paced visits. However many nodes pace, they stretch a rotation to no more than this."""
 FULL_BATCH: Final = 128 << 10
-"""Queued bytes that are worth a visit immediately."""
+"""Queued bytes that justify an immediate visit."""
 SAMPLE_VISITS: Final = 32
-"""Unpaced visits that give the baseline rate. They are a stream if they carry more messages than that, within ``SAMPLE_TIME``."""
+"""Unpaced visits over which the baseline rate is measured. A stream has more messages than visits within ``SAMPLE_TIME``."""
 SAMPLE_TIME: Final = 0.1
 REVIEW_VISITS: Final = 8
 WORTHWHILE: Final = 16
@@ -45,7 +45,7 @@ class Pacing:
         self._visits = self._messages = self._reviewed = 0
 
     def visited(self, now: float) -> None:
-        """A visit takes place."""
+        """Record a token visit, and decide whether to pace the next one."""
         self._visits += 1
         self._messages += self.submitted
         self.submitted = 0

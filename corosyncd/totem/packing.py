@@ -1,4 +1,4 @@
-"""Sending: two queues of messages, which become frames of the net MTU when the token is here.
+"""The two send queues, whose messages are packed into frames of the net MTU during a token visit.
 
 Upstream packs a message as soon as it is submitted. Here a queued message can still be withdrawn, and a frame is built in one
 step. Upstream accepts all frames that obey §2.1. Source: docs/protocol/totem.md §2.1 to §2.4.
@@ -18,20 +18,22 @@ from corosyncd.totem.events import Group, Queue, RingId
 from corosyncd.totem.wire import AGREED, MAGIC, ORDINARY, ORDINARY_MCAST, PACKED, SAFE, VERSION, FrameType
 
 MAXIMUM_MESSAGE: Final = 1 << 20
-"""Bytes of group header and body: the assembly buffers of upstream peers hold little more, and they abort on an overrun."""
+"""Maximum bytes of group header and body. Upstream's assembly buffers hold little more, and it aborts on an overrun."""
 QUEUE_LIMIT: Final = 128 << 20
-"""Bytes in one queue. The executive's credits stop senders long before: this limit protects against a defect there."""
+"""Maximum bytes per queue. A safety limit: the executive's flow control stops senders much earlier."""
 ROUND_TAG: Final = 64
 """Messages with this tag or a higher one belong to the synchronisation in which they were queued."""
 MESSAGES_A_RUN: Final = 512
 BYTES_A_RUN: Final = 256 << 10
-"""The memory of sent messages is freed a run at a time: these bound what stays."""
+"""Limits on the size of a ``_Run``. They bound the memory of sent messages, which is freed one run at a time."""
 SPLIT_FRACTION: Final = 8
-"""A frame with less than 1/8 of its room left is sent as it is, since fragments cost the sender and the receivers time. But only
-if it is as long as the frame before: frames of equal length leave in one system call (segmentation offload)."""
+"""A frame with less than 1/8 of its space left is not filled with a fragment, which would cost CPU time at every node.
+
+This applies only if it is as long as the previous frame, since segmentation offload needs frames of equal length.
+"""
 KEPT_FROM: Final = 64 << 10
 KEPT_MESSAGES: Final = 8
-"""The last few messages of so many bytes are kept until this node delivers them: it need not put them together again."""
+"""The last few messages of at least ``KEPT_FROM`` bytes are kept until local delivery, which saves reassembling them."""
 UNLIMITED: Final = 1 << 40
 """A byte budget that no visit reaches."""
 LENGTH_SIZE: Final = 2
@@ -46,12 +48,12 @@ GROUP_HEADERS: Final[dict[Group, bytes]] = {
 
 @lru_cache(maxsize=1024)
 def lengths_layout(count: int, swapped: bool = False) -> Struct:
-    """The ``count`` u16 chunk lengths of a frame."""
+    """Return the struct for a frame's table of ``count`` u16 chunk lengths."""
     return Struct(f"{'>' if swapped else '<'}{count}H")
 
 
 class QueueFull(ValueError):
-    """The send queue holds ``QUEUE_LIMIT`` bytes: wait until ``queued_bytes`` has fallen."""
+    """The send queue has reached ``QUEUE_LIMIT`` bytes."""
 
 
 class _Run:
@@ -67,7 +69,7 @@ class _Run:
         self.lengths: list[int] = []
         """Bytes of each message, group header included."""
         self.costs: list[int] = []
-        """Running sum of the room that the messages take in frames. A binary search in it tells how many fit into a frame."""
+        """Cumulative frame space of the messages, for finding by binary search how many fit into a frame."""
         self.index = 0
 
     def extend(self, messages: Sequence[bytes]) -> None:
@@ -93,26 +95,25 @@ class _Run:
 
 @dataclass(slots=True, eq=False)
 class _SendQueue:
-    """One send queue, with the message of which only a part was sent."""
+    """One send queue, including its partly sent message."""
 
     runs: deque[_Run] = field(default_factory=deque)
     cost: int = 0
-    """Room that everything in the queue will take in frames."""
+    """Bytes of frame space that the queued messages need."""
     partial: bytes = b""
     """Group header and body of the partly sent message, which is the first message of the first run."""
     offset: int = 0
-    """Where the unsent rest of ``partial`` begins."""
+    """Offset of the unsent part of ``partial``."""
     fragment: int = 0
     """The ``fragmented`` number of the last frame: 1 to 255 while a message is partly sent, else 0."""
     split_by_ring: bool = False
-    """The partly sent message began on an earlier ring. Nodes that were not on that ring discard every frame of this node up to
-    the one that ends the message."""
+    """Whether the partly sent message began on an earlier ring. New upstream members discard this node's frames until it ends."""
     waiting: dict[int, int] = field(default_factory=dict)
-    """Tag to the bytes of its messages that are not, or only partly, sent. Group headers do not count."""
+    """Body bytes of the unsent and partly sent messages, by tag."""
 
 
 class Packer:
-    """The two send queues of a node, and what makes frames of them."""
+    """Queues a node's messages and packs them into frames."""
 
     __slots__ = ("_current", "_kept", "_node_id", "_queues", "_room", "in_use")
 
@@ -123,14 +124,14 @@ class Packer:
         self.in_use = Queue.SYNC
         self._current = self._queues[Queue.SYNC]
         self._kept: list[tuple[bytes, bytes]] = []
-        """The last frame of a large message, and the message's body."""
+        """The last frame and the body of each recently sent large message."""
 
     def resize(self, net_mtu: int) -> None:
         """Set the payload size of the frames that are built from now on."""
         self._room = net_mtu - PACKED.size
 
     def use(self, queue: Queue) -> None:
-        """From now on frames are made of this queue's messages; the other one waits."""
+        """Select the queue from which frames are built."""
         self.in_use = queue
         self._current = self._queues[queue]
         if queue is Queue.SYNC:
@@ -138,7 +139,7 @@ class Packer:
                 queued.split_by_ring = queued.fragment > 0
 
     def submit(self, group: Group, messages: Sequence[bytes], queue: Queue, tag: int) -> None:
-        """Queue bodies. Raises ValueError, having queued none, for one above the limit, and QueueFull."""
+        """Queue message bodies, all or none. Raises ValueError if one is too large, or QueueFull."""
         header = GROUP_HEADERS[group]
         if not messages:
             return
@@ -158,11 +159,11 @@ class Packer:
         queued.waiting[tag] = queued.waiting.get(tag, 0) + run.body_bytes(first, len(run.messages))
 
     def withdraw(self, tag: int) -> int:
-        """Drop the messages of a tag, in both queues, of which no fragment has left; returns how many."""
+        """Drop the entirely unsent messages with this tag from both queues; return how many."""
         return sum(self._withdraw(queued, tag) for queued in self._queues)
 
     def end_round(self) -> None:
-        """A configuration ends the open synchronisation: what is queued for it, and has not begun to leave, is of no use."""
+        """Drop the unsent messages of the current synchronisation round, which a configuration change has aborted."""
         queued = self._queues[Queue.SYNC]
         for tag in {run.tag for run in queued.runs if run.tag >= ROUND_TAG}:
             self._withdraw(queued, tag)
@@ -183,21 +184,21 @@ class Packer:
         return dropped
 
     def queued_bytes(self, tag: int, queue: Queue = Queue.NORMAL) -> int:
-        """Bytes of bodies of that tag that wait, a partly sent one counted whole."""
+        """Return the queued body bytes with this tag, counting a partly sent message in full."""
         return self._queues[queue].waiting.get(tag, 0)
 
     def backlog_bytes(self) -> int:
-        """Room that the queue in use will take in frames."""
+        """Return the bytes of frame space that the active queue needs."""
         return self._current.cost
 
     def backlog(self) -> int:
-        """Frames that the queue in use will fill."""
+        """Return the number of frames that the active queue will fill."""
         return -(-self._current.cost // self._room)
 
     def take(self, limit: int, seq: int, this_seqno: int, ring: RingId, budget: int = UNLIMITED) -> list[bytes]:
-        """At most ``limit`` frames with the places ``seq``, ``seq`` + 1, … in the order of ``ring``.
+        """Build up to ``limit`` frames for ``ring``, numbered from ``seq``.
 
-        Stops when less than half a frame is left of ``budget`` bytes.
+        Stops when less than half a frame of ``budget`` bytes remains.
         """
         queued = self._current
         frames: list[bytes] = []
@@ -210,7 +211,7 @@ class Packer:
             continuation = queued.fragment
             ended, guarantee = b"", AGREED
             if continuation and len(queued.partial) - queued.offset > whole:
-                # Most frames are this, where messages are large.
+                # Fast path: a middle fragment of a large message.
                 count, room_before = 1, 0
                 pieces = [only, self._next_fragment(queued, whole)]
             else:
@@ -234,7 +235,7 @@ class Packer:
         return frames
 
     def take_sent(self, last_frame: bytes) -> bytes | None:
-        """The body of the message that ends in this very frame of ``take``, once; None where it was not kept."""
+        """Remove and return the kept body of the message that ends in ``last_frame`` (compared by identity), or None."""
         for index, (frame, body) in enumerate(self._kept):
             if frame is last_frame:
                 del self._kept[: index + 1]
@@ -242,10 +243,10 @@ class Packer:
         return None
 
     def _fill(self, queued: _SendQueue, room_before: int, guarantee: int) -> tuple[list[int], list[bytes], int]:
-        """The chunks of one frame: the last fragment of the partly sent message, whole messages, the first fragment of another.
+        """Fill one frame with the last fragment of the partial message, whole messages, and the first fragment of the next.
 
-        ``room_before`` is what the frame before left free, -1 for the first one. Returns the chunks' lengths, their bytes, and
-        what this frame leaves free. All its messages have the same ``guarantee``.
+        ``room_before`` is the free space of the previous frame, or -1 for the first. Returns the chunks' lengths, their bytes
+        and this frame's free space. All messages in the frame have the same ``guarantee``.
         """
         room = self._room
         lengths: list[int] = []
@@ -253,7 +254,7 @@ class Packer:
         if queued.fragment:
             room = self._finish_partial(queued, room, lengths, parts)
             if queued.split_by_ring:
-                # Nothing else is in this frame: nodes that were not on the earlier ring discard it.
+                # Add nothing else: upstream nodes that were not on the earlier ring discard this frame.
                 queued.split_by_ring = False
                 return lengths, parts, -1
         runs = queued.runs
@@ -274,7 +275,7 @@ class Packer:
             if end == len(run.messages):
                 runs.popleft()
                 continue
-            # A safe message is split only if it must be: a ring change between its fragments costs it its guarantee.
+            # Split a safe message only if necessary: a ring change between its fragments voids its guarantee.
             if not lengths or (guarantee != SAFE and room > LENGTH_SIZE and not self._may_close(room, room_before)):
                 self._start_partial(queued, run, room, lengths, parts)
                 room = 0
@@ -295,7 +296,7 @@ class Packer:
 
     @staticmethod
     def _next_fragment(queued: _SendQueue, size: int) -> bytes:
-        """The next ``size`` bytes of the partly sent message, which are not its last."""
+        """Return the next ``size`` bytes of the partly sent message as a middle fragment."""
         offset = queued.offset
         queued.offset = offset + size
         queued.cost -= size
@@ -303,7 +304,7 @@ class Packer:
         return queued.partial[offset : queued.offset]
 
     def _finish_partial(self, queued: _SendQueue, room: int, lengths: list[int], parts: list[bytes]) -> int:
-        """Add the last fragment of the partly sent message; return the room that is left behind it."""
+        """Add the last fragment of the partly sent message; return the space left in the frame."""
         end = queued.partial[queued.offset :]
         parts.append(end)
         lengths.append(len(end))
@@ -319,7 +320,7 @@ class Packer:
 
     @staticmethod
     def _sent(queued: _SendQueue, run: _Run, start: int, end: int) -> None:
-        """Take messages ``start`` to ``end`` out of ``waiting``."""
+        """Subtract messages ``start`` to ``end`` from ``waiting``."""
         left = queued.waiting.get(run.tag, 0) - run.body_bytes(start, end)
         if left:
             queued.waiting[run.tag] = left

@@ -1,7 +1,7 @@
-"""Which nodes are kept out of the ring, and until when. The rules are in docs/internals/quarantine.md.
+"""Decides which nodes are kept out of the ring, and for how long. See docs/internals/quarantine.md.
 
-Every kind of harm is a *fault* of one node, and all are counted in one record. A node is *held* if it repeats a fault soon after
-it came back, or if no ring can be formed with it. Any member can end a hold for all by proposing the node, so members that
+Each disruption is a *fault* of one node, and all kinds are counted in one record. A node is *held* if it repeats a fault soon
+after rejoining, or if no ring can be formed with it. Any member can end a hold for all by proposing the node, so members that
 disagree behave like Corosync.
 """
 
@@ -20,7 +20,7 @@ from corosyncd.totem.timers import Timers
 from corosyncd.totem.wire import MAXIMUM_NODES
 
 FIRST_HOLD: Final = 30.0
-"""Seconds: the shortest hold-down, and the time until the first trial of a node that cannot be tested."""
+"""The shortest hold-down in seconds, and the time until the first trial of a node that cannot run the health check."""
 MEMORY: Final = 600.0
 """Seconds after which an absent node is forgotten, and the longest time between two trials."""
 STALL_BUDGET: Final = 10.0
@@ -57,18 +57,18 @@ class Record:
     faults: int = 0
     fault_at: float = -inf
     fault_ring: int = -1
-    """The count of installed rings at the last fault: one incident is often seen in several ways."""
+    """The number of rings installed at the last fault, so that an incident detected in several ways counts once."""
     alive_at: float = -inf
-    """When the ring that it harmed was installed. A process that is younger was started after the fault."""
+    """When the disrupted ring was installed. A process younger than that was started after the fault."""
     restarted: bool = False
     """Whether its one free restart, as after fencing, is used up."""
     back_since: float = inf
     """When it was readmitted after the last fault."""
     stalled: float = 0.0
-    """Seconds for which it has stalled the ring, without the stall that began at ``stall_began``."""
+    """Total seconds for which it has stalled the ring, excluding the stall that began at ``stall_began``."""
     stall_began: float = inf
     refusals: int = 0
-    """Rings in a row that it was proposed for, and that were formed without it."""
+    """Consecutive rings for which it was proposed but that formed without it."""
     hold: float = 0.0
     """The hold-down: seconds for which it must pass the health check."""
     held: bool = False
@@ -81,19 +81,19 @@ class Record:
     healthy: float = FAILING
     reported_at: float = -inf
     passed_at: float = -inf
-    """When it last passed the health check. A member's failure fails the check too, so the current result proves less."""
+    """When it last passed the health check. The current result is less reliable, since a member's failure also fails it."""
     heard_at: float = -inf
     asking_since: float = inf
     """Since when it has been proposing this node without sending a report."""
     exited: bool = False
-    """Whether its last fault was a crash that its host announced, which stalls nobody."""
+    """Whether its last fault was a crash with an exit notice, which does not stall the ring."""
     evict_at: float = inf
     announce: bool = False
     """Whether this member has to send a notice, even if others send the regular ones."""
 
 
 class QuarantineStatus(NamedTuple):
-    """A record, as an operator wants to see it. Times are seconds."""
+    """A quarantine record for display. Times are in seconds."""
 
     node: int
     held: bool
@@ -124,7 +124,7 @@ class Majority:
 
 
 class Quarantine:
-    """One node's records of the others."""
+    """One node's quarantine records for its peers."""
 
     def __init__(self, longest_hold: float, timers: Timers, logger: Logger) -> None:
         """``longest_hold`` is also the time after which a readmitted node's faults are forgotten."""
@@ -136,7 +136,7 @@ class Quarantine:
         self.supported = False
         """Whether every member of the installed ring applies hold-downs."""
         self.testable: set[int] = set()
-        """Nodes that are known to answer roll calls and notices."""
+        """Nodes that are known to respond to roll calls and notices."""
         self.enforcing = False
         """Whether hold-downs apply: they are supported, and the ring has a majority without the held nodes."""
         self._timers = timers
@@ -167,7 +167,7 @@ class Quarantine:
                 record.cause = cause
             return record
         if self.enforcing and record.back_since != inf:
-            # Longer than it has just stayed healthy, or it would be readmitted in time for the next fault.
+            # Hold it for longer than it stayed healthy, or it would be readmitted in time for the next fault.
             record.hold = min(max(FIRST_HOLD, 2 * record.hold, 2 * (now - record.back_since)), self.longest_hold)
         record.cause, record.peer, record.back_since, record.exited = cause, 0, inf, False
         record.faults += 1
@@ -175,16 +175,16 @@ class Quarantine:
         return record
 
     def lost_token(self, nodes: Iterable[int], began: float, now: float) -> None:
-        """The ring has stood still since ``began`` because of these nodes; hold those that have used up their budget."""
+        """Record that these nodes have stalled the ring since ``began``; hold those that have used up their stall budget."""
         for node in nodes:
-            counted = node in self.records and self.records[node].fault_at >= began  # By a late verdict during this outage.
+            counted = node in self.records and self.records[node].fault_at >= began  # Counted by a roll call in this outage.
             record = self.fault(node, Cause.UNRESPONSIVE, now, again=not counted)
             record.stall_began, record.back_since = min(record.stall_began, began), inf
             if record.faults > 1 and record.stalled + now - record.stall_began >= STALL_BUDGET:
                 self.confine(node, now)
 
     def lossy(self, members: Iterable[int], now: float) -> None:
-        """These members have delayed the token and are still losing packets; evict those that have done harm before."""
+        """Count a fault for members that delayed the token and are still losing packets; evict repeat offenders."""
         for node in members:
             record = self.fault(node, Cause.UNRESPONSIVE, now, again=True)
             record.back_since = now
@@ -193,7 +193,7 @@ class Quarantine:
                 self._wake(now)
 
     def unanswered(self, node: int, now: float) -> Record | None:
-        """Consensus timed out on a node that this one hears; return its record if it is held for that."""
+        """Count a consensus timeout on a node that is transmitting; return its record if this puts it on hold."""
         record = self.fault(node, Cause.SILENT, now)
         return self.confine(node, now) if record.faults > 1 and not record.held else None
 
@@ -208,17 +208,20 @@ class Quarantine:
         return self.records[node]
 
     def refused(self, nodes: Iterable[int], now: float) -> None:
-        """A ring was formed without these candidates. One that keeps causing gathers must pass the health check first."""
+        """Record that a ring formed without these candidates. Hold those that keep causing gathers."""
         for node in self.testable.intersection(nodes, self.records) if self.enforcing else ():
             record = self.records[node]
             record.refusals += 1
-            if record.refusals > REFUSALS and not record.held:  # Passing once was not enough, and takes only milliseconds.
+            if record.refusals > REFUSALS and not record.held:  # One quick pass of the check was not enough.
                 record.hold = min(max(2 * record.hold, RELEASE_NOTICE), self.longest_hold)
             if record.refusals >= REFUSALS:
                 self.confine(node, now)
 
     def installed(self, members: Collection[int], departed: Mapping[int, bool], supported: bool, now: float) -> None:
-        """A ring was installed. The ``departed`` nodes had failed, with an exit notice or not, but may be members again."""
+        """Update the records for a new ring.
+
+        ``departed`` maps the nodes that had failed, and may have rejoined since, to whether they sent an exit notice.
+        """
         self.supported = supported
         self.testable = self.testable.union(members) if supported else self.testable.difference(members)
         self.review(members, now)
@@ -261,7 +264,7 @@ class Quarantine:
         return record
 
     def release(self, node: int, reason: Release, now: float, by: int = 0) -> None:
-        """End a node's hold, if it has one; ``by`` is the member that has decided so."""
+        """End a node's hold, if it has one. ``by`` is the member that requested the release."""
         if not self.holds(node):
             return
         record = self.records[node]
@@ -289,13 +292,13 @@ class Quarantine:
         return running
 
     def proposed(self, nodes: Collection[int], by: int, now: float) -> None:
-        """A node that is not held proposes a ring with ``nodes``. Refusing them would only make the ring oscillate."""
+        """Release the held ``nodes`` that node ``by`` proposes. Refusing them would only make the ring oscillate."""
         for node, record in self.records.items():
             if record.settled and node in nodes:
                 self.release(node, Release.PROPOSED, now, by)
 
     def answered(self, node: int, patience: float, now: float) -> None:
-        """A node's join names this one, so it is no longer silent. After ``patience`` seconds, it evidently cannot report."""
+        """Record that a node's join proposes this node. If it sends no report for ``patience`` seconds, assume it cannot."""
         record = self.records.get(node)
         if record is None or not record.held:
             return
@@ -308,7 +311,7 @@ class Quarantine:
                 self.release(node, Release.UNSUPPORTED, now)
 
     def reported(self, report: Report, now: float) -> None:
-        """Take a node's report; every member gets the same one."""
+        """Process a node's health report, which every member receives."""
         node, record = report.sender, self.records.get(report.sender)
         if record is None:
             return
@@ -359,7 +362,7 @@ class Quarantine:
         self.majority.votes = {node: votes for node, votes in self.majority.votes.items() if node in listed}
 
     def standing(self, now: float) -> list[QuarantineStatus]:
-        """The records that have not expired."""
+        """Return the status of all unexpired records."""
         found = []
         for node, record in sorted(self.records.items()):
             healthy = record.healthy if record.held and now - record.reported_at < NOTICE_LIFETIME else FAILING
@@ -375,7 +378,7 @@ class Quarantine:
         return self.enforcing and node in self.testable
 
     def _trial_at(self, node: int) -> float:
-        """A trial may stall the ring, so a node that can be tested gets one only if it sends no reports."""
+        """Return when the node's next trial is due. A trial may stall the ring, so each health report postpones it."""
         record = self.records[node]
         return max(record.held_at, record.reported_at) + MEMORY if self._tests(node) else record.held_at + record.backoff
 

@@ -1,6 +1,6 @@
-"""Recovery: the members of an old ring that go on together exchange its last frames before the new ring is installed.
+"""Recovery: the surviving members of an old ring exchange its last frames before the new ring is installed.
 
-Source: Amir et al. 1995, section 6 (recovery); docs/protocol/totem.md §3.6, §3.8.
+Source: Amir et al. 1995, section 6; docs/protocol/totem.md §3.6, §3.8.
 """
 
 from __future__ import annotations
@@ -14,17 +14,18 @@ from corosyncd.totem.sequence import MASK, behind, lower, precedes
 from corosyncd.totem.wire import ENCAPSULATED, MAGIC, MCAST, SIGNATURES, VERSION, CommitToken, FrameType, OrfToken, originator
 
 QUIET_VISITS: Final = 2
-"""Visits without old frames on the way, after which the token's seq is where the new ring's own frames begin."""
+"""Visits with the retransmit flag clear, after which the token's seq marks the start of the new ring's own frames."""
 FULL_ROTATIONS: Final = 2
-"""Visits with everything received everywhere, after which the ring is operational: for all of them the fourth visit at least.
+"""Visits with all frames received by all members, after which the ring is installed.
 
-Going earlier would put frames of the new ring into the old queues of slower upstream nodes."""
+That is at least every member's fourth visit. Installing earlier would put new frames into slower upstream nodes' old queues.
+"""
 
 _PLACE: Final = tuple(MCAST.partial("seq", "ring_representative", "ring_sequence", swapped=order) for order in (False, True))
 
 
 class Recovery:
-    """One attempt to recover: the queue of the forming ring, and what this node still has to offer of the old one."""
+    """One recovery attempt: the sort queue of the forming ring, and the old frames that this node has yet to send."""
 
     def __init__(self, node_id: int, token: CommitToken, old: SortQueue, old_members: tuple[int, ...], start: int = 0) -> None:
         self._start = start
@@ -37,20 +38,21 @@ class Recovery:
         """The members that come from the same old ring, without those that restarted meanwhile."""
         self.old_rings = {node: RingId(entry.ring_representative, entry.ring_sequence) for node, entry in entries.items()}
         self.ahead = tuple(node for node, entry in shared.items() if precedes(old.aru, entry.aru))
-        """Those of them that have old frames which this node lacks."""
+        """The transitional members that have old frames which this node lacks."""
         self.deliver_members: tuple[int, ...] = ()
-        """Those whose old messages are delivered even behind a gap."""
+        """The members whose old messages are delivered even after a gap."""
         delivered = old.high_delivered
-        # Upstream delivers safe frames immediately, so its reports prove nothing; and the token does not say whose they are.
+        # Use the reports only if all members implement safe delivery. Upstream delivers safe frames immediately, and the token
+        # does not show which entries are upstream's.
         if token.retrans_flg == len(token.addresses):
             for entry in shared.values():
                 if precedes(delivered, entry.high_delivered):
                     delivered = entry.high_delivered
         self.stable_frames = (delivered - old.high_delivered) & MASK
-        """How many frames that are undelivered here another member has delivered: the safe ones among them were stable."""
+        """Number of frames that another member has delivered and this node has not. The safe ones among them were stable."""
         self._old_ring = old.ring_id
         self._waiting: dict[int, bytes] = {}
-        """Old frames still to send, by their places in the old ring."""
+        """Old frames still to send, by their sequence numbers in the old ring."""
         self._received = bool(entries[node_id].received_flg)
         if any(not entry.received_flg for entry in shared.values()):
             self.deliver_members = self.transitional
@@ -58,12 +60,12 @@ class Recovery:
             for entry in shared.values():
                 low = lower(low, entry.aru)
             if precedes(low, old.released):
-                low = old.released  # A false report cannot make this look below what was released.
+                low = old.released  # A corrupt entry must not reach below the released frames.
             self._waiting = {seq: old.frames[seq] for seq in behind(low, old.high_seq) if seq in old.frames}
         self.started = False
         """Whether the representative has sent the ring's first token."""
         self.commit_seq = token.token_seq
-        """The number with which the complete commit token came first; one that ends the second rotation has a higher one."""
+        """The ``token_seq`` of the first complete commit token. The token that ends the second rotation has a higher one."""
         self.complete = False
         self._flag_is_mine = False
         self._quiet_visits = 0
@@ -71,11 +73,11 @@ class Recovery:
         self._full_rotations = 0
 
     def backlog(self) -> int:
-        """Old frames that wait to be sent."""
+        """Return the number of old frames waiting to be sent."""
         return len(self._waiting)
 
     def take(self, limit: int, seq: int, this_seqno: int, ring: RingId, budget: int) -> list[bytes]:
-        """Old frames, unchanged, inside frames of the new ring. The first may exceed ``budget``: it cannot be split."""
+        """Return old frames encapsulated in frames of the new ring. The first may exceed ``budget``: it cannot be split."""
         frames: list[bytes] = []
         node, pack, waiting = self._node_id, MCAST.little.pack, self._waiting
         for index, old_place in enumerate(list(islice(waiting, limit))):
@@ -88,9 +90,10 @@ class Recovery:
         return frames
 
     def accept(self, seq: int, outer: bytes) -> bool:
-        """Take another member's old frame out of its own; False for a duplicate and for one outside the window. This node does
-        not send it any more. Upstream does; but the members' copies together may fill the window of the forming ring, where
-        nothing is released, and then nobody can send the rest: the ring recovers for ever.
+        """Accept an encapsulated frame; return False if it is a duplicate or outside the window.
+
+        This node then skips sending its own copy of the old frame. Upstream sends it anyway, but nothing is released during
+        recovery, so the members' copies can fill the window and keep the recovery from ever finishing.
         """
         if not self.queue.insert(seq, outer):
             return False
@@ -99,14 +102,14 @@ class Recovery:
         return True
 
     def first_token(self, target: int) -> OrfToken:
-        """The token that the representative lets go, without having visited itself."""
+        """Return the new ring's first token, which the representative sends without a visit of its own."""
         self.started = True
         self._flag_is_mine = bool(self._waiting)
         node, ring, start = self._node_id, self.queue.ring_id, self._start
         return OrfToken(0, node, target, start, start, (start - 1) & MASK, node, *ring, 0, 0, int(self._flag_is_mine), ())
 
     def visit(self, token: OrfToken) -> OrfToken:
-        """What recovery adds to a visit (§3.6); ``complete`` tells when the new ring may be installed."""
+        """Perform the recovery steps of a token visit (§3.6), setting ``complete`` once the new ring may be installed."""
         flag = token.retrans_flg
         if self._waiting:
             if not flag:
@@ -127,9 +130,9 @@ class Recovery:
         return token if flag == token.retrans_flg else token._replace(retrans_flg=flag)
 
     def restore(self, old: SortQueue) -> tuple[list[bytes], list[bytes]]:
-        """Put what was recovered into the old queue, and return what there is still to deliver of the old ring:
+        """Move the recovered frames into the old queue, and return the old ring's undelivered frames.
 
-        the frames up to the first gap, and those behind it whose originators share this node's fate.
+        The first list has the frames up to the first gap; the second has the later frames that ``deliver_members`` originated.
         """
         for seq in behind(self._start, self.queue.aru):
             restore_frame(self.queue.frames[seq], old)
@@ -141,14 +144,14 @@ class Recovery:
 
 
 def restore_frame(outer: bytes, old: SortQueue) -> None:
-    """Put an encapsulated frame back into its place in the old ring; frames of another old ring are ignored."""
+    """Insert an encapsulated frame into the old ring's queue, unless it belongs to a different old ring."""
     inner = _inner_frame(outer, old.ring_id)
     if inner is not None and originator(inner[1]) in old.senders:
         old.insert(*inner)
 
 
 def _inner_frame(outer: bytes, old_ring: RingId) -> tuple[int, bytes] | None:
-    """The frame inside an encapsulated one, with its place in the old ring; None if it is malformed or of another old ring."""
+    """Return the sequence number and bytes of an encapsulated frame, or None if it is malformed or from another ring."""
     inner = outer[MCAST.size :]
     known = SIGNATURES.get(inner[:4])
     if outer[MCAST.offsets["encapsulated"]] != ENCAPSULATED or known is None or len(inner) < MCAST.size:

@@ -1,7 +1,7 @@
-"""One node's side of the Totem single-ring protocol: frames and the time go in; outputs and the next deadline come out.
+"""One node's Totem single-ring state machine: takes frames and the time, returns outputs and the next deadline.
 
-Source: Amir et al., "The Totem Single-Ring Ordering and Membership Protocol" (ACM TOCS 13(4), 1995); docs/protocol/totem.md §3.
-What a frame does in each state is the table ``TRANSITIONS``.
+``TRANSITIONS`` maps each frame type and state to its handler. Source: Amir et al., "The Totem Single-Ring Ordering and
+Membership Protocol" (ACM TOCS 13(4), 1995); docs/protocol/totem.md §3.
 """
 
 from __future__ import annotations
@@ -35,11 +35,11 @@ from corosyncd.totem.wire import (
 __all__ = ["Ring", "State"]
 
 LONGEST_TOKEN_DELAY: Final = 0.25
-"""Of the token retransmit time: beyond it neighbours would send the token again."""
+"""Fraction of ``token_retransmit``. A longer delay would cause token retransmits."""
 TYPE_OFFSET: Final = HEADER.offsets["type"]
 MEMBERSHIP_TYPES: Final = frozenset(bytes((kind,)) for kind in (FrameType.MEMB_JOIN, FrameType.MERGE_DETECT))
 PAUSE_FRACTION: Final = 0.2
-"""Of the token timeout: a driver that did not run for longer calls ``resume_after_pause``."""
+"""Fraction of the token timeout. After a longer pause, the driver calls ``resume_after_pause``."""
 
 Handler = Callable[[RingState, bytes, bool, float], None]
 
@@ -85,14 +85,14 @@ _HANDLERS: Final[tuple[dict[bytes, tuple[Handler, bool]], ...]] = tuple(
 
 
 class Ring:
-    """The protocol core of one node. Nothing that came from the network makes a method raise."""
+    """The protocol core of one node. Network input never causes a method to raise."""
 
     __slots__ = ("_deliver_later", "_nodes", "_now", "_silent", "_state")
 
     def __init__(self, node_id: int, config: TotemConfig, stored_sequence: int, now: float, *, fragmenting: bool = False) -> None:
-        """``stored_sequence``: the last ``StoreRingSequence`` of an earlier life, 0 for a node without one.
+        """Create the core. ``stored_sequence`` is the last ``StoreRingSequence`` of a previous run, or 0.
 
-        ``fragmenting``: the transport fits frames to the path MTU, so the size of a lost frame says nothing about that.
+        ``fragmenting`` means that the transport fits frames to the path MTU, so lost frames do not indicate an MTU problem.
         """
         self._state = RingState(node_id, config, stored_sequence)
         self._state.diagnostics.may_blame_mtu = not fragmenting
@@ -101,19 +101,19 @@ class Ring:
         self._nodes: Mapping[int, str] = {}
         self._silent = False
         self._deliver_later = False
-        """A token waits to be sent: the deliveries of the step that made it come out behind it, at the next ``outputs``."""
+        """Whether deliveries are deferred to the next ``outputs`` call, so that the token is sent first."""
 
-    # What the driver does
+    # Interface for the driver
 
     def start(self, now: float) -> None:
-        """Begin to look for others: the first gather."""
+        """Start the protocol by entering GATHER."""
         self._now = now
         gather.enter_gather(self._state, GatherReason.INTERFACE_CHANGE, now)
 
     def receive(self, buffer: bytes | memoryview, segment_size: int, now: float, source: int = 0) -> None:
-        """Take a train of datagrams of ``segment_size`` bytes, the last may be shorter; 0 means that it is one datagram.
+        """Process a train of datagrams of ``segment_size`` bytes (the last may be shorter), or one datagram if that is 0.
 
-        ``source``: the node whose address it came from by the node list, 0 where that is not known.
+        ``source`` is the listed node at the source address, or 0 if unknown.
         """
         self._begin(now)
         nodes = self._state.node_list
@@ -138,14 +138,14 @@ class Ring:
         self._state.statistics.port_refused += 1
 
     def handle_timer(self, now: float) -> None:
-        """Do what is due: receive looped frames, expire timers, go on with a stopped delivery."""
+        """Process looped-back frames, expire timers and resume a paused delivery."""
         self._begin(now)
         state = self._state
         state.node_list.source = 0
         if state.waiting_token and state.token_held_until <= now:
             self.release_token()
         loopback = state.effects.loopback
-        # Only those that wait now: the driver looks at its sockets before a frame that these bring about.
+        # Process only the frames queued now, so that the driver polls its sockets before any that they generate.
         for _ in range(len(loopback)):
             if loopback:
                 self._frame(loopback.popleft(), now)
@@ -155,7 +155,7 @@ class Ring:
         self._end()
 
     def next_timer(self) -> float | None:
-        """When ``handle_timer`` wants to be called; a time that has passed means now. None after a leave."""
+        """Return when ``handle_timer`` is next due, possibly in the past; None after a leave or with no timer running."""
         state = self._state
         if self._silent:
             return None
@@ -167,12 +167,11 @@ class Ring:
         return None if nearest == STOPPED else nearest
 
     def outputs(self) -> list[Output]:
-        """What is to do since the last call, in order; call it until nothing comes out.
+        """Return the pending outputs in order. Call this repeatedly until it returns an empty list.
 
-        A token that goes on comes out alone, before the messages that came with it are even put together: on a busy ring they
-        would add to every rotation what each node needs to unpack a whole visit's frames.
-
-        Handle it before the next step: a call of ``synchronization_complete`` in answer to a delivery belongs in between.
+        An outgoing token is returned before the received messages are reassembled; otherwise every node's unpacking time would
+        add to each rotation. Handle the outputs before the next step, since a delivery may require a call to
+        ``synchronization_complete``.
         """
         state = self._state
         outputs = state.effects.drain()
@@ -183,7 +182,7 @@ class Ring:
         return outputs
 
     def deliveries(self) -> list[Output]:
-        """The deliveries that would come out behind the last ``outputs``, without any frame."""
+        """Return the deliveries that the last ``outputs`` call deferred."""
         if not self._deliver_later:
             return []
         self._deliver_later = False
@@ -191,16 +190,16 @@ class Ring:
         return self._state.effects.drain()
 
     def resume_after_pause(self, gap: float, now: float, drain: Callable[[], None]) -> None:
-        """The driver did not run for ``gap`` seconds. ``drain`` lets it ``receive`` what waits and carry out what that brings.
+        """Resume after the driver was paused for ``gap`` seconds. ``drain`` must receive and handle the queued datagrams.
 
-        Do not fail peers at once: the token and consensus deadlines are extended by one retransmit interval.
-        Joins that waited tell of a membership that is gone (§3.4): they are dropped.
+        The token and consensus deadlines are extended by one retransmit interval, so that peers are not failed immediately.
+        Queued joins describe an outdated membership and are dropped (§3.4).
         """
         self._now = now
         state = self._state
         timers = state.timers
         grace = now + state.config.token_retransmit if state.config.pause_grace else 0.0
-        # Timers that are stopped stay so: STOPPED is later than any time.
+        # Stopped timers stay stopped, since STOPPED is infinite.
         timers.token = max(timers.token, grace)
         timers.heartbeat = max(timers.heartbeat, grace)
         timers.consensus = max(timers.consensus, grace)
@@ -208,16 +207,16 @@ class Ring:
         state.standstill_since = state.blocked_since = state.lagging_since = now
         state.drop_joins = True
         state.statistics.pauses += 1
-        # A pause that cost the node its place is always logged: it is the only evidence against a network fault.
+        # Always log a pause that exceeds the token timeout: it is the only evidence that the network was not at fault.
         logger = state.effects.logger if gap > state.config.token else state.effects.logger.throttled(now)
         logger.warning("process_paused", pause_ms=int(gap * 1000), token_ms=int(state.config.token * 1000))
         drain()
         self.handle_timer(now)
 
-    # What the executive does
+    # Interface for the executive
 
     def submit(self, group: Group, messages: Sequence[bytes], queue: Queue = Queue.NORMAL, tag: int = 0) -> None:
-        """Queue messages, bodies without a group header. Raises ValueError for one above 1 MiB, or when the queue is full."""
+        """Queue message bodies, without group headers. Raises ValueError if one exceeds 1 MiB or the queue is full."""
         state = self._state
         state.packer.submit(group, messages, queue, tag)
         state.pacing.submitted += len(messages)
@@ -229,17 +228,18 @@ class Ring:
         self._state.delivery.deliver_runs()
 
     def withdraw(self, tag: int) -> int:
-        """Drop the queued messages of a tag, in both queues, of which no fragment has left; returns how many."""
+        """Drop the entirely unsent messages with this tag from both queues; return how many."""
         return self._state.packer.withdraw(tag)
 
     def queued_bytes(self, tag: int, queue: Queue = Queue.NORMAL) -> int:
-        """Bytes of bodies of that tag that wait in a queue, a partly sent message counted whole."""
+        """Return the queued body bytes with this tag, counting a partly sent message in full."""
         return self._state.packer.queued_bytes(tag, queue)
 
     def synchronization_complete(self) -> None:
-        """The last barrier was delivered: back to the NORMAL queue and the first assembly set.
+        """Switch back to the NORMAL queue and assembly set after the last barrier.
 
-        Call it while the ``Deliver`` with that barrier is handled: the place in the order must be the same on all nodes.
+        Call this while handling the ``Deliver`` with that barrier, so that all nodes switch at the same point in the total
+        order.
         """
         state = self._state
         state.delivery.synchronization_complete()
@@ -247,7 +247,7 @@ class Ring:
             operational.cancel_hold(state)
 
     def leave(self, now: float) -> None:
-        """Send a leave, then nothing more."""
+        """Send a leave and stop the protocol."""
         state = self._state
         if not self._silent:
             gather.send_leave(state)
@@ -257,14 +257,14 @@ class Ring:
         state.effects.loopback.clear()
 
     def exit_notice(self) -> bytes:
-        """The frame to send on this node's behalf if its daemon dies now; empty if there is nothing to announce."""
+        """Return the frame to send on this node's behalf if its daemon dies now; empty if none should be sent."""
         state = self._state
         if self._silent or state.effects.muted or not (state.config.fast_failover and state.early_gather.all_wait):
             return b""
         return encode_memb_join(exit_notice(sender=state.node_id, ring_seq=state.ring_id.sequence))
 
     def force_gather(self, now: float) -> None:
-        """Form the ring anew with the same members. While one is being formed already, nothing is to do."""
+        """Re-form the ring with the same members. Does nothing while a ring is already being formed."""
         self._now = now
         if self._state.memb_state is State.OPERATIONAL and not self._silent:
             operational.request_gather(self._state, now)
@@ -275,7 +275,7 @@ class Ring:
             exclusion.blame(self._state, nodes, now)
 
     def set_majority(self, votes: Mapping[int, int], needed: int, now: float) -> None:
-        """The nodes' votes, and more than half of the expected ones, or 0 without quorum. Hold-downs need a majority."""
+        """Set the nodes' votes and the strict majority ``needed`` (0 if inquorate), on which hold-downs depend."""
         state = self._state
         state.quarantine.majority = Majority(votes, needed)
         if self._nodes:
@@ -293,7 +293,7 @@ class Ring:
             exclusion.review(self._state, now)
 
     def set_nodes(self, addresses: Mapping[int, str], now: float) -> None:
-        """The node list, this node in it: node id to address. Before the first call everybody may join."""
+        """Set the node list, mapping ids to addresses and including this node. Until the first call, any node may join."""
         self._now = now
         state, self._nodes = self._state, dict(addresses)
         if addresses:
@@ -303,9 +303,9 @@ class Ring:
             gather.enter_gather(state, GatherReason.INTERFACE_CHANGE, now)
 
     def set_parameters(self, config: TotemConfig) -> None:
-        """Use other parameters from now on, but for the net MTU, which is that of the start.
+        """Apply new parameters, except for the net MTU, which is fixed at startup.
 
-        Timers that run keep their deadlines; those of a feature that is now off are stopped.
+        Running timers keep their deadlines; those of disabled features are stopped.
         """
         state = self._state
         previous = state.config
@@ -326,11 +326,11 @@ class Ring:
         self.token_delay = state.token_delay
 
     def hold_token(self, until: float) -> None:
-        """Let a token that comes wait until that time, or ``release_token``: its visit begins then. Nobody can send meanwhile."""
+        """Defer the visit of an arriving token until ``until`` or ``release_token``. No node can send meanwhile."""
         self._state.token_held_until = until
 
     def release_token(self) -> None:
-        """Begin the visit of a token that waits; a second call changes nothing."""
+        """Start the visit of a token deferred by ``hold_token``. Idempotent."""
         state = self._state
         state.token_held_until = 0.0
         if state.waiting_token:
@@ -339,9 +339,9 @@ class Ring:
 
     @property
     def token_delay(self) -> float:
-        """Seconds that every token waits before it is forwarded, at most a quarter of the token retransmit time.
+        """Seconds by which forwarding the token is delayed, at most a quarter of ``token_retransmit``.
 
-        Set to 0, it lets go of a token that waits.
+        Setting it to 0 releases a delayed token.
         """
         return self._state.token_delay
 
@@ -350,14 +350,14 @@ class Ring:
         longest = self._state.config.token_retransmit * LONGEST_TOKEN_DELAY
         self._state.token_delay = min(max(0.0, seconds), longest)
         if not self._state.token_delay and self._state.timers.forward != STOPPED:
-            self._state.timers.forward = 0.0  # due at once
+            self._state.timers.forward = 0.0  # Expire immediately.
 
     @property
     def logger(self) -> Logger:
-        """Logs through the ring's outputs."""
+        """A logger whose events appear among the ring's outputs."""
         return self._state.effects.logger
 
-    # What can be seen
+    # Status
 
     @property
     def node_id(self) -> int:
@@ -366,18 +366,18 @@ class Ring:
 
     @property
     def state(self) -> State:
-        """Where the protocol stands."""
+        """The membership protocol's current state."""
         return self._state.memb_state
 
     @property
     def rotating(self) -> bool:
-        """Whether the token comes round without a pause; it rests while nobody has anything to send."""
+        """Whether the token is circulating among several nodes, rather than being held on an idle ring."""
         state = self._state
         return state.memb_state is State.OPERATIONAL and not state.ordering.held and state.target != state.node_id
 
     @property
     def ring_id(self) -> RingId:
-        """The ring that this node belongs to, or tries to form."""
+        """The ring that this node belongs to or is forming."""
         return self._state.ring_id
 
     @property
@@ -387,7 +387,7 @@ class Ring:
 
     @property
     def config(self) -> TotemConfig:
-        """The parameters in force."""
+        """The effective parameters."""
         return self._state.config
 
     @property
@@ -396,29 +396,29 @@ class Ring:
         return self._state.statistics
 
     def broken_pairs(self, now: float) -> list[PairStatus]:
-        """The broken pairs that this node knows, and the nodes excluded for them."""
+        """Return the known broken pairs and the nodes excluded because of them."""
         return self._state.broken_pairs.standing(now)
 
     def quarantined(self, now: float) -> list[QuarantineStatus]:
-        """The nodes that are held or have had a fault recently, including this one if it is held."""
+        """Return the nodes that are held or have had a recent fault, including this node if it is held."""
         return health.standing(self._state, now)
 
     @property
     def delivered(self) -> int:
-        """The number of the last frame whose messages were delivered."""
+        """The sequence number of the last delivered frame."""
         return self._state.queue.high_delivered
 
     def confirmed(self, place: int, *, everywhere: bool) -> bool:
-        """Whether a token has counted the frames of the installed ring up to ``place``: only its holders can have sent them.
+        """Return whether the token has covered the frames up to ``place``, which shows that token holders sent them.
 
-        ``everywhere``: whether all members have them, too.
+        With ``everywhere``, also require that all members have received them.
         """
         state = self._state
         if state.recovery is not None or state.delivery.installing:
             return False
         return not precedes(state.queue.released if everywhere else state.ordering.last_seq, place)
 
-    # One step
+    # Step processing
 
     def _begin(self, now: float) -> None:
         self._now = now
@@ -429,20 +429,20 @@ class Ring:
             self._state.delivery.resume()
 
     def _end(self) -> None:
-        """Deliver once a step, behind the frames and the token."""
+        """Deliver messages once per step, after the outgoing frames and the token."""
         state = self._state
         if state.queue.high_delivered != state.queue.aru and state.memb_state is State.OPERATIONAL:
             state.delivery.contiguous(state.queue)
 
     def _datagram(self, frame: bytes, misnamed: bool, now: float) -> None:
-        """A ``misnamed`` host has a wrong id. Its ring may have the id of this one: only frames that may correct it count."""
+        """Process a datagram. A ``misnamed`` host's ring id may collide with ours, so accept only its membership frames."""
         if not misnamed or frame[TYPE_OFFSET : TYPE_OFFSET + 1] in MEMBERSHIP_TYPES:
             self._frame(frame, now)
         else:
             self._state.statistics.drop(Reason.NODE_LIST)
 
     def _frame(self, frame: bytes, now: float) -> None:
-        """One datagram: find its handler by the state and the first four bytes."""
+        """Dispatch a frame by the protocol state and its first four bytes."""
         state = self._state
         known = _HANDLERS[state.memb_state].get(frame[:4])
         if known is None:
@@ -462,7 +462,7 @@ class Ring:
 
 
 def _expire(state: RingState, now: float) -> None:
-    """Expire the timers that are due. Whatever one does may stop the ones behind it."""
+    """Run the expired timers. Each handler may stop timers that are checked after it."""
     timers = state.timers
     if timers.pace <= now:
         timers.pace = STOPPED

@@ -1,10 +1,10 @@
 """Finds the node that delays the token.
 
-When the token is late, every node multicasts beacons that list the nodes it hears poorly. All nodes thus get the
-same table, and blame the same nodes. Nobody is blamed unless all remaining nodes hear each other well.
+When the token is late, every node multicasts beacons that list the nodes it hears poorly. All nodes thus build the same table
+and blame the same nodes. No node is blamed unless all remaining nodes hear each other well.
 
-The verdict is taken when the token is lost. If the token returns instead, it is taken so much later that an outage which the
-token timeout tolerates is over, and only continuing loss shows.
+The verdict is reached when the token is lost. If the token returns instead, the verdict waits until any outage shorter than
+the token timeout is over, so that only continuing loss is blamed.
 """
 
 from __future__ import annotations
@@ -21,13 +21,13 @@ from corosyncd.totem.health_wire import Beacon
 START: Final = 0.3
 """Fraction of the token timeout after which a roll call begins."""
 DURATION: Final = 1.15
-"""Token timeouts: the last window begins after the token would have been lost."""
+"""Length of a roll call in token timeouts. The last window begins after the token would have been lost."""
 PERIOD: Final = 1 / 40
 """Fraction of the token timeout between two beacons."""
 WINDOW: Final = 16
 """Periods over which beacons are counted."""
 ENOUGH: Final = 10
-"""Beacons that a node must have sent in the window before it judges the others."""
+"""Beacons that a node must have sent in the window before its list of unheard nodes counts."""
 SILENCE: Final = 7
 """Periods without a beacon that suggest an outage or a pause rather than packet loss."""
 WELL_HEARD: Final = 0.55
@@ -44,12 +44,12 @@ class RollCall:
         self.until = -inf
         """When this node stops sending beacons."""
         self.verdict_at = inf
-        """When to take the verdict, unless the token is lost first."""
+        """When the verdict is due, unless the token is lost first."""
         self._period = 0.0
         self._token_size = 0
         self._arrivals: dict[int, deque[float]] = {}
         self._unheard: dict[int, tuple[int, ...]] = {}
-        """The table: for each node, those that it hears poorly."""
+        """For each node, the nodes that it hears poorly."""
 
     def begin(self, seconds: float, token: float, token_size: int, now: float) -> bool:
         """Take part for ``seconds``, or at most for DURATION; return whether this starts a roll call."""
@@ -64,11 +64,11 @@ class RollCall:
         return starts
 
     def beacon(self, nodes: Collection[int], now: float) -> Beacon:
-        """This node's next beacon. The one after it is due at ``next_beacon``."""
+        """Build and record this node's next beacon."""
         self._arrived(self._node_id, now)
         sent = self._count(self._node_id, now)
         unheard = tuple(node for node in nodes if self._count(node, now) < WELL_HEARD * sent)
-        # Rounded down, so that nodes that answer each other cannot prolong the roll call by the network's delay.
+        # Rounded down, so that network delay cannot prolong the roll call as nodes reply to each other.
         beacon = Beacon(self._node_id, max(self.until - now - 2 * self._period, 0.0), sent >= ENOUGH, self._token_size, unheard)
         self._enter(beacon)
         return beacon
@@ -83,7 +83,7 @@ class RollCall:
         self._enter(beacon)
 
     def verdict(self, nodes: Collection[int], now: float) -> set[int]:
-        """The nodes that most others do not hear, or that do not hear most others."""
+        """Return the nodes that most others do not hear, or that do not hear most others."""
         table = {
             node: set(self._unheard[node]) & set(nodes) for node in nodes if node in self._unheard and self._count(node, now)
         }
@@ -96,13 +96,13 @@ class RollCall:
         return set()
 
     def fell_silent(self, node: int, now: float) -> bool:
-        """Whether the node was silent for long at a stretch. The window may have caught a new outage, which is not loss."""
+        """Return whether the node had a long continuous silence, which indicates a new outage rather than packet loss."""
         moments = (-inf, *self._arrivals.get(node, ()), now)
         since = now - WINDOW * self._period
         return any(later > since and later - earlier > SILENCE * self._period for earlier, later in pairwise(moments))
 
     def forget(self) -> None:
-        """Discard the beacons so far, so that one incident is not judged twice."""
+        """Discard the recorded beacons, so that an incident is not counted twice."""
         self._arrivals.clear()
         self._unheard.clear()
 

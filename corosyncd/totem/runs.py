@@ -1,8 +1,9 @@
-"""Runs: consecutive small messages that travel as one string of bytes, so that the executive handles them in one step.
+"""Runs: consecutive small messages in one byte string, which the executive handles in a single step.
 
-    run:  u16 count | u16 length of each chunk | chunk | chunk | ...
+Layout: u16 count | u16 length of each chunk | chunk | chunk | ...
 
-A chunk is a message behind the engines' group header, as in a frame (docs/protocol/totem.md §2.1). Runs never leave the node.
+A chunk is the engines' group header followed by a message, as in a frame (docs/protocol/totem.md §2.1). Runs never leave the
+node.
 """
 
 from __future__ import annotations

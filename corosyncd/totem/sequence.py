@@ -1,6 +1,6 @@
-"""32-bit sequence numbers that wrap: Totem's comparison, and the numbers themselves.
+"""Comparison and iteration of Totem's wrapping 32-bit sequence numbers.
 
-Source: docs/protocol/totem.md §3.2. Frames, tokens and arus are all compared this way, so that 0xffffffff means "just below 0".
+Frame, token and aru numbers are all compared this way, so 0xffffffff precedes 0. Source: docs/protocol/totem.md §3.2.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from typing import Final
 
 MASK: Final = 0xFFFFFFFF
 BEFORE_ZERO: Final = 0xFFFFFFFF
-"""The aru of a ring's first token: nothing received yet, not even the frame before the first."""
+"""The number that precedes 0: the initial ``token_seq`` of a ring."""
 _HALF: Final = 0x80000000
 _SHIFT: Final = 0x10000
 
@@ -23,7 +23,7 @@ def precedes(first: int, second: int) -> bool:
 
 
 def behind(first: int, last: int) -> Iterator[int]:
-    """The numbers behind ``first``, up to ``last``."""
+    """Yield the sequence numbers after ``first``, up to and including ``last``."""
     while first != last:
         first = (first + 1) & MASK
         yield first

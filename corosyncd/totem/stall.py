@@ -20,17 +20,18 @@ from corosyncd.totem.timers import STOPPED
 from corosyncd.totem.wire import OrfToken, RetransmitRequest
 
 STANDSTILL_VISITS: Final = 5
-"""Visits without progress that a standstill takes at least, beyond those after which missing frames are asked for: where the
-token is slow, a token timeout alone proves nothing."""
+"""Visits without progress, beyond ``miss_count_const``, that make a stall. With a slow token, time alone proves nothing."""
 ALONE_FACTOR: Final = 1.25
-"""Of the token timeout: a node waits longer before it concludes that it alone lacks a frame. If the sender's frames reach nobody,
-its successor sees the same, and only the other nodes see each other's requests."""
+"""Token timeouts before a node concludes that it alone lacks a frame.
+
+The extra time lets other nodes act first. If a sender's frames reach no node, only its successor sees no requests but its own.
+"""
 BLOCKED_FACTOR: Final = 1.5
-"""Of the token timeout: a node that is kept from sending waits longer than one that lacks frames, which may be the reason."""
+"""Token timeouts before a blocked sender re-forms the ring. A node that lacks frames may be the cause, and acts first."""
 
 
 def ends_ring(state: RingState, arrived: OrfToken, leaving: OrfToken, queue: SortQueue, now: float) -> bool:
-    """Check a token visit; return whether a gather has begun."""
+    """Check for a stall after a token visit; return whether a gather was started."""
     ordering = state.ordering
     if ordering.failed_to_receive:
         _fail_to_receive(state, now)
@@ -51,14 +52,14 @@ def _fail_to_receive(state: RingState, now: float) -> None:
 
 
 def _stands_still(state: RingState, token: OrfToken, queue: SortQueue, now: float) -> bool:
-    """Look for the cause of visits without progress; True when the ring is re-formed for it.
+    """Diagnose a series of visits without progress; return True if the ring is re-formed as a result.
 
-    Either a token has brought a false number, or a member does not receive: the rotating token alone would end neither.
+    Either the token carries a corrupt value or a member is not receiving. Token rotation alone resolves neither.
     """
     ordering, config = state.ordering, state.config
     lacks = queue.aru != token.seq
     if not lacks and state.recovery is None and not ordering.backlog_reported:
-        ordering.standstill = 0  # there is nothing to do
+        ordering.standstill = 0  # The ring is merely idle.
         return False
     if ordering.standstill == 1:
         state.standstill_since, state.standstill_from = now, token.nodeid
@@ -69,25 +70,25 @@ def _stands_still(state: RingState, token: OrfToken, queue: SortQueue, now: floa
     if ordering.standstill <= config.miss_count_const + STANDSTILL_VISITS:
         return False
     if lacks and state.recovery is not None and state.tests_packet_size() and state.timers.beacon == STOPPED:
-        # Full-size beacons show whose large packets are lost, even in both directions. The next gather takes the verdict.
+        # Full-size beacons show whose large packets are lost, even in both directions. The next gather applies the verdict.
         state.roll_call.begin(inf, config.token, config.net_mtu + FRAME_OVERHEAD, now)
         state.timers.beacon = now
     missing = RetransmitRequest(*queue.ring_id, (queue.aru + 1) & MASK)
-    # On a fast ring, fail_recv_const would come first, and get the sender's healthy successor quarantined.
+    # On a fast ring, fail_recv_const would expire first and get the sender's healthy successor quarantined.
     urgent = state.quarantine.enforcing and 2 * ordering.standstill > config.fail_recv_const and missing in token.rtr
     if seconds < patience and not urgent:
         return False
     if lacks:
         if missing in ordering.asked and missing not in token.rtr:
-            # It was retransmitted during this rotation, and no other node has re-formed the ring for it: this node does not
-            # receive. Unless it keeps others from sending, fail_recv_const says how long it may try.
+            # The frame was retransmitted during this rotation and no other node has re-formed the ring, so this node is not
+            # receiving. Unless it blocks other senders, it may keep trying for fail_recv_const visits.
             if not token.backlog or now - state.blocked_since < ALONE_FACTOR * config.token:
                 return False
             _fail_to_receive(state, now)
             return True
         senders = state.recovery.ahead if state.recovery is not None else ()
         if state.quarantine.can_exclude(senders, queue.members):
-            for sender in senders:  # Their frames reached no majority in the old ring, nor in this one.
+            for sender in senders:  # Their frames reached no majority in either ring.
                 _accuse(state, sender, now)
         state.diagnostics.missing_everywhere(missing.seq, token.seq, state.standstill_from, seconds, now)
     else:

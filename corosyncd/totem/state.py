@@ -1,6 +1,7 @@
-"""The state that all parts of the ring's state machine share, and the few steps that all of them take.
+"""The state shared by all parts of the ring's state machine, and a few common operations.
 
-Source: docs/protocol/totem.md §3.2. ``operational``, ``gather`` and ``commit`` hold the transitions; ``ring`` dispatches to them.
+Source: docs/protocol/totem.md §3.2. ``operational``, ``gather`` and ``commit`` hold the transitions; ``ring`` dispatches to
+them.
 """
 
 from __future__ import annotations
@@ -33,7 +34,7 @@ from corosyncd.totem.timers import STOPPED, Timers
 
 
 class State(IntEnum):
-    """The four states of the protocol; a node starts OPERATIONAL with nothing running."""
+    """The four states of the membership protocol. A node starts in OPERATIONAL with no timers running."""
 
     OPERATIONAL = 0
     GATHER = 1
@@ -50,7 +51,7 @@ class RingState:
     stored_sequence: InitVar[int]
     memb_state: State = State.OPERATIONAL
     ring_id: RingId = field(init=False)
-    """The ring that this node belongs to, or tries to form."""
+    """The ring that this node belongs to or is forming."""
     statistics: Statistics = field(default_factory=Statistics)
     timers: Timers = field(default_factory=Timers)
     effects: EffectQueue = field(init=False)
@@ -63,20 +64,20 @@ class RingState:
     quarantine: Quarantine = field(init=False)
     roll_call: RollCall = field(init=False)
     roll_call_after: float = inf
-    """Fraction of the token timeout; infinite unless every member would answer."""
+    """Fraction of the token timeout after which a roll call starts; infinite unless hold-downs are enforced."""
     general_fault: bool = False
-    """Whether a roll call since the last ring showed that this node heard few others: nobody is blamed for leaving then."""
+    """Whether a roll call since the last ring blamed this node. Other nodes' departures then do not count as faults."""
     invited: dict[int, float] = field(default_factory=dict)
-    """Released nodes that this gather needs for its quorum, and until when they must answer."""
+    """Released nodes that this gather needs for quorum, with their deadlines for responding."""
     health_check: HealthCheck | None = None
     """Present while this node is quarantined."""
     noticed_at: float = -inf
-    """When it was last told so, unless it has been readmitted since. An outage ends the check, but not the hold."""
+    """When this node last received a quarantine notice, unless readmitted since. An outage ends the check, but not the hold."""
     started_at: float = 0.0
     diagnostics: Diagnostics = field(init=False)
     early_gather: EarlyGather = field(default_factory=EarlyGather)
     no_join_before: float = -inf
-    """No join is sent before this time: the join of a reporter must be heard first."""
+    """No join is sent before this time, so that the join of the node that reported a suspicion arrives first."""
     rotation: RotationTimer = field(default_factory=RotationTimer)
     pacing: Pacing = field(default_factory=Pacing)
     send_budget: SendBudget = field(default_factory=SendBudget)
@@ -84,27 +85,29 @@ class RingState:
     frame_sizer: FrameSizer = field(init=False)
     node_list: NodeList = field(init=False)
     queue: SortQueue = field(init=False)
-    """The frames of the last installed ring. It does not change between the commit and the installation of the next, so what a
-    commit token reports of it stays true however many attempts fail."""
+    """The sort queue of the last installed ring.
+
+    It is frozen from COMMIT until the next installation, so this node's commit token entry stays valid if attempts fail.
+    """
     recovery: Recovery | None = None
     """Present in RECOVERY only."""
     new_members: tuple[int, ...] = ()
-    """Of the ring that is being formed."""
+    """The members of the ring being formed."""
     recent_rings: deque[RingId] = field(default_factory=lambda: deque(maxlen=8))
     """The last rings that this node has committed to, installed or not."""
     failed_attempts: int = 0
-    """Rings since the last installation that lost their token or stood still while they were being formed."""
+    """Rings since the last installation that lost their token or stalled while being formed."""
     new_members_wait: bool = False
-    """``EarlyGather.all_wait`` of that ring."""
+    """``EarlyGather.all_wait`` for the ring being formed."""
     new_members_quarantine: bool = False
-    """``Quarantine.supported`` of that ring."""
+    """``Quarantine.supported`` for the ring being formed."""
     target: int = 0
-    """The node to which this one passes the token, as long as the ring exists."""
+    """This node's successor on the ring, to which it forwards the token."""
     stored_token: bytes = b""
     """The last token or commit token that this node sent or holds."""
     token_delay: float = 0.0
     token_held_until: float = 0.0
-    """A token that comes before this time waits; see ``Ring.hold_token``."""
+    """A token that arrives before this time is deferred; see ``Ring.hold_token``."""
     waiting_token: bytes = b""
     paced_token: bytes = b""
     """The token that waits for ``timers.pace``."""
@@ -112,18 +115,18 @@ class RingState:
     """Set after a pause: waiting joins describe an outdated membership."""
     joins_sent: int = 0
     join_counts: dict[bytes, tuple[int, bytes]] = field(default_factory=dict)
-    """Sender, as in the frame, to the number of its joins in this span of time, and the last."""
+    """The number of joins in the current span and the last join, by the sender id's raw bytes."""
     joins_counted_until: float = 0.0
     retransmits_listed_at: float = -inf
     standstill_since: float = 0.0
-    """When the first visit without progress was, of those that ``Ordering.standstill`` counts."""
+    """When the first of the visits counted by ``Ordering.standstill`` occurred."""
     standstill_from: int = 0
-    """The node in whose name the token came then."""
+    """The token's sender at that visit."""
     blocked_since: float = 0.0
-    """When the token's seq was seen to move last, since then."""
+    """When the token's seq last advanced during the stall."""
     blocked_seq: int = 0
     lagging_since: float = 0.0
-    """Since when a member has held down the token's aru."""
+    """When a member began to hold back the token's aru."""
 
     def __post_init__(self, stored_sequence: int) -> None:
         node_id, config = self.node_id, self.config
@@ -149,12 +152,12 @@ class RingState:
         return self.quarantine.enforcing and self.failed_attempts % 3 == 1
 
     def send_stored_token(self) -> None:
-        """Send the stored token again; a node that has seen it drops it by its number."""
+        """Send or retransmit the stored token. The receiver drops a duplicate by its ``token_seq``."""
         if self.stored_token:
             self.effects.unicast(self.target, self.stored_token)
 
     def start_token_timers(self, now: float) -> None:
-        """The token has been here, or ought to come."""
+        """Restart the token timeout and the related timers."""
         timers, config = self.timers, self.config
         timers.token = now + config.token
         timers.overdue = now + config.token * self.roll_call_after

@@ -1,4 +1,4 @@
-"""The counters of the ring, named as the keys ``stats.srp.*`` (docs/protocol/totem.md §7), and what was dropped, by reason."""
+"""Ring counters, named after the ``stats.srp.*`` keys (docs/protocol/totem.md §7), and drop counts by reason."""
 
 from __future__ import annotations
 
@@ -8,12 +8,12 @@ from typing import Final
 from corosyncd.totem.wire import Reason
 
 TOKENS_A_MEAN: Final = 100
-"""The means over tokens cover this many (``mtt_rx_token``, ``avg_backlog_calc``)."""
+"""Number of tokens over which ``mtt_rx_token`` and the other averages are computed."""
 
 
 @dataclass(slots=True, eq=False)
 class Statistics:
-    """Counters since the start, or since ``clear``. Times are milliseconds, as their keys promise."""
+    """Counters since startup or the last ``clear``. Times are in milliseconds."""
 
     orf_token_tx: int = 0
     orf_token_rx: int = 0
@@ -41,11 +41,11 @@ class Statistics:
     probe_tx: int = 0
     """Always 0; the key remains for existing readers."""
     port_refused: int = 0
-    """Sends that a host answered with "port unreachable"."""
+    """ICMP "port unreachable" reports for peers."""
     early_suspicions: int = 0
     """Members removed by their exit notice."""
     pauses: int = 0
-    """Times when this node was not scheduled for long."""
+    """Number of long scheduling pauses of this process."""
     time_since_token_last_received: int = 0
     mtt_rx_token: int = 0
     avg_token_workload: int = 0
@@ -73,7 +73,7 @@ class Statistics:
         self.dropped[reason] = self.dropped.get(reason, 0) + 1
 
     def token_received(self, backlog: int, now: float) -> None:
-        """Account an accepted token; the means move once in ``TOKENS_A_MEAN`` tokens."""
+        """Count an accepted token, updating the averages every ``TOKENS_A_MEAN`` tokens."""
         self._token_received_at = now
         self._backlog_sum += backlog
         self._mean_tokens += 1
@@ -89,7 +89,7 @@ class Statistics:
         self._work_sum = 0.0
 
     def token_worked(self, seconds: float) -> None:
-        """What a token's visit took of the driver's time: within one step of the core no time passes."""
+        """Add the duration of a token visit. The driver measures it, since the core's clock is constant within a step."""
         self._work_sum += seconds
 
     def refresh(self, now: float) -> None:
@@ -106,6 +106,6 @@ _NOT_CLEARED: Final = (
 )
 _NAMES: Final = tuple(each.name for each in fields(Statistics))
 COUNTERS: Final = _NAMES[: _NAMES.index("probe_tx")]
-"""The u64 counters of upstream that ``clear`` resets."""
+"""Upstream's u64 counters, which ``clear`` resets."""
 OWN_COUNTERS: Final = ("probe_tx", "port_refused", "early_suspicions", "pauses")
 """u64 counters that upstream does not have, ``stats.totem.*``; ``clear`` resets them too."""

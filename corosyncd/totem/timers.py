@@ -1,4 +1,4 @@
-"""The ring's timers: deadlines on the caller's clock, nothing that runs by itself.
+"""The ring's timers, as passive deadlines on the caller's clock.
 
 Source: docs/protocol/totem.md §3.3.
 """
@@ -14,40 +14,40 @@ STOPPED: Final = inf
 
 @dataclass(slots=True, eq=False)
 class Timers:
-    """When each timer expires; ``STOPPED`` when it does not run."""
+    """The expiry time of each timer, or ``STOPPED``."""
 
     token: float = STOPPED
-    """The token is lost."""
+    """Declares the token lost."""
     warning: float = STOPPED
-    """The token is late enough for a line in the log."""
+    """Logs that the token is late."""
     retransmit: float = STOPPED
-    """The stored token is sent again."""
+    """Retransmits the stored token."""
     late: float = STOPPED
-    """The token has taken much longer than a rotation usually does."""
+    """Retransmits a token that has taken much longer than a typical rotation."""
     heartbeat: float = STOPPED
-    """The token is lost, sooner than ``token`` tells."""
+    """Declares the token lost before ``token`` does, if heartbeat detection is configured."""
     hold: float = STOPPED
-    """The representative lets the held token go."""
+    """Releases the token that the representative holds on an idle ring."""
     forward: float = STOPPED
-    """The executive's throttle lets the token go."""
+    """Forwards the token after ``token_delay``."""
     pace: float = STOPPED
-    """A token that has waited for more messages makes its visit."""
+    """Starts the visit of a token that pacing has deferred."""
     merge: float = STOPPED
-    """The representative looks for other rings."""
+    """Makes the representative send a merge detect."""
     join: float = STOPPED
-    """My join is repeated."""
+    """Repeats this node's join."""
     send_join: float = STOPPED
-    """A delayed join leaves."""
+    """Sends a join after the ``send_join`` delay."""
     consensus: float = STOPPED
-    """Nodes that have not agreed are failed."""
+    """Fails the nodes that have not reached consensus."""
     apart: float = STOPPED
-    """Nodes whose node lists differ get another chance."""
+    """Retries the nodes whose node lists differ."""
     overdue: float = STOPPED
-    """The token is late enough for a roll call."""
+    """Starts a roll call for an overdue token."""
     beacon: float = STOPPED
-    """The next beacon of a roll call is sent."""
+    """Sends the next beacon of a roll call."""
     quarantine: float = STOPPED
-    """Notices and probes are sent, and holds expire."""
+    """Sends quarantine notices and probes, and expires holds."""
 
     def stop_all(self) -> None:
         """Stop every timer."""
@@ -56,17 +56,17 @@ class Timers:
         self.stop_gather()
 
     def stop_ring(self) -> None:
-        """Stop what only a rotating token needs."""
+        """Stop the timers that belong to token rotation."""
         self.token = self.warning = self.retransmit = self.heartbeat = self.overdue = STOPPED
         self.late = self.hold = self.forward = self.pace = self.merge = STOPPED
 
     def stop_gather(self) -> None:
-        """Stop what only a round of joins needs."""
+        """Stop the timers that belong to GATHER."""
         self.join = self.send_join = self.consensus = STOPPED
 
     def nearest(self) -> float:
-        """The next deadline."""
-        # In pairs, which a compiled build compares without making objects of them.
+        """Return the earliest deadline."""
+        # mypyc compiles a two-argument min() without boxing the floats.
         loss = min(min(self.token, self.warning), min(self.retransmit, self.heartbeat))
         rest = min(min(self.hold, self.forward), min(self.merge, self.late))
         gather = min(min(self.join, self.send_join), min(self.consensus, self.apart))

@@ -1,7 +1,7 @@
-"""The frames of the ring: every layout, declared once as data, and its decoding and encoding.
+"""The layouts of Totem frames, with their encoders and decoders.
 
-Source: docs/protocol/totem.md §1 (layouts), §2.1 (the packed payload), §6 (checks). Frames of either byte order decode to the
-same values; what we send is little endian, the order of the hosts that the daemon runs on (x86-64).
+Frames of either byte order are decoded. Outgoing frames are little-endian, the native order of the supported hosts. Source:
+docs/protocol/totem.md §1 (layouts), §2.1 (the packed payload), §6 (checks).
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ MAXIMUM_RETRANSMIT_ENTRIES: Final = 30
 MAXIMUM_NODES: Final = 384
 MAXIMUM_FRAME_SIZE: Final = 65536
 MAXIMUM_RING_SEQUENCE: Final = (1 << 64) - (1 << 32)
-"""Nothing follows a higher number: upstream's wraps to 0, which no node accepts."""
+"""Higher ring sequence numbers are rejected: upstream's would wrap to 0, which no node accepts."""
 
 
 class FrameType(IntEnum):
@@ -40,7 +40,7 @@ class FrameType(IntEnum):
 
 
 class Reason(StrEnum):
-    """Why a received frame, or a message in it, was dropped; the words of the counters."""
+    """Why a received frame, or a message in it, was dropped. The values name the drop counters."""
 
     SHORT_HEADER = "short_header"
     MAGIC = "magic"
@@ -75,7 +75,7 @@ class Reason(StrEnum):
 
 
 class MalformedFrame(ValueError):
-    """A frame that fails a check of §6; ``reason`` is the counter that it belongs to."""
+    """A frame failed one of the checks of §6. ``reason`` selects the drop counter."""
 
     def __init__(self, reason: Reason) -> None:
         super().__init__(reason.value)
@@ -122,7 +122,7 @@ _GUARANTEE_AT: Final[int] = MCAST.offsets["guarantee"]
 PACKED: Final = Layout(("version", "H"), ("type", "H"), ("fragmented", "B"), ("continuation", "B"), ("msg_count", "H"))
 """The head of an ordinary mcast's payload; u16 lengths and the chunks follow."""
 ORDINARY_MCAST: Final = Layout(*MCAST.fields, *((f"packed_{name}", code) for name, code in PACKED.fields))
-"""Header and head of the payload together: what an ordinary frame begins with."""
+"""The mcast header followed by ``PACKED``: the fixed prefix of an ordinary frame."""
 MERGE_DETECT: Final = Layout(*HEADER_FIELDS, ("system_from", "I"), *RING_ID_FIELDS)
 MEMB_JOIN: Final = Layout(*HEADER_FIELDS, ("system_from", "I"), ("proc_entries", "I"), ("failed_entries", "I"), ("ring_seq", "Q"))
 COMMIT_TOKEN: Final = Layout(
@@ -139,14 +139,14 @@ def _signature(kind: FrameType, swapped: bool) -> bytes:
 SIGNATURES: Final[dict[bytes, tuple[FrameType, bool]]] = {
     _signature(kind, swapped): (kind, swapped) for kind in FrameType for swapped in (False, True)
 }
-"""First four bytes of a frame → its type and whether it is byte-swapped: the one look-up that classifies a frame."""
+"""Maps a frame's first four bytes to its type and whether it is byte-swapped."""
 
 
 _ORIGINATOR: Final = tuple(MCAST.partial("system_from", swapped=swapped) for swapped in (False, True))
 
 
 def originator(frame: bytes) -> int:
-    """The node that has sent an mcast first."""
+    """Return the id of the node that originated an mcast."""
     node: int = _ORIGINATOR[SIGNATURES[frame[:4]][1]].unpack_from(frame)[0]
     return node
 
@@ -165,7 +165,7 @@ class RetransmitRequest(NamedTuple):
 
 
 class OrfToken(NamedTuple):
-    """The token of the ring (§1.2)."""
+    """The regular token (§1.2); ORF stands for ordering, reliability and flow control."""
 
     encapsulated: int
     nodeid: int
@@ -185,7 +185,7 @@ class OrfToken(NamedTuple):
 make_orf_token: Final = maker(OrfToken)
 _TOKEN_SIGNATURE: Final = _signature(FrameType.ORF_TOKEN, False)
 _TOKEN_FIELDS: Final = Layout(*ORF_TOKEN.fields[3:-1]).little
-"""Those between the signature and the length of the retransmit list, which is nearly always empty."""
+"""The fields between the signature and the length of the retransmit list, which is usually empty."""
 _pack_token: Final = _TOKEN_FIELDS.pack
 _unpack_token: Final = _TOKEN_FIELDS.unpack_from
 _NO_REQUESTS: Final = bytes(4)
@@ -215,12 +215,12 @@ class MembJoin(NamedTuple):
 
 
 def memb_join(*, sender: int, ring_seq: int, proc: tuple[int, ...], failed: tuple[int, ...] = ()) -> MembJoin:
-    """A node's own join, as it sends it."""
+    """Build a join."""
     return MembJoin(0, sender, 0, sender, ring_seq, proc, failed)
 
 
 def memb_leave(*, sender: int, ring_seq: int, proc: tuple[int, ...], failed: tuple[int, ...]) -> MembJoin:
-    """A join that says that its sender leaves: its header names nobody, and ``failed`` ends with the sender."""
+    """Build a leave: a join with node id 0 in its header, whose ``failed`` list ends with the sender."""
     return MembJoin(0, 0, 0, sender, ring_seq, proc, failed)
 
 
@@ -239,7 +239,7 @@ def is_exit_notice(join: MembJoin) -> bool:
 
 
 class CommitEntry(NamedTuple):
-    """What one member reports of its old ring in the commit token; all zero until it has."""
+    """One member's old-ring state in the commit token; all zero until that member fills it in."""
 
     ring_representative: int
     ring_sequence: int
@@ -249,9 +249,9 @@ class CommitEntry(NamedTuple):
 
 
 class CommitToken(NamedTuple):
-    """The token that forms a ring in two rotations (§1.4); ``addresses`` ascend.
+    """The token that forms a ring in two rotations (§1.4). ``addresses`` is in ascending order.
 
-    Upstream passes ``retrans_flg`` on unread. Here it counts the members that implement safe delivery.
+    Upstream forwards ``retrans_flg`` unchanged. Here it counts the members that implement safe delivery.
     """
 
     encapsulated: int
@@ -267,7 +267,7 @@ class CommitToken(NamedTuple):
 
 
 class TokenHoldCancel(NamedTuple):
-    """A request to let the held token go (§3.9)."""
+    """A request that the representative release the held token (§3.9)."""
 
     encapsulated: int
     nodeid: int
@@ -277,7 +277,7 @@ class TokenHoldCancel(NamedTuple):
 
 
 def header_fault(frame: bytes) -> Reason:
-    """What is wrong with a common header that matched no signature."""
+    """Return the reason that a common header matched no signature."""
     if len(frame) < HEADER.size:
         return Reason.SHORT_HEADER
     if int.from_bytes(frame[:2], "little") != MAGIC and int.from_bytes(frame[:2], "big") != MAGIC:
@@ -288,14 +288,14 @@ def header_fault(frame: bytes) -> Reason:
 
 
 def _fixed(layout: Layout, frame: bytes, swapped: bool) -> tuple[int, ...]:
-    """The fixed fields behind the magic, the version and the type, by which its handler was found."""
+    """Unpack the fixed fields that follow the magic, version and type."""
     if len(frame) < layout.size:
         raise MalformedFrame(Reason.SHORT_FRAME)
     return layout.order(swapped).unpack_from(frame)[3:]
 
 
 def decode_orf_token(frame: bytes, swapped: bool = False) -> OrfToken:
-    """Raises ``MalformedFrame``: below 57 or above 1500 bytes, more than 30 requests, or a list longer than the frame."""
+    """Parse a token. Raises ``MalformedFrame`` if it is truncated, exceeds 1500 bytes or has more than 30 requests."""
     if len(frame) == ORF_TOKEN.size and frame.endswith(_NO_REQUESTS) and not swapped:
         return make_orf_token(_unpack_token(frame, len(_TOKEN_SIGNATURE)) + ((),))  # noqa: RUF005 (without a list in between)
     if len(frame) > MAXIMUM_TOKEN_SIZE:
@@ -312,12 +312,15 @@ def decode_orf_token(frame: bytes, swapped: bool = False) -> OrfToken:
 
 
 def decode_merge_detect(frame: bytes, swapped: bool = False) -> MergeDetect:
-    """Raises ``MalformedFrame`` below 29 bytes; what stands behind is ignored."""
+    """Parse a merge detect, ignoring trailing bytes. Raises ``MalformedFrame`` if it is truncated."""
     return MergeDetect._make(_fixed(MERGE_DETECT, frame, swapped))
 
 
 def decode_memb_join(frame: bytes, swapped: bool = False) -> MembJoin:
-    """Raises ``MalformedFrame``: short, lists above 384 nodes, node id 0 in a list or as sender, implausible ring sequence."""
+    """Parse a join.
+
+    Raises ``MalformedFrame`` if it is truncated, lists over 384 nodes, contains node id 0 or has too high a ring sequence.
+    """
     encapsulated, nodeid, target, system_from, proc_entries, failed_entries, ring_seq = _fixed(MEMB_JOIN, frame, swapped)
     if proc_entries > MAXIMUM_NODES or failed_entries > MAXIMUM_NODES:
         raise MalformedFrame(Reason.LIST_TOO_LONG)
@@ -332,7 +335,10 @@ def decode_memb_join(frame: bytes, swapped: bool = False) -> MembJoin:
 
 
 def decode_commit_token(frame: bytes, swapped: bool = False) -> CommitToken:
-    """Raises ``MalformedFrame``: short, no or more than 384 nodes, node ids that do not ascend, implausible ring sequence."""
+    """Parse a commit token.
+
+    Raises ``MalformedFrame`` if it is truncated, does not list 1 to 384 ascending node ids or has too high a ring sequence.
+    """
     fixed = _fixed(COMMIT_TOKEN, frame, swapped)
     count, ring_sequence = fixed[8], fixed[5]
     if count > MAXIMUM_NODES:
@@ -351,7 +357,7 @@ def decode_commit_token(frame: bytes, swapped: bool = False) -> CommitToken:
 
 
 def decode_token_hold_cancel(frame: bytes, swapped: bool = False) -> TokenHoldCancel:
-    """Raises ``MalformedFrame`` below 25 bytes. Upstream does not convert this frame; we do, which costs nothing."""
+    """Parse a hold cancel; unlike upstream, in either byte order. Raises ``MalformedFrame`` if it is truncated."""
     return TokenHoldCancel._make(_fixed(TOKEN_HOLD_CANCEL, frame, swapped))
 
 
@@ -360,7 +366,7 @@ def _nodes(frame: bytes, offset: int, count: int, swapped: bool) -> tuple[int, .
 
 
 def encode_orf_token(token: OrfToken) -> bytes:
-    """The bytes of a token."""
+    """Serialise a token."""
     rtr = token.rtr
     fixed = _TOKEN_SIGNATURE + _pack_token(*token[:12])
     if not rtr:
@@ -370,19 +376,19 @@ def encode_orf_token(token: OrfToken) -> bytes:
 
 
 def encode_merge_detect(merge: MergeDetect) -> bytes:
-    """The bytes of a merge detect."""
+    """Serialise a merge detect."""
     return MERGE_DETECT.little.pack(MAGIC, VERSION, FrameType.MERGE_DETECT, *merge)
 
 
 def encode_memb_join(join: MembJoin) -> bytes:
-    """The bytes of a join or leave."""
+    """Serialise a join or leave."""
     proc, failed = join.proc, join.failed
     fixed = MEMB_JOIN.little.pack(MAGIC, VERSION, FrameType.MEMB_JOIN, *join[:4], len(proc), len(failed), join.ring_seq)
     return fixed + Struct(f"<{len(proc) + len(failed)}I").pack(*proc, *failed)
 
 
 def encode_commit_token(token: CommitToken) -> bytes:
-    """The bytes of a commit token."""
+    """Serialise a commit token."""
     count = len(token.addresses)
     fixed = COMMIT_TOKEN.little.pack(MAGIC, VERSION, FrameType.COMMIT_TOKEN, *token[:8], count)
     addresses = Struct(f"<{count}I").pack(*token.addresses)
@@ -391,10 +397,10 @@ def encode_commit_token(token: CommitToken) -> bytes:
 
 
 def encode_token_hold_cancel(cancel: TokenHoldCancel) -> bytes:
-    """The bytes of a hold cancel."""
+    """Serialise a hold cancel."""
     return TOKEN_HOLD_CANCEL.little.pack(MAGIC, VERSION, FrameType.TOKEN_HOLD_CANCEL, *cancel)
 
 
 def ring_id(frame: MergeDetect | CommitToken | TokenHoldCancel) -> RingId:
-    """The ring that a frame names."""
+    """Return the ring id in a frame."""
     return RingId(frame.ring_representative, frame.ring_sequence)
