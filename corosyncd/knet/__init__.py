@@ -1,4 +1,4 @@
-"""knet: links between nodes below the ring, with fragments, heartbeats, encryption and path MTU discovery. No I/O.
+"""The kronosnet (knet) protocol without I/O: redundant links, fragmentation, heartbeats, encryption and path MTU discovery.
 
-``knet.py`` has the verbs; docs/protocol/knet.md is the specification.
+``knet.Knet`` is the entry point; docs/protocol/knet.md is the specification.
 """

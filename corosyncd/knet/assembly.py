@@ -1,4 +1,4 @@
-"""Messages from one host: each is handed up once, whatever its fragments' order and however many links brought it.
+"""Defragmentation and deduplication of one peer's messages, across all links and in any fragment order.
 
 Source: docs/protocol/knet.md §2.4 to §2.6.
 """
@@ -10,10 +10,10 @@ from typing import Final
 from corosyncd.knet.packets import LARGEST_MESSAGE, NUMBER_AT, PAYLOAD_AT
 
 WINDOW: Final = 4096
-"""Messages behind the newest that are told apart from duplicates."""
+"""Size of the duplicate detection window, in messages."""
 MOST_FRAGMENTS: Final = 254
 MOST_PARTIAL: Final = 32
-"""Messages of one host that may be incomplete at a time; the oldest gives way."""
+"""Maximum number of incomplete messages per peer; the oldest is evicted."""
 PARTIAL_WINDOW: Final = 32
 """An incomplete message is dropped once the newest is further ahead than this. Sequence numbers have 16 bits and are reused,
 so leftover fragments would otherwise complete a later message."""
@@ -32,7 +32,7 @@ class _Partial:
         self.idle_ticks = 0
 
     def join(self) -> bytes | None:
-        """The message, or None if the fragments were not cut to one size and so cannot belong together."""
+        """Return the message, or None if the fragment sizes are inconsistent with a single message."""
         first, last = len(self.fragments[0]), len(self.fragments[-1])
         if last > first or self.size != first * (len(self.fragments) - 1) + last:
             return None
@@ -40,24 +40,23 @@ class _Partial:
 
 
 class Assembly:
-    """The receiving side of one host's messages."""
+    """The defragmentation buffers and duplicate filter for one peer."""
 
     __slots__ = ("_data_since_counter", "_latest", "_partial", "_ping_sequence", "_seen")
 
     def __init__(self) -> None:
-        """Nothing is known of the host's counter."""
         self._ping_sequence = -1
         self._data_since_counter = False
         self.forget()
 
     def forget(self) -> None:
-        """The host has restarted, or was out of reach: its counter may be anywhere."""
+        """Reset the sequence state, after the peer has restarted or been unreachable."""
         self._latest = 0
         self._seen = bytearray(WINDOW)
         self._partial: dict[int, _Partial] = {}
 
     def add(self, sequence: int, count: int, packets: list[bytes]) -> bytes | None:
-        """Take packets of one message. Returns it if they complete it, None for a duplicate and where others are missing."""
+        """Add packets of one message; return the message if they complete it and it is not a duplicate, else None."""
         self._data_since_counter = True
         if not self._is_new(sequence):
             return None
@@ -96,7 +95,7 @@ class Assembly:
                 del self._partial[sequence]
 
     def ping(self, sequence: int, timed: bool) -> None:
-        """A ping tells the host's counter: a periodic one that it has restarted, an extra one that it has moved on."""
+        """Track the sequence number in a ping. A periodic ping reveals a restart; an extra one advances the window."""
         if timed:
             if sequence == 0 and self._latest:
                 self.forget()

@@ -1,6 +1,6 @@
-"""Compression of whole messages, by the algorithms that libknet numbers.
+"""Message compression with libknet's algorithms.
 
-Source: docs/protocol/knet.md §6. lzo2 has no library in common use. A node that compresses nothing loads none of the libraries.
+lzo2 is unsupported, as it has no common Python library. Libraries are imported on first use. Source: docs/protocol/knet.md §6.
 """
 
 from __future__ import annotations
@@ -13,13 +13,13 @@ from corosyncd.knet.packets import HEADER_SIZE, LARGEST_MESSAGE
 
 NUMBERS: Final = {"none": 0, "zlib": 1, "lz4": 2, "lz4hc": 3, "lzma": 5, "bzip2": 6, "zstd": 7}
 DEFAULT_THRESHOLD: Final = 100
-"""Bytes; shorter messages are not worth it."""
+"""Size in bytes up to which messages are sent uncompressed."""
 LIMIT: Final = LARGEST_MESSAGE + HEADER_SIZE
-"""Bytes that a message may have when it is unpacked."""
+"""Maximum size of a decompressed message in bytes."""
 
 
 class CompressionCounters:
-    """Messages that were compressed in one direction, and their bytes before and after."""
+    """Message and byte counts for compression or decompression."""
 
     def __init__(self) -> None:
         self.packets = self.original_bytes = self.size_bytes = 0
@@ -32,7 +32,7 @@ class CompressionCounters:
 
 
 class Compression:
-    """What this node sends with."""
+    """The compressor for outgoing messages."""
 
     def __init__(self, model: str, threshold: int, level: int) -> None:
         """``level`` must be valid for the model; 0 is its default. Raises ImportError if the library is not installed."""
@@ -42,7 +42,7 @@ class Compression:
         self._pack = _packer(model, level)
 
     def compress(self, message: bytes) -> tuple[int, bytes]:
-        """The algorithm's number and the packed message; 0 and the message itself where it is short, or would not shrink."""
+        """Return the algorithm number and the compressed message, or 0 and the original if it is short or incompressible."""
         if not self._number or len(message) <= self._threshold:
             return 0, message
         packed = self._pack(message)
@@ -92,13 +92,13 @@ def _packer(model: str, level: int) -> Callable[[bytes], bytes]:
 
 
 def decompress(number: int, packed: bytes) -> bytes | None:
-    """The message; None where it is damaged, longer than a message can be, or packed in a way that this node cannot undo."""
+    """Return the decompressed message, or None if it is corrupt, too large or uses an unavailable algorithm."""
     unpack = _UNPACK.get(number)
     if unpack is None:
         return None
     try:
         return unpack(packed)
-    except Exception:  # Each library has errors of its own, and a missing one is no reason to stop.
+    except Exception:  # Each library has its own exception types, and may not be installed.
         return None
 
 

@@ -1,4 +1,4 @@
-"""The settings of knet: what the totem section and the node list say, as plain values.
+"""knet settings from the totem section and the node list.
 
 Source: corosync.conf(5); docs/protocol/knet.md §3.1 and §8.
 """
@@ -20,34 +20,34 @@ class LinkMode(Enum):
 
 @dataclass(frozen=True, slots=True)
 class LinkConfig:
-    """One link number, as the ``interface`` section describes it. Times are seconds."""
+    """The settings of one link number, from its ``interface`` section. Times are in seconds."""
 
     ping_interval: float
     ping_timeout: float
     pong_count: int = 2
     precision: int = 2048
     priority: int = 1
-    """The highest carries the messages in the passive mode."""
+    """In passive mode, the connected link with the highest priority carries the data."""
 
 
 @dataclass(frozen=True, slots=True)
 class KnetConfig:
-    """Everything that a node's knet goes by. A reload gives it another one."""
+    """A node's complete knet configuration, replaced on reload."""
 
     node_id: int
     links: Mapping[int, LinkConfig]
     hosts: Mapping[int, Mapping[int, str]]
-    """Address of each other host on each link."""
+    """Each peer's address, by node id and link number."""
     mode: LinkMode = LinkMode.PASSIVE
     mtu: int = 0
-    """Size of an IP packet in bytes (knet_mtu); 0 finds it out for each path."""
+    """Fixed IP packet size in bytes (knet_mtu); 0 enables path MTU discovery."""
     pmtud_interval: float = 30.0
     block_unlisted: bool = True
     compression: str = "none"
     compression_threshold: int = 0
     compression_level: int = 0
     names: Mapping[int, str] = field(default_factory=dict)
-    """Of the nodes, for the log."""
+    """Node names, for log messages."""
     fast_ping: bool = True
     """Whether to ping on every tick after an unanswered ping or the loss of a host's last link."""
     eviction: float = 6.6

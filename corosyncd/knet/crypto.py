@@ -1,11 +1,9 @@
-"""Encryption and authentication of packets: AES-CBC with a random salt in front, an HMAC behind.
+"""Packet encryption and authentication: a random salt, the AES-CBC ciphertext, then an HMAC.
 
-A context for each packet would cost more than its encryption, so one is kept for each direction. CBC goes on from its last
-block of ciphertext: 16 fresh random bytes, encrypted there, are a block that nobody can predict. It is the salt, and the packet
-behind it is encrypted with that salt as its IV, exactly as the protocol wants it. A kept decryptor gives one useless block for
-each salt.
-
-Source: docs/protocol/knet.md §5.
+Creating a cipher context costs more than encrypting a packet, so one context is kept per direction. CBC chains from its last
+ciphertext block, so encrypting 16 fresh random bytes yields an unpredictable block. That block is the salt, and it serves as
+the IV of the packet after it, exactly as the protocol requires. The decryptor yields one garbage block per salt, which is
+skipped. Source: docs/protocol/knet.md §5.
 """
 
 from __future__ import annotations
@@ -18,30 +16,30 @@ from corosyncd.knet.key import LARGEST_KEY, SMALLEST_KEY, erase
 from corosyncd.knet.packets import Overhead
 
 CIPHERS: Final = {"none": 0, "aes128": 16, "aes192": 24, "aes256": 32}
-"""Bytes of each cipher's key."""
+"""Key length in bytes, by cipher."""
 BLOCK: Final = 16
 RANDOM_AT_ONCE: Final = 16 * BLOCK
-"""Bytes: a system call for each token would cost as much as its encryption."""
+"""Random bytes fetched per system call. One call per token would cost as much as encrypting it."""
 _PADDING: Final = [bytes((count,)) * count for count in range(BLOCK + 1)]
 _compare_digest: Final = hmac.compare_digest
 
 IN_CLEAR: Final = bytes(16)
-"""The mark of packets that are not sealed."""
+"""The ``Encryption.mark`` of an unencrypted configuration."""
 
 
 class Encryption(NamedTuple):
-    """What all nodes must have alike: the settings, and the content of the key file."""
+    """The cipher, hash and key, which must be identical on all nodes."""
 
     cipher: str
     digest: str
     key: bytes | bytearray
 
     def crypto(self, random: Callable[[int], bytes]) -> Crypto | None:
-        """What seals the packets; None without encryption. ``random`` is that of ``Crypto``."""
+        """Return a ``Crypto`` for these settings, or None if encryption is off."""
         return None if self.digest == "none" else Crypto(self.cipher, self.digest, self.key, random)
 
     def mark(self) -> bytes:
-        """Tells it from others without giving the key away: 16 bytes."""
+        """Return 16 bytes that identify this configuration without revealing the key."""
         settings = f"{self.cipher} {self.digest}".encode()
         return IN_CLEAR if self.digest == "none" else hmac.digest(self.key, settings, "sha256")[: len(IN_CLEAR)]
 
@@ -51,13 +49,12 @@ class Encryption(NamedTuple):
 
 
 class Crypto:
-    """One configuration of cipher, hash and key: seals packets, and opens those that others sealed with the same."""
+    """Seals (encrypts and signs) and opens (verifies and decrypts) packets with one cipher, hash and key."""
 
     def __init__(self, cipher: str, hash_name: str, key: bytes | bytearray, random: Callable[[int], bytes]) -> None:
-        """``key`` is the whole key file; ``random`` gives that many unpredictable bytes (``os.urandom``).
+        """``key`` is the whole key file; ``random`` is a secure source such as ``os.urandom``.
 
-        The caller may erase the key afterwards.
-        Raises ValueError for a key of a length that is not allowed, and for a cipher without a hash.
+        The caller may erase the key afterwards. Raises ValueError for an invalid key length or a cipher without a hash.
         """
         if not SMALLEST_KEY <= len(key) <= LARGEST_KEY:
             raise ValueError(f"a key has {SMALLEST_KEY} to {LARGEST_KEY} bytes, this one {len(key)}")
@@ -77,7 +74,7 @@ class Crypto:
         self.overhead = Overhead(salt=salted, digest=len(self._digest(b"")), block=salted)
 
     def seal(self, packets: list[bytes]) -> list[bytes]:
-        """What travels in the place of these packets. All are encrypted in one call."""
+        """Return the sealed form of each packet, encrypting them all in one call."""
         if self._encrypt is None:
             return [packet + self._digest(packet) for packet in packets]
         random = self._fresh(BLOCK * len(packets))
@@ -99,14 +96,14 @@ class Crypto:
         return sealed
 
     def _fresh(self, size: int) -> bytes:
-        """Random bytes that were never given out before."""
+        """Return ``size`` unused random bytes."""
         if len(self._unused) < size:
             self._unused = self._random(max(size, RANDOM_AT_ONCE))
         fresh, self._unused = self._unused[:size], self._unused[size:]
         return fresh
 
     def open(self, datagrams: list[bytes]) -> list[bytes | None]:
-        """The packets that were sealed; None for a datagram that was not sealed with this key, cipher and hash."""
+        """Return the plaintext of each datagram, or None for one that fails authentication or decryption."""
         size = self.overhead.digest
         bodies: list[bytes | None] = []
         for datagram in datagrams:
@@ -133,8 +130,8 @@ class Crypto:
 
 
 def _hmacs(key: Any, hash_name: str) -> Callable[[], Any]:
-    """What makes contexts that have taken the key already. Older releases of cryptography accept a bytearray undeclared."""
-    # Only a node that seals its packets loads the library.
+    """Return a factory for keyed HMAC contexts. ``key`` is Any: older cryptography stubs do not declare bytearray."""
+    # Imported late, so that unencrypted nodes do not load the library.
     from cryptography.hazmat.primitives.hashes import MD5, SHA1, SHA256, SHA384, SHA512
     from cryptography.hazmat.primitives.hmac import HMAC
 

@@ -1,4 +1,4 @@
-"""One other node: its links, which of them carry messages, and the messages that come from it."""
+"""A knet peer: its links, the active ones among them, and its reassembly state."""
 
 from __future__ import annotations
 
@@ -8,19 +8,18 @@ from corosyncd.knet.link import Link
 
 
 class Host:
-    """A node of the node list, reachable while a link to it is connected."""
+    """Another node in the node list. It is reachable while at least one link is connected."""
 
     def __init__(self, node_id: int) -> None:
-        """A host without links."""
         self.node_id = node_id
         self.links: dict[int, Link] = {}
         self.by_address: dict[str, Link] = {}
         self.carriers: list[Link] = []
-        """The links that carry messages, the next one first; empty while the host is out of reach."""
+        """The links that carry data, the next to be used first; empty while the peer is unreachable."""
         self.assembly = Assembly()
 
     def set_links(self, links: dict[int, Link]) -> None:
-        """Another set of links; those that stay are the same objects."""
+        """Replace the links and rebuild the index by address."""
         self.links = links
         self.by_address = {link.address: link for _number, link in sorted(links.items(), reverse=True)}
 
@@ -34,7 +33,7 @@ class Host:
         return not self.carriers and now - link.lost_at < eviction + link.config.ping_interval
 
     def choose_carriers(self, mode: LinkMode) -> None:
-        """A link has changed its state: choose anew. What is known of the host's messages ends with its last link."""
+        """Reselect the active links after a link state change. Losing the last link resets the reassembly state."""
         connected = [link for _number, link in sorted(self.links.items()) if link.connected]
         connected = [link for link in connected if link.path.usable] or connected
         if mode is not LinkMode.ACTIVE:

@@ -1,11 +1,11 @@
-"""The key of an encrypted ring: where it lies, and how long it may be. corosync-keygen(8)."""
+"""The location and length limits of the cluster key. See corosync-keygen(8)."""
 
 from contextlib import suppress
 from typing import Final
 
 KEY_FILE: Final = "/etc/corosync/authkey"
 SMALLEST_KEY: Final = 128
-"""Bytes."""
+"""Minimum key length in bytes."""
 LARGEST_KEY: Final = 4096
 
 

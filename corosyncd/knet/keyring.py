@@ -1,4 +1,4 @@
-"""The keys that a node accepts while the ring's key changes, and the heartbeats that arrived before their key."""
+"""The keys that a node accepts during a key change, and the heartbeats that arrived before their key was loaded."""
 
 from __future__ import annotations
 
@@ -9,20 +9,20 @@ from typing import Final
 from corosyncd.knet.crypto import Crypto
 
 EARLY_LIMIT: Final = 1024
-"""Unreadable heartbeats that are kept."""
+"""Maximum number of undecryptable heartbeats kept."""
 LARGEST_HEARTBEAT: Final = 128
 """Bytes of a ping or pong with a salt, padding and the longest digest."""
 
 
 class Keyring:
-    """Keys by ascending number. None stands for packets in clear."""
+    """The accepted keys, numbered in the order they were added. None stands for no encryption."""
 
     def __init__(self, crypto: Crypto | None, is_clear_packet: Callable[[bytes], bool]) -> None:
         self.number = 0
-        """Of the key that seals outgoing packets."""
+        """The number of the key that seals outgoing packets."""
         self.current = crypto
         self.newest_seen = 0
-        """The highest number that has opened a packet."""
+        """The highest key number that has opened a packet."""
         self._keys: dict[int, Crypto | None] = {0: crypto}
         self._is_clear_packet = is_clear_packet
         self._early: deque[tuple[float, str, bytes]] = deque(maxlen=EARLY_LIMIT)
@@ -47,7 +47,7 @@ class Keyring:
         if len(self._keys) == 1:
             return [*datagrams] if self.current is None else self.current.open(datagrams)
         packets: list[bytes | None] = [None] * len(datagrams)
-        # The current key opens most packets; "in clear" comes last, since it takes anything for a packet.
+        # Try the current key first, and "no encryption" last, since that accepts any datagram.
         for number in sorted(self._keys, key=lambda number: (self._keys[number] is None, number != self.number, -number)):
             missing = [index for index, packet in enumerate(packets) if packet is None]
             if not missing:
@@ -68,7 +68,7 @@ class Keyring:
                 self._early.append((now, address, datagram))
 
     def take_early(self, since: float) -> list[tuple[float, str, bytes]]:
-        """Return arrival time, address and packet of those kept since then that the newest key opens, and forget them all."""
+        """Empty the store; return (time, address, packet) for each datagram since ``since`` that the newest key opens."""
         recent = [each for each in self._early if each[0] >= since]
         self._early.clear()
         crypto = self._keys[max(self._keys)]

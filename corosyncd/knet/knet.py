@@ -1,9 +1,8 @@
-"""The knet layer of one node: frames of the ring go in, datagrams come out, and the other way round. No I/O.
+"""The knet layer of one node, which converts between Totem frames and datagrams without I/O.
 
-The driver calls ``send``, ``receive``, ``handle_timer`` and what an error queue tells; then it sends the ``datagrams`` and acts
-on ``notices`` and ``refused_hosts``. Nothing that came from the network makes a method raise.
-
-Source: docs/protocol/knet.md §2 (data path), §3 (heartbeat), §4 (path MTU).
+The driver calls ``send``, ``receive``, ``handle_timer`` and the methods that report socket errors. It then transmits
+``datagrams`` and consumes ``notices`` and ``refused_hosts``. Network input never causes a method to raise. Source:
+docs/protocol/knet.md §2 (data path), §3 (heartbeat), §4 (path MTU).
 """
 
 from __future__ import annotations
@@ -43,20 +42,20 @@ from corosyncd.log.event import LogEvent
 from corosyncd.named_tuples import maker
 
 TICK: Final = 0.2
-"""Seconds between two looks at the links: pings leave, and silence is noticed, on a tick."""
+"""Seconds between heartbeat ticks, at which pings are sent and link timeouts are checked."""
 COUNTER_PING: Final = 8191
-"""Every so many messages an extra ping tells the counter to hosts that get none of them."""
+"""Messages between extra pings, which carry the sequence number to peers that receive none of those messages."""
 EXIT_SEQUENCE: Final = 0xC000
 """Sequence number of an exit notice, which is sealed long before it is sent."""
 NOTICE_COPIES: Final = 3
 COPY_TICKS: Final = 2
 """Ticks after persistent loss during which the fragments of large messages are sent twice."""
 COPIED_FROM: Final = 8
-"""Fragments. At 5 % loss, 47 fragments all arrive one time in eleven, and nine times in ten if each is sent twice."""
+"""Fragments from which a message is sent twice. At 5 % loss, that raises the odds for 47 fragments from 9 % to 89 %."""
 LINKS: Final = 8
 ETHERNET_MTU: Final = 1500
 TARGET: Final = 9
-"""Where a frame of the ring names the node that it is for, in four bytes; 0 stands for all."""
+"""Offset of the four-byte target node id in a Totem frame; 0 addresses all nodes."""
 _TO_ALL: Final = bytes(4)
 _SMALLEST_PACKET: Final = 7
 _DATA: Final = int(PacketType.DATA)
@@ -64,7 +63,7 @@ _NO_OVERHEAD: Final = Overhead()
 
 
 def _by_message(packets: list[bytes]) -> list[list[bytes]]:
-    """Runs of packets that begin alike, as the fragments of one message do."""
+    """Group consecutive packets that share a header prefix, as the fragments of one message do."""
     runs: list[list[bytes]] = []
     head = b""
     for packet in packets:
@@ -77,7 +76,7 @@ def _by_message(packets: list[bytes]) -> list[list[bytes]]:
 
 
 class Datagrams(NamedTuple):
-    """Datagrams for one address, from the socket of a link, in order. All but the last of a message have one length."""
+    """Datagrams to send in order to one address on one link. A message's fragments have equal length, except the last."""
 
     link: int
     address: str
@@ -88,19 +87,19 @@ _datagrams: Final = maker(Datagrams)
 
 
 class Knet:
-    """Links to all other nodes, and the messages on them."""
+    """The knet endpoint of one node, with its links to all peers."""
 
     def __init__(self, config: KnetConfig, now: float, crypto: Crypto | None = None) -> None:
-        """Links come up once their hosts have answered three pings. Without ``crypto`` packets are in clear."""
+        """Start with all links down. Without ``crypto``, packets are not encrypted."""
         self.datagrams: list[Datagrams] = []
-        """What is to be sent; the driver empties it."""
+        """Outgoing datagrams; the driver empties the list."""
         self.notices: list[LogEvent] = []
         self._logger = make_logger(self._log)
         self.refused_hosts: list[int] = []
         """Hosts whose port is closed on every link, once for each refusal."""
         self.hosts: dict[int, Host] = {}
         self.next_timer = now
-        """When ``handle_timer`` wants to be called."""
+        """When ``handle_timer`` is next due."""
         self.sealed_packets = 0
         self.opened_packets = 0
         self.uncompressed_packets = 0
@@ -116,7 +115,7 @@ class Knet:
         self.configure(config, now)
 
     def configure(self, config: KnetConfig, now: float) -> None:
-        """Use other settings; links that stay keep their state. Keys change by ``add_key``, ``use_key`` and ``drop_keys``."""
+        """Apply new settings; unchanged links keep their state. For keys, see ``add_key``, ``use_key`` and ``drop_keys``."""
         self.config = config
         self._own_target = config.node_id.to_bytes(4, "little")
         self._in_turn = config.mode is LinkMode.RR
@@ -142,9 +141,9 @@ class Knet:
     # Keys
 
     def add_key(self, crypto: Crypto | None) -> int:
-        """Open what is sealed with another key, too (None: what is not sealed), and seal with it once another node does.
+        """Accept an additional key (None for no encryption) and return its number.
 
-        Returns its number.
+        This node switches to the key as soon as a peer uses it.
         """
         return self._keyring.add(crypto)
 
@@ -163,11 +162,11 @@ class Knet:
 
     @property
     def key(self) -> int:
-        """The number of the key that seals outgoing packets. A later key has a higher one."""
+        """The number of the key that seals outgoing packets. Newer keys have higher numbers."""
         return self._keyring.number
 
     def use_key(self, number: int, now: float) -> None:
-        """Seal with that key from now on, unless a later one is in use. Its overhead may differ: the paths are measured anew."""
+        """Switch to this key, unless a newer one is in use. Restarts path MTU discovery, since the overhead may differ."""
         if number <= self.key:
             return
         self._keyring.use(number)
@@ -176,7 +175,7 @@ class Knet:
         self._measure()
 
     def drop_keys(self) -> None:
-        """Open nothing any more that another key than the present one has sealed."""
+        """Discard all keys but the current one."""
         self._keyring.drop_others()
 
     @property
@@ -189,16 +188,16 @@ class Knet:
         return self._keyring.current.overhead if self._keyring.current else _NO_OVERHEAD
 
     def clear(self) -> None:
-        """Begin to count at zero."""
+        """Reset the counters."""
         self.sealed_packets = self.opened_packets = self.uncompressed_packets = 0
         self.compressed, self.decompressed = CompressionCounters(), CompressionCounters()
         for link in self._links:
             link.clear()
 
-    # Messages
+    # Data path
 
     def send(self, frames: list[bytes], target: int = 0, token: bytes | None = None) -> None:
-        """Send frames to every host, and behind them a token to the host ``target``. Hosts out of reach get nothing."""
+        """Send ``frames`` to every reachable peer, then ``token`` to ``target``."""
         reachable = [host for host in self.hosts.values() if host.carriers]
         if not reachable:
             return
@@ -212,8 +211,8 @@ class Knet:
         messages = self._seal(messages)
         if self._copy_ticks:
             messages = [packets * 2 if len(packets) >= COPIED_FROM else packets for packets in messages]
-            # A queue that a burst overflows drops the last hosts' copies, and would drop them from every retransmit too.
-            # The start is hashed: a regular step can lock onto the pattern of lost tokens and skip a host for good.
+            # Rotate the peer order: an overflowing queue drops the last peers' copies, also of every retransmit. The start is
+            # hashed, since a fixed step can fall in with the pattern of lost tokens and starve one peer indefinitely.
             first = crc32(str(self._sequence).encode()) % len(reachable)
             reachable = reachable[first:] + reachable[:first]
         if self._in_turn:
@@ -251,7 +250,7 @@ class Knet:
         return fragments(content, self._sequence, self.config.node_id, payload=self._payload, to_all=to_all, compression=number)
 
     def _seal(self, messages: list[list[bytes]]) -> list[list[bytes]]:
-        """All packets in one call: that costs a third of a call for each."""
+        """Seal the packets of all messages in one call, which costs a third as much as one call per packet."""
         crypto = self._keyring.current
         if crypto is None:
             return messages
@@ -272,9 +271,9 @@ class Knet:
         self.datagrams.append(_datagrams((link.number, link.address, packets)))
 
     def receive(self, datagrams: list[bytes], address: str, now: float) -> list[tuple[bytes, int]]:
-        """Take datagrams from that source address; returns the frames of the ring that they complete, each with its host."""
+        """Process datagrams from ``address``; return the completed Totem frames, each with its sender's node id."""
         frames: list[tuple[bytes, int]] = []
-        # The fragments of a message come behind one another: what they have in common is looked at once.
+        # A message's fragments arrive consecutively, so their common header is parsed only once.
         for packets in _by_message(self._open(datagrams, address, now)):
             head = packets[0]
             if len(head) < _SMALLEST_PACKET or head[VERSION_AT] != VERSION:
@@ -299,7 +298,7 @@ class Knet:
         packets = keyring.open(datagrams)
         if keyring.current is not None:
             self.opened_packets += len(datagrams)
-        if keyring.newest_seen > keyring.number:  # Whoever sends with it may have forgotten the old one already.
+        if keyring.newest_seen > keyring.number:  # The sender may already have discarded the old key.
             self.use_key(keyring.newest_seen, now)
         opened = [packet for packet in packets if packet is not None]
         if len(opened) < len(datagrams):
@@ -308,14 +307,14 @@ class Knet:
         return opened
 
     def _is_clear_packet(self, datagram: bytes) -> bool:
-        """Whether it starts with a peer's header, rather than with the salt of an unknown key."""
+        """Return whether a datagram starts with a peer's plaintext header, rather than with a salt."""
         if len(datagram) < _SMALLEST_PACKET or datagram[0] != VERSION:
             return False
         kind, node_id = read_common(datagram)
         return kind in tuple(PacketType) and node_id in self.hosts
 
     def _data(self, host: Host, packets: list[bytes], address: str, now: float) -> bytes | None:
-        """Fragments of one message, or a whole one; returns the message that they complete."""
+        """Process data packets of one message; return the message if it is complete and addressed to this node."""
         link = host.by_address.get(address)
         if link is None or any(len(packet) <= PAYLOAD_AT for packet in packets):
             self._foreign(host.node_id, address, now)
@@ -324,10 +323,10 @@ class Knet:
         sequence, compression, count, channel = read_data(packets[0])
         exiting = sequence == EXIT_SEQUENCE and count == 1  # An exit notice may arrive after its sender's links went down.
         if not exiting:
-            link.refused_at = inf  # its port is open after all
+            link.refused_at = inf  # The peer's port is evidently open.
         if not host.carriers and not exiting:
-            # Only for a host that is out of reach: a link that loses packets would else come up again with the next message, and
-            # take the traffic away from a good one.
+            # Only for an unreachable peer: otherwise a lossy link would come back up with the next message and take the
+            # traffic from a good link.
             if not link.fast_up():
                 return None
             self._up(host, link, now)
@@ -345,7 +344,7 @@ class Knet:
         return message
 
     def _is_for_this_node(self, frame: bytes) -> bool:
-        """Also true of a frame that is too short to name a node: the ring counts those."""
+        """Return whether a frame is addressed to this node or to all. Truncated frames pass, so that the ring counts them."""
         target = frame[TARGET : TARGET + 4]
         return _TO_ALL.startswith(target) or target == self._own_target
 
@@ -376,20 +375,20 @@ class Knet:
                 self._tell_mtu(link)
             host.choose_carriers(self.config.mode)
             self._measure()
-        else:  # To a node without a key, a heartbeat with a digest but no cipher is just too long.
+        else:  # Without a key, an authenticated but unencrypted heartbeat merely looks too long.
             self._keyring.keep([packet], address, now)
 
     def _reconnects(self, host: Host, link: Link, now: float) -> bool:
         return self.config.fast_ping and host.reconnects(link, self.config.eviction, now)
 
     def _answer(self, link: Link, kind: PacketType, packet: bytes, what: str) -> None:
-        """The packet itself goes back, with another type and host."""
+        """Echo a ping or probe with the reply type and this node's id."""
         answer = COMMON.pack(VERSION, kind, self.config.node_id) + packet[COMMON.size :]
         self._put_control(link, what, answer)
 
     def _put_control(self, link: Link, what: str, packet: bytes) -> None:
         packets = self._keyring.current.seal([packet]) if self._keyring.current else [packet]
-        if what:  # Upstream does not count its answers to probes.
+        if what:  # Upstream does not count its probe replies.
             link.count(what, packets)
         self.datagrams.append(Datagrams(link.number, link.address, packets))
 
@@ -399,7 +398,7 @@ class Knet:
         self._put_control(link, "tx_ping", packet)
 
     def handle_timer(self, now: float) -> None:
-        """Send the pings and probes that are due, and notice links that have fallen silent."""
+        """Send the pings and probes that are due, and take down links that have timed out."""
         if now >= self._tick_at:
             late, self._tick_at = now - self._tick_at, now + TICK
             self._copy_ticks = max(self._copy_ticks - 1, 0)
@@ -408,7 +407,7 @@ class Knet:
             for host in self.hosts.values():
                 host.assembly.tick()
                 for link in host.links.values():
-                    if late > TICK and not link.in_doubt:  # This process was stalled, so it sent no ping to be answered.
+                    if late > TICK and not link.in_doubt:  # This process was paused and sent no pings.
                         link.seen_at = min(now, link.seen_at + late)
                     if link.silent(now):
                         self._down(host, link, now)
@@ -422,7 +421,7 @@ class Knet:
         self._measure()
 
     def packet_loss(self, persistent: bool, now: float) -> None:
-        """The ring is losing packets: look for a better link and, if retransmits are lost too, for a smaller path MTU."""
+        """React to loss on the ring: look for a better link and, if the loss is persistent, verify the path MTU."""
         self._survey.loss_seen(now)
         if persistent:
             self._copy_ticks = COPY_TICKS
@@ -452,7 +451,7 @@ class Knet:
         self._put_control(link, "tx_pmtu", head.ljust(plain, b"\0"))
 
     def too_large(self, number: int, address: str, largest: int, now: float) -> None:
-        """The last datagrams to that address were not sent: packets may have ``largest`` bytes (0: unknown)."""
+        """Handle EMSGSIZE for an address. ``largest`` is the reported MTU in bytes, or 0 if unknown."""
         for link in self._links:
             if link.number == number and link.address == address:
                 link.path.refused(largest, now)
@@ -465,9 +464,10 @@ class Knet:
                 link.send_errors += 1
 
     def port_refused(self, number: int, address: str, now: float, *, by_host: bool = True) -> None:
-        """An ICMP error for that address: its link goes down unless a ping is answered soon.
+        """Handle an ICMP error for an address: its link goes down unless a pong arrives soon.
 
-        ``by_host``: the host itself reported a closed port. That is counted, but proves nothing about its daemon.
+        ``by_host`` means that the peer's host itself reported a closed port. That is counted, but proves nothing about its
+        daemon.
         """
         for host in self.hosts.values():
             link = host.links.get(number)
@@ -507,12 +507,12 @@ class Knet:
         )
 
     def _measure(self) -> None:
-        """One fragment size goes to all hosts: the largest that every connected link carries. Also see when a probe is due."""
+        """Recompute the next deadline, and the fragment size: the largest that all connected links can carry."""
         paths = [link.path for link in self._links if link.connected]
         self._payload = min([path.payload for path in paths], default=self._overhead.largest_payload(SMALLEST_PATH))
         self.next_timer = min([self._tick_at, *(path.due for path in paths)])
 
-    # What an operator should know
+    # Logging
 
     def _log(self, event: LogEvent) -> None:
         self.notices.append(event)
@@ -531,7 +531,7 @@ class Knet:
     def _unreadable(self, packet: bytes | None, address: str, now: float) -> None:
         link = next((link for link in self._links if link.address == address), None)
         if link is None or link.connected:
-            return  # Strangers are counted by the transport; a link that works is having its key changed.
+            return  # The transport counts unknown sources, and on a connected link a key change is in progress.
         self._logger.throttled(now, address).warning(
             "crypto_mismatch",
             node=link.host,

@@ -1,4 +1,4 @@
-"""One link to one host: its heartbeat, its latency, its counters.
+"""One link to one peer: its heartbeat state, latency and counters.
 
 Source: docs/protocol/knet.md §3 and §8.2.
 """
@@ -13,7 +13,7 @@ from corosyncd.knet.path_mtu import PathMtu
 from corosyncd.knet.quality import LinkQuality
 
 TOLERANCE: Final = 10
-"""How many times the configured timeout a new link may stay silent; it falls by 1 a second."""
+"""Initial multiplier of a new link's ping timeout (libknet's pong timeout backoff). It decreases by 1 per second."""
 REFUSED: Final = 0.5
 """Seconds after an ICMP error in which an answered ping keeps the link up: a firewall may reject briefly while it reloads."""
 NO_LATENCY: Final = 0xFFFFFFFF
@@ -32,7 +32,7 @@ class Link:
     """The state of one link. Times are seconds."""
 
     def __init__(self, host: int, number: int, address: str, config: LinkConfig, path: PathMtu, now: float) -> None:
-        """A link that is not connected yet; its first ping is due at once."""
+        """Create a disconnected link whose first ping is due immediately."""
         self.host = host
         self.number = number
         self.address = address
@@ -41,17 +41,17 @@ class Link:
         self.quality = LinkQuality()
         self.connected = False
         self.refused_at = inf
-        """When the first ICMP error arrived; infinite if anything has come since."""
+        """When the first ICMP error arrived; infinite if a pong or data has arrived since."""
         self.ping_at = now
         self.lost_at = -inf
         """When the last ping was answered before the link went down."""
         self.port_closed = False
         """Whether the last ICMP error was "port unreachable" from the host itself."""
         self.pongs = 0
-        """Answers since the link was last down."""
+        """Pongs received since the link last went down."""
         self.seen_at = self.pinged_at = 0.0
         self.latency = 0
-        """Mean, in microseconds, like the next two."""
+        """Mean latency in microseconds."""
         self.latency_min = NO_LATENCY
         self.latency_max = 0
         self.samples = 0
@@ -59,7 +59,7 @@ class Link:
         self._tolerance_at = now
         self.up_count = 0
         self.down_count = 1
-        """Upstream counts the start as one."""
+        """Starts at 1, as upstream counts the initial state."""
         self.clear()
 
     def configure(self, config: LinkConfig, now: float) -> None:
@@ -71,19 +71,19 @@ class Link:
         self.config = config
 
     def clear(self) -> None:
-        """Begin to count at zero."""
+        """Reset the traffic counters."""
         self.send_errors = 0
         self._traffic = {f"{way}_{kind}": _Traffic() for way in ("tx", "rx") for kind in KINDS}
 
     @property
     def counters(self) -> dict[str, int]:
-        """``tx_data_packets``, ``rx_ping_bytes`` …, as the statistics name them."""
+        """The traffic counters by statistics key, such as ``tx_data_packets``."""
         packets = {f"{what}_packets": traffic.packets for what, traffic in self._traffic.items()}
         return packets | {f"{what}_bytes": traffic.size for what, traffic in self._traffic.items()}
 
     @property
     def timeout(self) -> float:
-        """How long the link may stay silent now."""
+        """The current ping timeout in seconds, including the backoff and the latency."""
         return self.config.ping_timeout * self._tolerance + 2 * self.latency / 1e6
 
     @property
@@ -92,7 +92,7 @@ class Link:
         return self.connected and (self.refused_at < inf or self.seen_at < self.pinged_at)
 
     def pong(self, sent_at: float, now: float) -> bool:
-        """An answer to a ping of ``sent_at``. Returns whether it brought the link up."""
+        """Record the pong for a ping sent at ``sent_at``; return whether it brought the link up."""
         latency = now - sent_at
         self.seen_at = now
         self.refused_at = inf
@@ -110,14 +110,14 @@ class Link:
         return not self.connected and self.pongs > 0 and self._up()
 
     def silent(self, now: float) -> bool:
-        """Adjust the tolerance, once a second; whether a connected link has said nothing for too long, or its port is closed."""
+        """Decay the timeout backoff; return whether a connected link has timed out, after silence or an ICMP error."""
         if self._tolerance > 1 and now - self._tolerance_at >= 1.0:
             self._tolerance -= 1
             self._tolerance_at = now
         return self.connected and (now - self.refused_at >= REFUSED or now - self.seen_at >= self.timeout)
 
     def down(self, now: float) -> None:
-        """The link carries nothing until pings are answered again."""
+        """Mark the link as disconnected until it receives enough pongs."""
         self.connected = False
         self.lost_at = self.seen_at
         self.pongs = 0

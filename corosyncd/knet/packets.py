@@ -1,4 +1,4 @@
-"""The packets of knet: their headers, how a message becomes fragments, and what a packet's length makes of its path's MTU.
+"""knet packet formats, fragmentation and size calculations for the path MTU.
 
 Source: docs/protocol/knet.md §1 and §4.1.
 """
@@ -14,12 +14,12 @@ from corosyncd.wire_layout import Layout
 VERSION: Final = 1
 LARGEST_MESSAGE: Final = 65536
 HEADER_SIZE: Final = 26
-"""What every formula of a path's MTU counts for the header: a ping's size, though a fragment's own header is shorter."""
+"""The header size that libknet assumes in MTU calculations. It is the size of a ping; a data header is shorter."""
 UDP_HEADER: Final = 8
 LARGEST_PACKET: Final = 65535
-"""An IP packet's."""
+"""Maximum size of an IP packet in bytes."""
 SMALLEST_PATH: Final = 576 - 40 - 28
-"""UDP payload that every path carries: libknet counts the headers of IPv6 and SCTP."""
+"""The UDP payload that every path is assumed to carry. libknet allows for IPv6 and SCTP headers."""
 
 COMMON_LAYOUT: Final = Layout(("version", "B"), ("type", "B"), ("host", "H"))
 DATA_LAYOUT: Final = Layout(
@@ -47,7 +47,7 @@ _COMPRESSION_AT: Final[int] = DATA_LAYOUT.offsets["compression"]
 _FRAGMENTS_AT: Final[int] = DATA_LAYOUT.offsets["fragments"]
 _CHANNEL_AT: Final[int] = DATA_LAYOUT.offsets["channel"]
 NUMBER_AT: Final[int] = DATA_LAYOUT.offsets["fragment"]
-"""Where a fragment has its number; what stands before it is the same in all fragments of a message."""
+"""Offset of the fragment number. The bytes before it are identical in all fragments of a message."""
 PAYLOAD_AT: Final[int] = DATA.size
 _NUMBERED: Final = [bytes((number, 0)) for number in range(256)]
 """The rest of a fragment's header: its number, and channel 0."""
@@ -69,7 +69,7 @@ class PacketType(IntEnum):
 
 
 class Overhead(NamedTuple):
-    """What encryption adds to a packet, in bytes."""
+    """The bytes that encryption adds to a packet."""
 
     salt: int = 0
     digest: int = 0
@@ -77,33 +77,33 @@ class Overhead(NamedTuple):
     """The cipher's block size; 0 without a cipher."""
 
     def largest_payload(self, datagram: int) -> int:
-        """The payload of the largest fragment that a datagram of that many bytes can hold."""
+        """Return the largest fragment payload that fits into ``datagram`` bytes."""
         plain = datagram - self.salt - self.digest
         if self.block:
             plain -= plain % self.block + 1  # The padding has at least one byte.
         return plain - HEADER_SIZE
 
     def datagram(self, plain: int) -> int:
-        """The length of the datagram that a plain packet of that many bytes becomes."""
+        """Return the sealed length of a packet of ``plain`` bytes."""
         if self.block:
             plain += self.block - plain % self.block
         return plain + self.salt + self.digest
 
 
-# Byte by byte: a compiled build makes no objects for that.
+# These read single bytes, which a compiled build does without allocating objects.
 def read_common(packet: bytes) -> tuple[int, int]:
-    """Type and source host, which stand behind the version in every packet."""
+    """Return a packet's type and source node id."""
     return packet[_TYPE_AT], packet[_HOST_AT] << 8 | packet[_HOST_AT + 1]
 
 
 def read_data(packet: bytes) -> tuple[int, int, int, int]:
-    """Sequence, compression, number of fragments and channel of a packet that begins with ``DATA``."""
+    """Return a data packet's sequence number, compression algorithm, fragment count and channel."""
     sequence = packet[_SEQUENCE_AT] << 8 | packet[_SEQUENCE_AT + 1]
     return sequence, packet[_COMPRESSION_AT], packet[_FRAGMENTS_AT], packet[_CHANNEL_AT]
 
 
 def fragments(message: bytes, sequence: int, host: int, *, payload: int, to_all: bool, compression: int = 0) -> list[bytes]:
-    """The packets of a message, all but the last with ``payload`` bytes of it."""
+    """Split a message into data packets of at most ``payload`` message bytes each."""
     size = len(message)
     if size <= payload:
         return [DATA.pack(VERSION, PacketType.DATA, host, sequence, compression, to_all, 1, 0, 0) + message]

@@ -16,17 +16,17 @@ HOLD_DOWN: Final = 30.0
 
 
 class LinkQuality:
-    """The verdict on one link."""
+    """Tracks whether one link is lossy."""
 
     def __init__(self) -> None:
         self.lossy = False
         self.retest_at = 0.0
         self.unanswered = 0
-        """Pings of the last burst."""
+        """Unanswered pings of the last burst."""
         self._streak = 0
 
     def judge(self, others: Sequence[LinkQuality], now: float) -> bool:
-        """Take the result of a burst on all links to a host; returns whether the verdict has changed."""
+        """Evaluate a burst against the peer's other links; return whether ``lossy`` has changed."""
         if self.unanswered:
             self.retest_at = now + HOLD_DOWN
         if self.lossy:

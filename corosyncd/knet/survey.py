@@ -34,7 +34,7 @@ class Survey:
         return [link for links in self._tested for link in links if link.quality.judge([each.quality for each in links], now)]
 
     def next_burst(self, hosts: Collection[Host], now: float) -> list[Link]:
-        """The links that get BURST pings now."""
+        """Return the links on which to send a burst of pings now."""
         candidates = []
         for host in hosts:
             links = [link for link in host.links.values() if link.connected]
