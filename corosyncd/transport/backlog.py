@@ -9,8 +9,10 @@ from typing import Final
 
 RETRY_INTERVAL: Final = 0.002
 STALL_TIMEOUT: Final = 0.1
-"""Seconds after which a refused datagram is dropped, with all of its size or larger: a veth peer or a shaper reports one that
-is too large for it as a full queue. Tokens and pings behind it then pass."""
+"""Seconds after which a refused datagram is dropped, along with all queued ones at least as large.
+
+A veth peer or a shaper reports an oversized datagram as a full queue. Dropping it unblocks the tokens and pings after it.
+"""
 BACKLOG_LIMIT: Final = 4096
 """Datagrams per destination."""
 
@@ -36,7 +38,7 @@ class SendBacklog:
         return max(len(packets) - room, 0)
 
     def retry(self, send: Callable[[Destination, bytes], bool], now: float) -> int:
-        """Offer datagrams to ``send`` until it has refused every destination; returns how many were given up."""
+        """Pass datagrams to ``send`` until every destination is drained or blocked; return how many were dropped."""
         dropped = 0
         turns = deque(self.queues)
         while turns:

@@ -1,7 +1,7 @@
-"""What the transports have in common: socket options and kernel structures of UDP, sends in trains, and the counters.
+"""UDP helpers shared by the transports: socket options, kernel structures, batched I/O and counters.
 
-Equal frames leave in one system call (UDP_SEGMENT) and arrive in one (UDP_GRO).
-Source: udp(7), ip(7), docs/protocol/totem.md §5.2.
+A *train* is a batch of equal-sized datagrams, sent (UDP_SEGMENT) or received (UDP_GRO) in one system call. Source: udp(7),
+ip(7), docs/protocol/totem.md §5.2.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ SOL_UDP: Final = 17
 UDP_SEGMENT: Final = 103
 UDP_GRO: Final = 104
 TRUNCATED: Final = int(socket.MSG_TRUNC)
-"""As a plain number: the enumeration's own operators are Python code, which each datagram would run."""
+"""A plain int, because IntFlag operators would run Python code for every datagram."""
 IP_RECVERR: Final = 11
 IP_FREEBIND: Final = 15
 IPV6_FREEBIND: Final = 78
@@ -28,21 +28,21 @@ IPV6_RECVERR: Final = 25
 SOCKET_PRIORITY: Final = 6
 LARGEST_DATAGRAM: Final = 65_536
 ETHERNET_SEGMENT: Final = 1472
-"""Bytes of a datagram that fit an Ethernet packet behind the headers of IPv4 ..."""
+"""The largest UDP payload in an Ethernet packet with IPv4."""
 ETHERNET_SEGMENT_IPV6: Final = 1452
-"""... and of IPv6."""
+"""The largest UDP payload in an Ethernet packet with IPv6."""
 LARGEST_TRAIN: Final = 64_000
 """Bytes in one UDP_SEGMENT send; the kernel's own limit is a little under 64 KiB."""
 TRAIN_SEGMENTS: Final = 60
 """Segments in one UDP_SEGMENT send (the kernel takes 64)."""
 RECEIVE_BATCH: Final = 64
-"""Datagrams or trains read before the ring gets its turn."""
+"""Maximum number of datagrams or trains read before the ring processes them."""
 ERROR_BATCH: Final = 64
 """Entries of one socket's error queue read at a time."""
 
 TOKEN_TYPE: Final[int] = FrameType.ORF_TOKEN.value
 TYPE_OFFSET: Final[int] = HEADER.offsets["type"]
-"""Where a frame of the ring has its type."""
+"""Offset of the type byte in a Totem frame."""
 
 SEGMENT_SIZE: Final = struct.Struct("=H")
 GRO_SIZE: Final = struct.Struct("=i")
@@ -50,58 +50,57 @@ _EXTENDED_ERROR: Final = struct.Struct("=IBBBBII")
 """struct sock_extended_err: errno, origin, ICMP type and code, padding, info, data; the offender's address follows."""
 _LOCAL_ORIGIN: Final = 1
 _PORT_UNREACHABLE: Final = frozenset({(2, 3, 3), (3, 1, 4)})
-"""(origin, type, code): from ICMP, and from ICMPv6."""
+"""(origin, type, code) of "port unreachable" in ICMP and ICMPv6."""
 _OFFENDER: dict[int, tuple[int, int]] = {socket.AF_INET: (4, 8), socket.AF_INET6: (8, 24)}
-"""Where the address begins and ends in the socket address of who sent the error."""
+"""Start and end offsets of the IP address in the offender's sockaddr, by address family."""
 OFFLOAD_SUSPENSION: Final = 10.0
-"""Seconds."""
+"""Seconds for which segmentation offload is suspended after persistent loss."""
 NO_SEGMENTATION: Final = frozenset({errno.EINVAL, errno.EMSGSIZE, errno.EIO, errno.EOPNOTSUPP, errno.ENOPROTOOPT})
 
 
 class BindError(Exception):
-    """The node's own address or port cannot be had; the text is one line that names it."""
+    """The local address or port cannot be bound. The one-line message names it."""
 
 
 class SendError(NamedTuple):
-    """Why a datagram of this host has not arrived."""
+    """An entry of a socket's error queue."""
 
     target: str
-    """The address that it was sent to; empty where the kernel does not know."""
+    """The datagram's destination address; empty if the kernel does not report it."""
     offender: bytes
-    """The address of the host that says so, packed."""
+    """The packed address of the host that reported the error."""
     port_closed: bool
     number: int
     """The errno."""
     local: bool
-    """Whether this host's own kernel says so."""
+    """Whether the error originated in the local kernel."""
     information: int
-    """With EMSGSIZE: the path's MTU."""
+    """The path MTU, if the error is EMSGSIZE."""
 
 
 class Counters:
-    """What the transport saw since the start, or since ``clear``; the names are those of the keys ``stats.net.*``."""
+    """Transport counters since startup or the last ``clear``, named after the ``stats.net.*`` keys."""
 
     def __init__(self) -> None:
-        """All zero."""
         self.clear()
 
     def clear(self) -> None:
-        """Begin at zero."""
+        """Reset the counters."""
         self.foreign_source = 0
         """Datagrams from addresses that the node list does not name (block_unlisted_ips)."""
         self.foreign_address = ""
-        """The last of them."""
+        """The source address of the last such datagram."""
         self.truncated = 0
         self.send_refused = 0
         """Sends that the peer's host answered with "port unreachable"."""
         self.send_unreachable = 0
-        """Sends that this host could not carry out."""
+        """Sends that failed locally."""
         self.unreachable_reason = ""
-        """Why the last of them failed, in the kernel's words."""
+        """The error message of the last such failure."""
         self.multicast_failures = 0
         """Consecutive multicasts that could not be sent, with the udp transport."""
         self.send_full = 0
-        """Datagrams not sent because the socket's buffer was full: the ring asks for them again."""
+        """Datagrams dropped because the send buffer was full. The ring retransmits them."""
 
 
 class SegmentOffload:
@@ -113,18 +112,18 @@ class SegmentOffload:
         self._suspended_until = 0.0
 
     def suspend(self) -> None:
-        """Retransmits are being lost: send single datagrams for a while."""
+        """Send single datagrams for a while, because retransmits are being lost."""
         self._suspended_until = monotonic() + OFFLOAD_SUSPENSION
 
     def trains(self, frames: list[bytes], largest_segment: int) -> list[tuple[int, list[bytes]]]:
-        """As the function ``trains``, but only single datagrams while offload is off."""
+        """Group frames into trains, or into single datagrams while offload is disabled or suspended."""
         if self._suspended_until and monotonic() >= self._suspended_until:
             self._suspended_until = 0.0
         return trains(frames, largest_segment if self.enabled and not self._suspended_until else 0)
 
 
 def trains(frames: list[bytes], largest_segment: int) -> list[tuple[int, list[bytes]]]:
-    """Cut frames into sends: (segment size, frames), where all but the last frame have that size; 0 means a single datagram."""
+    """Group frames into (segment size, frames) sends. Only the last frame may be shorter; size 0 means one datagram."""
     result: list[tuple[int, list[bytes]]] = []
     start = 0
     count = len(frames)
@@ -143,16 +142,16 @@ def trains(frames: list[bytes], largest_segment: int) -> list[tuple[int, list[by
 
 
 def ends_with_token(train: bytes, segment: int) -> bool:
-    """Whether the last frame of a train is a token. Nearly always nothing follows it; the event loop announces what does."""
+    """Return whether a train ends with a token. Reading can stop there: more data is rare, and wakes the event loop."""
     last = (len(train) - 1) // segment * segment if segment else 0
     return last + TYPE_OFFSET < len(train) and train[last + TYPE_OFFSET] == TOKEN_TYPE
 
 
 class Receiver:
-    """Reads a socket. Datagrams of one size come as a train, where the kernel can do it; else they come one by one."""
+    """Reads a socket, receiving equal-sized datagrams as trains if the kernel supports UDP_GRO."""
 
     def __init__(self, sock: socket.socket, counters: Counters) -> None:
-        """``sock`` does not block, and stays the caller's to close."""
+        """``sock`` must be non-blocking. The caller remains responsible for closing it."""
         self.socket = sock
         self._counters = counters
         self._poll = select.poll()
@@ -161,11 +160,11 @@ class Receiver:
             sock.setsockopt(SOL_UDP, UDP_GRO, 1)
 
     def read(self, turn: int) -> tuple[bytes, int, str] | None:
-        """The next train, its segment size (0: one datagram) and its source address; None when nothing waits.
+        """Return the next train, its segment size (0 for one datagram) and its source address, or None if none is queued.
 
-        ``turn`` counts the reads of one wake-up from 0. The address is empty where a read has brought nothing of use.
+        ``turn`` counts the reads since the wake-up, from 0. The address is empty after a failed or truncated read.
         """
-        # Most wake-ups bring one or two trains, and asking costs less than the exception of a read that fails.
+        # Most wake-ups yield one or two trains, and polling is cheaper than raising BlockingIOError.
         if 0 < turn <= 2 and not self._poll.poll(0):
             return None
         try:
@@ -173,7 +172,7 @@ class Receiver:
         except BlockingIOError:
             return None
         except OSError:
-            return b"", 0, ""  # An error of an earlier send, which the error queue explains.
+            return b"", 0, ""  # An earlier send failed; the error queue has the details.
         if flags & TRUNCATED:
             self._counters.truncated += 1
             return b"", 0, ""
@@ -185,7 +184,7 @@ class Receiver:
 
 
 def send_errors(sock: socket.socket) -> list[SendError]:
-    """Take what waits in a socket's error queue, at most ERROR_BATCH."""
+    """Read up to ERROR_BATCH entries from a socket's error queue."""
     errors: list[SendError] = []
     begin, end = _OFFENDER[sock.family]
     for _ in range(ERROR_BATCH):
@@ -204,12 +203,12 @@ def send_errors(sock: socket.socket) -> list[SendError]:
 
 
 def without_scope(address: str) -> str:
-    """A numeric address without the interface that a link-local one names: ``fe80::1`` for ``fe80::1%eth0``."""
+    """Strip the scope from a link-local address: ``fe80::1%eth0`` becomes ``fe80::1``."""
     return address.partition("%")[0]
 
 
 def socket_address(address: str, port: int) -> tuple[str, int] | tuple[str, int, int, int]:
-    """What bind and connect take. Raises OSError for an interface that this host does not have (any more)."""
+    """Return the address tuple for bind and connect. Raises OSError if the scope's interface does not exist."""
     if "%" not in address:
         return address, port
     host, _, interface = address.partition("%")
@@ -217,7 +216,7 @@ def socket_address(address: str, port: int) -> tuple[str, int] | tuple[str, int,
 
 
 def bind(sock: socket.socket, address: str, port: int) -> None:
-    """Bind to an address of this host, or to one that it gets later: then the socket works from that moment. Raises OSError."""
+    """Bind to an address, even one that is not configured on this host yet. Raises OSError."""
     level, option = (socket.IPPROTO_IPV6, IPV6_FREEBIND) if sock.family == socket.AF_INET6 else (socket.IPPROTO_IP, IP_FREEBIND)
     sock.setsockopt(level, option, 1)
     sock.bind(socket_address(address, port))

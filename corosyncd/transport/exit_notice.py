@@ -1,8 +1,8 @@
-"""The file in which a daemon prepares the announcement of its own death, for whichever process outlives it.
+"""The file in which a daemon stores its exit notice, for a surviving process to send if the daemon dies.
 
-The datagrams are stored sealed, so the sender needs no key. Every process of the daemon inherits the file's lock, so
-acquiring it proves that all of them have exited. The lock is on a read-only descriptor: whoever can write the file chooses what
-root sends, and to whom. See docs/reference/failover.md.
+The datagrams are stored sealed, so the sender needs no key. Every process of the daemon inherits the file's lock, so acquiring
+it proves that all of them have exited. The lock is on a read-only descriptor, because write access would let a process choose
+what root sends, and where. See docs/reference/failover.md.
 """
 
 from __future__ import annotations
@@ -80,7 +80,7 @@ def announce(path: str) -> bool:
 
 
 def _send(descriptor: int) -> None:
-    """Best effort: where a notice is lost, the token timeout detects the failure."""
+    """Send the stored notice on a best-effort basis. If it is lost, the token timeout detects the failure."""
     if not os.fstat(descriptor).st_nlink:
         return  # The daemon has been restarted already.
     routes = _read(descriptor)

@@ -1,7 +1,7 @@
-"""The knet transport: the sockets under the links of ``corosyncd.knet``, one for each link of this node.
+"""The knet transport: one UDP socket per link, driving ``corosyncd.knet``.
 
-Fragments of equal size leave in one system call a peer (UDP_SEGMENT) and arrive in one (UDP_GRO). Packets may not be cut on their
-way; the kernel's error queue tells what it refused and why. Source: docs/protocol/knet.md §7.
+Equal-sized fragments are sent (UDP_SEGMENT) and received (UDP_GRO) in one system call per peer. IP fragmentation is disabled,
+and rejected packets are reported through the socket's error queue. Source: docs/protocol/knet.md §7.
 """
 
 from __future__ import annotations
@@ -43,12 +43,12 @@ from corosyncd.transport.datagrams import (
 from corosyncd.transport.exit_notice import Route
 
 SOCKET_BUFFER: Final = 8 << 20
-"""Bytes asked for in both directions, as upstream does."""
+"""Requested send and receive buffer size in bytes, as in upstream."""
 LOW_DELAY: Final = 0x10
 IP_MTU_DISCOVER: Final = 10
 IPV6_MTU_DISCOVER: Final = 23
 PROBE: Final = 3
-"""Never cut packets, and do not go by the path MTU that the kernel remembers."""
+"""IP_PMTUDISC_PROBE: never fragment, and ignore the kernel's cached path MTU."""
 SO_SNDBUFFORCE: Final = 32
 SO_RCVBUFFORCE: Final = 33
 UNREACHABLE: Final = frozenset({errno.ENETUNREACH, errno.EHOSTUNREACH, errno.EHOSTDOWN, errno.ENETDOWN, errno.ENONET})
@@ -60,7 +60,7 @@ FAILED: Final = 2
 
 
 class KnetTransport:
-    """Links of one node: what a ring sends and receives, over encrypted and redundant paths."""
+    """Carries Totem frames over redundant and optionally encrypted knet links."""
 
     group = ""
 
@@ -72,9 +72,9 @@ class KnetTransport:
         ports: Mapping[int, int],
         clock: Callable[[], float],
     ) -> None:
-        """``addresses`` and ``ports`` are this node's, by link number; ``clock`` gives the seconds that timers go by.
+        """Bind this node's ``addresses`` and ``ports``, given by link number. Raises BindError.
 
-        Raises BindError.
+        ``clock`` returns the time in seconds for all timers.
         """
         self.counters = Counters()
         self.offload = SegmentOffload()
@@ -88,7 +88,7 @@ class KnetTransport:
         self._links: dict[int, int] = {}
         """Link number by descriptor."""
         self._receivers: dict[int, Receiver] = {}
-        """By descriptor."""
+        """Receiver by descriptor."""
         self._readable = select.epoll()
         self._errors = select.epoll()
         try:
@@ -98,7 +98,7 @@ class KnetTransport:
             self.close()
             raise
         self._known: dict[int, Mapping[int, str]] = dict(config.hosts)
-        """Links of every node that a configuration has named."""
+        """The link addresses of every node in the current or an earlier configuration."""
         self._held: set[int] = set()
         """Nodes that ``configure`` has added and the ring does not know yet."""
         self._list(config)
@@ -123,7 +123,7 @@ class KnetTransport:
         else:
             level, options = socket.IPPROTO_IP, ((IP_MTU_DISCOVER, PROBE), (IP_RECVERR, 1), (socket.IP_TOS, LOW_DELAY))
         for option, value in options:
-            with suppress(OSError):  # An old kernel lacks some of them, and goes without.
+            with suppress(OSError):  # Older kernels lack some of these options.
                 sock.setsockopt(level, option, value)
         try:
             bind(sock, address, self._ports[link])
@@ -132,24 +132,23 @@ class KnetTransport:
         self._links[sock.fileno()] = link
         self._receivers[sock.fileno()] = Receiver(sock, self.counters)
         self._readable.register(sock, select.EPOLLIN)
-        self._errors.register(sock, 0)  # Only errors, which are always reported.
+        self._errors.register(sock, 0)  # Mask 0: epoll always reports errors.
 
     def _list(self, config: KnetConfig) -> None:
         listed = {without_scope(address): address for links in config.hosts.values() for address in links.values()}
         self._listed = listed
-        """Addresses of the other nodes as the kernel names them, and as the configuration does."""
+        """Maps each peer address as the kernel reports it (without scope) to its configured form."""
         self._block_unlisted = config.block_unlisted
         self.node_ids = frozenset({config.node_id, *config.hosts})
-        """The nodes of the node list, this one among them."""
+        """The ids in the node list, including this node's."""
 
     def configure(self, config: KnetConfig, addresses: Mapping[int, str], ports: Mapping[int, int]) -> None:
-        """Another configuration: links of this node are added and removed. Nodes that it lacks stay until ``set_members``.
+        """Apply a new configuration, opening and closing local links. Raises BindError, leaving the old one in effect.
 
-        Links to new nodes come up, but their frames are dropped until ``set_members``.
-        Raises BindError; then the old one is in force.
+        Until ``set_members`` is called, removed nodes keep their links and frames from added nodes are dropped.
         """
         added = addresses.keys() - self._sockets.keys()
-        self._ports |= {link: ports[link] for link in added}  # A link keeps its port: the other nodes' sockets are bound to it.
+        self._ports |= {link: ports[link] for link in added}  # Existing links keep their ports, which peers rely on.
         try:
             for link in added:
                 self._open(link, addresses[link])
@@ -169,12 +168,12 @@ class KnetTransport:
             set_traffic_class(sock, dscp << 2 or (LOW_DELAY if sock.family == socket.AF_INET else 0))
 
     def set_members(self, members: Mapping[int, str]) -> None:
-        """Have links to these nodes alone, as far as a configuration has named them."""
+        """Keep links only to those ``members`` whose addresses are known from a configuration."""
         self._held.clear()
         self._use(self.knet.config, members)
 
     def _use(self, config: KnetConfig, nodes: Iterable[int]) -> None:
-        """Go by these settings, on the links that they have."""
+        """Configure knet for ``nodes``, using only the link numbers in ``config``."""
         hosts = {
             node: {link: address for link, address in self._known[node].items() if link in config.links}
             for node in nodes
@@ -196,7 +195,7 @@ class KnetTransport:
 
     @property
     def next_timer(self) -> float:
-        """When ``handle_timer`` wants to be called."""
+        """When ``handle_timer`` is next due."""
         return min(self.knet.next_timer, self._backlog.next_timer)
 
     def handle_timer(self, now: float) -> None:
@@ -213,21 +212,21 @@ class KnetTransport:
             self.offload.suspend()
 
     def clear(self) -> None:
-        """Begin to count at zero."""
+        """Reset the counters."""
         self.counters.clear()
         self.knet.clear()
 
     def notices(self) -> list[LogEvent]:
-        """What happened to links since the last call."""
+        """Return the log events since the last call."""
         notices, self.knet.notices = self.knet.notices, []
         return notices
 
     def fileno(self) -> int:
-        """A descriptor that is readable while datagrams wait."""
+        """Return a descriptor that is readable while datagrams are queued."""
         return self._readable.fileno()
 
     def errors_fileno(self) -> int:
-        """A descriptor that is readable while ``refusals`` has something to tell."""
+        """Return a descriptor that is readable while an error queue has entries."""
         return self._errors.fileno()
 
     def refusals(self) -> list[tuple[int, int]]:
@@ -238,7 +237,7 @@ class KnetTransport:
         return [(host, host) for host in hosts if host not in self._held]
 
     def _read_errors(self, link: int) -> int:
-        """Tell the links what the kernel refused; returns the MTU that it named last, 0 for none."""
+        """Pass a socket's queued errors to knet; return the last reported MTU, or 0."""
         sock = self._sockets[link]
         largest = 0
         for error in send_errors(sock):
@@ -257,10 +256,10 @@ class KnetTransport:
         return largest
 
     def receive(self) -> list[tuple[bytes, int, int]]:
-        """Read what waits, at most RECEIVE_BATCH datagrams or trains a link: (frame, 0, node that sent it)."""
+        """Read up to RECEIVE_BATCH datagrams or trains per link; return (frame, 0, sender's node id) tuples."""
         received: list[tuple[bytes, int, int]] = []
         now = self._clock()
-        if len(self._receivers) == 1:  # No need to ask which one has something.
+        if len(self._receivers) == 1:  # A single socket needs no polling.
             for receiver in self._receivers.values():
                 self._read(receiver, received, now)
         else:
@@ -291,8 +290,8 @@ class KnetTransport:
                 break
 
     def send(self, frames: list[bytes], target: int = 0, token: bytes | None = None) -> None:
-        """Send frames to every peer, and behind them a token to one."""
-        # Large frames leave one by one: the peers open one while the next is sealed, and each stays in the processor's cache.
+        """Send ``frames`` to every peer, then ``token`` to ``target``."""
+        # Send large frames one at a time: peers decrypt one while the next is encrypted, and each stays in the CPU cache.
         first = 0
         while first < len(frames) - 1 and len(frames[first]) > LARGEST_TRAIN // 2:
             self.knet.send([frames[first]])
@@ -302,7 +301,7 @@ class KnetTransport:
         self._flush()
 
     def exit_routes(self, frame: bytes) -> list[Route]:
-        """How another process can send this frame to every peer, on every link."""
+        """Return what another process needs to send ``frame`` to every peer on every link."""
         hosts = self.knet.config.hosts.values()
         return [
             Route(
@@ -350,7 +349,7 @@ class KnetTransport:
                     self.offload.suspend()  # A shaper may drop the tail of a train without reporting it.
                     break
             if refused:
-                # Not for the interface's MTU: the kernel makes no trains of this size, so never try it again.
+                # The single datagrams were accepted, so only segmentation fails at this size. Do not try it again.
                 self._largest_segment = min(self._largest_segment, segment - 1)
 
     def _send_again(self, destination: Destination, packet: bytes) -> bool:
@@ -366,9 +365,9 @@ class KnetTransport:
         return self._send_one(self._sockets[link], packet, target, destination) != FULL
 
     def _send_one(self, sock: socket.socket, packet: bytes, target: tuple[str | int, ...], destination: Destination) -> int:
-        """Send a datagram alone; returns SENT, FULL or FAILED."""
+        """Send a single datagram; return SENT, FULL or FAILED."""
         link, address = destination
-        for _ in range(2):  # The first error may belong to an earlier datagram; then this one was not sent yet.
+        for _ in range(2):  # The first error may be left over from an earlier datagram, so retry once.
             try:
                 sock.sendto(packet, target)
                 return SENT

@@ -1,7 +1,7 @@
-"""The udp transport: what is for all nodes goes to a multicast group, or is a broadcast; the rest is sent as with udpu.
+"""The udp transport: frames for all nodes use IP multicast or broadcast, and the rest is sent as with udpu.
 
-The two sockets for that belong to the interface that has the node's address. A membership of a group ends with its interface, so
-that the sockets are made anew where another interface has the address. Source: docs/protocol/totem.md §5.1.
+The two multicast sockets are tied to the interface that has the node's address. Group membership ends with its interface, so
+they are reopened if the address moves. Source: docs/protocol/totem.md §5.1.
 """
 
 from __future__ import annotations
@@ -24,26 +24,26 @@ from corosyncd.transport.datagrams import (
 from corosyncd.transport.udpu import UdpuTransport
 
 SOCKET_BUFFER: Final = 1 << 20
-"""Bytes asked for in both directions, as upstream does (16 frames of 64 KiB)."""
+"""Requested send and receive buffer size in bytes, as in upstream (16 frames of 64 KiB)."""
 BATCHES: Final = 16
-"""Reads of RECEIVE_BATCH datagrams from the group before a token gets its turn."""
+"""Maximum number of batches read from the multicast socket before a token is processed."""
 _IP_REQUEST: Final = struct.Struct("=4s4si")
-"""struct ip_mreqn: the group, the own address, the interface."""
+"""struct ip_mreqn: group address, local address, interface index."""
 _IPV6_REQUEST: Final = struct.Struct("=16si")
-"""struct ipv6_mreq: the group, the interface."""
+"""struct ipv6_mreq: group address, interface index."""
 
 
 class MulticastConfig(NamedTuple):
-    """Where multicasts go: ``address`` is a group's, or BROADCAST."""
+    """Multicast settings. ``address`` is a group address or BROADCAST."""
 
     address: str
     ttl: int = 1
     interface_check: float = 1.0
-    """Seconds between two looks at the interface that has the own address (totem.downcheck)."""
+    """Seconds between checks of the interface that has the local address (totem.downcheck)."""
 
 
 class UdpTransport(UdpuTransport):
-    """The sockets of udpu, and two for the group."""
+    """The udpu transport plus a receiving and a sending multicast socket."""
 
     def __init__(
         self,
@@ -55,10 +55,10 @@ class UdpTransport(UdpuTransport):
         *,
         block_unlisted: bool = True,
     ) -> None:
-        """Opens and binds the sockets; everything is sent from the port below ``port``. Raises BindError."""
+        """Open and bind the sockets. All datagrams are sent from ``port - 1``. Raises BindError."""
         self._readable = select.epoll()
         self._group: tuple[Receiver, socket.socket] | None = None
-        """What hears the group, and what is connected to it; None before an interface has had the own address."""
+        """The multicast receiver and sending socket; None until an interface has the local address."""
         super().__init__(node_id, members, port, block_unlisted=block_unlisted, source_port=port - 1)
         self.config = config
         self.group = config.address
@@ -73,7 +73,7 @@ class UdpTransport(UdpuTransport):
             raise
 
     def set_dscp(self, dscp: int) -> None:
-        """Mark multicasts as well."""
+        """Mark outgoing packets, including multicasts, with this code point."""
         super().set_dscp(dscp)
         if self._group is not None:
             set_traffic_class(self._group[1], self._traffic_class)
@@ -104,7 +104,7 @@ class UdpTransport(UdpuTransport):
         return Receiver(receiver, self.counters), sender
 
     def _join(self, receiver: socket.socket, sender: socket.socket) -> None:
-        """Hear the group on the own interface, and send to it from there."""
+        """Join the group on the local interface, and select that interface for sending."""
         group = socket.inet_pton(receiver.family, self.config.address)
         if receiver.family == socket.AF_INET6:
             receiver.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_JOIN_GROUP, _IPV6_REQUEST.pack(group, self._interface))
@@ -122,11 +122,11 @@ class UdpTransport(UdpuTransport):
         return (host, port, 0, self._interface) if ":" in host else (host, port)
 
     def fileno(self) -> int:
-        """A descriptor that is readable while datagrams wait."""
+        """Return a descriptor that is readable while datagrams are queued."""
         return self._readable.fileno()
 
     def handle_timer(self, now: float) -> None:
-        """Make the group's sockets anew if another interface has the own address now, or has it again."""
+        """Reopen the multicast sockets if the local address has moved to another interface or has reappeared."""
         self.next_timer = now + self.config.interface_check
         before, self._interface = self._interface, interface_of(self._own)
         if self._interface in (before, 0):
@@ -134,26 +134,26 @@ class UdpTransport(UdpuTransport):
         try:
             fresh = self._open_group()
         except BindError:
-            self._interface = 0  # It went again: the next look finds out.
+            self._interface = 0  # The address has gone again; retry at the next check.
             return
         self._close_group()
         self._group = fresh
 
     def receive(self) -> list[tuple[bytes, int, int]]:
-        """Read what waits, as UdpuTransport does. A token comes last: what was sent before it waits at another socket."""
+        """Read both sockets. Unicasts are returned last, so that a token follows the multicasts sent before it."""
         tokens = super().receive()
         if self._group is None:
             return tokens
         received: list[tuple[bytes, int, int]] = []
         for _ in range(BATCHES):
             batch = self.receive_from(self._group[0])
-            received += [each for each in batch if each[2] != self._node_id]  # A broadcast comes back.
+            received += [each for each in batch if each[2] != self._node_id]  # Broadcasts are looped back.
             if len(batch) < RECEIVE_BATCH:
                 break
         return received + tokens
 
     def send(self, frames: list[bytes], target: int = 0, token: bytes | None = None) -> None:
-        """Send frames to all nodes, and behind them a token to one."""
+        """Multicast ``frames``, then send ``token`` to ``target``."""
         unsent = self.counters.send_unreachable
         if frames and self._group is not None:
             self._send(self._group[1], self.offload.trains(frames, self._largest_segment))

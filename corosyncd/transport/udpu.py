@@ -1,8 +1,8 @@
-"""The udpu transport: every "multicast" is one unicast copy to each configured node, over plain UDP.
+"""The udpu transport: plain UDP, with each multicast sent as one unicast per configured node.
 
-One socket receives everything; one connected socket a peer sends, so that data and token keep their order and the kernel's error
-queue tells when a peer's port is closed, and who says so. Trains of equal frames leave in one system call (UDP_SEGMENT) and
-arrive in one (UDP_GRO) where the kernel has them; on the wire they are ordinary datagrams. Source: docs/protocol/totem.md §5.2.
+One socket receives everything. Each peer has a connected sending socket, which keeps data and token in order and reports a
+closed port through its error queue. Trains of equal-sized frames use UDP_SEGMENT and UDP_GRO if the kernel supports them; on
+the wire they are ordinary datagrams. Source: docs/protocol/totem.md §5.2.
 """
 
 from __future__ import annotations
@@ -41,17 +41,17 @@ from corosyncd.transport.datagrams import (
 from corosyncd.transport.exit_notice import Route
 
 SOCKET_BUFFER: Final = 2_179_072
-"""Bytes asked for in both directions, as upstream does (16 frames of its largest size)."""
+"""Requested send and receive buffer size in bytes, as in upstream (16 frames of its largest size)."""
 _REFUSED: Final = frozenset({errno.ECONNREFUSED})
 
 
 class UdpuTransport:
-    """Sockets of one node. ``members`` maps node ids to addresses, this node's own among them."""
+    """The udpu sockets of one node. ``members`` maps node ids to addresses and includes this node."""
 
     def __init__(
         self, node_id: int, members: Mapping[int, str], port: int, *, block_unlisted: bool = True, source_port: int = 0
     ) -> None:
-        """Opens and binds the sockets; 0 leaves the source ports to the kernel. Raises BindError."""
+        """Open and bind the sockets. With ``source_port`` 0, the kernel picks the source ports. Raises BindError."""
         self.counters = Counters()
         self.offload = SegmentOffload()
         self._node_id = node_id
@@ -69,7 +69,7 @@ class UdpuTransport:
         self._by_descriptor: dict[int, int] = {}
         self._errors = select.epoll()
         self._unconnected: dict[socket.socket, str] = {}
-        """Peers that no route leads to yet: tried again with every send."""
+        """Sockets whose peers have no route yet. Connecting is retried on every send."""
         try:
             self.set_members(members)
         except BindError:
@@ -77,9 +77,9 @@ class UdpuTransport:
             raise
 
     def set_members(self, members: Mapping[int, str]) -> None:
-        """Another node list: sockets for who is new, none for who is gone; whoever stays keeps its address and its socket.
+        """Apply a new node list, opening and closing peer sockets. Existing peers keep their addresses and sockets.
 
-        Raises BindError where there is no socket to be had; then the old list is in force.
+        Raises BindError if a socket cannot be opened, leaving the old list in effect.
         """
         fresh: dict[int, socket.socket] = {}
         try:
@@ -110,11 +110,11 @@ class UdpuTransport:
             set_traffic_class(sock, self._traffic_class)
 
     def _list(self, members: Mapping[int, str]) -> None:
-        """Whom datagrams may come from, and whose host an address is; 0 for one that several nodes share."""
+        """Index the nodes by source address. An address that several nodes share maps to 0."""
         packed = {peer: socket.inet_pton(self._family, without_scope(address)) for peer, address in members.items()}
         self._owners = {address: peer for peer, address in packed.items()}
         self.node_ids = frozenset(members)
-        """The nodes of the node list, this one among them."""
+        """The ids in the node list, including this node's."""
         self._peer_addresses = [address for peer, address in members.items() if peer != self._node_id]
         nodes = Counter(packed.values())
         self._sources = {
@@ -122,7 +122,7 @@ class UdpuTransport:
         }
 
     def _open(self, port: int, *, shared: bool = False) -> socket.socket:
-        """A socket on the own address; ``shared``: sockets to other peers may have the same port."""
+        """Open a socket bound to the local address. With ``shared``, other sockets may bind the same port."""
         try:
             sock = socket.socket(self._family, socket.SOCK_DGRAM | socket.SOCK_CLOEXEC | socket.SOCK_NONBLOCK)
         except OSError as error:
@@ -143,7 +143,7 @@ class UdpuTransport:
             (socket.IPPROTO_IPV6, IPV6_RECVERR) if self._family == socket.AF_INET6 else (socket.IPPROTO_IP, IP_RECVERR)
         )
         sock.setsockopt(level, option, 1)
-        self._errors.register(sock, 0)  # only errors, which are always reported
+        self._errors.register(sock, 0)  # Mask 0: epoll always reports errors.
         self._by_descriptor[sock.fileno()] = peer
 
     def _connect(self) -> None:
@@ -151,7 +151,7 @@ class UdpuTransport:
             try:
                 sock.connect(socket_address(address, self.port))
             except OSError:
-                continue  # the send that follows fails, and is counted
+                continue  # The next send fails and is counted.
             del self._unconnected[sock]
 
     def fileno(self) -> int:
@@ -159,15 +159,15 @@ class UdpuTransport:
         return self._receiver.socket.fileno()
 
     def errors_fileno(self) -> int:
-        """A descriptor that is readable while ``refusals`` has something to tell."""
+        """Return a descriptor that is readable while an error queue has entries."""
         return self._errors.fileno()
 
     group = ""
     next_timer = math.inf
-    """Plain datagrams have no timers, and nothing to tell but by the counters."""
+    """This transport has no timers."""
 
     def handle_timer(self, now: float) -> None:
-        """Never due."""
+        """Do nothing: this transport has no timers."""
 
     def packet_loss(self, persistent: bool, now: float) -> None:
         """React to a ``PacketLoss`` of the ring."""
@@ -175,7 +175,7 @@ class UdpuTransport:
             self.offload.suspend()
 
     def clear(self) -> None:
-        """Begin to count at zero."""
+        """Reset the counters."""
         self.counters.clear()
 
     def notices(self) -> list[LogEvent]:
@@ -203,14 +203,14 @@ class UdpuTransport:
             sock.close()
 
     def receive(self) -> list[tuple[bytes, int, int]]:
-        """Read what waits, at most RECEIVE_BATCH: (bytes, segment size, sender's node id by its address).
+        """Read up to RECEIVE_BATCH trains; return (data, segment size, sender's node id) tuples.
 
-        The size is 0 for a single datagram, the node id 0 where the address says nothing.
+        The size is 0 for a single datagram. The node id is 0 if the source address does not identify a node.
         """
         return self.receive_from(self._receiver)
 
     def receive_from(self, receiver: Receiver) -> list[tuple[bytes, int, int]]:
-        """The same from another socket that hears the nodes."""
+        """Read a batch from ``receiver``, in the format of ``receive``."""
         received: list[tuple[bytes, int, int]] = []
         for turn in range(RECEIVE_BATCH):
             read = receiver.read(turn)
@@ -230,10 +230,10 @@ class UdpuTransport:
         return received
 
     def send(self, frames: list[bytes], target: int = 0, token: bytes | None = None) -> None:
-        """Send frames to every peer, and behind them a token to one.
+        """Send ``frames`` to every peer, then ``token`` to ``target``.
 
-        The token joins the last train to its target (a train's last segment may be shorter). A target that is not configured gets
-        nothing: the token's loss is found by its timer.
+        The token is appended to the target's last train, whose final segment may be shorter. A token for an unconfigured
+        target is dropped, which the token timeout detects.
         """
         if self._unconnected:
             self._connect()
@@ -251,7 +251,7 @@ class UdpuTransport:
                 self._send(sock, plan)
 
     def exit_routes(self, frame: bytes) -> list[Route]:
-        """How another process can send this frame to every peer."""
+        """Return what another process needs to send ``frame`` to every peer."""
         return [Route([frame], self._own, self.port, self._peer_addresses)]
 
     def _send(self, sock: socket.socket, plan: list[tuple[int, list[bytes]]]) -> None:
@@ -280,12 +280,12 @@ class UdpuTransport:
                     sock.send(frame)
                 except OSError as second:
                     if self._again(second) and second.errno not in _REFUSED:
-                        # No route, no interface, a firewall, an own address that went away: the ring finds out by its timers.
+                        # A missing route, interface or local address, or a firewall. The ring's timeouts handle it.
                         self.counters.send_unreachable += 1
                         self.counters.unreachable_reason = str(second.strerror)
 
     def _again(self, error: OSError) -> bool:
-        """Whether to send again: the error may belong to an earlier datagram, and this one was not sent yet."""
+        """Count a send error; return whether to retry, since the error may be left over from an earlier datagram."""
         if error.errno == errno.EAGAIN or error.errno == errno.ENOBUFS:
             self.counters.send_full += 1
             return False
