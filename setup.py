@@ -1,6 +1,6 @@
-"""Which modules mypyc compiles to C where COROSYNCD_COMPILE=1 asks for it; without it, the package is pure Python.
+"""Compiles the hot modules with mypyc if COROSYNCD_COMPILE=1; otherwise the package is pure Python.
 
-Every module runs interpreted as well and does the same then. docs/start/install.md says how to install the compiled build.
+Every module behaves the same when interpreted. See docs/start/install.md for installing the compiled build.
 """
 
 import os
@@ -12,30 +12,30 @@ from typing import Any
 from setuptools import Extension, setup
 from setuptools.command.build_ext import build_ext
 
-# What runs for each packet, token and message, found with a profile of busy nodes. What runs at changes of membership is left
-# out, since compiling it takes minutes and brings nothing, and so is engines/engine.py: loaded engines derive from its class
-# Engine, and an interpreted class cannot derive from a compiled one.
+# The modules that run for every packet, token or message, according to profiles of busy nodes. Membership code is omitted,
+# since it takes minutes to compile and gains nothing. So is engines/engine.py: plug-in engines subclass Engine, and an
+# interpreted class cannot inherit from a compiled one.
 HOT = {
-    # Receive the token and frames, put messages in order, pack the next ones.
+    # Token handling, ordering and packing.
     "corosyncd": "wire_layout",
     "corosyncd/totem": "assembly config congestion delivery early_gather effects loss operational ordering pacing packing "
     "ring runs sequence stall state statistics timers wire",
     # Packets, encryption, sockets.
     "corosyncd/knet": "assembly compression crypto host keyring knet link packets quality survey",
     "corosyncd/transport": "datagrams knet udp udpu",
-    # Between the executive and its engines.
+    # The executive and the engine links.
     "corosyncd/executive": "config_map_owner control_messages driver engine_state executive flow_control router state "
     "supervision sync",
     "corosyncd/link": "codec frame_writer frames link loop",
     "corosyncd/engines": "admission calls host liveness timers wire",
-    # The engine that carries programs' messages, and the shared memory through which they come and go.
+    # The CPG engine.
     "corosyncd/engines/cpg": "batches connection engine processes wire",
-    # The map: reading it, changing it, telling who tracks it.
+    # The configuration map with its change tracking, and shared-memory IPC.
     "corosyncd/engines/cmap": "connection engine notifier tracking",
     "corosyncd/icmap": "config_map rules trackers",
     "coroipc": "layouts ringbuffer semaphores",
     "coroipc/server": "client_ring connection event_queue",
-    # What drives all of it in a node's processes.
+    # The event loops of the node's processes.
     "corosyncd/daemon/children": "engine_links link_polling",
     "corosyncd/daemon/engine_process": "engine_host ipc_clients",
     "corosyncd/daemon/runtime": "node",
@@ -43,7 +43,7 @@ HOT = {
 
 
 class ParallelBuild(build_ext):
-    """Compiles the C files of an extension side by side; setuptools takes one after the other."""
+    """Compiles an extension's C files in parallel; setuptools compiles them sequentially."""
 
     def build_extension(self, ext: Extension) -> None:
         compile_some = self.compiler.compile
@@ -62,11 +62,12 @@ if compiles and not {"egg_info", "dist_info"} & set(sys.argv):  # These ask only
     from mypyc.build import mypycify
 
     files = [f"{folder}/{name}.py" for folder, names in HOT.items() for name in names.split()]
-    # `make types` checks the types, with the libraries that a build may lack. One C file a module: a single one takes gigabytes.
+    # `make types` does the full type check, with libraries that a build may lack. One C file per module, since compiling a
+    # single file takes gigabytes of memory.
     options = ["--config-file=", "--ignore-missing-imports"]
     extensions = mypycify([*options, *files], opt_level="1", debug_level="0", group_name="corosyncd", multi_file=True)
     for extension in extensions:
-        # Direct calls: a process that has just woken up misses the cache at each jump through a table of the linker.
+        # Use direct calls: in a process that has just woken up, each jump through the PLT is a cache miss.
         extension.extra_compile_args = [*extension.extra_compile_args, "-fvisibility=hidden", "-fno-plt"]
 
 setup(ext_modules=extensions, cmdclass={"build_ext": ParallelBuild}, setup_requires=["mypy>=2.4,<3"] if compiles else [])

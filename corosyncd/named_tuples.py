@@ -1,4 +1,4 @@
-"""Named tuples for the hot path. Their own constructor is Python code, which even a compiled build has to interpret."""
+"""Fast construction of named tuples. Their generated constructor is interpreted even in a compiled build."""
 
 from __future__ import annotations
 

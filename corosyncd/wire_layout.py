@@ -21,10 +21,10 @@ class Layout:
             offset += Struct("<" + code).size
 
     def order(self, swapped: bool) -> Struct:
-        """The structure in this host's byte order, or in the other one."""
+        """Return the little-endian struct, or the big-endian one if ``swapped``."""
         return self.big if swapped else self.little
 
     def partial(self, *names: str, swapped: bool = False) -> Struct:
-        """A structure of the same size that reads these fields only, in the order of the layout."""
+        """Return a struct of the same size that unpacks only the named fields, in layout order."""
         codes = "".join(code if name in names else f"{Struct('<' + code).size}x" for name, code in self.fields)
         return Struct((">" if swapped else "<") + codes)
