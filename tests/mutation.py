@@ -51,7 +51,8 @@ DIFFERENCES: dict[str, tuple[str, ...]] = {
     "corosyncd/totem/stall.py": (),
     "corosyncd/totem/ring.py": ("Ring.exit_notice", "Ring.resume_after_pause"),
     "corosyncd/knet/host.py": ("Host.reconnects", "Host.choose_carriers"),
-    "corosyncd/knet/knet.py": ("Knet.packet_loss", "Knet._compare_links", "Knet.exit_packets"),
+    "corosyncd/knet/knet.py": ("Knet.packet_loss", "Knet.exit_packets"),
+    "corosyncd/knet/monitor.py": ("LinkMonitor.packet_loss", "LinkMonitor._compare_links"),
     "corosyncd/knet/quality.py": (),
     "corosyncd/knet/survey.py": (),
 }

@@ -1,48 +1,38 @@
 """The knet layer of one node, which converts between Totem frames and datagrams without I/O.
 
 The driver calls ``send``, ``receive``, ``handle_timer`` and the methods that report socket errors. It then transmits
-``datagrams`` and consumes ``notices`` and ``refused_hosts``. Network input never causes a method to raise. Source:
-docs/protocol/knet.md §2 (data path), §3 (heartbeat), §4 (path MTU).
+``datagrams`` and consumes ``notices`` and ``refused_hosts``. Network input never causes a method to raise.
+
+This module has the data path and key changes; ``monitor`` has the control traffic. Source: docs/protocol/knet.md §2.
 """
 
 from __future__ import annotations
 
 from math import inf
-from typing import Final, NamedTuple
+from typing import Final
 from zlib import crc32
 
 from corosyncd.knet.compression import Compression, CompressionCounters, decompress
 from corosyncd.knet.config import KnetConfig, LinkMode
 from corosyncd.knet.crypto import Crypto
 from corosyncd.knet.host import Host
-from corosyncd.knet.keyring import Keyring
 from corosyncd.knet.link import Link
+from corosyncd.knet.monitor import Datagrams, LinkMonitor
 from corosyncd.knet.packets import (
-    COMMON,
-    LINK_AT,
     NUMBER_AT,
     PAYLOAD_AT,
     PING,
-    PMTUD,
-    SMALLEST_PATH,
+    SMALLEST_PACKET,
     TIME,
     VERSION,
     VERSION_AT,
-    Overhead,
     PacketType,
     fragments,
     read_common,
     read_data,
 )
-from corosyncd.knet.path_mtu import PRECISE, PathMtu
-from corosyncd.knet.quality import BURST
-from corosyncd.knet.survey import Survey
-from corosyncd.log.api import make_logger
-from corosyncd.log.event import LogEvent
 from corosyncd.named_tuples import maker
 
-TICK: Final = 0.2
-"""Seconds between heartbeat ticks, at which pings are sent and link timeouts are checked."""
 COUNTER_PING: Final = 8191
 """Messages between extra pings, which carry the sequence number to peers that receive none of those messages."""
 EXIT_SEQUENCE: Final = 0xC000
@@ -52,14 +42,10 @@ COPY_TICKS: Final = 2
 """Ticks after persistent loss during which the fragments of large messages are sent twice."""
 COPIED_FROM: Final = 8
 """Fragments from which a message is sent twice. At 5 % loss, that raises the odds for 47 fragments from 9 % to 89 %."""
-LINKS: Final = 8
-ETHERNET_MTU: Final = 1500
 TARGET: Final = 9
 """Offset of the four-byte target node id in a Totem frame; 0 addresses all nodes."""
 _TO_ALL: Final = bytes(4)
-_SMALLEST_PACKET: Final = 7
 _DATA: Final = int(PacketType.DATA)
-_NO_OVERHEAD: Final = Overhead()
 
 
 def _by_message(packets: list[bytes]) -> list[list[bytes]]:
@@ -75,68 +61,29 @@ def _by_message(packets: list[bytes]) -> list[list[bytes]]:
     return runs
 
 
-class Datagrams(NamedTuple):
-    """Datagrams to send in order to one address on one link. A message's fragments have equal length, except the last."""
-
-    link: int
-    address: str
-    packets: list[bytes]
-
-
 _datagrams: Final = maker(Datagrams)
 
 
-class Knet:
+class Knet(LinkMonitor):
     """The knet endpoint of one node, with its links to all peers."""
 
     def __init__(self, config: KnetConfig, now: float, crypto: Crypto | None = None) -> None:
         """Start with all links down. Without ``crypto``, packets are not encrypted."""
-        self.datagrams: list[Datagrams] = []
-        """Outgoing datagrams; the driver empties the list."""
-        self.notices: list[LogEvent] = []
-        self._logger = make_logger(self._log)
-        self.refused_hosts: list[int] = []
-        """Hosts whose port is closed on every link, once for each refusal."""
-        self.hosts: dict[int, Host] = {}
-        self.next_timer = now
-        """When ``handle_timer`` is next due."""
+        super().__init__(config, now, crypto)
         self.sealed_packets = 0
         self.opened_packets = 0
         self.uncompressed_packets = 0
         self.compressed = CompressionCounters()
         self.decompressed = CompressionCounters()
-        self._tick_at = now
-        self._sequence = 0
-        self._payload = 0
         self._copy_ticks = 0
-        self._survey = Survey()
-        self._links: list[Link] = []
-        self._keyring = Keyring(crypto, self._is_clear_packet)
         self.configure(config, now)
 
     def configure(self, config: KnetConfig, now: float) -> None:
         """Apply new settings; unchanged links keep their state. For keys, see ``add_key``, ``use_key`` and ``drop_keys``."""
-        self.config = config
         self._own_target = config.node_id.to_bytes(4, "little")
         self._in_turn = config.mode is LinkMode.RR
         self._compression = Compression(config.compression, config.compression_threshold, config.compression_level)
-        for node_id in self.hosts.keys() - config.hosts.keys():
-            del self.hosts[node_id]
-        for node_id, addresses in config.hosts.items():
-            host = self.hosts.setdefault(node_id, Host(node_id))
-            links = {}
-            for number, address in addresses.items():
-                link = host.links.get(number)
-                if link is None or link.address != address:
-                    path = PathMtu(40 if ":" in address else 20, self._overhead, config.pmtud_interval, config.mtu, now)
-                    link = Link(node_id, number, address, config.links[number], path, now)
-                link.configure(config.links[number], now)
-                link.path.configure(config.pmtud_interval, config.mtu, now)
-                links[number] = link
-            host.set_links(links)
-            host.choose_carriers(config.mode)
-        self._links = [link for host in self.hosts.values() for link in host.links.values()]
-        self._measure()
+        super().configure(config, now)
 
     # Keys
 
@@ -182,10 +129,6 @@ class Knet:
     def fingerprint(self) -> int:
         """``Encryption.fingerprint`` of the key that seals outgoing packets."""
         return self._keyring.current.fingerprint if self._keyring.current else 0
-
-    @property
-    def _overhead(self) -> Overhead:
-        return self._keyring.current.overhead if self._keyring.current else _NO_OVERHEAD
 
     def clear(self) -> None:
         """Reset the counters."""
@@ -276,7 +219,7 @@ class Knet:
         # A message's fragments arrive consecutively, so their common header is parsed only once.
         for packets in _by_message(self._open(datagrams, address, now)):
             head = packets[0]
-            if len(head) < _SMALLEST_PACKET or head[VERSION_AT] != VERSION:
+            if len(head) < SMALLEST_PACKET or head[VERSION_AT] != VERSION:
                 self._keyring.keep(packets, address, now)
                 self._unreadable(head, address, now)
                 continue
@@ -305,13 +248,6 @@ class Knet:
             keyring.keep([each for each, packet in zip(datagrams, packets, strict=True) if packet is None], address, now)
             self._unreadable(None, address, now)
         return opened
-
-    def _is_clear_packet(self, datagram: bytes) -> bool:
-        """Return whether a datagram starts with a peer's plaintext header, rather than with a salt."""
-        if len(datagram) < _SMALLEST_PACKET or datagram[0] != VERSION:
-            return False
-        kind, node_id = read_common(datagram)
-        return kind in tuple(PacketType) and node_id in self.hosts
 
     def _data(self, host: Host, packets: list[bytes], address: str, now: float) -> bytes | None:
         """Process data packets of one message; return the message if it is complete and addressed to this node."""
@@ -348,198 +284,14 @@ class Knet:
         target = frame[TARGET : TARGET + 4]
         return _TO_ALL.startswith(target) or target == self._own_target
 
-    # Heartbeat and path MTU
-
-    def _control(self, host: Host, kind: int, packet: bytes, address: str, now: float) -> None:
-        link = host.links.get(packet[LINK_AT] % LINKS)
-        if link is None or (self.config.block_unlisted and link.address != address):
-            self._foreign(host.node_id, address, now)
-        elif kind == PacketType.PING and len(packet) == PING.size:
-            *_, sequence, timed = PING.unpack(packet)
-            link.count("rx_ping", [packet])
-            host.assembly.ping(sequence, bool(timed))
-            self._answer(link, PacketType.PONG, packet, "tx_pong")
-        elif kind == PacketType.PONG and len(packet) == PING.size:
-            seconds, nanoseconds = TIME.unpack_from(packet, 7)
-            link.count("rx_pong", [packet])
-            if seconds < 0:
-                link.quality.unanswered -= int(seconds == self._survey.stamp and link.quality.unanswered > 0)
-            elif link.pong(seconds + nanoseconds / 1e9, now) or (self._reconnects(host, link, now) and link.fast_up()):
-                self._up(host, link, now)
-        elif kind == PacketType.PMTUD and len(packet) >= PMTUD.size:
-            link.count("rx_pmtu", [packet])
-            self._answer(link, PacketType.PMTUD_REPLY, packet[: PMTUD.size], "")
-        elif kind == PacketType.PMTUD_REPLY and len(packet) >= PMTUD.size:
-            link.count("rx_pmtu", [packet])
-            if link.path.answered(int.from_bytes(PMTUD.unpack_from(packet)[-1], "little"), now):
-                self._tell_mtu(link)
-            host.choose_carriers(self.config.mode)
-            self._measure()
-        else:  # Without a key, an authenticated but unencrypted heartbeat merely looks too long.
-            self._keyring.keep([packet], address, now)
-
-    def _reconnects(self, host: Host, link: Link, now: float) -> bool:
-        return self.config.fast_ping and host.reconnects(link, self.config.eviction, now)
-
-    def _answer(self, link: Link, kind: PacketType, packet: bytes, what: str) -> None:
-        """Echo a ping or probe with the reply type and this node's id."""
-        answer = COMMON.pack(VERSION, kind, self.config.node_id) + packet[COMMON.size :]
-        self._put_control(link, what, answer)
-
-    def _put_control(self, link: Link, what: str, packet: bytes) -> None:
-        packets = self._keyring.current.seal([packet]) if self._keyring.current else [packet]
-        if what:  # Upstream does not count its probe replies.
-            link.count(what, packets)
-        self.datagrams.append(Datagrams(link.number, link.address, packets))
-
-    def _ping(self, link: Link, now: float, *, timed: bool) -> None:
-        time = TIME.pack(int(now), int(now % 1 * 1e9))
-        packet = PING.pack(VERSION, PacketType.PING, self.config.node_id, link.number, time, self._sequence, timed)
-        self._put_control(link, "tx_ping", packet)
-
-    def handle_timer(self, now: float) -> None:
-        """Send the pings and probes that are due, and take down links that have timed out."""
-        if now >= self._tick_at:
-            late, self._tick_at = now - self._tick_at, now + TICK
-            self._copy_ticks = max(self._copy_ticks - 1, 0)
-            if len(self.config.links) > 1 and self.config.mode is not LinkMode.ACTIVE:
-                self._compare_links(now)
-            for host in self.hosts.values():
-                host.assembly.tick()
-                for link in host.links.values():
-                    if late > TICK and not link.in_doubt:  # This process was paused and sent no pings.
-                        link.seen_at = min(now, link.seen_at + late)
-                    if link.silent(now):
-                        self._down(host, link, now)
-                    if now >= link.ping_at or (self.config.fast_ping and link.in_doubt) or self._reconnects(host, link, now):
-                        link.ping_at = now + link.config.ping_interval
-                        link.pinged_at = now
-                        self._ping(link, now, timed=True)
-        for link in self._links:
-            if link.connected and now >= link.path.due:
-                self._probe(link, now)
-        self._measure()
-
     def packet_loss(self, persistent: bool, now: float) -> None:
-        """React to loss on the ring: look for a better link and, if the loss is persistent, verify the path MTU."""
-        self._survey.loss_seen(now)
+        """Check the links and, if the loss is persistent, send the fragments of large messages twice for a while."""
         if persistent:
             self._copy_ticks = COPY_TICKS
-            for host in self.hosts.values():
-                for link in host.carriers:
-                    link.path.verify(link.latency / 1e6, now)
-            self._measure()
+        super().packet_loss(persistent, now)
 
-    def _compare_links(self, now: float) -> None:
-        for link in self._survey.judge(now):
-            if link in self._links:  # A reload may have removed it.
-                self.hosts[link.host].choose_carriers(self.config.mode)
-                peer = self._logger.bind(node=link.host, name=self._name(link), link=link.number, address=link.address)
-                if link.quality.lossy:
-                    peer.warning("link_lossy")
-                else:
-                    peer.notice("link_clean")
-        for link in self._survey.next_burst(self.hosts.values(), now):
-            for _ in range(BURST):
-                self._ping(link, float(self._survey.stamp), timed=True)
-
-    def _probe(self, link: Link, now: float) -> None:
-        size, plain = link.path.probe(now, link.config.ping_timeout)
-        if not link.path.usable:
-            self.hosts[link.host].choose_carriers(self.config.mode)
-        head = PMTUD.pack(VERSION, PacketType.PMTUD, self.config.node_id, link.number, size.to_bytes(2, "little"))
-        self._put_control(link, "tx_pmtu", head.ljust(plain, b"\0"))
-
-    def too_large(self, number: int, address: str, largest: int, now: float) -> None:
-        """Handle EMSGSIZE for an address. ``largest`` is the reported MTU in bytes, or 0 if unknown."""
-        for link in self._links:
-            if link.number == number and link.address == address:
-                link.path.refused(largest, now)
-        self._measure()
-
-    def send_failed(self, number: int, address: str) -> None:
-        """Count a datagram that this host could not send."""
-        for link in self._links:
-            if link.number == number and link.address == address:
-                link.send_errors += 1
-
-    def port_refused(self, number: int, address: str, now: float, *, by_host: bool = True) -> None:
-        """Handle an ICMP error for an address: its link goes down unless a pong arrives soon.
-
-        ``by_host`` means that the peer's host itself reported a closed port. That is counted, but proves nothing about its
-        daemon.
-        """
+    def _tick(self, now: float) -> None:
+        self._copy_ticks = max(self._copy_ticks - 1, 0)
         for host in self.hosts.values():
-            link = host.links.get(number)
-            if link is None or link.address != address or not link.connected:
-                continue
-            link.port_closed = by_host
-            connected = [each for each in host.links.values() if each.connected]
-            if link.refused_at == inf:
-                link.refused_at = now
-                for other in connected:
-                    if other.refused_at == inf:
-                        self._ping(other, now, timed=True)
-            if by_host and all(each.refused_at < inf for each in connected):
-                self.refused_hosts.append(host.node_id)
-
-    def _up(self, host: Host, link: Link, now: float) -> None:
-        link.path.restart(self._overhead, now)
-        host.choose_carriers(self.config.mode)
-        self._measure()
-        self._logger.info("link_up", node=link.host, name=self._name(link), link=link.number, address=link.address)
-
-    def _down(self, host: Host, link: Link, now: float) -> None:
-        silence = now - link.seen_at
-        link.down(now)
-        host.choose_carriers(self.config.mode)
-        self._measure()
-        refusal = "its port is closed" if link.port_closed else "the network reports it unreachable"
-        cause = refusal if link.refused_at < inf else f"no response for {silence:.1f} s"
-        self._logger.warning(
-            "link_down",
-            node=link.host,
-            name=self._name(link),
-            link=link.number,
-            address=link.address,
-            reason=cause,
-            reachable=bool(host.carriers),
-        )
-
-    def _measure(self) -> None:
-        """Recompute the next deadline, and the fragment size: the largest that all connected links can carry."""
-        paths = [link.path for link in self._links if link.connected]
-        self._payload = min([path.payload for path in paths], default=self._overhead.largest_payload(SMALLEST_PATH))
-        self.next_timer = min([self._tick_at, *(path.due for path in paths)])
-
-    # Logging
-
-    def _log(self, event: LogEvent) -> None:
-        self.notices.append(event)
-
-    def _name(self, link: Link) -> str:
-        return self.config.names.get(link.host, "")
-
-    def _tell_mtu(self, link: Link) -> None:
-        narrow = link.path.mtu < ETHERNET_MTU - 2 * PRECISE  # The search and the cipher's blocks round down.
-        name, mtu = self._name(link), link.path.mtu
-        if narrow:
-            self._logger.notice("link_mtu_low", node=link.host, name=name, link=link.number, address=link.address, mtu=mtu)
-        else:
-            self._logger.info("link_mtu", node=link.host, name=name, link=link.number, address=link.address, mtu=mtu)
-
-    def _unreadable(self, packet: bytes | None, address: str, now: float) -> None:
-        link = next((link for link in self._links if link.address == address), None)
-        if link is None or link.connected:
-            return  # The transport counts unknown sources, and on a connected link a key change is in progress.
-        self._logger.throttled(now, address).warning(
-            "crypto_mismatch",
-            node=link.host,
-            name=self._name(link),
-            link=link.number,
-            address=address,
-            local_encryption=packet is None,
-        )
-
-    def _foreign(self, node_id: int, address: str, now: float) -> None:
-        self._logger.throttled(now, address).warning("sender_mismatch", node=node_id, address=address)
+            host.assembly.tick()
+        super()._tick(now)

@@ -16,6 +16,8 @@ LARGEST_MESSAGE: Final = 65536
 HEADER_SIZE: Final = 26
 """The header size that libknet assumes in MTU calculations. It is the size of a ping; a data header is shorter."""
 UDP_HEADER: Final = 8
+SMALLEST_PACKET: Final = 7
+"""Minimum length of a knet packet in bytes."""
 LARGEST_PACKET: Final = 65535
 """Maximum size of an IP packet in bytes."""
 SMALLEST_PATH: Final = 576 - 40 - 28

@@ -16,7 +16,8 @@ from typing import Final
 
 from corosyncd.knet.config import KnetConfig
 from corosyncd.knet.crypto import Crypto
-from corosyncd.knet.knet import LINKS, Datagrams, Knet
+from corosyncd.knet.knet import Knet
+from corosyncd.knet.monitor import LINKS, Datagrams
 from corosyncd.log.event import LogEvent
 from corosyncd.transport.backlog import Destination, SendBacklog
 from corosyncd.transport.datagrams import (

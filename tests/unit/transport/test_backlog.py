@@ -4,7 +4,7 @@ import errno
 from math import inf
 
 from corosyncd.knet.config import KnetConfig, LinkConfig
-from corosyncd.knet.knet import Datagrams
+from corosyncd.knet.monitor import Datagrams
 from corosyncd.transport.backlog import BACKLOG_LIMIT, RETRY_INTERVAL, STALL_TIMEOUT, SendBacklog
 from corosyncd.transport.knet import KnetTransport
 
