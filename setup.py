@@ -18,8 +18,8 @@ from setuptools.command.build_ext import build_ext
 HOT = {
     # Token handling, ordering and packing.
     "corosyncd": "wire_layout",
-    "corosyncd/totem": "assembly config congestion delivery early_gather effects loss operational ordering pacing packing "
-    "ring runs sequence stall state statistics timers wire",
+    "corosyncd/totem": "assembly config congestion delivery early_gather effects loss mcast operational ordering pacing "
+    "packing ring runs sequence stall state statistics timers wire",
     # Packets, encryption, sockets.
     "corosyncd/knet": "assembly compression crypto host keyring knet link monitor packets quality survey",
     "corosyncd/transport": "datagrams knet udp udpu",

@@ -44,7 +44,7 @@ class GatherReason(IntEnum):
     STANDSTILL = 17
     """Not in upstream: see ``stall``."""
     FORGED_FRAME = 18
-    """Not in upstream: see ``operational``."""
+    """Not in upstream: see ``mcast.reform_after_forgery``."""
     QUARANTINE = 19
     """Not in upstream: see ``health``."""
 

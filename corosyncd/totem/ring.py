@@ -11,7 +11,7 @@ from dataclasses import replace
 from typing import Final
 
 from corosyncd.log.api import Logger
-from corosyncd.totem import commit, exclusion, gather, health, odd_node, operational
+from corosyncd.totem import commit, exclusion, gather, health, mcast, odd_node, operational
 from corosyncd.totem.config import TotemConfig
 from corosyncd.totem.connectivity import BrokenPairs, PairStatus
 from corosyncd.totem.events import Group, Output, Queue, RingId
@@ -52,10 +52,10 @@ TRANSITIONS: Final[dict[FrameType, tuple[Handler, Handler, Handler, Handler]]] =
         operational.token,
     ),
     FrameType.MCAST: (
-        operational.mcast_operational,
-        operational.mcast_gather,
-        operational.mcast_commit,
-        operational.mcast_recovery,
+        mcast.mcast_operational,
+        mcast.mcast_gather,
+        mcast.mcast_commit,
+        mcast.mcast_recovery,
     ),
     FrameType.MERGE_DETECT: (
         gather.merge_detect,
@@ -124,7 +124,7 @@ class Ring:
         if segment_size <= 0 or segment_size >= size:
             self._datagram(train, misnamed, now)
         else:
-            start = 0 if misnamed or self._silent else operational.take_train(self._state, train, segment_size)
+            start = 0 if misnamed or self._silent else mcast.take_train(self._state, train, segment_size)
             while start < size:
                 self._datagram(train[start : start + segment_size], misnamed, now)
                 start += segment_size

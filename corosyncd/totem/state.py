@@ -1,7 +1,7 @@
 """The state shared by all parts of the ring's state machine, and a few common operations.
 
-Source: docs/protocol/totem.md §3.2. ``operational``, ``gather`` and ``commit`` hold the transitions; ``ring`` dispatches to
-them.
+``ring`` dispatches to the transitions in ``operational``, ``mcast``, ``gather`` and ``commit``.
+Source: docs/protocol/totem.md §3.2.
 """
 
 from __future__ import annotations
