@@ -1,5 +1,16 @@
 """Handling of the regular token, including the token hold on an idle ring.
 
+Four mechanisms delay the token. They apply in this order:
+
+1. ``Ring.hold_token`` (key changes) defers the visit, before the token is even decoded.
+2. Pacing defers the visit of a valid token, at most once and never in RECOVERY. It can follow 1, and a paced token is subject
+   to 1 again when its timer expires.
+3. ``hold`` keeps the token at the representative after its visit, while the ring is idle. The ``hold`` timer or a hold cancel
+   then sends it, without 4.
+4. ``Ring.token_delay`` (the executive's throttle) postpones forwarding after the visit, unless 3 applies.
+
+All four restart this node's token timeout. The retransmit timer cuts 3 short if ``hold`` exceeds ``token_retransmit``.
+
 Source: Amir et al. 1995, section 4; docs/protocol/totem.md §3.7, §3.9.
 """
 
@@ -56,59 +67,89 @@ def token(state: RingState, frame: bytes, swapped: bool, now: float) -> None:
         state.waiting_token = frame
         state.start_token_timers(now)
         return
-    statistics, ordering, recovery = state.statistics, state.ordering, state.recovery
     if frame is not state.paced_token:
-        statistics.orf_token_rx += 1
-    visitor = arrived = decode_orf_token(frame, swapped)
-    queue = state.queue if recovery is None else recovery.queue
-    if not queue.is_of(visitor.ring_representative, visitor.ring_sequence):
-        statistics.drop(Reason.TOKEN_FOREIGN)
+        state.statistics.orf_token_rx += 1
+    arrived = decode_orf_token(frame, swapped)
+    queue = state.queue if state.recovery is None else state.recovery.queue
+    if not _accept(state, arrived, queue, now):
         return
-    if not precedes(ordering.token_seq_seen, visitor.token_seq):
-        statistics.drop(Reason.TOKEN_DUPLICATE)
-        return
-    if ((visitor.seq - queue.high_seq) & MASK) >= WINDOW:
-        _impossible_seq(state, visitor, queue, now)
-        return
-    if now < state.pacing.until and recovery is None and _can_wait(state, visitor, frame):
+    if now < state.pacing.until and state.recovery is None and _can_wait(state, arrived, frame):
         state.paced_token = frame
         state.start_token_timers(now)
         state.timers.pace = state.pacing.until
         return
+    _begin_visit(state, arrived, queue, now)
+    leaving = _send_frames(state, arrived, queue, now)
+    if not _check_progress(state, arrived, leaving, queue, now):
+        return
+    _end_visit(state, leaving, queue, now)
+
+
+def _accept(state: RingState, token: OrfToken, queue: SortQueue, now: float) -> bool:
+    """Return whether the token is valid; drop it if it is foreign, a duplicate or out of range."""
+    if not queue.is_of(token.ring_representative, token.ring_sequence):
+        state.statistics.drop(Reason.TOKEN_FOREIGN)
+        return False
+    if not precedes(state.ordering.token_seq_seen, token.token_seq):
+        state.statistics.drop(Reason.TOKEN_DUPLICATE)
+        return False
+    if ((token.seq - queue.high_seq) & MASK) >= WINDOW:
+        _impossible_seq(state, token, queue, now)
+        return False
+    return True
+
+
+def _begin_visit(state: RingState, token: OrfToken, queue: SortQueue, now: float) -> None:
+    """Update pacing, the rotation time estimate and idle detection."""
+    ordering, timers = state.ordering, state.timers
     state.paced_token = b""
-    state.timers.pace = STOPPED
+    timers.pace = STOPPED
     state.pacing.visited(now)
-    state.rotation.returned(now, bool(arrived.rtr or ordering.missing))
-    representative = queue.ring_id[0] == state.node_id
-    timers = state.timers
-    if ordering.observe_seq(visitor.seq, representative):
+    state.rotation.returned(now, bool(token.rtr or ordering.missing))
+    if ordering.observe_seq(token.seq, queue.ring_id[0] == state.node_id):
         timers.merge = timers.hold = STOPPED
     elif timers.merge == STOPPED:
         timers.merge = now + state.config.merge
+
+
+def _send_frames(state: RingState, arrived: OrfToken, queue: SortQueue, now: float) -> OrfToken:
+    """Multicast retransmits and new frames within the send budget (steps A to H); return the updated token."""
+    ordering, recovery = state.ordering, state.recovery
     source: FrameSource = recovery if recovery is not None else NOTHING if state.delivery.installing else state.packer
     budget = state.send_budget.token_returned(state.config, len(queue.senders), now)
     if state.packer.backlog_bytes():
         state.packer.resize(even_frame_size(budget, state.frame_sizer.frame_size(now)))
-    frames, visitor = ordering.visit(visitor, queue, source, state.target, recovery is None, budget)
+    frames, leaving = ordering.visit(arrived, queue, source, state.target, recovery is None, budget)
     if arrived.rtr or ordering.missing or state.frame_loss.retransmitting:
         _adapt_to_loss(state, bool(arrived.rtr or ordering.missing), frames, now)
     if frames or not ordering.held:
         state.send_budget.sent(ordering.new_bytes + ordering.retransmitted_bytes, now)
     if frames:
         state.frame_sizer.sent(ordering.new_bytes)
-        statistics.mcast_rx += len(frames)
+        state.statistics.mcast_rx += len(frames)
         state.effects.multicast(frames)
+    return leaving
+
+
+def _check_progress(state: RingState, arrived: OrfToken, leaving: OrfToken, queue: SortQueue, now: float) -> bool:
+    """Diagnose lost frames and stalls; return False if the ring is being re-formed as a result."""
+    ordering = state.ordering
     if ordering.missing or state.diagnostics.until > now:
         _diagnose_losses(state, queue, now)
-    suspect = ordering.failed_to_receive or ordering.standstill or ordering.aru_count
-    if suspect and stall.ends_ring(state, arrived, visitor, queue, now):
-        return
+    if ordering.failed_to_receive or ordering.standstill or ordering.aru_count:
+        return not stall.ends_ring(state, arrived, leaving, queue, now)
+    return True
+
+
+def _end_visit(state: RingState, token: OrfToken, queue: SortQueue, now: float) -> None:
+    """Forward the token, then install a recovered ring or start a requested gather."""
+    ordering, recovery = state.ordering, state.recovery
     if recovery is not None:
-        visitor = recovery.visit(visitor)
+        token = recovery.visit(token)
     elif ordering.held and not ordering.standstill and state.delivery.awaits_stability(queue):
         cancel_hold(state)  # The aru is moving again, and a safe message needs another rotation.
-    _pass_on(state, encode_orf_token(visitor), representative and ordering.held, now)
-    statistics.token_received(ordering.backlog_reported, now)
+    _pass_on(state, encode_orf_token(token), queue.ring_id[0] == state.node_id and ordering.held, now)
+    state.statistics.token_received(ordering.backlog_reported, now)
     if recovery is not None and recovery.complete:
         install(state, recovery, now)
     elif state.early_gather.visits_left:
