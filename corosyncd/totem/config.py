@@ -111,6 +111,11 @@ class TotemConfig:
     first_sequence: int = 0
     """Where each ring's frame and token numbers start. The protocol requires 0; only the simulator starts near the wrap."""
 
+    @property
+    def full_frame_size(self) -> int:
+        """The size in bytes of the largest frame, including its headers."""
+        return self.net_mtu + FRAME_OVERHEAD
+
 
 def derive(settings: Mapping[str, int], node_count: int) -> TotemConfig:
     """Derive the ring parameters from the totem section, for a node list with ``node_count`` nodes on link 0.

@@ -9,7 +9,6 @@ from math import inf
 from typing import Final
 
 from corosyncd.totem import exclusion, health_wire, operational
-from corosyncd.totem.config import FRAME_OVERHEAD
 from corosyncd.totem.gather import enter_gather
 from corosyncd.totem.health_check import LARGEST_PROBE, NOTICE_LIFETIME, TICK, HealthCheck
 from corosyncd.totem.health_wire import FAILING, Beacon, Cause, Notice, Probe, Report
@@ -233,4 +232,4 @@ def _send_probe(state: RingState, target: int, size: int) -> None:
 
 
 def _full_size(state: RingState) -> int:
-    return min(state.config.net_mtu + FRAME_OVERHEAD, LARGEST_PROBE)
+    return min(state.config.full_frame_size, LARGEST_PROBE)

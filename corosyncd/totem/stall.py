@@ -8,7 +8,6 @@ from __future__ import annotations
 from math import inf
 from typing import Final
 
-from corosyncd.totem.config import FRAME_OVERHEAD
 from corosyncd.totem.events import Queue
 from corosyncd.totem.exclusion import blame
 from corosyncd.totem.gather import enter_gather
@@ -71,7 +70,7 @@ def _stands_still(state: RingState, token: OrfToken, queue: SortQueue, now: floa
         return False
     if lacks and state.recovery is not None and state.tests_packet_size() and state.timers.beacon == STOPPED:
         # Full-size beacons show whose large packets are lost, even in both directions. The next gather applies the verdict.
-        state.roll_call.begin(inf, config.token, config.net_mtu + FRAME_OVERHEAD, now)
+        state.roll_call.begin(inf, config.token, config.full_frame_size, now)
         state.timers.beacon = now
     missing = RetransmitRequest(*queue.ring_id, (queue.aru + 1) & MASK)
     # On a fast ring, fail_recv_const would expire first and get the sender's healthy successor quarantined.
