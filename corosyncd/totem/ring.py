@@ -133,9 +133,9 @@ class Ring:
         else:
             self._end()
 
-    def peer_port_refused(self, node: int, offender: int, now: float) -> None:
-        """Count a "port unreachable" for ``node``. ICMP never changes the membership: a firewall or a forger can send it."""
-        self._state.statistics.port_refused += 1
+    def count_refusals(self, count: int) -> None:
+        """Count "port unreachable" errors. ICMP never changes the membership: a firewall or a forger can send it."""
+        self._state.statistics.port_refused += count
 
     def handle_timer(self, now: float) -> None:
         """Process looped-back frames, expire timers and resume a paused delivery."""

@@ -230,12 +230,12 @@ class KnetTransport:
         """Return a descriptor that is readable while an error queue has entries."""
         return self._errors.fileno()
 
-    def refusals(self) -> list[tuple[int, int]]:
-        """Read the error queues: (peer, reporting node) for each host whose port is closed on every link."""
+    def refusals(self) -> int:
+        """Drain the error queues; return the number of reports that a peer's port is closed on every link."""
         for descriptor, _events in self._errors.poll(0):
             self._read_errors(self._links[descriptor])
         hosts, self.knet.refused_hosts = self.knet.refused_hosts, []
-        return [(host, host) for host in hosts if host not in self._held]
+        return sum(host not in self._held for host in hosts)
 
     def _read_errors(self, link: int) -> int:
         """Pass a socket's queued errors to knet; return the last reported MTU, or 0."""

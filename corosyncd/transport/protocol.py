@@ -42,8 +42,8 @@ class Transport(Protocol):
     def errors_fileno(self) -> int:
         """Return a descriptor that is readable when ``refusals`` has work."""
 
-    def refusals(self) -> list[tuple[int, int]]:
-        """Return (peer, reporting node) for each peer whose port is reported closed."""
+    def refusals(self) -> int:
+        """Drain the error queues; return the number of closed-port reports, for the statistics."""
 
     def packet_loss(self, persistent: bool, now: float) -> None:
         """React to packet loss that the ring has detected."""

@@ -112,13 +112,12 @@ class UdpuTransport:
     def _list(self, members: Mapping[int, str]) -> None:
         """Index the nodes by source address. An address that several nodes share maps to 0."""
         packed = {peer: socket.inet_pton(self._family, without_scope(address)) for peer, address in members.items()}
-        self._owners = {address: peer for peer, address in packed.items()}
         self.node_ids = frozenset(members)
         """The ids in the node list, including this node's."""
         self._peer_addresses = [address for peer, address in members.items() if peer != self._node_id]
         nodes = Counter(packed.values())
         self._sources = {
-            socket.inet_ntop(self._family, address): peer if nodes[address] == 1 else 0 for address, peer in self._owners.items()
+            socket.inet_ntop(self._family, address): peer if nodes[address] == 1 else 0 for peer, address in packed.items()
         }
 
     def _open(self, port: int, *, shared: bool = False) -> socket.socket:
@@ -181,19 +180,10 @@ class UdpuTransport:
     def notices(self) -> list[LogEvent]:
         return []
 
-    def refusals(self) -> list[tuple[int, int]]:
-        """Read the error queues: (peer, node whose host says that the peer's port is closed), 0 for a host of no node.
-
-        Several refusals by one host since the last call count as one; other errors are left out.
-        """
-        refusals: list[tuple[int, int]] = []
-        for descriptor, _events in self._errors.poll(0):
-            peer = self._by_descriptor[descriptor]
-            errors = send_errors(self._peers[peer])
-            # Each offender once, in the order of the queue.
-            offenders = dict.fromkeys(self._owners.get(error.offender, 0) for error in errors if error.port_closed)
-            refusals += [(peer, offender) for offender in offenders]
-        return refusals
+    def refusals(self) -> int:
+        """Drain the error queues; return the number of peers whose port was reported closed."""
+        peers = [self._by_descriptor[descriptor] for descriptor, _events in self._errors.poll(0)]
+        return sum(any(error.port_closed for error in send_errors(self._peers[peer])) for peer in peers)
 
     def close(self) -> None:
         """Close every socket."""

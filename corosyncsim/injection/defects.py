@@ -160,10 +160,12 @@ class Mutated:
         if self._mutation.notices_pauses():
             self.core.resume_after_pause(gap, now, drain)
 
-    def peer_port_refused(self, node: int, offender: int, now: float) -> None:
-        """Run the mutation's hook, then notify the core."""
+    def count_refusals(self, count: int) -> None:
+        self.core.count_refusals(count)
+
+    def port_refused(self, node: int, now: float) -> None:
+        """Run the mutation's hook."""
         self._mutation.refused(self.core, node, now)
-        self.core.peer_port_refused(node, offender, now)
 
 
 class FaultyDelivery(Mutation):

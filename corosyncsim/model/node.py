@@ -28,7 +28,7 @@ from corosyncsim.kernel import Kernel
 from corosyncsim.model.inspector import Inspector
 from corosyncsim.model.knet import KnetLinks
 from corosyncsim.model.recorder import Recorder
-from corosyncsim.model.ring_user import RingCore, RingUser
+from corosyncsim.model.ring_user import RefusalObserver, RingCore, RingUser
 from corosyncsim.model.socket_buffer import SocketBuffer
 from corosyncsim.network import Network
 from corosyncsim.plan.listing import Listing
@@ -286,11 +286,10 @@ class SimulatedNode:
             self._refusals.append((peer, offender, link))
         elif self.core is not None:
             self._recorder.refused(self.process, peer, offender)
-            if self.links is None:
-                self.core.peer_port_refused(peer, offender, self.now())
-            else:
-                for node in self.links.refused(link, peer, offender):
-                    self.core.peer_port_refused(node, node, self.now())
+            for node in [peer] if self.links is None else self.links.refused(link, peer, offender):
+                if isinstance(self.core, RefusalObserver):
+                    self.core.port_refused(node, self.now())
+                self.core.count_refusals(1)
             self.step()
 
     def arrive(self, buffer: bytes, segment_size: int, sender: int, link: int = 0) -> None:

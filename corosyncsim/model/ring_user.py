@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Protocol
+from typing import Protocol, runtime_checkable
 
 from corosyncd.executive import driver_ports
 from corosyncd.executive.key_change import CryptoKeyChange
@@ -32,7 +32,14 @@ class RingCore(driver_ports.DrivenRing, Protocol):
     def set_majority(self, votes: Mapping[int, int], needed: int, now: float) -> None: ...
     def release(self, node: int, now: float) -> None: ...
     def force_gather(self, now: float) -> None: ...
-    def peer_port_refused(self, node: int, offender: int, now: float) -> None: ...
+    def count_refusals(self, count: int) -> None: ...
+
+
+@runtime_checkable
+class RefusalObserver(Protocol):
+    """A core with an injected defect that acts on ICMP errors. The real core only counts them."""
+
+    def port_refused(self, node: int, now: float) -> None: ...
 
 
 class RingUser(driver_ports.RingUser, Protocol):

@@ -220,7 +220,8 @@ class Cluster:
                 node.act()
             while node.refusals:
                 busy = True
-                node.ring.peer_port_refused(*node.refusals.popleft(), self.now)
+                node.refusals.popleft()
+                node.ring.count_refusals(1)
                 node.act()
             deadline = node.ring.next_timer()
             if deadline is not None and deadline <= self.now:

@@ -141,8 +141,7 @@ class NodeRuntime:
 
     def _on_refusals(self) -> None:
         now = self._now()
-        for peer, offender in self._transport.refusals():
-            self._ring.peer_port_refused(peer, offender, now)
+        self._ring.count_refusals(self._transport.refusals())
         self._driver.step(now)
 
     def _on_soon(self) -> None:

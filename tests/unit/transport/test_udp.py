@@ -69,7 +69,7 @@ def test_a_refused_token_reports_a_closed_port(nodes: list[UdpTransport]) -> Non
     one, two, _ = nodes
     two.close()
     one.send([b"frame"], 2, b"token")
-    assert refusals(one) == [(2, 2)]
+    assert refusals(one) == 1
 
 
 def test_an_interface_that_was_replaced_gets_new_sockets(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -155,7 +155,7 @@ def test_an_address_that_no_interface_has_yet_is_bound_all_the_same() -> None:
         transport.close()
 
 
-def refusals(transport: UdpuTransport) -> list[tuple[int, int]]:
+def refusals(transport: UdpuTransport) -> int:
     """What the error queues tell, once they tell anything."""
     assert select.select([transport.errors_fileno()], [], [], 5)[0]
     return transport.refusals()
@@ -164,7 +164,7 @@ def refusals(transport: UdpuTransport) -> list[tuple[int, int]]:
 @pytest.mark.parametrize(
     "hosts", [("127.0.0.1", "127.0.0.2"), ("::1", "::1"), ("::1%lo", "::1%lo")], ids=["ipv4", "ipv6", "ipv6 with an interface"]
 )
-def test_a_closed_port_is_reported_with_the_host_that_refused_and_loses_no_frame(hosts: tuple[str, str]) -> None:
+def test_a_closed_port_is_reported_and_loses_no_frame(hosts: tuple[str, str]) -> None:
     port = free_port()
     one = UdpuTransport(1, {1: hosts[0], 2: hosts[1]}, port)
     closed = socket.socket(one._peers[2].family, socket.SOCK_DGRAM)
@@ -174,12 +174,12 @@ def test_a_closed_port_is_reported_with_the_host_that_refused_and_loses_no_frame
         closed.bind((hosts[1].removesuffix("%lo"), 0))
         closed.connect(closed.getsockname())
         one._peers[2].connect(closed.getsockname())
-        assert one.refusals() == []
+        assert one.refusals() == 0
         one.send([b"lost", b"lost", b"gone"])
-        assert refusals(one) == [(2, 2)]
-        assert one.refusals() == []
+        assert refusals(one) == 1
+        assert one.refusals() == 0
         one.send([b"lost"])
-        assert refusals(one) == [(2, 2)]
+        assert refusals(one) == 1
         assert not select.select([one.errors_fileno()], [], [], 0)[0]
     finally:
         closed.close()
@@ -190,7 +190,7 @@ def test_a_refusal_that_was_read_costs_the_next_send_nothing(pair: Pair) -> None
     one, two = pair
     two.close()
     one.send([b"lost"])
-    assert refusals(one) == [(2, 2)]
+    assert refusals(one) == 1
     reborn = UdpuTransport(2, {1: "127.0.0.1", 2: "127.0.0.2"}, one.port)
     try:
         one.send([b"found"])
@@ -201,17 +201,17 @@ def test_a_refusal_that_was_read_costs_the_next_send_nothing(pair: Pair) -> None
 
 
 @pytest.mark.parametrize(
-    ("entry", "offenders"),
+    ("entry", "count"),
     [
-        ((errno.ECONNREFUSED, 2, 3, 3, "127.0.0.2"), [2]),
-        ((errno.ECONNREFUSED, 2, 3, 3, "127.0.0.9"), [0]),
-        ((errno.EHOSTUNREACH, 2, 3, 1, "127.0.0.2"), []),
-        ((errno.ENOPROTOOPT, 2, 3, 2, "127.0.0.2"), []),
-        ((errno.EMSGSIZE, 1, 0, 0, "0.0.0.0"), []),
+        ((errno.ECONNREFUSED, 2, 3, 3, "127.0.0.2"), 1),
+        ((errno.ECONNREFUSED, 2, 3, 3, "127.0.0.9"), 1),
+        ((errno.EHOSTUNREACH, 2, 3, 1, "127.0.0.2"), 0),
+        ((errno.ENOPROTOOPT, 2, 3, 2, "127.0.0.2"), 0),
+        ((errno.EMSGSIZE, 1, 0, 0, "0.0.0.0"), 0),
     ],
 )
-def test_only_a_closed_port_counts_and_the_offender_is_named_by_its_address(
-    entry: tuple[int, int, int, int, str], offenders: list[int], pair: Pair, monkeypatch: pytest.MonkeyPatch
+def test_only_a_closed_port_counts(
+    entry: tuple[int, int, int, int, str], count: int, pair: Pair, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     number, origin, kind, code, host = entry
     extended = struct.pack("=IBBBBII", number, origin, kind, code, 0, 0, 0)
@@ -234,7 +234,7 @@ def test_only_a_closed_port_counts_and_the_offender_is_named_by_its_address(
     one.send([b"lost"])
     assert select.select([one.errors_fileno()], [], [], 5)[0]
     monkeypatch.setitem(one._peers, 2, Queue())
-    assert one.refusals() == [(2, offender) for offender in offenders]
+    assert one.refusals() == count
 
 
 def test_a_node_that_comes_is_sent_to_and_heard_and_one_that_goes_is_neither() -> None:
