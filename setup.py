@@ -21,7 +21,7 @@ HOT = {
     "corosyncd/totem": "assembly config congestion delivery early_gather effects loss mcast operational ordering pacing "
     "packing ring runs sequence stall state statistics timers wire",
     # Packets, encryption, sockets.
-    "corosyncd/knet": "assembly compression crypto host keyring knet link monitor packets quality survey",
+    "corosyncd/knet": "compression crypto defragmenter host keyring knet link monitor packets quality survey",
     "corosyncd/transport": "datagrams knet udp udpu",
     # The executive and the engine links.
     "corosyncd/executive": "config_map_owner control_messages driver engine_state executive flow_control router state "

@@ -50,7 +50,7 @@ DIFFERENCES: dict[str, tuple[str, ...]] = {
     "corosyncd/totem/operational.py": ("request_gather", "_can_wait", "_adapt_to_loss", "_expect_token", "token_late"),
     "corosyncd/totem/stall.py": (),
     "corosyncd/totem/ring.py": ("Ring.exit_notice", "Ring.resume_after_pause"),
-    "corosyncd/knet/host.py": ("Host.reconnects", "Host.choose_carriers"),
+    "corosyncd/knet/host.py": ("KnetHost.reconnects", "KnetHost.select_active_links"),
     "corosyncd/knet/knet.py": ("Knet.packet_loss", "Knet.exit_packets"),
     "corosyncd/knet/monitor.py": ("LinkMonitor.packet_loss", "LinkMonitor._compare_links"),
     "corosyncd/knet/quality.py": (),

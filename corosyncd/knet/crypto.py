@@ -18,7 +18,7 @@ from corosyncd.knet.packets import Overhead
 CIPHERS: Final = {"none": 0, "aes128": 16, "aes192": 24, "aes256": 32}
 """Key length in bytes, by cipher."""
 BLOCK: Final = 16
-RANDOM_AT_ONCE: Final = 16 * BLOCK
+RANDOM_BATCH: Final = 16 * BLOCK
 """Random bytes fetched per system call. One call per token would cost as much as encrypting it."""
 _PADDING: Final = [bytes((count,)) * count for count in range(BLOCK + 1)]
 _compare_digest: Final = hmac.compare_digest
@@ -98,7 +98,7 @@ class Crypto:
     def _fresh(self, size: int) -> bytes:
         """Return ``size`` unused random bytes."""
         if len(self._unused) < size:
-            self._unused = self._random(max(size, RANDOM_AT_ONCE))
+            self._unused = self._random(max(size, RANDOM_BATCH))
         fresh, self._unused = self._unused[:size], self._unused[size:]
         return fresh
 

@@ -2,21 +2,21 @@
 
 from __future__ import annotations
 
-from corosyncd.knet.assembly import Assembly
 from corosyncd.knet.config import LinkMode
+from corosyncd.knet.defragmenter import Defragmenter
 from corosyncd.knet.link import Link
 
 
-class Host:
+class KnetHost:
     """Another node in the node list. It is reachable while at least one link is connected."""
 
     def __init__(self, node_id: int) -> None:
         self.node_id = node_id
         self.links: dict[int, Link] = {}
         self.by_address: dict[str, Link] = {}
-        self.carriers: list[Link] = []
+        self.active_links: list[Link] = []
         """The links that carry data, the next to be used first; empty while the peer is unreachable."""
-        self.assembly = Assembly()
+        self.defragmenter = Defragmenter()
 
     def set_links(self, links: dict[int, Link]) -> None:
         """Replace the links and rebuild the index by address."""
@@ -30,9 +30,9 @@ class Host:
         link, they would only use up the time that remains until it is evicted, ``eviction`` seconds after it fell silent.
         After that they apply again: readmitting a flapping host sooner than Corosync would cost a stall that Corosync avoids.
         """
-        return not self.carriers and now - link.lost_at < eviction + link.config.ping_interval
+        return not self.active_links and now - link.lost_at < eviction + link.config.ping_interval
 
-    def choose_carriers(self, mode: LinkMode) -> None:
+    def select_active_links(self, mode: LinkMode) -> None:
         """Reselect the active links after a link state change. Losing the last link resets the reassembly state."""
         connected = [link for _number, link in sorted(self.links.items()) if link.connected]
         connected = [link for link in connected if link.path.usable] or connected
@@ -40,6 +40,6 @@ class Host:
             connected = [link for link in connected if not link.quality.lossy] or connected
         if mode is LinkMode.PASSIVE and connected:
             connected = [max(connected, key=lambda link: (link.config.priority, -link.number))]
-        if self.carriers and not connected:
-            self.assembly.forget()
-        self.carriers = connected
+        if self.active_links and not connected:
+            self.defragmenter.forget()
+        self.active_links = connected

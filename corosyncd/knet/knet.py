@@ -15,7 +15,7 @@ from zlib import crc32
 from corosyncd.knet.compression import Compression, CompressionCounters, decompress
 from corosyncd.knet.config import KnetConfig, LinkMode
 from corosyncd.knet.crypto import Crypto
-from corosyncd.knet.host import Host
+from corosyncd.knet.host import KnetHost
 from corosyncd.knet.link import Link
 from corosyncd.knet.monitor import Datagrams, LinkMonitor
 from corosyncd.knet.packets import (
@@ -81,7 +81,7 @@ class Knet(LinkMonitor):
     def configure(self, config: KnetConfig, now: float) -> None:
         """Apply new settings; unchanged links keep their state. For keys, see ``add_key``, ``use_key`` and ``drop_keys``."""
         self._own_target = config.node_id.to_bytes(4, "little")
-        self._in_turn = config.mode is LinkMode.RR
+        self._round_robin = config.mode is LinkMode.RR
         self._compression = Compression(config.compression, config.compression_threshold, config.compression_level)
         super().configure(config, now)
 
@@ -119,7 +119,7 @@ class Knet(LinkMonitor):
         self._keyring.use(number)
         for link in self._links:
             link.path.restart(self._overhead, now)
-        self._measure()
+        self._update_limits()
 
     def drop_keys(self) -> None:
         """Discard all keys but the current one."""
@@ -141,12 +141,12 @@ class Knet(LinkMonitor):
 
     def send(self, frames: list[bytes], target: int = 0, token: bytes | None = None) -> None:
         """Send ``frames`` to every reachable peer, then ``token`` to ``target``."""
-        reachable = [host for host in self.hosts.values() if host.carriers]
+        reachable = [host for host in self.hosts.values() if host.active_links]
         if not reachable:
             return
         messages = [self._fragments(frame, to_all=True) for frame in frames]
         receiver = self.hosts.get(target) if token is not None else None
-        if receiver is not None and receiver.carriers and token is not None:
+        if receiver is not None and receiver.active_links and token is not None:
             addressed = token[:TARGET] + target.to_bytes(4, "little") + token[TARGET + 4 :]
             messages.append(self._fragments(addressed, to_all=False))
         else:
@@ -158,16 +158,16 @@ class Knet(LinkMonitor):
             # hashed, since a fixed step can fall in with the pattern of lost tokens and starve one peer indefinitely.
             first = crc32(str(self._sequence).encode()) % len(reachable)
             reachable = reachable[first:] + reachable[:first]
-        if self._in_turn:
+        if self._round_robin:
             for host in reachable:
-                self._carry_in_turn(host, messages if host is receiver or receiver is None else messages[:-1])
+                self._send_round_robin(host, messages if host is receiver or receiver is None else messages[:-1])
             return
         whole = [packet for message in messages for packet in message]
         to_others = whole if receiver is None else whole[: len(whole) - len(messages[-1])]
         for host in reachable:
             packets = whole if host is receiver else to_others
             if packets:
-                for link in host.carriers:
+                for link in host.active_links:
                     self._put(link, "tx_data", packets)
 
     def exit_packets(self, frame: bytes, link: int) -> list[bytes]:
@@ -204,10 +204,10 @@ class Knet(LinkMonitor):
         sealed = iter(crypto.seal(packets))
         return [[next(sealed) for _ in message] for message in messages]
 
-    def _carry_in_turn(self, host: Host, messages: list[list[bytes]]) -> None:
+    def _send_round_robin(self, host: KnetHost, messages: list[list[bytes]]) -> None:
         for message in messages:
-            self._put(host.carriers[0], "tx_data", message)
-            host.carriers.append(host.carriers.pop(0))
+            self._put(host.active_links[0], "tx_data", message)
+            host.active_links.append(host.active_links.pop(0))
 
     def _put(self, link: Link, what: str, packets: list[bytes]) -> None:
         link.count(what, packets)
@@ -249,7 +249,7 @@ class Knet(LinkMonitor):
             self._unreadable(None, address, now)
         return opened
 
-    def _data(self, host: Host, packets: list[bytes], address: str, now: float) -> bytes | None:
+    def _data(self, host: KnetHost, packets: list[bytes], address: str, now: float) -> bytes | None:
         """Process data packets of one message; return the message if it is complete and addressed to this node."""
         link = host.by_address.get(address)
         if link is None or any(len(packet) <= PAYLOAD_AT for packet in packets):
@@ -260,7 +260,7 @@ class Knet(LinkMonitor):
         exiting = sequence == EXIT_SEQUENCE and count == 1  # An exit notice may arrive after its sender's links went down.
         if not exiting:
             link.refused_at = inf  # The peer's port is evidently open.
-        if not host.carriers and not exiting:
+        if not host.active_links and not exiting:
             # Only for an unreachable peer: otherwise a lossy link would come back up with the next message and take the
             # traffic from a good link.
             if not link.fast_up():
@@ -268,7 +268,7 @@ class Knet(LinkMonitor):
             self._up(host, link, now)
         if not sequence or channel:
             return None
-        message = host.assembly.add(sequence, count, packets)
+        message = host.defragmenter.add(sequence, count, packets)
         if message is not None and compression:
             packed, message = message, decompress(compression, message)
             if message is None:
@@ -293,5 +293,5 @@ class Knet(LinkMonitor):
     def _tick(self, now: float) -> None:
         self._copy_ticks = max(self._copy_ticks - 1, 0)
         for host in self.hosts.values():
-            host.assembly.tick()
+            host.defragmenter.tick()
         super()._tick(now)

@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 
 from corosyncd.knet.config import KnetConfig, LinkMode
 from corosyncd.knet.crypto import Crypto
-from corosyncd.knet.host import Host
+from corosyncd.knet.host import KnetHost
 from corosyncd.knet.keyring import Keyring
 from corosyncd.knet.link import Link
 from corosyncd.knet.packets import (
@@ -58,7 +58,7 @@ class LinkMonitor:
         self._logger = make_logger(self._log)
         self.refused_hosts: list[int] = []
         """Hosts whose port is closed on every link, once for each refusal."""
-        self.hosts: dict[int, Host] = {}
+        self.hosts: dict[int, KnetHost] = {}
         self.next_timer = now
         """When ``handle_timer`` is next due."""
         self._tick_at = now
@@ -76,7 +76,7 @@ class LinkMonitor:
         for node_id in self.hosts.keys() - config.hosts.keys():
             del self.hosts[node_id]
         for node_id, addresses in config.hosts.items():
-            host = self.hosts.setdefault(node_id, Host(node_id))
+            host = self.hosts.setdefault(node_id, KnetHost(node_id))
             links = {}
             for number, address in addresses.items():
                 link = host.links.get(number)
@@ -87,9 +87,9 @@ class LinkMonitor:
                 link.path.configure(config.pmtud_interval, config.mtu, now)
                 links[number] = link
             host.set_links(links)
-            host.choose_carriers(config.mode)
+            host.select_active_links(config.mode)
         self._links = [link for host in self.hosts.values() for link in host.links.values()]
-        self._measure()
+        self._update_limits()
 
     @property
     def _overhead(self) -> Overhead:
@@ -104,14 +104,14 @@ class LinkMonitor:
 
     # Heartbeat and path MTU
 
-    def _control(self, host: Host, kind: int, packet: bytes, address: str, now: float) -> None:
+    def _control(self, host: KnetHost, kind: int, packet: bytes, address: str, now: float) -> None:
         link = host.links.get(packet[LINK_AT] % LINKS)
         if link is None or (self.config.block_unlisted and link.address != address):
             self._foreign(host.node_id, address, now)
         elif kind == PacketType.PING and len(packet) == PING.size:
             *_, sequence, timed = PING.unpack(packet)
             link.count("rx_ping", [packet])
-            host.assembly.ping(sequence, bool(timed))
+            host.defragmenter.ping(sequence, bool(timed))
             self._answer(link, PacketType.PONG, packet, "tx_pong")
         elif kind == PacketType.PONG and len(packet) == PING.size:
             seconds, nanoseconds = TIME.unpack_from(packet, 7)
@@ -126,13 +126,13 @@ class LinkMonitor:
         elif kind == PacketType.PMTUD_REPLY and len(packet) >= PMTUD.size:
             link.count("rx_pmtu", [packet])
             if link.path.answered(int.from_bytes(PMTUD.unpack_from(packet)[-1], "little"), now):
-                self._tell_mtu(link)
-            host.choose_carriers(self.config.mode)
-            self._measure()
+                self._log_mtu(link)
+            host.select_active_links(self.config.mode)
+            self._update_limits()
         else:  # Without a key, an authenticated but unencrypted heartbeat merely looks too long.
             self._keyring.keep([packet], address, now)
 
-    def _reconnects(self, host: Host, link: Link, now: float) -> bool:
+    def _reconnects(self, host: KnetHost, link: Link, now: float) -> bool:
         return self.config.fast_ping and host.reconnects(link, self.config.eviction, now)
 
     def _answer(self, link: Link, kind: PacketType, packet: bytes, what: str) -> None:
@@ -158,7 +158,7 @@ class LinkMonitor:
         for link in self._links:
             if link.connected and now >= link.path.due:
                 self._probe(link, now)
-        self._measure()
+        self._update_limits()
 
     def _tick(self, now: float) -> None:
         late, self._tick_at = now - self._tick_at, now + TICK
@@ -180,14 +180,14 @@ class LinkMonitor:
         self._survey.loss_seen(now)
         if persistent:
             for host in self.hosts.values():
-                for link in host.carriers:
+                for link in host.active_links:
                     link.path.verify(link.latency / 1e6, now)
-            self._measure()
+            self._update_limits()
 
     def _compare_links(self, now: float) -> None:
-        for link in self._survey.judge(now):
+        for link in self._survey.evaluate(now):
             if link in self._links:  # A reload may have removed it.
-                self.hosts[link.host].choose_carriers(self.config.mode)
+                self.hosts[link.host].select_active_links(self.config.mode)
                 peer = self._logger.bind(node=link.host, name=self._name(link), link=link.number, address=link.address)
                 if link.quality.lossy:
                     peer.warning("link_lossy")
@@ -200,7 +200,7 @@ class LinkMonitor:
     def _probe(self, link: Link, now: float) -> None:
         size, plain = link.path.probe(now, link.config.ping_timeout)
         if not link.path.usable:
-            self.hosts[link.host].choose_carriers(self.config.mode)
+            self.hosts[link.host].select_active_links(self.config.mode)
         head = PMTUD.pack(VERSION, PacketType.PMTUD, self.config.node_id, link.number, size.to_bytes(2, "little"))
         self._put_control(link, "tx_pmtu", head.ljust(plain, b"\0"))
 
@@ -209,7 +209,7 @@ class LinkMonitor:
         for link in self._links:
             if link.number == number and link.address == address:
                 link.path.refused(largest, now)
-        self._measure()
+        self._update_limits()
 
     def send_failed(self, number: int, address: str) -> None:
         """Count a datagram that this host could not send."""
@@ -237,17 +237,17 @@ class LinkMonitor:
             if by_host and all(each.refused_at < inf for each in connected):
                 self.refused_hosts.append(host.node_id)
 
-    def _up(self, host: Host, link: Link, now: float) -> None:
+    def _up(self, host: KnetHost, link: Link, now: float) -> None:
         link.path.restart(self._overhead, now)
-        host.choose_carriers(self.config.mode)
-        self._measure()
+        host.select_active_links(self.config.mode)
+        self._update_limits()
         self._logger.info("link_up", node=link.host, name=self._name(link), link=link.number, address=link.address)
 
-    def _down(self, host: Host, link: Link, now: float) -> None:
+    def _down(self, host: KnetHost, link: Link, now: float) -> None:
         silence = now - link.seen_at
         link.down(now)
-        host.choose_carriers(self.config.mode)
-        self._measure()
+        host.select_active_links(self.config.mode)
+        self._update_limits()
         refusal = "its port is closed" if link.port_closed else "the network reports it unreachable"
         cause = refusal if link.refused_at < inf else f"no response for {silence:.1f} s"
         self._logger.warning(
@@ -257,10 +257,10 @@ class LinkMonitor:
             link=link.number,
             address=link.address,
             reason=cause,
-            reachable=bool(host.carriers),
+            reachable=bool(host.active_links),
         )
 
-    def _measure(self) -> None:
+    def _update_limits(self) -> None:
         """Recompute the next deadline, and the fragment size: the largest that all connected links can carry."""
         paths = [link.path for link in self._links if link.connected]
         self._payload = min([path.payload for path in paths], default=self._overhead.largest_payload(SMALLEST_PATH))
@@ -274,7 +274,7 @@ class LinkMonitor:
     def _name(self, link: Link) -> str:
         return self.config.names.get(link.host, "")
 
-    def _tell_mtu(self, link: Link) -> None:
+    def _log_mtu(self, link: Link) -> None:
         narrow = link.path.mtu < ETHERNET_MTU - 2 * PRECISE  # The search and the cipher's blocks round down.
         name, mtu = self._name(link), link.path.mtu
         if narrow:

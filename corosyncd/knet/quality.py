@@ -25,7 +25,7 @@ class LinkQuality:
         """Unanswered pings of the last burst."""
         self._streak = 0
 
-    def judge(self, others: Sequence[LinkQuality], now: float) -> bool:
+    def evaluate(self, others: Sequence[LinkQuality], now: float) -> bool:
         """Evaluate a burst against the peer's other links; return whether ``lossy`` has changed."""
         if self.unanswered:
             self.retest_at = now + HOLD_DOWN

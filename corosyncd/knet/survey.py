@@ -6,7 +6,7 @@ from collections.abc import Collection
 from math import inf
 from typing import Final
 
-from corosyncd.knet.host import Host
+from corosyncd.knet.host import KnetHost
 from corosyncd.knet.link import Link
 from corosyncd.knet.quality import BURST
 
@@ -29,11 +29,11 @@ class Survey:
         """Start or prolong the survey."""
         self._until = now + SURVEY_SECONDS
 
-    def judge(self, now: float) -> list[Link]:
+    def evaluate(self, now: float) -> list[Link]:
         """Evaluate the previous burst; returns the links whose verdict has changed."""
-        return [link for links in self._tested for link in links if link.quality.judge([each.quality for each in links], now)]
+        return [link for links in self._tested for link in links if link.quality.evaluate([each.quality for each in links], now)]
 
-    def next_burst(self, hosts: Collection[Host], now: float) -> list[Link]:
+    def next_burst(self, hosts: Collection[KnetHost], now: float) -> list[Link]:
         """Return the links on which to send a burst of pings now."""
         candidates = []
         for host in hosts:

@@ -155,10 +155,10 @@ class KnetTransport:
                 self._open(link, addresses[link])
         except BindError:
             for link in added & self._sockets.keys():
-                self._shut(link)
+                self._close_link(link)
             raise
         for link in self._sockets.keys() - addresses.keys():
-            self._shut(link)
+            self._close_link(link)
         self._known |= config.hosts
         self._held |= config.hosts.keys() - self.knet.config.hosts.keys()
         self._use(config, self.knet.config.hosts.keys() | config.hosts.keys())
@@ -183,7 +183,7 @@ class KnetTransport:
         self.knet.configure(replace(config, hosts=hosts), self._clock())
         self._list(self.knet.config)
 
-    def _shut(self, link: int) -> None:
+    def _close_link(self, link: int) -> None:
         sock = self._sockets.pop(link)
         self._links.pop(sock.fileno(), None)
         self._receivers.pop(sock.fileno(), None)
@@ -202,7 +202,7 @@ class KnetTransport:
     def handle_timer(self, now: float) -> None:
         """Retry refused datagrams, and send the pings and probes that are due."""
         if self._backlog.queues:
-            self.counters.send_full += self._backlog.retry(self._send_again, now)
+            self.counters.send_full += self._backlog.retry(self._retry, now)
         self.knet.handle_timer(now)
         self._flush()
 
@@ -331,7 +331,7 @@ class KnetTransport:
         try:
             target = socket_address(datagrams.address, self._ports[datagrams.link])
         except OSError as error:
-            self._unsent(error)
+            self._count_failure(error)
             return
         waiting = self._backlog.queues
         for segment, packets in plan:
@@ -353,7 +353,7 @@ class KnetTransport:
                 # The single datagrams were accepted, so only segmentation fails at this size. Do not try it again.
                 self._largest_segment = min(self._largest_segment, segment - 1)
 
-    def _send_again(self, destination: Destination, packet: bytes) -> bool:
+    def _retry(self, destination: Destination, packet: bytes) -> bool:
         """Retry a datagram of the backlog; False if it must stay there."""
         link, address = destination
         if link not in self._sockets:
@@ -361,7 +361,7 @@ class KnetTransport:
         try:
             target = socket_address(address, self._ports[link])
         except OSError as error:
-            self._unsent(error)
+            self._count_failure(error)
             return True
         return self._send_one(self._sockets[link], packet, target, destination) != FULL
 
@@ -379,11 +379,11 @@ class KnetTransport:
                 if error.errno in (errno.EAGAIN, errno.ENOBUFS):
                     return FULL
                 failure = error
-        self._unsent(failure)
+        self._count_failure(failure)
         self.knet.send_failed(link, address)
         return FAILED
 
-    def _unsent(self, error: OSError) -> None:
+    def _count_failure(self, error: OSError) -> None:
         if error.errno == errno.ECONNREFUSED:
             self.counters.send_refused += 1
         else:

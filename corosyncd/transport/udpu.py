@@ -256,7 +256,7 @@ class UdpuTransport:
                 if error.errno in NO_SEGMENTATION:
                     # The path's MTU is smaller, or the kernel has no UDP_SEGMENT: never try this size again.
                     self._largest_segment = min(self._largest_segment, segment - 1)
-                elif not self._again(error):
+                elif not self._should_retry(error):
                     continue
                 for frame in frames:
                     self._send_one(sock, frame)
@@ -265,16 +265,16 @@ class UdpuTransport:
         try:
             sock.send(frame)
         except OSError as error:
-            if self._again(error):
+            if self._should_retry(error):
                 try:
                     sock.send(frame)
                 except OSError as second:
-                    if self._again(second) and second.errno not in _REFUSED:
+                    if self._should_retry(second) and second.errno not in _REFUSED:
                         # A missing route, interface or local address, or a firewall. The ring's timeouts handle it.
                         self.counters.send_unreachable += 1
                         self.counters.unreachable_reason = str(second.strerror)
 
-    def _again(self, error: OSError) -> bool:
+    def _should_retry(self, error: OSError) -> bool:
         """Count a send error; return whether to retry, since the error may be left over from an earlier datagram."""
         if error.errno == errno.EAGAIN or error.errno == errno.ENOBUFS:
             self.counters.send_full += 1

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from corosyncd.knet.assembly import Assembly
-from corosyncd.knet.host import Host
+from corosyncd.knet.defragmenter import Defragmenter
+from corosyncd.knet.host import KnetHost
 from corosyncd.knet.knet import Knet
 from corosyncd.knet.link import Link
 from corosyncsim.cluster import Cluster
@@ -15,14 +15,14 @@ from corosyncsim.cluster import Cluster
 def _keep_silent_links(knet: Knet) -> None:
     """Keep using a link once it is up, even if its pings go unanswered."""
 
-    def down(host: Host, link: Link, now: float) -> None:
+    def down(host: KnetHost, link: Link, now: float) -> None:
         """Leave the link up."""
 
     knet._down = down  # type: ignore[method-assign]
     knet._compare_links = lambda now: None  # type: ignore[method-assign]
 
 
-class _KeepsFragments(Assembly):
+class _KeepsFragments(Defragmenter):
     def tick(self) -> None:
         """Never age fragments."""
 
@@ -32,7 +32,7 @@ class _KeepsFragments(Assembly):
 
 def _keep_stale_fragments(knet: Knet) -> None:
     for host in knet.hosts.values():
-        host.assembly = _KeepsFragments()
+        host.defragmenter = _KeepsFragments()
 
 
 DEFECTS: Final[dict[str, Callable[[Knet], None]]] = {

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
-from corosyncd.knet.assembly import WINDOW
+from corosyncd.knet.defragmenter import WINDOW
 from corosyncd.knet.packets import fragments
 from corosyncsim.model.node import SimulatedNode
 from corosyncsim.network import Network
@@ -42,7 +42,7 @@ def reuse_knet_sequences(
             filler = fragments(b"\0", sequence, node.node_id, payload=1, to_all=True)
             for peer in peers:
                 if peer.links is not None:
-                    peer.links.knet.hosts[node.node_id].assembly.add(sequence, 1, filler)
+                    peer.links.knet.hosts[node.node_id].defragmenter.add(sequence, 1, filler)
 
     def before_frame(frame: bytes) -> None:
         count = -(-len(frame) // knet._payload)

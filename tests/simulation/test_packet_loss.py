@@ -96,7 +96,7 @@ def test_traffic_leaves_a_lossy_link_and_returns_after_the_hold_down():
     cluster = ring(links=2)
 
     def carriers():
-        return {host.carriers[0].number for node in cluster.nodes.values() for host in node.links.knet.hosts.values()}
+        return {host.active_links[0].number for node in cluster.nodes.values() for host in node.links.knet.hosts.values()}
 
     lose(cluster.network, 0.2)
     began = cluster.kernel.now

@@ -39,7 +39,7 @@ class KnetControl:
         self.transport.configure(_config(outcome, outcome.knet), *_own_links(outcome))
 
     def reaches(self, nodes: Iterable[int]) -> bool:
-        return all(self.transport.knet.hosts[node].carriers for node in nodes)
+        return all(self.transport.knet.hosts[node].active_links for node in nodes)
 
     def apply_settings(self, outcome: Outcome, keys: Mapping[str, Value], ring_settings: Mapping[str, int]) -> None:
         addresses, ports = _own_links(outcome)

@@ -18,7 +18,7 @@ def test_exit_packets_pass_the_duplicate_filter_and_a_link_that_is_down(sequence
     network.run(0.1)
     del network.nodes[1]
     network.run(10.0 if link_down else 0.01)
-    assert bool(network.nodes[2].hosts[1].carriers) is not link_down
+    assert bool(network.nodes[2].hosts[1].active_links) is not link_down
     assert network.nodes[2].receive(packets, address(0, 1), network.now) == [(frame(b"exit"), 1)]
 
 

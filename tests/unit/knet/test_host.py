@@ -3,14 +3,14 @@
 import pytest
 
 from corosyncd.knet.config import LinkConfig, LinkMode
-from corosyncd.knet.host import Host
+from corosyncd.knet.host import KnetHost
 from corosyncd.knet.link import Link
 from corosyncd.knet.packets import Overhead, fragments
 from corosyncd.knet.path_mtu import PathMtu
 
 
 def host_with(*priorities):
-    host, links = Host(2), {}
+    host, links = KnetHost(2), {}
     for number, priority in enumerate(priorities):
         config, path = LinkConfig(0.25, 0.5, priority=priority), PathMtu(20, Overhead(), 30.0, 0, 0.0)
         links[number] = Link(2, number, f"10.{number}.0.2", config, path, 0.0)
@@ -20,8 +20,8 @@ def host_with(*priorities):
 
 
 def carriers(host, mode=LinkMode.PASSIVE):
-    host.choose_carriers(mode)
-    return [link.number for link in host.carriers]
+    host.select_active_links(mode)
+    return [link.number for link in host.active_links]
 
 
 @pytest.mark.parametrize(("priorities", "carrier"), [((1, 3, 2), 1), ((1, 1, 1), 0), ((1, 2, 2), 1)])
@@ -62,6 +62,6 @@ def test_the_duplicate_filter_is_cleared_once_when_the_last_link_goes_down():
     for down in (None, 0, 1, None):
         if down is not None:
             host.links[down].down(5.0)
-        host.choose_carriers(LinkMode.PASSIVE)
-        delivered.append(host.assembly.add(7, 1, packets))
+        host.select_active_links(LinkMode.PASSIVE)
+        delivered.append(host.defragmenter.add(7, 1, packets))
     assert delivered == [b"message", None, b"message", None]

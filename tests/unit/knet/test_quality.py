@@ -11,7 +11,7 @@ def verdicts(link, bursts, now=0.0):
     """Each burst is the pings that this link and another one have lost."""
     other, changes = LinkQuality(), []
     for link.unanswered, other.unanswered in bursts:
-        changes.append(link.judge([link, other], now))
+        changes.append(link.evaluate([link, other], now))
     return changes
 
 
@@ -54,5 +54,5 @@ def test_lossy_links_carry_traffic_only_if_there_is_no_other(mode, lossy, carrie
     host = network.nodes[1].hosts[2]
     for number in lossy:
         host.links[number].quality.lossy = True
-    host.choose_carriers(mode)
-    assert [link.number for link in host.carriers] == carriers
+    host.select_active_links(mode)
+    assert [link.number for link in host.active_links] == carriers

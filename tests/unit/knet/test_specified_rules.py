@@ -23,7 +23,7 @@ def test_link_that_passes_only_pings_carries_no_data_until_it_is_repaired():
     assert network.frames[2] == [frame(bytes(400))]
     network.lose = lambda *_: False
     network.run(2.0)
-    assert [link.number for link in network.nodes[1].hosts[2].carriers] == [1]
+    assert [link.number for link in network.nodes[1].hosts[2].active_links] == [1]
 
 
 def test_refused_link_stays_up_if_the_firewall_reopens_within_the_grace_period():

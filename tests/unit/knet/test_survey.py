@@ -32,7 +32,7 @@ def burst(survey, peers, now=10.0):
 
 def test_links_are_tested_for_two_seconds_after_a_loss():
     survey, peers = Survey(), hosts()
-    assert survey.judge(9.0) == []
+    assert survey.evaluate(9.0) == []
     assert burst(survey, peers, 9.0) == []
     survey.loss_seen(10.0)
     assert [burst(survey, peers, now) for now in (11.9, 12.0)] == [[(2, 0), (2, 1)], []]
@@ -67,7 +67,7 @@ def test_a_lossy_link_is_tested_again_after_thirty_seconds_without_a_report():
         clean, lossy = survey.next_burst(peers, 10.0)
         assert (clean.quality.unanswered, lossy.quality.unanswered) == (8, 8)
         clean.quality.unanswered = 0
-        changed.append(survey.judge(10.0))
+        changed.append(survey.evaluate(10.0))
     assert changed == [[], [], [lossy]]
     assert [burst(survey, peers, now) for now in (39.9, 40.0)] == [[], [(2, 0), (2, 1)]]
 
@@ -109,13 +109,13 @@ def losing_on_link_1():
 def test_traffic_leaves_a_lossy_link_and_returns_and_both_are_logged():
     network, node = losing_on_link_1()
     network.run(0.8)
-    assert [link.number for link in node.hosts[2].carriers] == [0]
+    assert [link.number for link in node.hosts[2].active_links] == [0]
     (warning,) = network.notices[1]
     assert warning.startswith("link 1 to ")
     assert "is losing packets" in warning
     network.lose = lambda link, sender, receiver, packet: False
     network.run(31.5)
-    assert [link.number for link in node.hosts[2].carriers] == [1]
+    assert [link.number for link in node.hosts[2].active_links] == [1]
     assert network.notices[1][1].endswith("no longer loses packets")
 
 

@@ -39,7 +39,7 @@ class _Partial:
         return b"".join(self.fragments)
 
 
-class Assembly:
+class Defragmenter:
     """The defragmentation buffers and duplicate filter for one peer."""
 
     __slots__ = ("_data_since_counter", "_latest", "_partial", "_ping_sequence", "_seen")
