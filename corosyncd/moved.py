@@ -59,6 +59,7 @@ _MOVES = (
 )
 _RENAMES = {
     "corosyncd.executive.orders": "corosyncd.executive.control_messages",
+    "corosyncd.totem.odd_node": "corosyncd.totem.list_mismatch",
     "corosyncd.knet.assembly": "corosyncd.knet.defragmenter",
     "corosyncsim.services.defects": "corosyncsim.injection.service_defects",
     "corosyncsim.spread": "corosyncsim.parallel",

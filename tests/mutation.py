@@ -44,7 +44,7 @@ PACKAGES = {
 """Where code is changed, and the unit tests that are about it."""
 DIFFERENCES: dict[str, tuple[str, ...]] = {
     **{f"corosyncd/totem/{name}.py": () for name in ("congestion", "early_gather", "loss", "pacing")},
-    **{f"corosyncd/totem/{name}.py": () for name in ("connectivity", "exclusion", "node_list", "odd_node")},
+    **{f"corosyncd/totem/{name}.py": () for name in ("connectivity", "exclusion", "node_list", "list_mismatch")},
     **{f"corosyncd/totem/{name}.py": () for name in ("quarantine", "roll_call", "health", "health_check", "health_wire")},
     "corosyncd/totem/gather.py": ("_accept_exit_notice",),
     "corosyncd/totem/operational.py": ("request_gather", "_can_wait", "_adapt_to_loss", "_expect_token", "token_late"),

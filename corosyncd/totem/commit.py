@@ -34,7 +34,7 @@ def enter_commit(state: RingState, token: CommitToken, now: float) -> None:
     state.target = token.addresses[token.memb_index % len(token.addresses)]
     state.ring_id = wire.ring_id(token)
     state.recent_rings.append(state.ring_id)
-    if state.membership.within_reach(token.ring_sequence):
+    if state.membership.is_plausible(token.ring_sequence):
         state.membership.ring_sequence_max = max(state.membership.ring_sequence_max, token.ring_sequence)
         state.effects.store(token.ring_sequence)
     timers.stop_gather()

@@ -38,7 +38,7 @@ FULL_WAIT: Final = 0.9
 
 
 @dataclass(slots=True)
-class _Told:
+class _Proposal:
     """The proc and failed sets of a node's latest joins, with their ring sequence number."""
 
     proc: frozenset[int]
@@ -50,7 +50,7 @@ class _Told:
     """When they were first received with this ring sequence number: a failed attempt to form a ring restarts the wait."""
     last: float
 
-    def same(self, other: _Told) -> bool:
+    def same(self, other: _Proposal) -> bool:
         """Return whether ``other`` has the same proc and failed sets."""
         return self.proc == other.proc and self.failed == other.failed
 
@@ -58,17 +58,17 @@ class _Told:
 class Suspicions:
     """The joins heard since the last installed configuration."""
 
-    __slots__ = ("_answered", "_node_id", "_seen", "_told")
+    __slots__ = ("_answered", "_node_id", "_proposals", "_seen")
 
     def __init__(self, node_id: int) -> None:
         self._node_id = node_id
-        self._told: dict[int, _Told] = {}
+        self._proposals: dict[int, _Proposal] = {}
         self._seen: set[int] = set()
         self._answered: set[int] = set()
 
     def forget(self) -> None:
         """Discard the recorded joins when the gather is over."""
-        self._told.clear()
+        self._proposals.clear()
         self._seen.clear()
         self._answered.clear()
 
@@ -84,13 +84,17 @@ class Suspicions:
         node as failed is not receiving at all, so its reports are ignored.
         """
         sender = join.system_from
-        if not join.nodeid or sender == self._node_id or (sender not in self._told and len(self._told) >= MAXIMUM_NODES):
+        if (
+            not join.nodeid
+            or sender == self._node_id
+            or (sender not in self._proposals and len(self._proposals) >= MAXIMUM_NODES)
+        ):
             return []
         self.heard(sender)
         proc, failed = frozenset(join.proc), frozenset(join.failed)
         if self._node_id in proc and self._node_id not in failed:
             self._answered.add(sender)
-        before = self._told.get(sender)
+        before = self._proposals.get(sender)
         if before is not None and before.proc == proc and before.failed == failed:
             before.last = now
             if before.ring_seq != join.ring_seq:
@@ -100,29 +104,29 @@ class Suspicions:
         if before is not None and self._node_id not in failed:
             suspected = (failed & before.proc) - before.failed - {sender}
             heard = [node for node in suspected if self._heard_meanwhile(node, before, config, now)]
-        self._told[sender] = _Told(proc, failed, join.ring_seq, now, now, now)
+        self._proposals[sender] = _Proposal(proc, failed, join.ring_seq, now, now, now)
         return sorted(node for node in heard if self._nobody_suspected(node, now - config.join / 2))
 
-    def _heard_meanwhile(self, node: int, before: _Told, config: TotemConfig, now: float) -> bool:
+    def _heard_meanwhile(self, node: int, before: _Proposal, config: TotemConfig, now: float) -> bool:
         """Return whether ``node`` sent the reporter's sets while the reporter waited: twice, or once if all nodes did.
 
         A node that has seen consensus waits for the commit token and does not repeat its join. The network may lose that one
         join, but not the commit token too, which is retransmitted; the reporter received neither.
         """
-        told = self._told.get(node)
-        if told is None or not told.same(before):
+        proposal = self._proposals.get(node)
+        if proposal is None or not proposal.same(before):
             return False
-        since = max(told.since, before.waits_since)
-        if not self._all_told(before):
+        since = max(proposal.since, before.waits_since)
+        if not self._all_proposed(before):
             since += config.join / 2
-        return told.last >= max(since, now - FULL_WAIT * config.consensus)
+        return proposal.last >= max(since, now - FULL_WAIT * config.consensus)
 
-    def _all_told(self, sets: _Told) -> bool:
+    def _all_proposed(self, sets: _Proposal) -> bool:
         others = sets.proc - sets.failed - {self._node_id}
-        return all((told := self._told.get(node)) is not None and told.same(sets) for node in others)
+        return all((proposal := self._proposals.get(node)) is not None and proposal.same(sets) for node in others)
 
     def _nobody_suspected(self, node: int, until: float) -> bool:
-        return all(node not in told.failed or told.since >= until for told in self._told.values())
+        return all(node not in proposal.failed or proposal.since >= until for proposal in self._proposals.values())
 
     def never_heard(self, silent: Collection[int]) -> list[int]:
         """Return the nodes in ``silent`` from which nothing was received."""
@@ -175,7 +179,7 @@ class PairRecord:
     """The last hold for this pair; the quarantine drops it if the node joins a ring without the other end."""
     soon_until: float = -inf
     """If that hold ends before this time, another node needed the excluded one."""
-    apart_since: float = inf
+    peer_absent_since: float = inf
     """When the other end was first missing from a configuration."""
     returns: int = 0
     """Number of consecutive early returns of the excluded node."""
@@ -256,16 +260,16 @@ class BrokenPairs:
             if pair.broken:
                 excluded = max(ends, key=lambda end: (end != pair.needed, quarantine.majority.spares(end), count[end], end))
                 if excluded != pair.excluded:
-                    pair.excluded, pair.apart_since = excluded, inf
+                    pair.excluded, pair.peer_absent_since = excluded, inf
         for node in before.difference(pair.excluded for pair in active.values()):
             quarantine.release(node, Release.TRIAL, now)
         for ends, pair in active.items():
             pair.hold = quarantine.unreachable(pair.excluded, ends.other(pair.excluded), now)
             pair.soon_until = pair.hold.held_at + SOON * pair.hold.backoff
 
-    def release(self, patience: float, now: float) -> None:
-        """Release the excluded nodes whose other ends have not been in the ring for ``patience`` seconds."""
-        self._release({ends for ends, pair in self.pairs.items() if now >= pair.apart_since + patience}, now)
+    def release(self, timeout: float, now: float) -> None:
+        """Release the excluded nodes whose other ends have not been in the ring for ``timeout`` seconds."""
+        self._release({ends for ends, pair in self.pairs.items() if now >= pair.peer_absent_since + timeout}, now)
 
     def release_without(self, gone: Collection[int], now: float) -> list[int]:
         """Release and return the excluded nodes whose other ends are ``gone``."""
@@ -281,13 +285,13 @@ class BrokenPairs:
             self._quarantine.release(node, Release.PEER_GONE, now)
         return free
 
-    def standing(self, now: float) -> list[PairStatus]:
+    def statuses(self, now: float) -> list[PairStatus]:
         """Return the broken pairs that have not shared a configuration since, and the silent nodes."""
         known = [(ends, pair.excluded, False) for ends, pair in self.pairs.items() if pair.broken]
         records = self._quarantine.records
         silent = [node for node, record in records.items() if record.cause is Cause.SILENT and record.backoff]
         known += [(NodePair.of(self._node_id, node), node, True) for node in silent]
-        left = {status.node: int(status.left) for status in self._quarantine.standing(now)}
+        left = {status.node: int(status.left) for status in self._quarantine.statuses(now)}
         return [
             PairStatus(ends, node, is_silent, int(records[node].backoff if node in records else FIRST_HOLD), left.get(node, 0))
             for ends, node, is_silent in known
@@ -299,7 +303,7 @@ class BrokenPairs:
         for ends in [ends for ends in self.pairs if ends.low in members and ends.high in members]:
             del self.pairs[ends]
         for ends, pair in self.pairs.items():
-            pair.apart_since = inf if ends.other(pair.excluded) in members else min(pair.apart_since, now)
+            pair.peer_absent_since = inf if ends.other(pair.excluded) in members else min(pair.peer_absent_since, now)
 
     def _prune(self, window: float, now: float) -> None:
         for ends, pair in list(self.pairs.items()):

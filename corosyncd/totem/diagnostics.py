@@ -16,7 +16,7 @@ from corosyncd.totem.ordering import SortQueue
 from corosyncd.totem.sequence import precedes
 from corosyncd.totem.wire import MAXIMUM_NODES, Reason, originator
 
-SPELL: Final = 10.0
+PERIOD: Final = 10.0
 """Seconds within which the following numbers of events, per kind and node, cause a warning."""
 LATE_FRAMES: Final = 20
 REPEATED_FRAMES: Final = 1000
@@ -24,11 +24,11 @@ JOINS: Final = 2000
 """A gathering node sends twenty joins per second, plus one for each change of its sets."""
 UNREADABLE: Final = 10
 TOKEN_LOSSES: Final = 3
-TOKEN_LOSS_SPELL: Final = 600.0
+TOKEN_LOSS_PERIOD: Final = 600.0
 MAXIMUM_LACKING: Final = 1024
 """Number of missing frames tracked; further ones are ignored."""
 MAXIMUM_TALLIES: Final = 256
-LOOK_INTERVAL: Final = 0.01
+SAMPLE_INTERVAL: Final = 0.01
 """Seconds between samples of the frames that arrived without a retransmit request."""
 
 _UNREADABLE_TEXTS: Final = {
@@ -52,16 +52,16 @@ class Diagnostics:
     """Sizes of the frames that needed a retransmit, by originator."""
     _on_time: dict[int, int] = field(default_factory=dict)
     """Size of the largest sampled frame that needed no retransmit, by originator."""
-    _looked_at: float = 0.0
+    _sampled_at: float = 0.0
     may_blame_mtu: bool = True
     until: float = 0.0
     """``check`` must be called on every token visit until this time."""
     _lost_with: tuple[int, ...] = ()
 
-    def _many(self, kind: str, node: int, threshold: int, spell: float, now: float) -> float | None:
+    def _count_event(self, kind: str, node: int, threshold: int, period: float, now: float) -> float | None:
         """Count an event. On the ``threshold``-th in a period, reset the count and return the seconds since the first."""
         tally = self._tallies.get((kind, node))
-        if tally is None or now - tally[0] > spell:
+        if tally is None or now - tally[0] > period:
             while len(self._tallies) >= MAXIMUM_TALLIES:
                 self._tallies.popitem(last=False)
             tally = self._tallies[kind, node] = [now, 0.0]
@@ -75,17 +75,17 @@ class Diagnostics:
 
     def lacks(self, seqs: Iterable[int], now: float) -> None:
         """Record that this node has requested retransmits of these frames."""
-        self.until = now + SPELL
+        self.until = now + PERIOD
         lacking = self.lacking
         for seq in seqs:
             if len(lacking) < MAXIMUM_LACKING:
                 lacking.setdefault(seq, now)
 
-    def check(self, queue: SortQueue, patience: float, now: float) -> None:
-        """Count late frames by originator, and warn of frames that have been missing for ``patience`` seconds."""
+    def check(self, queue: SortQueue, timeout: float, now: float) -> None:
+        """Count late frames by originator, and warn of frames that have been missing for ``timeout`` seconds."""
         lacking, frames = self.lacking, queue.frames
-        if now - self._looked_at >= LOOK_INTERVAL:
-            self._looked_at = now
+        if now - self._sampled_at >= SAMPLE_INTERVAL:
+            self._sampled_at = now
             for seq, frame in frames.items():
                 if seq not in lacking:
                     node = originator(frame)
@@ -97,12 +97,12 @@ class Diagnostics:
             late = frames.get(seq)
             if late is not None:
                 self._came_late(originator(late), len(late), now)
-        if lacking and now - min(lacking.values()) > patience:
+        if lacking and now - min(lacking.values()) > timeout:
             self._effects.logger.throttled(now).warning(
                 "frames_missing",
                 node=self._node_id,
                 frames=len(lacking),
-                seconds=patience,
+                seconds=timeout,
                 largest_received=max(self._on_time.values(), default=0),
                 mtu_suspected=self.may_blame_mtu,
             )
@@ -112,8 +112,8 @@ class Diagnostics:
             return
         sizes = self._late.setdefault(node, [])
         sizes.append(size)
-        spell = self._many("late", node, LATE_FRAMES, SPELL, now)
-        if spell is None:
+        period = self._count_event("late", node, LATE_FRAMES, PERIOD, now)
+        if period is None:
             del sizes[:-LATE_FRAMES]
             return
         on_time, smallest = self._on_time.get(node, 0), min(sizes)
@@ -123,7 +123,7 @@ class Diagnostics:
             node=node,
             local_node=self._node_id,
             frames=LATE_FRAMES,
-            seconds=spell,
+            seconds=period,
             smallest_lost=smallest,
             largest_received=on_time,
             mtu_suspected=self.may_blame_mtu and 0 < on_time < smallest,
@@ -135,23 +135,23 @@ class Diagnostics:
 
     def repeated(self, node: int, now: float) -> None:
         """Count a frame that is a duplicate or far outside the window."""
-        spell = self._many("repeated", node, REPEATED_FRAMES, SPELL, now)
-        if spell is not None:
-            self._effects.logger.throttled(now, node).warning("frame_flood", node=node, frames=REPEATED_FRAMES, seconds=spell)
+        period = self._count_event("repeated", node, REPEATED_FRAMES, PERIOD, now)
+        if period is not None:
+            self._effects.logger.throttled(now, node).warning("frame_flood", node=node, frames=REPEATED_FRAMES, seconds=period)
 
     def joined(self, node: int, now: float) -> None:
         """Count a received join."""
-        spell = self._many("join", node, JOINS, SPELL, now)
-        if spell is not None:
-            self._effects.logger.throttled(now, node).warning("join_flood", node=node, joins=JOINS, seconds=spell)
+        period = self._count_event("join", node, JOINS, PERIOD, now)
+        if period is not None:
+            self._effects.logger.throttled(now, node).warning("join_flood", node=node, joins=JOINS, seconds=period)
 
     def unreadable(self, reason: Reason, now: float) -> None:
         """Count a datagram that is not a valid Totem frame."""
-        spell = self._many(reason, 0, UNREADABLE, SPELL, now)
+        period = self._count_event(reason, 0, UNREADABLE, PERIOD, now)
         text = _UNREADABLE_TEXTS.get(reason)
-        if spell is not None and text is not None:
+        if period is not None and text is not None:
             self._effects.logger.throttled(now, reason).warning(
-                "datagrams_invalid", datagrams=UNREADABLE, seconds=spell, reason=text
+                "datagrams_invalid", datagrams=UNREADABLE, seconds=period, reason=text
             )
 
     # Implausible sequence numbers
@@ -170,7 +170,7 @@ class Diagnostics:
             "ring_stalled", node=holder or sender, not_receiving=bool(holder), seconds=seconds
         )
 
-    def doubted_sequence(self, node: int, sequence: int, known: int, now: float) -> None:
+    def implausible_sequence(self, node: int, sequence: int, known: int, now: float) -> None:
         """Warn of a join with an implausibly high ring sequence number."""
         self._effects.logger.throttled(now, node).warning(
             "ring_sequence_implausible", node=node, sequence=sequence, highest=known
@@ -189,10 +189,10 @@ class Diagnostics:
 
     def recovery_failed(self, members: tuple[int, ...], now: float) -> None:
         """Count a token loss in RECOVERY. Warn if it repeats, since no membership change shows it to the operator."""
-        spell = self._many("recovery", 0, TOKEN_LOSSES, TOKEN_LOSS_SPELL, now)
-        if spell is not None:
+        period = self._count_event("recovery", 0, TOKEN_LOSSES, TOKEN_LOSS_PERIOD, now)
+        if period is not None:
             self._effects.logger.throttled(now).warning(
-                "recovery_failed_repeatedly", losses=TOKEN_LOSSES, seconds=spell, nodes=members
+                "recovery_failed_repeatedly", losses=TOKEN_LOSSES, seconds=period, nodes=members
             )
 
     def installed(self, members: tuple[int, ...], now: float) -> None:
@@ -203,8 +203,8 @@ class Diagnostics:
         self._tallies.pop(("recovery", 0), None)
         lost_with, self._lost_with = self._lost_with, ()
         if len(members) > 1 and lost_with and set(lost_with) <= set(members):
-            spell = self._many("token", 0, TOKEN_LOSSES, TOKEN_LOSS_SPELL, now)
-            if spell is not None:
+            period = self._count_event("token", 0, TOKEN_LOSSES, TOKEN_LOSS_PERIOD, now)
+            if period is not None:
                 self._effects.logger.throttled(now).warning(
-                    "token_lost_repeatedly", losses=TOKEN_LOSSES, seconds=spell, nodes=members
+                    "token_lost_repeatedly", losses=TOKEN_LOSSES, seconds=period, nodes=members
                 )

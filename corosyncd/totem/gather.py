@@ -8,7 +8,7 @@ from __future__ import annotations
 from math import inf
 from typing import Final
 
-from corosyncd.totem import exclusion, odd_node, wire
+from corosyncd.totem import exclusion, list_mismatch, wire
 from corosyncd.totem.commit import enter_commit
 from corosyncd.totem.events import RingId
 from corosyncd.totem.membership import GatherReason, Verdict
@@ -38,7 +38,7 @@ def enter_gather(state: RingState, reason: GatherReason, now: float) -> None:
     """Enter GATHER: send this node's proc and failed sets, and wait for matching joins (§3.4)."""
     if state.memb_state is State.OPERATIONAL:
         state.delivery.contiguous(state.queue)
-        state.membership.forget_doubts()
+        state.membership.forget_implausible()
     elif state.ring_id.sequence > state.membership.ring_sequence_max:
         # The failed ring had an implausible sequence number. Forget it, or all later rings would be rejected as older.
         state.ring_id = RingId(0, state.membership.ring_sequence_max)
@@ -124,20 +124,20 @@ def _join(state: RingState, frame: bytes, swapped: bool, now: float) -> MembJoin
     if _floods(state, frame, now):
         state.statistics.drop(Reason.JOIN_FLOOD)
         return None
-    told = wire.decode_memb_join(frame, swapped)
+    decoded = wire.decode_memb_join(frame, swapped)
     state.statistics.memb_join_rx += 1
-    if wire.is_exit_notice(told):
-        return told if _accept_exit_notice(state, told) else None
+    if wire.is_exit_notice(decoded):
+        return decoded if _accept_exit_notice(state, decoded) else None
     if state.drop_joins:
         state.statistics.drop(Reason.STALE_JOIN)
         return None
-    join = odd_node.check_join(state, told, now)
+    join = list_mismatch.check_join(state, decoded, now)
     if join is None:
         return None
     membership = state.membership
-    patience = inf if state.memb_state is State.OPERATIONAL else state.config.token
-    if not membership.observe_ring_seq(join.system_from, join.ring_seq, patience, now):
-        state.diagnostics.doubted_sequence(join.system_from, join.ring_seq, membership.ring_sequence_max, now)
+    timeout = inf if state.memb_state is State.OPERATIONAL else state.config.token
+    if not membership.observe_ring_seq(join.system_from, join.ring_seq, timeout, now):
+        state.diagnostics.implausible_sequence(join.system_from, join.ring_seq, membership.ring_sequence_max, now)
     state.diagnostics.joined(join.system_from, now)
     state.early_gather.join_received(join, state.node_id)
     if join.nodeid and join.system_from in join.failed and join.system_from != state.node_id:
@@ -267,7 +267,7 @@ def foreign(state: RingState, node: int, ring: RingId, reason: GatherReason, now
     elif node in membership.members and ring.sequence < state.ring_id.sequence:
         # A member's ring sequence numbers only increase, so this is a stale frame from a ring that both nodes have left.
         state.statistics.drop(Reason.STALE_RING)
-    elif not odd_node.check_originator(state, node):
+    elif not list_mismatch.check_originator(state, node):
         return
     elif not exclusion.observe_frame(state, node, now):
         state.statistics.drop(Reason.IGNORED_NODE)
@@ -316,7 +316,7 @@ def merge_detect(state: RingState, frame: bytes, swapped: bool, now: float) -> N
     if ring != state.ring_id:
         if not state.node_list.confirms(merge.system_from, state.membership.members):
             state.statistics.drop(Reason.NODE_LIST)
-            odd_node.report_sender(state, merge.system_from, now)
+            list_mismatch.report_sender(state, merge.system_from, now)
             return
         operational = state.memb_state is State.OPERATIONAL
         reason = GatherReason.MERGE_OPERATIONAL if operational else GatherReason.MERGE_GATHER

@@ -144,9 +144,9 @@ def release(state: RingState, node: int, now: float) -> None:
     state.quarantine.release(node, Release.OPERATOR, now)
 
 
-def standing(state: RingState, now: float) -> list[QuarantineStatus]:
+def statuses(state: RingState, now: float) -> list[QuarantineStatus]:
     """Return this node's quarantine records, plus its own status if it is quarantined."""
-    found, check = state.quarantine.standing(now), state.health_check
+    found, check = state.quarantine.statuses(now), state.health_check
     if check is not None:
         notice = check.notice
         healthy = min(check.healthy(now), notice.hold)

@@ -74,7 +74,7 @@ class Membership:
     left_on_purpose: set[int] = field(default_factory=set)
     exited: set[int] = field(default_factory=set)
     """Members whose exit notice has arrived."""
-    _doubted: dict[int, float] = field(default_factory=dict)
+    _implausible_since: dict[int, float] = field(default_factory=dict)
     """Nodes whose joins carry an implausible ring sequence number, with the time of the first such join."""
 
     def restart(self) -> None:
@@ -95,26 +95,26 @@ class Membership:
         self.failed.update(dict.fromkeys(fresh))
         return bool(fresh)
 
-    def within_reach(self, ring_sequence: int) -> bool:
+    def is_plausible(self, ring_sequence: int) -> bool:
         """Return whether a ring sequence number is plausible, given the highest known."""
         return ring_sequence <= self.ring_sequence_max + LONGEST_LEAP
 
-    def observe_ring_seq(self, node: int, ring_sequence: int, patience: float, now: float) -> bool:
+    def observe_ring_seq(self, node: int, ring_sequence: int, timeout: float, now: float) -> bool:
         """Record the ring sequence number of a join, which future rings must exceed; return False if it is implausible.
 
-        An implausible number is accepted once all of the node's joins have carried one for ``patience`` seconds of a gather:
+        An implausible number is accepted once all of the node's joins have carried one for ``timeout`` seconds of a gather:
         no ring can form below it, and a node that has lost its state directory must learn it. A forged number does not persist
         that long, because the impersonated node replies to this node's join with its real number.
         """
-        if not self.within_reach(ring_sequence) and now - self._doubted.setdefault(node, now) < patience:
+        if not self.is_plausible(ring_sequence) and now - self._implausible_since.setdefault(node, now) < timeout:
             return False
-        self._doubted.pop(node, None)
+        self._implausible_since.pop(node, None)
         self.ring_sequence_max = max(self.ring_sequence_max, ring_sequence)
         return True
 
-    def forget_doubts(self) -> None:
+    def forget_implausible(self) -> None:
         """Forget implausible numbers at the start of a gather: earlier joins were not replies to it."""
-        self._doubted.clear()
+        self._implausible_since.clear()
 
     def candidates(self) -> tuple[int, ...]:
         """Return the proposed members in ascending order; the first is the representative."""

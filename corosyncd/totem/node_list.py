@@ -5,7 +5,7 @@ different list would form a ring that cannot carry messages; upstream admits it.
 is dropped unless its sender is listed at the datagram's source address and proposes only listed nodes. Node names and the
 order of entries are irrelevant.
 
-``odd_node`` acts on the results. See docs/internals/membership.md, "Node lists that differ".
+``list_mismatch`` acts on the results. See docs/internals/membership.md, "Node lists that differ".
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ class NodeList:
     _sharing: dict[int, set[int]] = field(default_factory=dict)
     """Maps each node that shares its address to the other nodes at that address."""
     _backoff: float = 0.0
-    judges_from: float = 0.0
+    may_isolate_at: float = 0.0
     """This node does not isolate itself before this time: peers need time to reload a list that drops a running node."""
 
     def replace(self, addresses: Mapping[int, str]) -> None:
@@ -67,7 +67,7 @@ class NodeList:
         at = {address: {node for node in addresses if addresses[node] == address} for address in _repeated(addresses.values())}
         self._sharing = {node: nodes - {node} for nodes in at.values() for node in nodes}
         self.misnamed.clear()
-        self.forgive()
+        self.clear_compatibility()
         self._confirmed.clear()
         self._backoff = 0.0
 
@@ -102,7 +102,7 @@ class NodeList:
         lacking.discard(self._node_id)
         return lacking
 
-    def judge(self, sender: int, lacking: set[int], *, agrees: bool) -> None:
+    def record_compatibility(self, sender: int, lacking: set[int], *, agrees: bool) -> None:
         """Record whether the sender's list is compatible, and the nodes that it proposes but the local list lacks."""
         node = self.source or sender
         if agrees:
@@ -123,7 +123,7 @@ class NodeList:
         agreeing = self.agreeing.union(members).intersection(self.addresses) | {self._node_id}
         return len(others) > len(agreeing - others)
 
-    def forgive(self) -> None:
+    def clear_compatibility(self) -> None:
         """Forget which nodes agree or differ, so that all are retried."""
         self.differing.clear()
         self.agreeing.clear()

@@ -23,8 +23,8 @@ QUEUE_LIMIT: Final = 128 << 20
 """Maximum bytes per queue. A safety limit: the executive's flow control stops senders much earlier."""
 ROUND_TAG: Final = 64
 """Messages with this tag or a higher one belong to the synchronisation in which they were queued."""
-MESSAGES_A_RUN: Final = 512
-BYTES_A_RUN: Final = 256 << 10
+MESSAGES_PER_RUN: Final = 512
+BYTES_PER_RUN: Final = 256 << 10
 """Limits on the size of a ``_Run``. They bound the memory of sent messages, which is freed one run at a time."""
 SPLIT_FRACTION: Final = 8
 """A frame with less than 1/8 of its space left is not filled with a fragment, which would cost CPU time at every node.
@@ -82,7 +82,7 @@ class _Run:
             self.costs.append(cost)
 
     def is_full(self) -> bool:
-        return len(self.messages) >= MESSAGES_A_RUN or self.costs[-1] >= BYTES_A_RUN
+        return len(self.messages) >= MESSAGES_PER_RUN or self.costs[-1] >= BYTES_PER_RUN
 
     def cost_before(self, index: int) -> int:
         return self.costs[index - 1] if index else 0

@@ -297,15 +297,15 @@ class Quarantine:
             if record.settled and node in nodes:
                 self.release(node, Release.PROPOSED, now, by)
 
-    def answered(self, node: int, patience: float, now: float) -> None:
-        """Record that a node's join proposes this node. If it sends no report for ``patience`` seconds, assume it cannot."""
+    def answered(self, node: int, timeout: float, now: float) -> None:
+        """Record that a node's join proposes this node. If it sends no report for ``timeout`` seconds, assume it cannot."""
         record = self.records.get(node)
         if record is None or not record.held:
             return
         record.asking_since = min(record.asking_since, now)
         if record.cause is Cause.SILENT and not record.hold:
             self.release(node, Release.ANSWERED, now)
-        elif node in self.testable and now - record.asking_since > patience + NOTICE_LIFETIME:
+        elif node in self.testable and now - record.asking_since > timeout + NOTICE_LIFETIME:
             self.testable.discard(node)  # It has been restarted as Corosync, or with the quarantine off.
             if record.cause not in BLOCKING:
                 self.release(node, Release.UNSUPPORTED, now)
@@ -361,7 +361,7 @@ class Quarantine:
         self.testable.intersection_update(listed)
         self.majority.votes = {node: votes for node, votes in self.majority.votes.items() if node in listed}
 
-    def standing(self, now: float) -> list[QuarantineStatus]:
+    def statuses(self, now: float) -> list[QuarantineStatus]:
         """Return the status of all unexpired records."""
         found = []
         for node, record in sorted(self.records.items()):

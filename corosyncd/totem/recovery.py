@@ -10,7 +10,7 @@ from typing import Final
 
 from corosyncd.totem.events import RingId
 from corosyncd.totem.ordering import SortQueue
-from corosyncd.totem.sequence import MASK, behind, lower, precedes
+from corosyncd.totem.sequence import MASK, lower, precedes, range_after
 from corosyncd.totem.wire import ENCAPSULATED, MAGIC, MCAST, SIGNATURES, VERSION, CommitToken, FrameType, OrfToken, originator
 
 QUIET_VISITS: Final = 2
@@ -61,7 +61,7 @@ class Recovery:
                 low = lower(low, entry.aru)
             if precedes(low, old.released):
                 low = old.released  # A corrupt entry must not reach below the released frames.
-            self._waiting = {seq: old.frames[seq] for seq in behind(low, old.high_seq) if seq in old.frames}
+            self._waiting = {seq: old.frames[seq] for seq in range_after(low, old.high_seq) if seq in old.frames}
         self.started = False
         """Whether the representative has sent the ring's first token."""
         self.commit_seq = token.token_seq
@@ -134,10 +134,10 @@ class Recovery:
 
         The first list has the frames up to the first gap; the second has the later frames that ``deliver_members`` originated.
         """
-        for seq in behind(self._start, self.queue.aru):
+        for seq in range_after(self._start, self.queue.aru):
             restore_frame(self.queue.frames[seq], old)
-        first = [old.frames[seq] for seq in behind(old.high_delivered, old.aru)]
-        beyond_gap = [old.frames[seq] for seq in behind(old.aru, old.high_seq) if seq in old.frames]
+        first = [old.frames[seq] for seq in range_after(old.high_delivered, old.aru)]
+        beyond_gap = [old.frames[seq] for seq in range_after(old.aru, old.high_seq) if seq in old.frames]
         rest = [frame for frame in beyond_gap if originator(frame) in self.deliver_members]
         old.high_delivered = old.high_seq
         return first, rest

@@ -11,7 +11,7 @@ from dataclasses import replace
 from typing import Final
 
 from corosyncd.log.api import Logger
-from corosyncd.totem import commit, exclusion, gather, health, mcast, odd_node, operational
+from corosyncd.totem import commit, exclusion, gather, health, list_mismatch, mcast, operational
 from corosyncd.totem.config import TotemConfig
 from corosyncd.totem.connectivity import BrokenPairs, PairStatus
 from corosyncd.totem.events import Group, Output, Queue, RingId
@@ -298,7 +298,7 @@ class Ring:
         state, self._nodes = self._state, dict(addresses)
         if addresses:
             state.quarantine.restrict(addresses)
-        needs_ring = odd_node.replace_list(state, addresses if state.config.nodelist_check else {}, now)
+        needs_ring = list_mismatch.replace_list(state, addresses if state.config.nodelist_check else {}, now)
         if needs_ring and state.memb_state is State.OPERATIONAL and not self._silent:
             gather.enter_gather(state, GatherReason.INTERFACE_CHANGE, now)
 
@@ -397,11 +397,11 @@ class Ring:
 
     def broken_pairs(self, now: float) -> list[PairStatus]:
         """Return the known broken pairs and the nodes excluded because of them."""
-        return self._state.broken_pairs.standing(now)
+        return self._state.broken_pairs.statuses(now)
 
     def quarantined(self, now: float) -> list[QuarantineStatus]:
         """Return the nodes that are held or have had a recent fault, including this node if it is held."""
-        return health.standing(self._state, now)
+        return health.statuses(self._state, now)
 
     @property
     def delivered(self) -> int:
@@ -488,7 +488,7 @@ def _expire(state: RingState, now: float) -> None:
         gather.schedule_join(state, now)
     if timers.warning <= now:
         operational.warn_of_token(state, now)
-    if timers.apart <= now and odd_node.try_again(state) and state.memb_state is State.OPERATIONAL:
+    if timers.list_retry <= now and list_mismatch.retry(state) and state.memb_state is State.OPERATIONAL:
         gather.enter_gather(state, GatherReason.INTERFACE_CHANGE, now)
     if timers.beacon <= now:
         health.send_beacon(state, now)

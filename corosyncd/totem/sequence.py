@@ -22,7 +22,7 @@ def precedes(first: int, second: int) -> bool:
     return first < second
 
 
-def behind(first: int, last: int) -> Iterator[int]:
+def range_after(first: int, last: int) -> Iterator[int]:
     """Yield the sequence numbers after ``first``, up to and including ``last``."""
     while first != last:
         first = (first + 1) & MASK

@@ -37,7 +37,7 @@ def ends_ring(state: RingState, arrived: OrfToken, leaving: OrfToken, queue: Sor
         return True
     if not state.config.stall_recovery:
         return False
-    if ordering.standstill and _stands_still(state, arrived, queue, now):
+    if ordering.standstill and _handle_standstill(state, arrived, queue, now):
         return True
     return ordering.aru_count > 0 and _waits_for_laggard(state, leaving, queue, now)
 
@@ -50,7 +50,7 @@ def _fail_to_receive(state: RingState, now: float) -> None:
     enter_gather(state, GatherReason.FAILED_TO_RECEIVE, now)
 
 
-def _stands_still(state: RingState, token: OrfToken, queue: SortQueue, now: float) -> bool:
+def _handle_standstill(state: RingState, token: OrfToken, queue: SortQueue, now: float) -> bool:
     """Diagnose a series of visits without progress; return True if the ring is re-formed as a result.
 
     Either the token carries a corrupt value or a member is not receiving. Token rotation alone resolves neither.
@@ -65,7 +65,7 @@ def _stands_still(state: RingState, token: OrfToken, queue: SortQueue, now: floa
     if ordering.standstill == 1 or token.seq != state.blocked_seq:
         state.blocked_since, state.blocked_seq = now, token.seq
     seconds = now - state.standstill_since
-    patience = config.token if lacks else BLOCKED_FACTOR * config.token
+    timeout = config.token if lacks else BLOCKED_FACTOR * config.token
     if ordering.standstill <= config.miss_count_const + STANDSTILL_VISITS:
         return False
     if lacks and state.recovery is not None and state.tests_packet_size() and state.timers.beacon == STOPPED:
@@ -75,7 +75,7 @@ def _stands_still(state: RingState, token: OrfToken, queue: SortQueue, now: floa
     missing = RetransmitRequest(*queue.ring_id, (queue.aru + 1) & MASK)
     # On a fast ring, fail_recv_const would expire first and get the sender's healthy successor quarantined.
     urgent = state.quarantine.enforcing and 2 * ordering.standstill > config.fail_recv_const and missing in token.rtr
-    if seconds < patience and not urgent:
+    if seconds < timeout and not urgent:
         return False
     if lacks:
         if missing in ordering.asked and missing not in token.rtr:
@@ -102,7 +102,7 @@ def _stands_still(state: RingState, token: OrfToken, queue: SortQueue, now: floa
 def _waits_for_laggard(state: RingState, token: OrfToken, queue: SortQueue, now: float) -> bool:
     """Re-form the ring without a member whose missing frame holds up a safe message or a synchronisation; True if so.
 
-    Senders are not blocked then, so new frames keep coming and ``_stands_still`` sees progress.
+    Senders are not blocked then, so new frames keep coming and ``_handle_standstill`` sees progress.
     """
     visits, config, laggard = state.ordering.aru_count, state.config, token.aru_addr
     if visits == 1:

@@ -7,7 +7,7 @@ from typing import Final
 
 from corosyncd.totem.wire import Reason
 
-TOKENS_A_MEAN: Final = 100
+TOKENS_PER_AVERAGE: Final = 100
 """Number of tokens over which ``mtt_rx_token`` and the other averages are computed."""
 
 
@@ -73,11 +73,11 @@ class Statistics:
         self.dropped[reason] = self.dropped.get(reason, 0) + 1
 
     def token_received(self, backlog: int, now: float) -> None:
-        """Count an accepted token, updating the averages every ``TOKENS_A_MEAN`` tokens."""
+        """Count an accepted token, updating the averages every ``TOKENS_PER_AVERAGE`` tokens."""
         self._token_received_at = now
         self._backlog_sum += backlog
         self._mean_tokens += 1
-        if self._mean_tokens < TOKENS_A_MEAN and self._mean_started_at >= 0:
+        if self._mean_tokens < TOKENS_PER_AVERAGE and self._mean_started_at >= 0:
             return
         if self._mean_started_at >= 0:
             self.mtt_rx_token = int((now - self._mean_started_at) * 1000 / self._mean_tokens)

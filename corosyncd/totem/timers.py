@@ -40,7 +40,7 @@ class Timers:
     """Sends a join after the ``send_join`` delay."""
     consensus: float = STOPPED
     """Fails the nodes that have not reached consensus."""
-    apart: float = STOPPED
+    list_retry: float = STOPPED
     """Retries the nodes whose node lists differ."""
     overdue: float = STOPPED
     """Starts a roll call for an overdue token."""
@@ -51,7 +51,7 @@ class Timers:
 
     def stop_all(self) -> None:
         """Stop every timer."""
-        self.apart = self.beacon = self.quarantine = STOPPED
+        self.list_retry = self.beacon = self.quarantine = STOPPED
         self.stop_ring()
         self.stop_gather()
 
@@ -69,6 +69,6 @@ class Timers:
         # mypyc compiles a two-argument min() without boxing the floats.
         loss = min(min(self.token, self.warning), min(self.retransmit, self.heartbeat))
         rest = min(min(self.hold, self.forward), min(self.merge, self.late))
-        gather = min(min(self.join, self.send_join), min(self.consensus, self.apart))
+        gather = min(min(self.join, self.send_join), min(self.consensus, self.list_retry))
         health = min(min(self.overdue, self.beacon), self.quarantine)
         return min(min(loss, rest), min(gather, min(self.pace, health)))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from corosyncd.daemon.runtime.statistics_keys import DELAYS_KEPT, Delays, ring_keys, transport_keys
 from corosyncd.icmap.values import Value, uint64
-from corosyncd.totem.statistics import TOKENS_A_MEAN, Statistics
+from corosyncd.totem.statistics import TOKENS_PER_AVERAGE, Statistics
 from corosyncd.totem.wire import Reason
 from corosyncd.transport.datagrams import Counters
 
@@ -43,7 +43,7 @@ def test_long_pauses_are_kept_newest_first_and_only_so_many() -> None:
 
 def test_the_work_of_a_token_s_visit_is_a_mean_in_milliseconds() -> None:
     statistics = Statistics()
-    for visit in range(TOKENS_A_MEAN + 1):
+    for visit in range(TOKENS_PER_AVERAGE + 1):
         statistics.token_received(0, visit * 0.01)
         statistics.token_worked(0.004)
     assert statistics.avg_token_workload == 4

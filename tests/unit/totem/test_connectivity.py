@@ -197,7 +197,7 @@ class Node:
     def __init__(self, node):
         self.quarantine = Quarantine(0.0, Timers(), make_logger(lambda event: None))
         self.broken = BrokenPairs(node, self.quarantine)
-        self.standing = self.broken.standing
+        self.statuses = self.broken.statuses
 
     def ignored(self, now):
         self.quarantine.expire(now)
@@ -261,7 +261,7 @@ def test_a_new_broken_pair_makes_the_ring_choose_anew_for_older_pairs() -> None:
         pairs.suspected(1, [4], ROW, second)
         pairs.installed((2,), second)
     assert pairs.ignored(5.0) == {1}
-    assert {standing.excluded for standing in pairs.standing(5.0)} == {1}
+    assert {standing.excluded for standing in pairs.statuses(5.0)} == {1}
 
 
 def test_one_suspicion_ignores_nobody() -> None:
@@ -403,14 +403,14 @@ def unanswering():
 
 @pytest.mark.parametrize(("now", "left"), [(12.0, 20), (40.0, 0)])
 def test_the_status_shows_the_excluded_node_and_the_rest_of_its_backoff(now, left):
-    assert broken((1, (3,))).standing(now) == [PairStatus(NodePair(1, 3), excluded=3, silent=False, backoff=30, left=left)]
-    assert unanswering().standing(now) == [PairStatus(NodePair(2, 3), excluded=2, silent=True, backoff=30, left=left)]
+    assert broken((1, (3,))).statuses(now) == [PairStatus(NodePair(1, 3), excluded=3, silent=False, backoff=30, left=left)]
+    assert unanswering().statuses(now) == [PairStatus(NodePair(2, 3), excluded=2, silent=True, backoff=30, left=left)]
 
 
 def test_a_silent_node_is_forgotten_when_it_becomes_a_member():
     pairs = unanswering()
     pairs.installed((2, 3), 3.0)
-    assert (pairs.ignored(3.0), pairs.standing(3.0)) == (set(), [])
+    assert (pairs.ignored(3.0), pairs.statuses(3.0)) == (set(), [])
 
 
 @pytest.mark.parametrize(("later", "backoff"), [(599.0, 60.0), (601.0, None)])

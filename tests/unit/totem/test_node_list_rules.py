@@ -137,9 +137,9 @@ def test_a_node_is_outnumbered_if_more_nodes_differ_than_agree(case):
     differing, agreeing, members, outnumbered = VOTES[case]
     nodes = listing()
     for node, lacking in differing.items():
-        nodes.judge(node, lacking, agrees=False)
+        nodes.record_compatibility(node, lacking, agrees=False)
     for node in agreeing:
-        nodes.judge(node, set(), agrees=True)
+        nodes.record_compatibility(node, set(), agrees=True)
     assert nodes.outnumbered(members) is outnumbered
 
 
@@ -147,27 +147,27 @@ def test_a_host_counts_once_whichever_ids_it_uses():
     nodes = listing()
     for claimed in (7, 8):
         hears(nodes, claimed, source=2)
-        nodes.judge(claimed, {claimed}, agrees=False)
+        nodes.record_compatibility(claimed, {claimed}, agrees=False)
     assert not nodes.outnumbered([1])
 
 
 def test_only_the_latest_join_of_a_node_counts():
     nodes = listing()
-    nodes.judge(2, set(), agrees=True)
-    nodes.judge(2, {7}, agrees=False)
+    nodes.record_compatibility(2, set(), agrees=True)
+    nodes.record_compatibility(2, {7}, agrees=False)
     assert (nodes.agreeing, nodes.differing) == (set(), {2: {7}})
-    nodes.judge(2, set(), agrees=True)
+    nodes.record_compatibility(2, set(), agrees=True)
     assert (nodes.agreeing, nodes.differing) == ({2}, {})
 
 
-@pytest.mark.parametrize("reset", [NodeList.forgive, lambda nodes: nodes.replace(FIVE)], ids=["retry", "new list"])
+@pytest.mark.parametrize("reset", [NodeList.clear_compatibility, lambda nodes: nodes.replace(FIVE)], ids=["retry", "new list"])
 def test_the_count_of_both_sides_restarts_with_a(reset):
     nodes = listing()
-    nodes.judge(2, {7}, agrees=False)
-    nodes.judge(3, set(), agrees=True)
+    nodes.record_compatibility(2, {7}, agrees=False)
+    nodes.record_compatibility(3, set(), agrees=True)
     reset(nodes)
     assert not nodes.outnumbered([1])
-    nodes.judge(2, {7}, agrees=False)
+    nodes.record_compatibility(2, {7}, agrees=False)
     assert nodes.outnumbered([1])
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from corosyncd.log.event import LogEvent
-from corosyncd.totem import odd_node
+from corosyncd.totem import list_mismatch
 from corosyncd.totem.config import derive
 from corosyncd.totem.events import Multicast, Unicast
 from corosyncd.totem.state import RingState, State
@@ -22,7 +22,7 @@ UNLISTED = "node 7, which is not in the local node list"
 
 def node_in(members=(1,), phase=State.OPERATIONAL, nodes=FIVE):
     state = RingState(1, CONFIG, stored_sequence=7)
-    odd_node.replace_list(state, nodes, 0.0)
+    list_mismatch.replace_list(state, nodes, 0.0)
     state.membership.install(members)
     state.memb_state = phase
     return state
@@ -32,14 +32,14 @@ def accepts(state, sender, proc, failed=(), *, source=None, now=NOW):
     """Whether a join passes. It comes from its sender's address unless ``source`` names another node, or 0 for unknown."""
     state.node_list.source = sender if source is None else source
     join = memb_join(sender=sender, ring_seq=4, proc=proc, failed=failed)
-    checked = odd_node.check_join(state, join, now)
+    checked = list_mismatch.check_join(state, join, now)
     assert checked in (join, None)
     return checked is not None
 
 
 def accepts_frame(state, originator, *, source):
     state.node_list.source = source
-    return odd_node.check_originator(state, originator)
+    return list_mismatch.check_originator(state, originator)
 
 
 def isolated():
@@ -111,13 +111,13 @@ def test_a_join_that_proposes_unknown_nodes_is_dropped_and_the_log_names_each():
 def test_a_leave_passes_without_its_unlisted_nodes(proc):
     state = node_in()
     leave = memb_leave(sender=2, ring_seq=4, proc=proc, failed=(2,))
-    assert odd_node.check_join(state, leave, NOW) == memb_leave(sender=2, ring_seq=4, proc=(1, 3), failed=(2,))
+    assert list_mismatch.check_join(state, leave, NOW) == memb_leave(sender=2, ring_seq=4, proc=(1, 3), failed=(2,))
 
 
 def test_a_leave_with_a_false_id_is_dropped_and_isolates_nobody():
     state = node_in()
     state.node_list.source = 3
-    assert odd_node.check_join(state, memb_leave(sender=2, ring_seq=4, proc=(1, 7), failed=(2,)), NOW) is None
+    assert list_mismatch.check_join(state, memb_leave(sender=2, ring_seq=4, proc=(1, 7), failed=(2,)), NOW) is None
     assert not is_silent(state)
 
 
@@ -157,9 +157,9 @@ def test_nodes_that_were_left_out_get_another_chance_ten_minutes_after_the_first
     state = node_in((1, 3, 4))
     for now in (NOW, NOW + 50):
         accepts(state, 2, (2, 7), now=now)
-    assert state.timers.apart == NOW + 600
+    assert state.timers.list_retry == NOW + 600
     assert not accepts_frame(state, 2, source=2)
-    assert odd_node.try_again(state) is False
+    assert list_mismatch.retry(state) is False
     assert accepts_frame(state, 2, source=2)
 
 
@@ -197,16 +197,16 @@ def test_an_outnumbered_node_that_is_already_alone_sends_no_extra_join(phase):
 def test_further_joins_do_not_postpone_the_retry():
     state = isolated()
     accepts(state, 2, (2, 7), now=NOW + 1)
-    assert state.timers.apart == NOW + 5
+    assert state.timers.list_retry == NOW + 5
 
 
 def test_a_retry_ends_the_silence_and_a_failed_one_doubles_it():
     state = isolated()
-    assert odd_node.try_again(state) is True
-    assert state.timers.apart == STOPPED
+    assert list_mismatch.retry(state) is True
+    assert state.timers.list_retry == STOPPED
     assert not is_silent(state)
     accepts(state, 2, (2, 7), now=NOW + 6)
-    assert state.timers.apart == NOW + 16
+    assert state.timers.list_retry == NOW + 16
 
 
 def test_an_isolated_node_drops_agreeing_joins_until_it_is_no_longer_outnumbered():
@@ -243,8 +243,8 @@ def test_a_frame_of_another_ring_is_dropped_if_its_originator_or_its_source_diff
 
 def test_a_corrected_list_ends_the_isolation_at_once():
     state = isolated()
-    assert odd_node.replace_list(state, FIVE | {7: "10.0.0.7"}, NOW + 1) is True
-    assert state.timers.apart == STOPPED
+    assert list_mismatch.replace_list(state, FIVE | {7: "10.0.0.7"}, NOW + 1) is True
+    assert state.timers.list_retry == STOPPED
     assert not is_silent(state)
     assert accepts(state, 2, (2, 3, 7))
 
@@ -252,19 +252,19 @@ def test_a_corrected_list_ends_the_isolation_at_once():
 @pytest.mark.parametrize(("removed", "new_ring"), [(2, True), (3, False)])
 def test_a_new_list_needs_a_new_ring_only_if_it_removes_a_member(removed, new_ring):
     nodes = {node: address for node, address in FIVE.items() if node != removed}
-    assert odd_node.replace_list(node_in((1, 2)), nodes, NOW) is new_ring
+    assert list_mismatch.replace_list(node_in((1, 2)), nodes, NOW) is new_ring
 
 
 def test_removed_nodes_leave_the_sets_of_a_gather():
     state = node_in((1, 2, 3, 4), State.GATHER)
     state.membership.add_failed([2, 4])
-    odd_node.replace_list(state, addresses({1: 1, 2: 2}), NOW)
+    list_mismatch.replace_list(state, addresses({1: 1, 2: 2}), NOW)
     assert (list(state.membership.proc), list(state.membership.failed)) == ([1, 2], [2])
 
 
 @pytest.mark.parametrize(("members", "delay", "silent"), [((1, 3), 1.49, False), ((1, 3), 1.5, True), ((1,), 0.0, True)])
 def test_a_node_that_removed_a_member_is_not_outnumbered_for_half_a_token_timeout(members, delay, silent):
     state = node_in(members, State.GATHER)
-    odd_node.replace_list(state, addresses({1: 1, 2: 2}), NOW)
+    list_mismatch.replace_list(state, addresses({1: 1, 2: 2}), NOW)
     accepts(state, 2, (1, 2, 3), now=NOW + delay)
     assert is_silent(state) is silent

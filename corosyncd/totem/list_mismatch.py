@@ -25,7 +25,7 @@ def check_join(state: RingState, join: MembJoin, now: float) -> MembJoin | None:
     lacking = nodes.lacks(set(join.proc).difference(join.failed))
     if confirmed and not join.nodeid:
         return join._replace(proc=tuple(node for node in join.proc if node not in lacking)) if lacking else join
-    nodes.judge(sender, lacking, agrees=confirmed and not lacking)
+    nodes.record_compatibility(sender, lacking, agrees=confirmed and not lacking)
     if confirmed and not lacking and _is_heard(state):
         return join
     state.statistics.drop(Reason.NODE_LIST)
@@ -34,7 +34,7 @@ def check_join(state: RingState, join: MembJoin, now: float) -> MembJoin | None:
     if not confirmed:
         report_sender(state, sender, now)
     if join.nodeid:
-        _keep_apart(state, join, lacking, now)
+        _handle_mismatch(state, join, lacking, now)
     return None
 
 
@@ -59,28 +59,28 @@ def _is_heard(state: RingState) -> bool:
     return not state.effects.muted
 
 
-def _keep_apart(state: RingState, join: MembJoin, lacking: set[int], now: float) -> None:
+def _handle_mismatch(state: RingState, join: MembJoin, lacking: set[int], now: float) -> None:
     """Handle an incompatible join: log the difference, and isolate this node if it is in the minority."""
     nodes, membership, timers = state.node_list, state.membership, state.timers
-    if now < nodes.judges_from:
+    if now < nodes.may_isolate_at:
         return  # The other nodes are about to reload the same list.
-    odd = nodes.outnumbered(membership.members)
+    in_minority = nodes.outnumbered(membership.members)
     alone = state.memb_state is State.OPERATIONAL and len(membership.members) <= 1
-    if not odd or not (alone or state.memb_state is State.GATHER):
+    if not in_minority or not (alone or state.memb_state is State.GATHER):
         # Keep a working ring: the lists may be about to change on all nodes.
-        timers.apart = min(timers.apart, now + LONGEST_TRIAL)
+        timers.list_retry = min(timers.list_retry, now + LONGEST_TRIAL)
         if lacking - {join.system_from}:
             state.effects.logger.throttled(now, nodes.source).warning(
-                "peer_node_list_differs", node=join.system_from, difference=_places(state, lacking)
+                "peer_node_list_differs", node=join.system_from, difference=_describe_conflicts(state, lacking)
             )
         return
     state.effects.logger.throttled(now).error(
-        "local_node_list_differs", node=state.node_id, peer=join.system_from, difference=_places(state, lacking)
+        "local_node_list_differs", node=state.node_id, peer=join.system_from, difference=_describe_conflicts(state, lacking)
     )
     if state.node_id in join.proc and state.node_id not in join.failed:
         _refuse(state, join.system_from)
     if not state.effects.muted:
-        timers.apart = now + nodes.next_trial()
+        timers.list_retry = now + nodes.next_trial()
     state.effects.muted = True
     if state.memb_state is State.GATHER and (len(membership.proc) > 1 or membership.failed):
         membership.reset_to_self()
@@ -98,24 +98,24 @@ def _refuse(state: RingState, sender: int) -> None:
 
 def replace_list(state: RingState, addresses: Mapping[int, str], now: float) -> bool:
     """Apply a new node list; return whether to re-form the ring, because a member was removed or this node was isolated."""
-    membership, apart = state.membership, state.effects.muted
+    membership, isolated = state.membership, state.effects.muted
     state.node_list.replace(addresses)
     state.effects.muted = False
-    state.timers.apart = STOPPED
+    state.timers.list_retry = STOPPED
     for node in state.node_list.lacks(membership.proc):
         del membership.proc[node]
         membership.failed.pop(node, None)
     loses_members = bool(state.node_list.lacks(membership.members))
-    state.node_list.judges_from = now + state.config.token / 2 if loses_members else now
-    return apart or loses_members
+    state.node_list.may_isolate_at = now + state.config.token / 2 if loses_members else now
+    return isolated or loses_members
 
 
-def try_again(state: RingState) -> bool:
+def retry(state: RingState) -> bool:
     """Retry the nodes that differ; return whether this node was isolated and must therefore start the gather."""
-    state.timers.apart = STOPPED
-    state.node_list.forgive()
-    apart, state.effects.muted = state.effects.muted, False
-    return apart
+    state.timers.list_retry = STOPPED
+    state.node_list.clear_compatibility()
+    isolated, state.effects.muted = state.effects.muted, False
+    return isolated
 
 
 def report_sender(state: RingState, sender: int, now: float) -> None:
@@ -129,7 +129,7 @@ def report_sender(state: RingState, sender: int, now: float) -> None:
         log.warning("node_unlisted", node=sender, local_node=state.node_id)
 
 
-def _places(state: RingState, lacking: set[int]) -> str:
+def _describe_conflicts(state: RingState, lacking: set[int]) -> str:
     """Describe how these nodes conflict with the local node list."""
     nodes = state.node_list
     hosts = {name: node for node, name in nodes.misnamed.items()}
