@@ -76,7 +76,7 @@ class PathMtu:
         The probe counts as lost after ``timeout`` seconds or PROBE_TIMEOUT, whichever is longer.
         """
         if self._tries == TRIES:
-            if self._verify_timeout:  # Perhaps only loss or a slow peer: the search must be able to find this size again.
+            if self._verify_timeout:  # Possibly just loss or a slow peer, so do not rule out this size.
                 self.restart(self._overhead, now)
                 return self.probe(now, timeout)
             self.usable = self._size > SMALLEST_PATH + self._headers + PRECISE or self.mtu > self._size

@@ -154,7 +154,7 @@ def install(state: RingState, recovery: Recovery, now: float) -> None:
 
 
 def _kept_up(state: RingState, old_ring: RingId | None) -> bool:
-    """Whether a member only seems to have left and rejoined, because one of the two nodes missed the installation of a ring."""
+    """Return whether a member only appears to have rejoined, because it or this node missed the installation of a ring."""
     return old_ring is not None and (old_ring in state.recent_rings or old_ring.sequence < state.queue.ring_id.sequence)
 
 

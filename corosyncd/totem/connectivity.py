@@ -34,7 +34,7 @@ from corosyncd.totem.quarantine import FIRST_HOLD, MEMORY, Quarantine, Record, R
 from corosyncd.totem.wire import MAXIMUM_NODES, MembJoin
 
 FULL_WAIT: Final = 0.9
-"""Fraction of the consensus timeout: older joins of the suspected node may belong to an earlier wait."""
+"""Fraction of the consensus timeout within which the suspect's joins count. Older ones may belong to an earlier wait."""
 
 
 @dataclass(slots=True)
@@ -159,7 +159,7 @@ class NodePair(NamedTuple):
         return cls(min(one, other), max(one, other))
 
     def other(self, end: int) -> int:
-        """The end that is not ``end``."""
+        """Return the opposite end of the pair."""
         return self.low if end == self.high else self.high
 
 

@@ -45,7 +45,7 @@ class Delivery:
         self._resumable = False
 
     def deliver_runs(self) -> None:
-        """See ``Ring.deliver_runs``."""
+        """Enable the delivery of runs; see ``Ring.deliver_runs``."""
         self._assembly.delivers_runs = True
 
     def contiguous(self, queue: SortQueue) -> None:
@@ -103,7 +103,7 @@ class Delivery:
 
     @property
     def due(self) -> bool:
-        """Whether ``resume`` has something to do."""
+        """Whether a paused delivery may be resumed."""
         return self._resumable
 
     def resume(self) -> None:

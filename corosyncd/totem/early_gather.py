@@ -27,7 +27,7 @@ def count_member(token: CommitToken) -> CommitToken:
 
 
 def all_counted(token: CommitToken) -> bool:
-    """Whether every member has called ``count_member`` during the commit token's first rotation."""
+    """Return whether every member has called ``count_member`` during the commit token's first rotation."""
     return token.encapsulated == (len(token.addresses) - 1) % 255 + 1
 
 
@@ -76,10 +76,10 @@ class EarlyGather:
             self.accused.discard(join.system_from)
 
     def delays_commit(self, now: float) -> bool:
-        """Whether the next ring must wait for an accused member to give up."""
+        """Return whether the next ring must wait for an accused member to give up."""
         return bool(self.accused) and now < self.deadline
 
     def delays_consensus(self, silent: Iterable[int], members: tuple[int, ...], now: float) -> bool:
-        """Whether the consensus timer must run on until ``deadline``."""
+        """Return whether the consensus timeout must be extended to ``deadline``."""
         waits = self.all_wait and not (self._in_step and self._corosync_gathers) and now < self.deadline
         return self.delays_commit(now) or (waits and any(node in members for node in silent))

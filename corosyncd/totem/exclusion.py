@@ -17,7 +17,7 @@ from corosyncd.totem.state import RingState, State
 from corosyncd.totem.wire import MembJoin, Reason
 
 IDLE_MARGIN: Final = 0.1
-"""Fraction of the token timeout by which a roll call starts later than an idle ring's token is due."""
+"""Margin, as a fraction of the token timeout, between an idle ring's ``hold`` time and the start of a roll call."""
 INVITATION_JOINS: Final = 10
 """Join periods for which a gather waits for a held node whose vote it needs. Short, since quorum may already be lost."""
 ACCUSATION_JOINS: Final = 4
@@ -37,7 +37,7 @@ def _window(state: RingState) -> float:
 
 
 def _ignores(state: RingState, node: int, now: float) -> bool:
-    """Whether to drop a node's frame, because either that node or this one is quarantined."""
+    """Return whether to drop a node's frame, because either that node or this one is quarantined."""
     operational = state.memb_state is State.OPERATIONAL
     if state.health_check is not None and node not in state.membership.proc and (operational or state.effects.parked):
         return True
@@ -114,7 +114,7 @@ def begin_gather(state: RingState, now: float) -> None:
         if membership.add(node):
             state.invited[node] = now + INVITATION_JOINS * state.config.join
     for node in quarantine.held().intersection(running, membership.members):
-        if quarantine.records[node].cause is not Cause.UNREACHABLE:  # Those have failed each other already.
+        if quarantine.records[node].cause is not Cause.UNREACHABLE:  # An unreachable pair has already separated.
             state.early_gather.accuse(node, now + state.config.consensus)
     fail_unreachable(state, now)
 

@@ -24,7 +24,7 @@ SMALL_PROBE: Final = 32
 
 
 def hold_cancel(state: RingState, frame: bytes, swapped: bool, now: float) -> None:
-    """Dispatch a frame of the type that health frames share with token hold cancels."""
+    """Dispatch a token hold cancel, or a health frame, which has the same frame type."""
     if not swapped and health_wire.is_health_frame(frame):
         _receive(state, frame, now)
     elif state.memb_state is State.GATHER:
@@ -54,7 +54,7 @@ def _receive(state: RingState, content: bytes, now: float) -> None:
 
 
 def token_overdue(state: RingState, now: float) -> None:
-    """Start or prolong a roll call."""
+    """Start or extend a roll call because the token is overdue."""
     state.timers.overdue = STOPPED
     state.roll_call.begin(inf, state.config.token, len(state.stored_token) if state.tests_packet_size() else 0, now)
     send_beacon(state, now, padded=False)  # The others must take part even if this node's large packets are lost.

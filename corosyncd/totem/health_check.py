@@ -66,7 +66,7 @@ class HealthCheck:
         return inf if self.waived else FAILING if self._passed_at == inf else now - self._passed_at
 
     def blocked(self, now: float) -> bool:
-        """Whether ``target`` echoes only small probes."""
+        """Return whether ``target`` echoes only small probes."""
         return now - self._small[0] <= SMALL_WINDOW and now - self._large_at > LARGE_WINDOW
 
     def tick(self, now: float) -> None:

@@ -88,7 +88,7 @@ _FIELDS: Final = {_BEACON: Struct("<i?HH"), _NOTICE: Struct("<QI?BIH?iH"), _REPO
 
 
 def is_health_frame(frame: bytes) -> bool:
-    """Whether a token hold cancel is one of these frames."""
+    """Return whether a token hold cancel is one of these frames."""
     return len(frame) > _KIND_AT and frame[_RING_AT:_KIND_AT] == _NO_RING
 
 

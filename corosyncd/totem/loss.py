@@ -61,7 +61,7 @@ class RotationTimer:
         self._sent_at = -1.0
 
     def timeout(self) -> float:
-        """Seconds to wait for the token; infinite before the first sample."""
+        """Return the seconds to wait for the token; infinite before the first sample."""
         return inf if self._mean < 0 else (2 * self._mean + SHORTEST_TIMEOUT) * (1 << self.retries)
 
 
@@ -103,7 +103,7 @@ class FrameSizer:
             self._shrunk_to, self._shrunk_at = float(LARGEST_UNCOPIED), now
 
     def frame_size(self, now: float) -> int:
-        """Bytes of payload for new frames."""
+        """Return the payload size in bytes for new frames."""
         limit = int(self._limit(now))
         if limit >= self._largest or self._largest < 2 * SMALLEST_FRAME:
             return self._largest

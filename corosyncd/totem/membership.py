@@ -121,7 +121,7 @@ class Membership:
         return tuple(sorted(self.proc.keys() - self.failed.keys()))
 
     def agreed(self) -> bool:
-        """Whether every candidate has sent the same sets as this node."""
+        """Return whether every candidate has sent the same sets as this node."""
         return self.proc.keys() - self.consensus <= self.failed.keys()
 
     def silent(self) -> tuple[int, ...]:
@@ -199,7 +199,7 @@ class Membership:
         return False
 
     def accepts(self, token: CommitToken, ring_id: RingId) -> bool:
-        """Whether a commit token is for the proposed ring and has not been filled in by this node."""
+        """Return whether a commit token is for the proposed ring and has not been filled in by this node."""
         return (
             token.addresses == self.candidates()
             and token.ring_representative == token.addresses[0]

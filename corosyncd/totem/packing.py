@@ -88,7 +88,7 @@ class _Run:
         return self.costs[index - 1] if index else 0
 
     def body_bytes(self, start: int, end: int) -> int:
-        """Bytes of the bodies of messages ``start`` to ``end``."""
+        """Return the total body size of messages ``start`` to ``end``."""
         overhead = (len(self.header) + LENGTH_SIZE) * (end - start)
         return self.cost_before(end) - self.cost_before(start) - overhead
 

@@ -61,9 +61,9 @@ class Record:
     alive_at: float = -inf
     """When the disrupted ring was installed. A process younger than that was started after the fault."""
     restarted: bool = False
-    """Whether its one free restart, as after fencing, is used up."""
+    """Whether it has used up the one restart (as after fencing) that clears its hold-down."""
     back_since: float = inf
-    """When it was readmitted after the last fault."""
+    """When the node was readmitted after its last fault."""
     stalled: float = 0.0
     """Total seconds for which it has stalled the ring, excluding the stall that began at ``stall_began``."""
     stall_began: float = inf
@@ -84,7 +84,7 @@ class Record:
     """When it last passed the health check. The current result is less reliable, since a member's failure also fails it."""
     heard_at: float = -inf
     asking_since: float = inf
-    """Since when it has been proposing this node without sending a report."""
+    """When it began to propose this node without sending health reports."""
     exited: bool = False
     """Whether its last fault was a crash with an exit notice, which does not stall the ring."""
     evict_at: float = inf
@@ -114,12 +114,12 @@ class Majority:
     """More than half of the expected votes; 0 while this node is not quorate."""
 
     def held_by(self, nodes: Collection[int]) -> bool:
-        """Whether these nodes are quorate without a tie-breaker or a device, so that no others can be."""
+        """Return whether these nodes hold a strict majority, without a tie-breaker or a quorum device."""
         own = sum(self.votes.get(node, 0) for node in nodes)
         return 0 < self.needed <= own and 2 * own > sum(self.votes.values())
 
     def spares(self, node: int) -> bool:
-        """Whether the other nodes together can be quorate."""
+        """Return whether the other nodes can be quorate without ``node``."""
         return sum(votes for other, votes in self.votes.items() if other != node) >= self.needed
 
 
@@ -127,7 +127,7 @@ class Quarantine:
     """One node's quarantine records for its peers."""
 
     def __init__(self, longest_hold: float, timers: Timers, logger: Logger) -> None:
-        """``longest_hold`` is also the time after which a readmitted node's faults are forgotten."""
+        """Limit hold-downs to ``longest_hold`` seconds, after which a readmitted node's faults are also forgotten."""
         self.longest_hold = longest_hold
         self.majority = Majority()
         self.records: dict[int, Record] = {}
@@ -145,21 +145,21 @@ class Quarantine:
         self._installed_at = -inf
 
     def holds(self, node: int) -> bool:
-        """Whether the node is kept out."""
+        """Return whether the node is held out of the ring."""
         return node in self.records and self.records[node].held
 
     def held(self) -> set[int]:
-        """The nodes that are kept out."""
+        """Return the nodes that are held out of the ring."""
         return {node for node, record in self.records.items() if record.held}
 
     def can_exclude(self, nodes: Iterable[int], members: Iterable[int]) -> bool:
-        """Whether hold-downs apply, and the members have a majority without these nodes."""
+        """Return whether hold-downs apply, and the members have a majority without these nodes."""
         return self.enforcing and self.majority.held_by(set(members).difference(nodes))
 
     # Faults
 
     def fault(self, node: int, cause: Cause, now: float, *, again: bool = False) -> Record:
-        """Count a fault, once for each ring unless ``again``. One that follows a readmission earns a longer hold-down."""
+        """Count a fault, once per ring unless ``again`` is set. A fault after a readmission lengthens the hold-down."""
         self._forget(now)
         record = self.records.setdefault(node, Record(cause))
         if record.fault_ring == self._rings and not again:
@@ -229,7 +229,7 @@ class Quarantine:
             record = self.fault(node, Cause.DEPARTED, now)
             record.exited = departed[node]
             if record.hold and node in members:
-                record.evict_at = now + RELEASE_NOTICE  # Its report may show that this is its free restart.
+                record.evict_at = now + RELEASE_NOTICE  # Its report may show a first restart, which is tolerated.
                 self._wake(now)
             elif record.hold:
                 self.confine(node, now)
@@ -248,7 +248,7 @@ class Quarantine:
     # Holds
 
     def confine(self, node: int, now: float) -> Record:
-        """Hold a node that has a record."""
+        """Put a node on hold. It must already have a record."""
         record = self.records[node]
         if not record.held:
             record.held = record.announce = True
@@ -319,7 +319,7 @@ class Quarantine:
         harmless = record.exited and record.faults == 1  # Pacemaker may still fence it for that crash.
         if not record.restarted and not harmless and now - report.uptime > record.alive_at + REPORT_DELAY:
             record.restarted, record.hold, record.evict_at = True, 0.0, inf
-        if record.healthy >= max(report.healthy, 0.0) + REPORT_DELAY:  # It has relapsed.
+        if record.healthy >= max(report.healthy, 0.0) + REPORT_DELAY:  # Its health check has restarted.
             record.hold = min(2 * record.hold, self.longest_hold)
         record.healthy, record.reported_at, record.asking_since = report.healthy, now, inf
         if report.healthy >= 0.0:
@@ -328,7 +328,7 @@ class Quarantine:
             self.release(node, Release.OPERATOR if report.healthy == LONGEST_TIME else Release.HEALTHY, now)
 
     def adopt(self, notice: Notice, now: float, *, settled: bool) -> None:
-        """Follow another member's hold: this node may have joined later, or missed a fault."""
+        """Adopt another member's hold: this node may have joined later, or missed a fault."""
         node = notice.node
         if not self.enforcing or node in self.released or (node not in self.records and len(self.records) >= MAXIMUM_NODES):
             return

@@ -52,7 +52,7 @@ class RollCall:
         """For each node, the nodes that it hears poorly."""
 
     def begin(self, seconds: float, token: float, token_size: int, now: float) -> bool:
-        """Take part for ``seconds``, or at most for DURATION; return whether this starts a roll call."""
+        """Join a roll call for ``seconds``, at most DURATION token timeouts; return whether this starts a new one."""
         starts = now >= self.until
         if starts:
             self.forget()
@@ -74,7 +74,7 @@ class RollCall:
         return beacon
 
     def next_beacon(self, now: float) -> float:
-        """When the next beacon is due; infinite once the roll call is over."""
+        """Return when the next beacon is due; infinite once the roll call is over."""
         return now + self._period if now + self._period < self.until else inf
 
     def heard(self, beacon: Beacon, now: float) -> None:

@@ -16,7 +16,7 @@ _SHIFT: Final = 0x10000
 
 
 def precedes(first: int, second: int) -> bool:
-    """Whether ``first`` comes before ``second``; both are shifted out of the wrap when either is in the upper half."""
+    """Return whether ``first`` comes before ``second``, allowing for wraparound as upstream does."""
     if first > _HALF or second > _HALF:
         return ((first - _SHIFT) & MASK) < ((second - _SHIFT) & MASK)
     return first < second
@@ -30,5 +30,5 @@ def range_after(first: int, last: int) -> Iterator[int]:
 
 
 def lower(first: int, second: int) -> int:
-    """The earlier of two sequence numbers."""
+    """Return the earlier of two sequence numbers."""
     return first if precedes(first, second) else second

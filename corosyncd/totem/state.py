@@ -148,7 +148,7 @@ class RingState:
         self.queue = SortQueue(self.ring_id, (node_id,), node_id, config.first_sequence)
 
     def tests_packet_size(self) -> bool:
-        """Whether to pad beacons: only in every third attempt to form a ring, from the second, as they can congest a link."""
+        """Return whether to pad beacons. That can congest a link, so only every third attempt to form a ring does it."""
         return self.quarantine.enforcing and self.failed_attempts % 3 == 1
 
     def send_stored_token(self) -> None:

@@ -1,7 +1,7 @@
 """The layouts of Totem frames, with their encoders and decoders.
 
-Frames of either byte order are decoded. Outgoing frames are little-endian, the native order of the supported hosts. Source:
-docs/protocol/totem.md §1 (layouts), §2.1 (the packed payload), §6 (checks).
+Frames of either byte order are decoded. Outgoing frames are little-endian, the native order of the supported hosts.
+Source: docs/protocol/totem.md §1 (layouts), §2.1 (the packed payload), §6 (checks).
 """
 
 from __future__ import annotations
@@ -152,7 +152,7 @@ def originator(frame: bytes) -> int:
 
 
 def is_safe(frame: bytes) -> bool:
-    """Whether an mcast asks for safe delivery."""
+    """Return whether an mcast asks for safe delivery."""
     return frame[_GUARANTEE_AT] == SAFE
 
 
@@ -229,12 +229,12 @@ EXIT_MARK: Final = 0x45
 
 
 def exit_notice(*, sender: int, ring_seq: int) -> MembJoin:
-    """A leave sent on behalf of a daemon that has died; see docs/reference/failover.md."""
+    """Build the leave that is sent on behalf of a dead daemon; see docs/reference/failover.md."""
     return MembJoin(EXIT_MARK, 0, 0, sender, ring_seq, (), (sender,))
 
 
 def is_exit_notice(join: MembJoin) -> bool:
-    """Whether the join was built by ``exit_notice``."""
+    """Return whether the join was built by ``exit_notice``."""
     return not join.nodeid and join.encapsulated == EXIT_MARK
 
 

@@ -108,7 +108,7 @@ class SegmentOffload:
 
     def __init__(self) -> None:
         self.enabled = True
-        """``totem.segment_offload``."""
+        """The ``totem.segment_offload`` setting."""
         self._suspended_until = 0.0
 
     def suspend(self) -> None:

@@ -46,7 +46,7 @@ class ExitNotice:
         fcntl.flock(self._lock, fcntl.LOCK_EX)
 
     def fileno(self) -> int:
-        """The writable descriptor, which only the executive and the fork server may keep."""
+        """Return the writable descriptor, which only the executive and the fork server may keep."""
         return self._descriptor
 
     def prepare(self, routes: Sequence[Route]) -> None:

@@ -207,7 +207,7 @@ class KnetTransport:
         self._flush()
 
     def packet_loss(self, persistent: bool, now: float) -> None:
-        """React to a ``PacketLoss`` of the ring."""
+        """Report loss on the ring to knet, and suspend segmentation offload if it is persistent."""
         self.knet.packet_loss(persistent, now)
         if persistent:
             self.offload.suspend()

@@ -154,7 +154,7 @@ class UdpuTransport:
             del self._unconnected[sock]
 
     def fileno(self) -> int:
-        """The receiving socket's descriptor."""
+        """Return the receiving socket's descriptor."""
         return self._receiver.socket.fileno()
 
     def errors_fileno(self) -> int:
@@ -169,7 +169,7 @@ class UdpuTransport:
         """Do nothing: this transport has no timers."""
 
     def packet_loss(self, persistent: bool, now: float) -> None:
-        """React to a ``PacketLoss`` of the ring."""
+        """Suspend segmentation offload if the ring reports persistent loss."""
         if persistent:
             self.offload.suspend()
 
