@@ -66,14 +66,21 @@ def installed() -> Iterator[Machine]:
         yield machine
 
 
-def migrate(machine: Machine, package: str) -> None:
+def restart_policy(machine: Machine) -> str:
+    return machine.run("systemctl", "show", "--property=Restart", "--value", "corosync").stdout.strip()
+
+
+def migrate(machine: Machine, package: str, *, previous: bool = False) -> None:
     """Install our package while the distribution's corosync and Pacemaker run, configure it, and power off."""
     machine.boot()
     machine.run("systemctl", "enable", "--now", *SERVICES)
-    machine.run("sh", "-euc", OLD_UNIT)
-    install(machine, package)
-    assert machine.run("systemctl", "show", "--property=Restart", "--value", "corosync").stdout == "no\n"
-    machine.run("rm", "/etc/systemd/system/corosync.service.dpkg-old")
+    if previous:  # The previous release neither replaces an outdated unit nor leaves a failed daemon down.
+        install(machine, package)
+    else:
+        machine.run("sh", "-euc", OLD_UNIT)
+        install(machine, package)
+        assert restart_policy(machine) == "no"
+        machine.run("rm", "/etc/systemd/system/corosync.service.dpkg-old")
     machine.run("sh", "-euc", CONFIGURE)
     machine.power_off()
 

@@ -9,7 +9,7 @@ import pytest
 from corosynclab import wait_until
 from tests.interop.machine import NAME, Machine
 from tests.interop.test_package import *  # noqa: F403 - its tests, which use the fixture ``installed`` of this module
-from tests.interop.test_package import DEBIAN, SERVICES, STOCK, enabled, install, migrate, running, wait_online
+from tests.interop.test_package import DEBIAN, SERVICES, STOCK, enabled, install, migrate, restart_policy, running, wait_online
 from tests.release.cache import CHECKOUT, PREVIOUS, TIME_LIMIT, builder, cached_by, commit, debian, source_files
 
 pytestmark = pytest.mark.timeout(2 * TIME_LIMIT)
@@ -191,12 +191,13 @@ def test_upgrade_from_the_previous_package_keeps_configuration_and_state(release
     files = ("sh", "-euc", "sha256sum /etc/corosync/authkey /etc/corosync/corosync.conf /var/lib/corosync/ringid_1")
     with stocked(release, dist) as node:
         shutil.copy(*previous.glob("*.deb"), node.root / "root/corosyncd-previous.deb")
-        migrate(node, "/root/corosyncd-previous.deb")
+        migrate(node, "/root/corosyncd-previous.deb", previous=True)
         node.boot()
         wait_online(node)
         daemon, stored = running(node), node.run(*files).stdout
         record = node.run("sh", "-c", "cat /var/lib/corosync/fdata-events-*").stdout
         assert "the running daemon is still the old version" in install(node, "/root/corosyncd.deb")
+        assert restart_policy(node) == "no"
         node.run("apt-get", "purge", "--yes", "corosync")
         node.run("corosync-cfgtool", "-R", check=False)  # The old daemon may refuse, but must survive the new files.
         assert node.run("corosyncctl", "status").stdout.startswith("cluster")
