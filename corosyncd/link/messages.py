@@ -270,7 +270,7 @@ class SyncActivated(_Bare):
 
 
 class ChangeKeys(NamedTuple):
-    """Asks the executive to change the map. If there is a token, the reply is ``KeysResult``."""
+    """Asks the executive to change the map. It replies with ``KeysResult`` unless ``token``, the request id, is None."""
 
     token: int | None
     operations: list[KeyOperation]

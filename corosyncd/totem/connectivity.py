@@ -219,7 +219,7 @@ class PairStatus(NamedTuple):
 
 
 class BrokenPairs:
-    """The broken pairs that one node knows of."""
+    """One node's record of the pairs of nodes that cannot reach each other."""
 
     __slots__ = ("_gather", "_node_id", "_quarantine", "pairs")
 

@@ -17,11 +17,11 @@ LARGEST_UNCOPIED: Final = 4 * SMALLEST_FRAME
 """A frame size with too few fragments for knet to duplicate them, even after some regrowth."""
 FRAMES_PER_LOSS: Final = 3
 SAMPLE_LOSSES: Final = 32
-"""The loss rate is averaged over this many losses, or over the bytes in which that many are tolerated."""
+"""Averaging window of the loss rate: this many losses, or the volume of traffic in which that many would be tolerated."""
 FEWEST_LOSSES: Final = 4
 """Minimum number of losses for estimating a rate."""
 DOUBLING_TIME: Final = 1.0
-"""Seconds in which a reduced frame size doubles."""
+"""Time in seconds for a reduced frame size to double as it recovers."""
 MOST_DOUBLINGS: Final = 6
 """Doublings from the smallest frame size to the largest."""
 PERSISTENT_ATTEMPTS: Final = 3
@@ -98,7 +98,7 @@ class FrameSizer:
             self._shrunk_to, self._shrunk_at = max(fitting, float(SMALLEST_FRAME)), now
 
     def retransmits_lost(self, now: float) -> None:
-        """Complete an ongoing size reduction immediately: knet now sends large frames twice, which hides their loss rate."""
+        """Finish any frame size reduction immediately, because knet now duplicates large frames, which hides their loss rate."""
         if LARGEST_UNCOPIED < self._limit(now) < self._largest:
             self._shrunk_to, self._shrunk_at = float(LARGEST_UNCOPIED), now
 

@@ -113,7 +113,7 @@ class Membership:
         return True
 
     def forget_implausible(self) -> None:
-        """Forget implausible numbers at the start of a gather: earlier joins were not replies to it."""
+        """Reset the timeouts of ``observe_ring_seq`` when a gather starts; only joins received during this gather count."""
         self._implausible_since.clear()
 
     def candidates(self) -> tuple[int, ...]:

@@ -41,7 +41,7 @@ class Timers:
     consensus: float = STOPPED
     """Fails the nodes that have not reached consensus."""
     list_retry: float = STOPPED
-    """Retries the nodes whose node lists differ."""
+    """Makes another attempt to form a ring with the nodes that were excluded for a node list mismatch."""
     overdue: float = STOPPED
     """Starts a roll call for an overdue token."""
     beacon: float = STOPPED

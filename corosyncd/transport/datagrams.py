@@ -36,7 +36,7 @@ LARGEST_TRAIN: Final = 64_000
 TRAIN_SEGMENTS: Final = 60
 """Segments in one UDP_SEGMENT send (the kernel takes 64)."""
 RECEIVE_BATCH: Final = 64
-"""Maximum number of datagrams or trains read before the ring processes them."""
+"""Maximum number of reads, each of one datagram or one UDP_GRO batch, before the ring processes the frames."""
 ERROR_BATCH: Final = 64
 """Entries of one socket's error queue read at a time."""
 

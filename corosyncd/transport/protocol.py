@@ -40,7 +40,7 @@ class Transport(Protocol):
         """Send ``frames`` to every peer, then ``token`` to ``target``."""
 
     def errors_fileno(self) -> int:
-        """Return a descriptor that is readable when ``refusals`` has work."""
+        """Return a descriptor that becomes readable when a socket error is queued; the caller then calls ``refusals``."""
 
     def refusals(self) -> int:
         """Drain the error queues; return the number of closed-port reports, for the statistics."""

@@ -316,7 +316,7 @@ class CpgEngine(ForwardingEngine):
         """Remove the former members that did not rejoin in time."""
         self._membership.drop_former()
 
-    # The ring.
+    # Messages delivered by the ring.
 
     def deliver(self, source: int, function: int, message: bytes) -> None:
         """Handle a ring message, in total order."""

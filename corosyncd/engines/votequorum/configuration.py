@@ -232,7 +232,8 @@ class _Reader:
     def _tie_breaker_allowed(self, rules: Rules, nodelist: _NodeList) -> Rules:
         """Disable the tie breaker if the vote total is odd, unless wait_for_all is on.
 
-        Otherwise the majority and the minority that holds the tie breaker could both be quorate.
+        Otherwise the majority and the minority that holds the tie breaker could both be quorate. With last_man_standing, raise
+        Conflict instead.
         """
         if rules.tie_breaker is TieBreaker.NONE or nodelist.total % 2 == 0 or rules.wait_for_all:
             return rules

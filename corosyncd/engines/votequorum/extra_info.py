@@ -70,7 +70,7 @@ class ExtraInfo:
         """Store a node's data and notify the trackers. Raises ValueError if it is too long or the node is unknown."""
         if len(data) > EXTRA_INFO_SIZE or source not in self._vote_count.votes.nodes:
             raise ValueError(f"invalid quorum device information of {len(data)} bytes from node {source}")
-        if source != self._host.node_id:  # The local data may be newer already.
+        if source != self._host.node_id:  # Do not overwrite local data, which may have changed since it was sent.
             self._store(source, data)
         for client, context in self._trackers.items():
             self._notify(client, context, source, data)
