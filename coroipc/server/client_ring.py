@@ -33,7 +33,7 @@ class MemoryNote:
     SIZE: Final = 16
 
     def __init__(self, memory: memoryview | None = None) -> None:
-        """``memory`` is SIZE bytes, aligned to 8. With None, the note is private to this process."""
+        """Use ``memory``, which must be SIZE bytes and 8-byte aligned. If it is None, allocate private memory instead."""
         self.words = (memoryview(bytearray(self.SIZE)) if memory is None else memory).cast("Q")
 
     def client(self) -> ClientProcess | None:
