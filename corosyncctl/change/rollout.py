@@ -95,7 +95,7 @@ class Rollout:
         return hosts
 
     def refuse_unknown(self, *, but: Collection[str] = ()) -> None:
-        """Reject a skipped node's mistyped name. A rerun may name one that only the backups of the first run still list."""
+        """Raise Failed if a node to skip is unknown. Nodes listed only in backups are accepted, so that a change can be rerun."""
         backups = [replace(state, files=state.previous_files) for state in self.states.values()]
         known = {host.name for state in (self.local, *backups) for host in known_hosts(state)}.union(but)
         known -= {host.name for host in self.states if host.local}

@@ -83,7 +83,7 @@ class _Recorder(VoteCount):
 
 @dataclass(frozen=True, slots=True)
 class Partition:
-    """The vote count of one ring, from one member's view. A quorum device that votes for it is assumed to continue."""
+    """One member's view of a ring's votes. A quorum device that votes for the ring is assumed to keep doing so."""
 
     votes: Votes
     settings: Settings

@@ -37,7 +37,7 @@ class Reading(NamedTuple):
     """Seconds since the epoch."""
     snapshot: Snapshot
     counters: dict[str, int]
-    """The counters that the daemon's statistics map has, without the prefix ``stats.``."""
+    """Counters from the daemon's statistics map, by key without the ``stats.`` prefix."""
     pings: dict[tuple[int, int], tuple[int, int]]
     """knet's heartbeats sent and answered, by node and link."""
     engine_deaths: dict[str, int]
