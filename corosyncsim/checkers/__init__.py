@@ -122,7 +122,7 @@ ABOVE_THE_RING: Final = (16, 17, 18, 19, 20, 21, 26, 27, 28)
 """Properties that need full nodes, because they are checked against what clients observe."""
 ON_BARE_RINGS: Final = frozenset(PROPERTIES).difference(ABOVE_THE_RING)
 ON_FULL_NODES: Final = frozenset(PROPERTIES) - frozenset((1, 2, 7, 8, 9, 10, 11, 12))
-"""Messages of full nodes carry no identity that the ring's checkers can read. Property 17 checks their delivery instead."""
+"""The properties checked on full nodes. The ring's checkers cannot identify their messages, so property 17 checks delivery."""
 
 
 def check_history(history: History) -> Iterator[Violation]:

@@ -17,9 +17,9 @@ RATES: Final = (0.0, 10e6, 100e6, 1e9, 1e9)
 """Link rates in bits per second, where 0 is unlimited."""
 QUEUES: Final = (100, 1000, 1000, 10_000)
 SHORTEST_SILENT_QUEUE: Final = 1000
-"""Shorter queues apply backpressure. One that silently dropped most copies of large frames would break any Totem ring."""
+"""Shorter queues apply backpressure instead of dropping packets; losing most copies of large frames would break any ring."""
 UTILISATION: Final = 0.3
-"""The mean load's share of a link. Bursts saturate it; a constant overload would only leave a backlog for the quiet phase."""
+"""Mean link utilisation. Bursts still saturate the link; constant overload would only leave a backlog for the quiet phase."""
 HUGE_BYTES: Final = 150_000
 """Maximum bytes per second in huge messages, or about a dozen messages in 30 s. More would dominate the CPU time."""
 MESSAGES: Final = 100

@@ -66,7 +66,7 @@ class Programs:
         return message
 
     def still_apart(self) -> list[str]:
-        """Return no reasons, because a bare ring has converged as soon as it has one configuration."""
+        """Return the reasons why the nodes have not converged: always none, as a bare ring needs only a common configuration."""
         return []
 
     @property

@@ -37,7 +37,7 @@ def body(message: Message, size: int) -> bytes:
     if not SMALLEST <= size <= LARGEST:
         raise ValueError(f"a body of {size} bytes is outside {SMALLEST}..{LARGEST}")
     offset = (node_id * 31 + incarnation * 17 + number) * _PATTERN_STRIDE % (128 * 1024)
-    # Late incarnations use a second layout, marked by zero in the first layout's node id field.
+    # From EARLY_INCARNATIONS on, the incarnation field is wider. The top five bits are then zero, which marks that layout.
     identity = _IDENTITY.pack(node_id << 27 | incarnation << 20 | number if early else node_id << 22 | incarnation << 12 | number)
     return identity + _PATTERN[offset : offset + size - SMALLEST]
 
