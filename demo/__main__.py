@@ -66,7 +66,7 @@ async def main(screen: Screen) -> int:
 
 
 async def perform(lab: Lab, nodes: Sequence[ObservedNode], changes: Changes, screen: Screen) -> bool:
-    """Run the story alongside the tasks that observe the nodes. Return whether all checks passed."""
+    """Run the demo's steps while background tasks observe the nodes. Return whether all checks passed."""
     held = False
     try:
         async with asyncio.TaskGroup() as background:
