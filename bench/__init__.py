@@ -1,1 +1,1 @@
-"""Measurements: a corosyncd cluster against an upstream one (``make bench``), and what single parts cost."""
+"""Benchmarks: corosyncd against upstream (``make bench``), and the cost of individual features."""

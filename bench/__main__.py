@@ -1,4 +1,4 @@
-"""Clusters of corosyncd, pure and compiled, and of upstream's daemon, in turn, under the same C programs: ``make bench``."""
+"""``make bench``: compares pure corosyncd, compiled corosyncd and upstream, using the same C clients."""
 
 from __future__ import annotations
 
@@ -27,16 +27,16 @@ FULL = {"seconds": 3.0, "repeats": 5}
 QUICK = {"seconds": 1.0, "repeats": 1}
 IDLE_SECONDS = {True: 8.0, False: 15.0}
 ROUND_TRIPS_A_SECOND = 1000
-"""Round trips to measure for each second of load: about as long as the other loads where one takes 1 ms."""
+"""Round trips to measure per second of load. At 1 ms each, they take about as long as the other loads."""
 FEWEST_ROUND_TRIPS = 100
-"""Below that a 99th percentile says nothing."""
+"""A 99th percentile is meaningless with fewer samples."""
 PYTHON_PACKAGES = ("msgpack", "posix_ipc", "rich", "setproctitle", "sysv_ipc", "yaml")
 
 
 def main() -> int:
-    """Measure, print, and say by the exit status whether all went well: 1 for a failure, 2 for a missing requirement."""
+    """Run the benchmark and print the results. Return 0, 1 on failure, or 2 if a requirement is missing."""
     options = _options()
-    signal.signal(signal.SIGTERM, _terminated)  # As an exception, so that everything is removed.
+    signal.signal(signal.SIGTERM, _terminated)  # Raise an exception, so that cleanup runs.
     try:
         _check_requirements()
         py_spy = profiler.find() if options.profile else None

@@ -1,4 +1,4 @@
-"""How long a ring needs to get around a lossy link or a shrunken path MTU. Part of ``python -m bench.packet_loss``."""
+"""Time for a ring to recover from a lossy link or a reduced path MTU. Part of ``python -m bench.packet_loss``."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ WATCHED: Final = 15.0
 """Seconds for which the lossy link is observed."""
 LONGEST_STALL: Final = 35.0
 CLEAN: Final = 0.005
-"""Seconds: a message that takes longer has waited for a retransmit."""
+"""Latency in seconds above which a message is assumed to have been retransmitted."""
 CLEAN_MESSAGES: Final = 50
 SETTLE: Final = 3.0
 """Seconds for path MTU discovery to finish."""
@@ -31,7 +31,7 @@ def _lab(packages: Path, *, upstream: bool, links: int) -> Lab:
 
 @contextmanager
 def _clients(lab: Lab) -> Iterator[tuple[Cpg, Cpg]]:
-    """A sender on node 1 and a receiver on node 3, on a ring that has settled."""
+    """Start the lab, let the ring settle, and yield a sender on node 1 and a receiver on node 3."""
     lab.start()
     with lab[1].connect(Cpg, timeout=DEADLINE) as sender, lab[3].connect(Cpg, timeout=DEADLINE) as receiver:
         sender.join("paths")
@@ -42,7 +42,7 @@ def _clients(lab: Lab) -> Iterator[tuple[Cpg, Cpg]]:
 
 
 def _transfer(sender: Cpg, receiver: Cpg, size: int, limit: float) -> float | None:
-    """Seconds until the receiver has a message; None if it takes longer than ``limit``."""
+    """Send a message and return its latency in seconds, or None if that exceeds ``limit``."""
     began = time.monotonic()
     sender.mcast(bytes(size))
     while (left := began + limit - time.monotonic()) > 0:
@@ -52,7 +52,7 @@ def _transfer(sender: Cpg, receiver: Cpg, size: int, limit: float) -> float | No
 
 
 def lossy_link(packages: Path, *, upstream: bool) -> str:
-    """Seconds after link 0 begins to lose 20 % until ``CLEAN_MESSAGES`` in a row are fast again."""
+    """Return the seconds from the onset of 20 % loss on link 0 until latency is normal for ``CLEAN_MESSAGES`` in a row."""
     with _lab(packages, upstream=upstream, links=2) as lab, _clients(lab) as (sender, receiver):
         for node in lab:
             node.faults.drop(200, link=0)
@@ -70,7 +70,7 @@ def lossy_link(packages: Path, *, upstream: bool) -> str:
 
 
 def shrunken_mtu(packages: Path, *, upstream: bool) -> str:
-    """Seconds that a 20 KB message takes after a switch port has silently stopped passing jumbo frames."""
+    """Return the latency in seconds of a 20 KB message after a switch port has silently stopped passing jumbo frames."""
     with _lab(packages, upstream=upstream, links=1) as lab:
         network = lab.network
         assert isinstance(network, Namespaces)

@@ -1,4 +1,4 @@
-"""A program that keeps a ring busy: it multicasts a message every few milliseconds until its daemon goes or it is killed."""
+"""A client that keeps a ring busy by multicasting every few milliseconds until its daemon exits."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ PAUSE_SECONDS = 0.003
 
 
 def main() -> int:
-    """Say ``ready`` once the group is joined; exit status 0 when the daemon has gone."""
+    """Join the group, print ``ready`` and send. Return 0 when the connection is lost."""
     body = bytes(SIZE)
     try:
         with libcpg.Cpg() as cpg:

@@ -1,4 +1,4 @@
-"""Real daemons in large clusters, beside upstream: ``python -m bench.cluster_size``.
+"""Compares corosyncd with upstream in large clusters of real daemons: ``python -m bench.cluster_size``.
 
 Measures formation, a join, a paused host, a lost host and idle CPU time, with the timers of ``corosyncctl config new`` on both
 daemons; then the idle CPU time of one node with many clients.
@@ -30,7 +30,7 @@ from libcpg import Cpg
 
 PAUSE: Final = 2.5
 SETTLE: Final = 3.0
-"""Seconds for path MTU discovery to finish, and for the token to come to rest."""
+"""Seconds for path MTU discovery to finish and the ring to become idle."""
 IDLE_SECONDS: Final = 8.0
 CLIENTS: Final = 1000
 COLUMNS: Final = ("Formation, s", "Join, s", "Lost host, s", "Idle CPU per node, %")
@@ -51,14 +51,14 @@ def timed(action: Callable[[], object]) -> float:
 
 
 def until_members(lab: Lab, members: Collection[int], action: Callable[[], object]) -> float:
-    """Seconds from ``action`` until clients on the first and the last of ``members`` see exactly these."""
+    """Return the seconds from ``action`` until the lowest and highest of ``members`` report exactly that membership."""
     with ExitStack() as stack:
         watched = [(lab[number], stack.enter_context(lab[number].quorum())) for number in (min(members), max(members))]
         return timed(lambda: (action(), [node.next_membership(quorum, members) for node, quorum in watched]))
 
 
 def evicted_by_pause(lab: Lab, number: int) -> bool:
-    """Whether a node that is stopped for ``PAUSE`` seconds is ever missing from another's membership."""
+    """Pause a node for ``PAUSE`` seconds, and return whether node 1 saw it leave the membership."""
     with lab[1].quorum() as quorum:
         lab[number].signal(signal.SIGSTOP)
         try:
@@ -103,7 +103,7 @@ def compare(size: int, sides: Sequence[tuple[str, Path]], sched_rr: str, repeats
 
 
 def idle_with_clients(side: str, packages: Path) -> float:
-    """CPU time, in per cent, of one of three nodes while ``CLIENTS`` clients each sit in a group of their own."""
+    """Return the CPU usage, in per cent, of one of three nodes with ``CLIENTS`` idle clients, each in its own group."""
     with lab_of(3, side, packages) as lab, ExitStack() as stack:
         lab.start()
         for number in range(CLIENTS):
@@ -113,7 +113,7 @@ def idle_with_clients(side: str, packages: Path) -> float:
 
 
 def main() -> int:
-    """Print a table; exits with 1 for a failure and 2 for a missing requirement."""
+    """Print the table. Return 0, 1 on failure, or 2 if a requirement is missing."""
     parser = argparse.ArgumentParser(prog="bench.cluster_size", description=(__doc__ or "").splitlines()[0])
     parser.add_argument("--compiled", type=Path, metavar="FOLDER", help="the compiled build (default: this checkout, pure)")
     parser.add_argument("--sizes", type=int, nargs="*", default=[3, 16, 32], metavar="NODES", help="at least 3 (3 16 32)")

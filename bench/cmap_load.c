@@ -1,12 +1,12 @@
 /*
- * Load on the configuration map through the distribution's libcmap.
+ * A load generator for the configuration map, using the distribution's libcmap.
  *
- *   cmap_load get KEY VALUE SECONDS     asks for a string again and again
- *   cmap_load notify KEY SECONDS        sets a number again and again; a second connection tracks it, and the next number follows
- *                                       when the notification of the last one is here
+ *   cmap_load get KEY VALUE SECONDS     read a string repeatedly
+ *   cmap_load notify KEY SECONDS        set a number repeatedly, each time waiting for the notification
+ *                                       on a second connection that tracks the key
  *
- * Every answer must be VALUE, every notification the number that was set; anything else ends the program with status 1. One line of
- * JSON on standard output.
+ * Exits with status 1 if a reply differs from VALUE, or a notification from the number that was set. Prints the results as one
+ * line of JSON.
  */
 #include <corosync/cmap.h>
 #include <stdio.h>

@@ -1,4 +1,4 @@
-"""Where and with what a run was made: without it a figure says nothing."""
+"""Describes the hardware and software of a run, which are needed to interpret its results."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ PACKAGES = ("corosyncd", "uvloop", "msgpack", "posix_ipc")
 
 
 def of_machine() -> dict[str, str]:
-    """The machine and the versions of what runs on it; the load average is that of now."""
+    """Return the hardware, the software versions and the current load average."""
     return {
         "cores": f"{len(os.sched_getaffinity(0))} of {os.cpu_count()}, {_processor()}",
         "kernel": platform.release(),
@@ -27,12 +27,12 @@ def of_machine() -> dict[str, str]:
 
 
 def load_average() -> str:
-    """Over 1, 5 and 15 minutes."""
+    """Return the load averages over 1, 5 and 15 minutes."""
     return " ".join(f"{value:.2f}" for value in os.getloadavg())
 
 
 def _realtime_permitted() -> bool:
-    """Ask the kernel for the lowest real-time priority, and give it back at once."""
+    """Return whether real-time scheduling is permitted, by switching to it briefly."""
     try:
         os.sched_setscheduler(0, os.SCHED_RR, os.sched_param(os.sched_get_priority_min(os.SCHED_RR)))
     except OSError:

@@ -1,16 +1,16 @@
 /*
- * Load on a process group through the distribution's libcpg: throughput, round trips, and a witness that checks content.
+ * A CPG load generator, using the distribution's libcpg. Measures throughput or latency, or only receives and verifies.
  *
- *   cpg_load throughput GROUP SIZE SECONDS   send as fast as the daemon takes it, deliver everything, then say "stop"
- *            [SENDERS]                       together with that many senders in all, which are the group's only members
- *   cpg_load latency GROUP SIZE COUNT        send one, wait for its delivery, and again
- *            [PAUSE_MS SECONDS]              with a pause before each, and for so long at most
+ *   cpg_load throughput GROUP SIZE SECONDS   send at full speed, wait for all deliveries, then send "stop"
+ *            [SENDERS]                       the total number of senders, which must be the group's only members
+ *   cpg_load latency GROUP SIZE COUNT        send one message at a time, waiting for its delivery
+ *            [PAUSE_MS SECONDS]              pause before each message, and stop after SECONDS at the latest
  *   cpg_load safe-latency GROUP SIZE COUNT   the same with CPG_TYPE_SAFE
- *   cpg_load witness GROUP                   deliver until a sender says "stop"
+ *   cpg_load witness GROUP                   receive until a "stop" message arrives
  *
- * Every message bears its sender's counter and a pattern that follows from it; a gap, a repeat or a wrong byte ends the program
- * with status 1. One line of JSON on standard output; "order" is a hash over (sender, counter) of everything delivered, and
- * "rotations" the tokens that this node received while it sent.
+ * Every message carries its sender's counter and a pattern derived from it. Exits with status 1 on a gap, a duplicate or a
+ * corrupt byte. Prints the results as one line of JSON: "order" is a hash over (sender, counter) of all delivered messages, and
+ * "rotations" is the number of tokens that this node received while sending.
  */
 #include <corosync/cmap.h>
 #include <corosync/cpg.h>
@@ -25,7 +25,7 @@
 
 enum { STOP = 1, HEADER = 16, SENDERS = 64, BATCH = 64, PATIENCE_SECONDS = 30 };
 
-/* Repeat a request that a daemon has no time for while its ring forms. */
+/* Retry a request on CS_ERR_TRY_AGAIN, which the daemon returns while the ring is forming. */
 #define PERSIST(what, call)                                                                                                     \
 	do {                                                                                                                    \
 		double give_up = now() + PATIENCE_SECONDS;                                                                      \
@@ -169,7 +169,7 @@ static void wait_and_dispatch(cpg_handle_t handle, int fd, int timeout_ms)
 	}
 }
 
-/* The daemon's count of tokens received: one a rotation. */
+/* Return the number of tokens that the daemon has received, which is one per rotation. */
 static uint64_t tokens_received(cmap_handle_t statistics)
 {
 	uint64_t value = 0;

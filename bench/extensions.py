@@ -1,4 +1,4 @@
-"""What each setting of "Differences from Corosync" gains: the same simulated situation with the setting on and off.
+"""Measures the benefit of each setting in "Differences from Corosync" by simulating a scenario with it on and off.
 
 ``python -m bench.extensions`` prints the figures. They are in virtual time, so they do not depend on the machine.
 """
@@ -18,13 +18,13 @@ from corosyncsim.plan.listing import OWN_ID, Listing, Mistake
 from corosyncsim.plan.options import KnetOptions
 
 LIMIT: Final = 60.0
-"""Seconds for which a situation is observed."""
+"""Seconds for which a scenario is observed."""
 SETTLED: Final = 12.1
-"""Seconds after which knet no longer extends a new link's ping timeout, and between two of its ticks."""
+"""Warm-up in seconds: long enough for knet to stop extending a new link's ping timeout, and ending between two knet ticks."""
 IDLE: Final = Load(pause=1e6, burst=1, large=0.0, largest=1000, answers=0.0)
 KNET: Final = KnetOptions()
 QUEUE: Final = 10_000
-"""Packets that wait for a link."""
+"""Length of a link's egress queue, in packets."""
 MEGABYTE: Final = 1_000_000
 
 Settings = Mapping[str, int]
@@ -59,13 +59,13 @@ def _seconds(cluster: Cluster, condition: Callable[[], bool]) -> float:
 
 
 def _transfer(cluster: Cluster, size: int, count: int = 1, receiver: int = 2) -> float:
-    """Seconds until a node has the messages that node 1 sends, or LIMIT."""
+    """Send messages from node 1, and return the seconds until ``receiver`` has delivered them, at most LIMIT."""
     messages = [_client(cluster, 1).submit(size) for _ in range(count)]
     return _seconds(cluster, lambda: messages[-1] in _client(cluster, receiver).delivered)
 
 
 def _stalled(cluster: Cluster) -> float:
-    """Seconds of LIMIT that node 1 spends waiting for deliveries that take longer than a second."""
+    """Return the seconds, out of LIMIT, that node 1 spends waiting for deliveries that take longer than a second."""
     end, stalled = cluster.kernel.now + LIMIT, 0.0
     while (left := end - cluster.kernel.now) > 0:
         seconds = _transfer(cluster, 100, receiver=1)
@@ -96,7 +96,7 @@ def crash(settings: Settings) -> float:
 
 
 def broken_pair(settings: Settings) -> float:
-    """Seconds of a minute that delivery stalls when two of three nodes cannot reach each other"""
+    """Seconds of stalled delivery per minute when two of three nodes cannot reach each other"""
     cluster = _ring(settings)
     cluster.network.cut(1, 3)
     cluster.network.cut(3, 1)
@@ -104,19 +104,19 @@ def broken_pair(settings: Settings) -> float:
 
 
 def wrong_node_id(settings: Settings) -> float:
-    """Seconds of a minute that delivery stalls beside a node with a wrong id"""
+    """Seconds of stalled delivery per minute when one node has the wrong id"""
     cluster = _ring(settings, nodes=2, knet=None, mistakes=(Mistake(3, OWN_ID, 9, Listing({1: 1, 2: 2, 9: 3})),))
     cluster.odd_nodes.nodes[3].start()
     return _stalled(cluster)
 
 
 def missing_frame(settings: Settings) -> float:
-    """Seconds to send 12 MB behind a frame that is too large to reach a third node (udpu, 2 ms of delay)"""
+    """Seconds to send 12 MB after a frame that is too large to reach a third node (udpu, 2 ms of delay)"""
     cluster = _ring(settings, knet=None, delay=0.002)
     for sender in (1, 2):
         cluster.network.limit_size(sender, 3, 1400)
     _transfer(cluster, 1390)
-    return _transfer(cluster, 1300, 9000)  # More frames than the members keep for a node that lacks one.
+    return _transfer(cluster, 1300, 9000)  # More frames than the members retain for retransmission.
 
 
 def common_pause(settings: Settings) -> float:
@@ -148,7 +148,7 @@ def lone_sender(settings: Settings) -> float:
 
 
 def light_loss(settings: Settings) -> float:
-    """Seconds that the slowest of 50 small messages takes at 1 % packet loss"""
+    """Seconds of latency for the slowest of 50 small messages at 1 % packet loss"""
     cluster = _ring(settings)
     _lose(cluster, 0.01)
     slowest = 0.0
@@ -193,7 +193,7 @@ def outage(settings: Settings) -> float:
 
 
 class Experiment(NamedTuple):
-    """A setting, and a situation in which it lowers the result."""
+    """A setting, and a measurement that it should reduce."""
 
     setting: str
     measure: Callable[[Settings], float]

@@ -1,4 +1,4 @@
-"""How soon the survivors of a killed daemon are a ring again: ``make failover``, or ``python -m bench.failover --help``.
+"""Measures the time to re-form the ring after a daemon is killed: ``make failover``, or ``python -m bench.failover --help``.
 
 In an encrypted ring of three with the default timeouts, each node's main process is killed in turn (SIGKILL), on an idle ring
 and on one where a client on each node multicasts continuously. The result is the time until the last survivor has formed the new
@@ -26,20 +26,20 @@ SIDES: Final = (COROSYNCD, "upstream")
 NODES: Final = (1, 2, 3)
 LOADS: Final = ("idle", "busy")
 KILLS: Final = {"corosyncd": 20, "upstream": 2}
-"""How often each node is killed; an upstream ring takes the token timeout and the consensus timeout, about 8 s, each time."""
+"""Kills per node. Upstream needs the token timeout plus the consensus timeout, about 8 s, to recover from each."""
 APART: Final = 1.0
-"""Seconds between two kills, in which an idle ring comes to rest."""
+"""Seconds between kills, which lets an idle ring settle."""
 LINES: Final = 4000
 _FORMED: Final = re.compile(
     r"^(\w+ +\d+ [\d:.]+) .*A new membership \(\S+\) was formed\. Members(?: joined: [\d ]+)? ?left: ([\d ]+)$"
 )
 
 Times = dict[tuple[str, str, int], list[float]]
-"""Seconds by side, load and target."""
+"""Failover times in seconds, by side, load and killed node."""
 
 
 def main() -> int:
-    """Measure and print; 1 for a failure, 2 where this machine lacks something."""
+    """Run the benchmark and print the results. Return 0, 1 on failure, or 2 if a requirement is missing."""
     parser = argparse.ArgumentParser(prog="bench.failover", description="Kill daemons and measure how soon the others go on.")
     parser.add_argument(
         "--kills", type=int, metavar="N", help="kills of each node under each load (default 20 of corosyncd, 2 of upstream)"
@@ -66,7 +66,7 @@ def main() -> int:
 
 
 def measure(side: str, load: str, kills: int, times: Times) -> None:
-    """Kill every node of a ring of that side ``kills`` times. Raises LabError."""
+    """Start a ring, kill each node ``kills`` times, and add the results to ``times``. Raises LabError."""
     with Lab(len(NODES), namespaces=True, upstream=() if side == COROSYNCD else NODES) as lab:
         lab.start()
         busy = [lab[number] for number in NODES if load == "busy"]
@@ -84,7 +84,7 @@ def measure(side: str, load: str, kills: int, times: Times) -> None:
 
 
 def chatter(node: Node) -> None:
-    """Start a program that multicasts; it ends with its daemon. Raises LabError."""
+    """Start a client that multicasts until its daemon exits. Raises LabError."""
     program = node.popen(sys.executable, "-m", "bench.chatter")
     assert program.stdout is not None
     if program.stdout.readline() != "ready\n":
@@ -92,7 +92,7 @@ def chatter(node: Node) -> None:
 
 
 def failover(lab: Lab, target: int) -> float:
-    """Kill a node's daemon; seconds until the last survivor has formed the new ring. Raises LabError."""
+    """Kill a node's daemon, and return the seconds until the last survivor has formed the new ring. Raises LabError."""
     survivors = [lab[number] for number in NODES if number != target]
     killed = time.time()
     lab[target].kill()
@@ -107,7 +107,7 @@ def failover(lab: Lab, target: int) -> float:
 
 
 def formed_without(node: Node, target: int, since: float) -> Iterator[float]:
-    """When the node formed rings that the target left, by its log."""
+    """Yield the times, from the node's log, at which it formed a ring that ``target`` had left."""
     for line in node.log(LINES).splitlines():
         match = _FORMED.match(line)
         if match and str(target) in match[2].split():
@@ -117,7 +117,7 @@ def formed_without(node: Node, target: int, since: float) -> Iterator[float]:
 
 
 def show(times: Times) -> None:
-    """One line a side, load and target."""
+    """Print one line for each side, load and killed node."""
     print(f"{'':43}{'kills':>5}{'p50':>10}{'p95':>10}{'max':>10}   seconds")
     for side, load in dict.fromkeys((side, load) for side, load, _ in times):
         rows = {f"node {target}": times[side, load, target] for target in NODES}

@@ -1,4 +1,4 @@
-"""What is measured, of which daemons, in which settings of the ring."""
+"""The benchmark's metrics, the daemons that it compares, and the ring configurations."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ SIDES: Final = (PURE, COMPILED, UPSTREAM)
 
 @dataclass(frozen=True, slots=True)
 class Window:
-    """Settings of the ring, the same for all sides."""
+    """A ring configuration, used for all sides."""
 
     name: str
     title: str
@@ -34,9 +34,9 @@ WIDE: Final = Window(
 UNPACED: Final = Window("unpaced", "encrypted knet without token pacing", {**ENCRYPTED.totem, "token_pacing": "no"})
 WINDOWS: Final = (UDPU, KNET, ENCRYPTED, WIDE, UNPACED)
 USUAL: Final = (UDPU, KNET, ENCRYPTED)
-"""What is measured unless others are asked for."""
+"""The configurations measured by default."""
 AT_REST: Final = (UDPU, ENCRYPTED)
-"""Where the start and the idle node are measured, too."""
+"""The configurations in which startup and idle costs are also measured."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,12 +73,12 @@ FIGURES: Final = (
 )
 
 Samples = dict[tuple[str, str, str], list[float]]
-"""By window, side and figure: one value a repeat."""
+"""One value per repeat, by configuration, side and figure."""
 
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """A figure in a window, with the values of each side that was measured."""
+    """The samples of one figure in one configuration, for each measured side."""
 
     window: Window
     figure: Figure
@@ -86,7 +86,7 @@ class Row:
 
     @property
     def ratio(self) -> float | None:
-        """corosyncd's median, of the compiled build if it was measured, over upstream's; None where one is missing or 0."""
+        """The ratio of corosyncd's median (compiled, if measured) to upstream's; None if either is missing or upstream's is 0."""
         own = self.values.get(COMPILED) or self.values.get(PURE)
         upstream = self.values.get(UPSTREAM)
         below = statistics.median(upstream) if upstream else 0.0
@@ -100,7 +100,7 @@ class Row:
 
 
 def rows(samples: Samples, sides: Collection[str]) -> Iterator[Row]:
-    """Everything that a run has measured, in the order of the table."""
+    """Yield the measured rows in table order."""
     for window in WINDOWS:
         for figure in FIGURES:
             if (window.name, next(iter(sides)), figure.name) in samples:

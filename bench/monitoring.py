@@ -1,4 +1,4 @@
-"""What monitoring costs: the daemon's CPU time for one scrape, and the time that ``status`` takes in a large cluster.
+"""Measures the daemon's CPU time per metrics scrape, and the duration of ``status`` in a large cluster.
 
 One node runs; the others are only configured. Run as root: ``python -m bench.monitoring``.
 """

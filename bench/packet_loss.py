@@ -1,4 +1,4 @@
-"""Latency and throughput of three encrypted nodes while single packets are lost: ``python -m bench.packet_loss``."""
+"""Latency and throughput of three encrypted nodes under random packet loss: ``python -m bench.packet_loss``."""
 
 from __future__ import annotations
 
@@ -68,13 +68,13 @@ def compare(sides: Sequence[tuple[str, Path]], options: argparse.Namespace) -> d
 
 def _lose(ring: Cluster, permille: int) -> None:
     for node in ring.lab:
-        node.run("ip", "link", "set", "eth0", "gso_max_segs", "1")  # Otherwise veth loses whole trains or nothing.
+        node.run("ip", "link", "set", "eth0", "gso_max_segs", "1")  # Otherwise loss applies to whole GSO batches.
         node.faults.clear()
         node.faults.drop(permille)
 
 
 def main() -> int:
-    """Measure both daemons and print a table; exits with 1 for a failure and 2 for a missing requirement."""
+    """Measure both daemons and print a table. Return 0, 1 on failure, or 2 if a requirement is missing."""
     parser = argparse.ArgumentParser(prog="bench.packet_loss", description=__doc__)
     parser.add_argument("--compiled", type=Path, metavar="FOLDER", help="the compiled build (default: this checkout, pure)")
     parser.add_argument("--seconds", type=float, default=20.0, help="duration of each latency measurement (20)")

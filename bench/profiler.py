@@ -1,4 +1,4 @@
-"""Where corosyncd's time goes while it is busy: py-spy over all processes of a node."""
+"""Profiles all processes of a corosyncd node under load, with py-spy."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ from corosynclab import DEADLINE
 
 SECONDS: Final = 5
 MARGIN: Final = 2
-"""Seconds that the load lasts longer than the profile, for py-spy to start."""
+"""Seconds by which the load outlasts the profile, to allow for py-spy's startup."""
 
 
 def find() -> str:
-    """The path of py-spy: beside the Python that runs, or on the path. Raises MissingRequirement."""
+    """Return the path of py-spy, looking next to the interpreter and then on PATH. Raises MissingRequirement."""
     beside = Path(sys.executable).parent / "py-spy"
     found = str(beside) if beside.exists() else shutil.which("py-spy")
     if found is None:
@@ -28,7 +28,7 @@ def find() -> str:
 
 
 def record(py_spy: str, programs: Programs, window: Window, sched_rr: str | None, output: Path) -> None:
-    """Profile the sending node under 64-byte messages into a flame graph. Raises BenchError, LabError."""
+    """Write a flame graph of a node that is sending 64-byte messages. Raises BenchError, LabError."""
     with cluster(PURE, window, sched_rr) as ring:
         ring.wait_formed()
         daemon = ring.lab[SENDER].process

@@ -1,4 +1,4 @@
-"""The C programs that make the load: compiled for a run, started inside nodes, and their one line of JSON."""
+"""Compiles the C load generators, runs them on lab nodes and parses their JSON reports."""
 
 from __future__ import annotations
 
@@ -17,16 +17,16 @@ SOURCES = Path(__file__).resolve().parent
 
 
 class MissingRequirement(Exception):
-    """This machine lacks something that a run needs; the text is one sentence."""
+    """A prerequisite of the benchmark is missing. The message is one sentence."""
 
 
 class BenchError(Exception):
-    """A program failed, or what it saw is wrong."""
+    """A load generator failed or received incorrect data."""
 
 
 @dataclass(frozen=True, slots=True)
 class Programs:
-    """The compiled programs, and a folder for what they write."""
+    """The compiled programs, and a directory for their output."""
 
     folder: Path
     cpg_load: Path
@@ -35,7 +35,7 @@ class Programs:
 
 @contextlib.contextmanager
 def compiled() -> Iterator[Programs]:
-    """Compile the programs into a folder that is gone at the end. Raises MissingRequirement."""
+    """Compile the programs in a temporary directory. Raises MissingRequirement."""
     with TemporaryDirectory(prefix="corosyncd-bench-") as name:
         folder = Path(name)
         cpg_load = _compile(folder, "cpg_load", "-lcpg", "-lcmap")
@@ -59,10 +59,10 @@ def _compile(folder: Path, name: str, *libraries: str) -> Path:
 
 
 class Client:
-    """One program inside a node; the lab kills it at the latest when it ends itself."""
+    """A client process on a lab node. If it is still running when the lab closes, the lab kills it."""
 
     def __init__(self, node: Node, output: Path, *command: str | Path) -> None:
-        """Start ``command``; what it says goes to the file ``output``."""
+        """Start ``command``, with its output redirected to the file ``output``."""
         self.node = node
         self._output = output
         self._what = f"{Path(command[0]).name} {' '.join(map(str, command[1:]))} on node {node.number}"
@@ -70,7 +70,7 @@ class Client:
             self._process = node.popen(*command, stdout=stream)
 
     def wait_ready(self) -> None:
-        """Until the program has said that it is ready. Raises BenchError, LabError."""
+        """Wait until the client prints ``ready``. Raises BenchError, LabError."""
 
         def probe() -> bool:
             self.node.check_alive()
@@ -81,7 +81,7 @@ class Client:
         wait_until(probe, f"{self._what} to be ready", explain=self.node.log)
 
     def result(self, timeout: float = DEADLINE) -> dict[str, Any]:
-        """Wait for the program's end and return its report. Raises BenchError, LabError."""
+        """Wait for the client to exit, and return its report. Raises BenchError, LabError."""
 
         def probe() -> bool:
             self.node.check_alive()

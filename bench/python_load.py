@@ -15,7 +15,7 @@ PATIENCE: Final = 30.0
 
 
 def main() -> None:
-    """Exits with an error if a message is missing or out of order."""
+    """Send for the given time and print the rate. Exit with an error if a message is missing or out of order."""
     sent = delivered = 0
     with Cpg(timeout=PATIENCE) as cpg:
         cpg.join("bench-python")

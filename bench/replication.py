@@ -1,4 +1,4 @@
-"""The replicated dictionary against PySyncObj's, and the time to join with a large state.
+"""Compares the replicated dictionary with PySyncObj's, and measures the time to join with a large state.
 
 ``python -m bench.replication`` needs ``pip install pysyncobj``, and takes about a minute and a half. In both systems a write is
 confirmed once a majority of three processes has it in memory. PySyncObj runs with and without batching, at its leader.
@@ -32,18 +32,18 @@ WINDOW: Final = 64
 VALUE: Final = bytes(64)
 KEYS: Final = [f"key {number}" for number in range(1000)]
 STATE_VALUE: Final = 1000
-"""Bytes of each value of the large state."""
+"""Size in bytes of each value in the large state."""
 PYSYNCOBJ: Final[dict[str, dict[str, Any]]] = {
     "no batching": {"appendEntriesUseBatch": False},
     "1 ms batches": {"appendEntriesPeriod": 0.001, "autoTickPeriod": 0.001},
 }
-"""With its defaults, every write waits for a 100 ms timer."""
+"""The PySyncObj settings to measure. With the defaults, every write waits for a 100 ms timer."""
 MODULE: Final = (sys.executable, "-m", "bench.replication")
 
 Write = Callable[[str, Callable[[bool], None]], object]
 """Starts writing a key, and later calls back with whether that was confirmed."""
 Figures = tuple[float, float, float]
-"""Median milliseconds of a lone write, writes per second, and microseconds of CPU time per write in all processes."""
+"""Median latency of a single write in ms, writes per second, and CPU time per write across all processes in µs."""
 
 
 def cpu_seconds(pids: list[int]) -> float:
@@ -166,7 +166,7 @@ def measure_pysyncobj(variant: str, seconds: float) -> Figures:
 
 
 def run_follower(variant: str, *addresses: str) -> None:
-    """Its long election timeout makes the measuring process the leader."""
+    """Run a PySyncObj follower, with an election timeout long enough that the measuring process becomes the leader."""
     node, _ = start_pysyncobj(list(addresses), raftMinTimeout=20, raftMaxTimeout=25, **PYSYNCOBJ[variant])
     print("ready", flush=True)
     sys.stdin.read()

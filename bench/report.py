@@ -1,4 +1,4 @@
-"""The table of a run, in Markdown, and the same as JSON."""
+"""Formats a run's results as a Markdown table or as JSON."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def show(rows: Sequence[Row], conditions: Mapping[str, str]) -> None:
 
 
 def as_json(rows: Iterable[Row], conditions: Mapping[str, str], options: Mapping[str, Any]) -> dict[str, Any]:
-    """Everything that was measured, with the value of each repeat."""
+    """Return all results, including the individual samples, ready for JSON encoding."""
     return {
         "conditions": dict(conditions),
         "options": dict(options),

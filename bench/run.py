@@ -1,4 +1,4 @@
-"""All trials of a run: the sides in turn, in every window, as often as asked."""
+"""Runs the trials for every side, ring configuration and repeat."""
 
 from __future__ import annotations
 
@@ -15,9 +15,9 @@ _USED = {frozenset({True}): "yes", frozenset({False}): "no", frozenset({True, Fa
 
 
 def run(programs: Programs, plan: Plan, say: Callable[[str], None]) -> tuple[Samples, dict[str, str]]:
-    """The samples, and the conditions under which they were taken. Raises BenchError, LabError.
+    """Return the samples and the conditions under which they were taken. Raises BenchError, LabError.
 
-    The side that goes first changes with each repeat, so that a drift of the machine meets all.
+    The order of the sides is reversed on each repeat, so that drift in the machine's speed affects them equally.
     """
     facts = conditions.of_machine()
     samples: Samples = {}
@@ -40,7 +40,7 @@ def run(programs: Programs, plan: Plan, say: Callable[[str], None]) -> tuple[Sam
 
 
 def _trial(sides: Sequence[str], window: Window, programs: Programs, plan: Plan) -> list[tuple[str, Measured]]:
-    """Start the clusters of these sides, then measure one after the other."""
+    """Start a cluster for each side, then measure them one at a time."""
     with contextlib.ExitStack() as stack:
         rings = [
             stack.enter_context(cluster(side, window, plan.sched_rr, plan.compiled if side == COMPILED else PACKAGES))

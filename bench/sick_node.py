@@ -1,4 +1,4 @@
-"""What one sick node costs the healthy ones: ``python -m bench.sick_node``. Needs root.
+"""Measures the impact of one faulty node on the healthy ones: ``python -m bench.sick_node``. Needs root.
 
 Each row is an encrypted cluster whose highest node is sick. A client on node 1 sends five small messages per second.
 A stall is more than a second in which that client receives no message in a ring that has a majority.
@@ -39,7 +39,7 @@ TIMERS: Final[dict[str, dict[str, Any]]] = {
 TOTEM: Final = {"seqno_unchanged_const": 3}
 """With the default of 30 idle rotations after each message, a few clusters would saturate the host."""
 QUARANTINE: Final = {"quarantine_hold": DEFAULTS["quarantine_hold"]}
-"""The product's default, which a lab turns off."""
+"""Restores the default, because labs disable quarantine."""
 FIXED_MTU: Final = {"knet_mtu": 1400}
 SEND_SECONDS: Final = 0.2
 LARGE_SECONDS: Final = 10.0
@@ -67,7 +67,7 @@ class Figures(NamedTuple):
 
 
 def stalls(deliveries: Sequence[float], begins: float, ends: float) -> list[float]:
-    """The length of each stall between two times, including one that has not ended."""
+    """Return the duration of each stall between two times, including one that is still in progress."""
     moments = [begins, *(moment for moment in deliveries if begins < moment < ends), ends]
     return [later - earlier for earlier, later in pairwise(moments) if later - earlier > STALL_SECONDS]
 
@@ -103,7 +103,7 @@ class Probe:
 
 
 class Benchmark:
-    """Several threads may call ``row``."""
+    """Runs the measurements. ``row`` may be called from several threads."""
 
     def __init__(self, options: argparse.Namespace) -> None:
         self._options = options
@@ -124,7 +124,7 @@ class Benchmark:
                     if options.logs:
                         stack.callback(_keep_logs, lab, options.logs / f"{options.nodes}-{name}-{daemon}")
                     for node in lab:
-                        node.run("ip", "link", "set", "eth0", "gso_max_segs", "1")  # Otherwise filters see whole trains.
+                        node.run("ip", "link", "set", "eth0", "gso_max_segs", "1")  # Otherwise filters see whole GSO batches.
                     lab.start()
                 result = f"{label} {self._measure(lab, sickness)} |"
         except (LabError, CorosyncError, subprocess.TimeoutExpired) as error:
@@ -168,7 +168,10 @@ class Benchmark:
         return Figures(stalls(probe.deliveries, began, began + seconds), seconds, dropped, back)
 
     def _rejoin(self, witnesses: Sequence[Node], probe: Probe, repaired: float) -> float | None:
-        """Seconds until the witnesses are in a ring of all nodes. It must deliver: a stalled ring lists absent members too."""
+        """Return the seconds from the repair until the witnesses are in a ring of all nodes, or None on timeout.
+
+        The ring must also deliver messages, because a stalled ring still lists absent members.
+        """
         since = None
         while (now := time.monotonic()) < repaired + REJOIN_LIMIT_SECONDS:
             views = (node.membership() for node in witnesses)
@@ -216,7 +219,7 @@ def _parse() -> argparse.Namespace:
 
 
 def main() -> int:
-    """Print each row as it finishes; exits with 1 for a failure and 2 for a missing requirement."""
+    """Print each row as it finishes. Return 0, 1 on failure, or 2 if a requirement is missing."""
     options = _parse()
     if missing := missing_requirements():
         print(f"bench.sick_node: needs {'; '.join(missing)}", file=sys.stderr)

@@ -1,4 +1,4 @@
-"""The ways in which ``bench.sick_node`` makes a node sick."""
+"""The faults that ``bench.sick_node`` injects."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from typing import Final
 from corosynclab import Lab, Node
 
 LARGEST_DATAGRAM: Final = 1000
-"""Bytes that still pass the blackhole."""
+"""The largest UDP length, in bytes, that the blackhole lets through."""
 
 
 @contextmanager
@@ -65,7 +65,7 @@ def _blackhole(lab: Lab, node: Node) -> AbstractContextManager[None]:
 
 @contextmanager
 def _lossy(lab: Lab, node: Node) -> Iterator[None]:
-    """Outbound packets are lost at the receivers: a local drop would fail the ``sendmsg``, which real loss does not."""
+    """Drop 60 % of packets both ways. Outbound ones are dropped by the receivers, since a local drop would fail ``sendmsg``."""
     lost = "meta l4proto udp numgen random mod 100 < 60"
     with contextlib.ExitStack() as stack:
         for other in lab:
@@ -83,7 +83,7 @@ def _cut_from_peer(lab: Lab, node: Node) -> Iterator[None]:
 
 @dataclass(frozen=True, slots=True)
 class Sickness:
-    """A fault that lasts ``down`` seconds and returns after ``up`` seconds; without these, it lasts for the whole run."""
+    """A fault that lasts ``down`` seconds and recurs after ``up`` seconds. By default it lasts for the whole run."""
 
     title: str
     fault: Callable[[Lab, Node], AbstractContextManager[None]]
@@ -93,7 +93,7 @@ class Sickness:
     """The load includes large safe messages, and the MTU is fixed so that path MTU discovery cannot repair the fault."""
 
     def outages(self, seconds: float) -> list[tuple[float, float]]:
-        """When each fault begins and ends. The last one ends with the run, so the repair has a known time."""
+        """Return the start and end of each outage. The last one ends with the run, so the time of repair is known."""
         if not self.down or seconds <= self.down:
             return [(0.0, seconds)]
         period = self.down + self.up

@@ -1,4 +1,4 @@
-"""What one sick node costs a large simulated ring: ``python -m bench.sick_node_simulated NODES [MINUTES]``."""
+"""Measures the impact of one faulty node on a large simulated ring: ``python -m bench.sick_node_simulated NODES [MINUTES]``."""
 
 from __future__ import annotations
 
@@ -7,13 +7,13 @@ import argparse
 from corosyncsim.sickness import SHORT_TIMERS, SICKNESSES, VotingRing
 
 SETTINGS = {**SHORT_TIMERS, "seqno_unchanged_const": 3}
-"""As in ``bench.sick_node``: idle rotations would take most of the time."""
+"""Fewer idle rotations than the default, which would dominate the run time."""
 PERIOD = 1.0
 """Seconds between two messages."""
 
 
 def main() -> None:
-    """Print one row for each sickness."""
+    """Print one row for each fault."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("nodes", type=int)
     parser.add_argument("minutes", type=float, nargs="?", default=10.0)

@@ -1,6 +1,6 @@
 """CPU time that the daemon spends on ``corosync-cmapctl -m stats``: ``python -m bench.statistics_listing [BUILD_FOLDER]``.
 
-Needs what make interop needs.
+It has the same requirements as ``make interop``.
 """
 
 from __future__ import annotations
@@ -19,17 +19,17 @@ from corosynclab.node import PACKAGES
 
 RUNS: Final = 5
 CASES: Final = ((1000, 1), (0, 32))
-"""Connections and configured nodes."""
+"""The number of connections and of configured nodes in each case."""
 
 
 def cpu_seconds(node: Node) -> float:
-    """CPU time of all threads of a node's daemon."""
+    """Return the CPU time of all threads of a node's daemon."""
     files = [file for pid in node.processes() for file in Path(f"/proc/{pid}/task").glob("*/schedstat")]
     return sum(int(file.read_text().split()[0]) for file in files) / 1e9
 
 
 def measure(connections: int, nodes: int, packages: Path, *, upstream: bool) -> float:
-    """Median CPU seconds of one listing."""
+    """Return the median CPU time of one listing, in seconds."""
     with Lab(1, namespaces=True, links=2, upstream=[1] if upstream else [], packages=packages) as lab, ExitStack() as stack:
         node = lab[1]
         for number in range(2, nodes + 1):

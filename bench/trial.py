@@ -1,4 +1,4 @@
-"""One trial: a ring of three daemons of one kind, in namespaces, and every figure of it."""
+"""One trial: starts three daemons of one kind in network namespaces, and takes all measurements."""
 
 from __future__ import annotations
 
@@ -22,17 +22,17 @@ NODES: Final = (SENDER, *WITNESSES)
 SMALL: Final = 64
 MEDIUM: Final = 1000
 BULK: Final = 1_000_000
-"""Sizes of messages in bytes."""
+"""Message sizes in bytes."""
 IDLE_PAUSE_MS: Final = 150
 KEY, VALUE = "totem.cluster_name", "lab"
-"""What is read from the map: the lab's configuration sets it."""
+"""The key that the cmap load reads, and its value in the lab's configuration."""
 TRACKED_KEY: Final = "bench.tracked"
-"""What one connection sets and another tracks."""
+"""The key that one connection sets and another tracks."""
 
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """What a run measures, and for how long. ``together``: the clusters of all sides are up at once, all but one of them idle."""
+    """The parameters of a run. With ``together``, the clusters of all sides run at the same time, but only one is under load."""
 
     sides: tuple[str, ...]
     compiled: Path
@@ -55,7 +55,7 @@ class Cluster:
     lab: Lab
 
     def wait_formed(self) -> None:
-        """Until all nodes are members of one ring. Raises LabError, also where another build runs than should."""
+        """Wait until all nodes are members of one ring. Raises LabError on timeout, or if the wrong build is running."""
         self.lab.wait_ring(NODES)
         kind = {PURE: "corosyncd runs as pure Python", COMPILED: "corosyncd runs compiled"}.get(self.side, "")
         for node in self.lab:
@@ -67,11 +67,11 @@ class Cluster:
             wait_until(lambda: True not in self.realtime(), "ordinary scheduling")
 
     def daemon(self, number: int) -> frozenset[int]:
-        """All processes of a node's daemon."""
+        """Return the pids of a node's daemon processes."""
         return frozenset(self.lab[number].processes())
 
     def realtime(self) -> frozenset[bool]:
-        """Whether the nodes' main processes have real-time priority now: both values where they differ."""
+        """Return whether the nodes' main processes have real-time priority, as a set that holds both values if they differ."""
         mains = [node.process for node in self.lab.nodes.values()]
         mask = ~os.SCHED_RESET_ON_FORK
         return frozenset(main is not None and os.sched_getscheduler(main.pid) & mask == os.SCHED_RR for main in mains)
@@ -92,10 +92,7 @@ def scheduling(sched_rr: str | None) -> dict[str, str]:
 
 @contextlib.contextmanager
 def cluster(side: str, window: Window, sched_rr: str | None, packages: Path = PACKAGES) -> Iterator[Cluster]:
-    """Start three daemons of one kind; they are gone at the end.
-
-    ``packages`` is where their corosyncd is installed.
-    """
+    """Run three daemons of one kind for the duration of the context. ``packages`` is where corosyncd is installed."""
     system = scheduling(sched_rr)
     upstream = NODES if side == UPSTREAM else ()
     with Lab(len(NODES), namespaces=True, upstream=upstream, packages=packages, totem=window.totem, system=system) as lab:
@@ -105,7 +102,7 @@ def cluster(side: str, window: Window, sched_rr: str | None, packages: Path = PA
 
 
 def measure(ring: Cluster, programs: Programs, plan: Plan) -> Measured:
-    """Every figure of a formed ring. Raises BenchError, LabError."""
+    """Take all measurements on a formed ring. Raises BenchError, LabError."""
     realtime = ring.realtime()
     ring.wait_formed()
     start = max(processor_time(ring.daemon(number)) for number in NODES)
@@ -142,10 +139,10 @@ def measure(ring: Cluster, programs: Programs, plan: Plan) -> Measured:
 
 
 def run_load(ring: Cluster, programs: Programs, mode: str, size: int, amount: float, *pacing: str) -> dict[str, Any]:
-    """One sender's report, once witnesses on the other nodes have seen the same messages in the same order.
+    """Run one sender and return its report, after checking that the other nodes delivered the same messages in the same order.
 
-    ``amount`` is seconds or, for round trips, their number; ``pacing`` is the client's PAUSE_MS and SECONDS.
-    The programs check every message's content and counter.
+    ``amount`` is a duration in seconds, or the number of round trips; ``pacing`` is the client's PAUSE_MS and SECONDS. The
+    clients verify every message's content and counter.
     """
     ring.wait_formed()
     group = f"bench-{mode}-{size}"
@@ -171,7 +168,7 @@ def run_load(ring: Cluster, programs: Programs, mode: str, size: int, amount: fl
 
 
 def run_all_senders(ring: Cluster, programs: Programs, size: int, seconds: float) -> float:
-    """Messages per second that each node delivers while all send. Raises BenchError if their orders differ."""
+    """Return the messages per second that each node delivers while all send. Raises BenchError if delivery orders differ."""
     group = f"bench-all-{size}"
     arguments = ("throughput", group, str(size), str(seconds), str(len(NODES)))
     clients = [
@@ -185,7 +182,7 @@ def run_all_senders(ring: Cluster, programs: Programs, size: int, seconds: float
 
 
 def _map(ring: Cluster, programs: Programs, seconds: float) -> dict[str, float]:
-    """One program that reads a key, then one that sets a key and waits for the notification of each change."""
+    """Measure the latency of reading a key, and from setting a key to receiving its notification."""
     node: Node = ring.lab[SENDER]
 
     def load(*arguments: str) -> dict[str, Any]:
@@ -198,7 +195,7 @@ def _map(ring: Cluster, programs: Programs, seconds: float) -> dict[str, float]:
 
 
 def _idle(ring: Cluster, seconds: float) -> dict[str, float]:
-    """Processor time and memory of the node that uses most of it, before it has had any load."""
+    """Return the highest CPU and memory usage among the nodes, before any load is applied."""
     shares = processor_share(lambda: [ring.daemon(number) for number in NODES], seconds)
     sizes = [proportional_set_size(ring.daemon(number)) for number in NODES]
     return {"idle_cpu": max(shares), "memory": max(sizes) / 1e6}

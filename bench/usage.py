@@ -1,4 +1,4 @@
-"""What a node's processes use: processor time and memory, all of them together (proc(5))."""
+"""The combined CPU time and memory usage of a node's processes (proc(5))."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from pathlib import Path
 
 _TICKS = os.sysconf("SC_CLK_TCK")
 _UTIME = 11
-"""utime's place behind the command's closing bracket in /proc/pid/stat; stime follows, then both for children that have ended."""
+"""Index of utime among the fields after the command name in /proc/pid/stat. stime, cutime and cstime follow."""
 
 
 def _ticks(pid: int, *, with_children: bool = False) -> int:
@@ -19,22 +19,22 @@ def _ticks(pid: int, *, with_children: bool = False) -> int:
 
 
 def processor_time(pids: Collection[int]) -> float:
-    """Seconds of the processor that these processes have had since they began, and those of their children that have ended."""
+    """Return the total CPU seconds used by these processes and their terminated children."""
     return sum(_ticks(pid, with_children=True) for pid in pids) / _TICKS
 
 
 def _used(pids: Collection[int]) -> dict[int, int]:
     used = {}
     for pid in pids:
-        with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # It has ended since it was listed.
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # The process may have exited since it was listed.
             used[pid] = _ticks(pid)
     return used
 
 
 def processor_share(groups: Callable[[], Collection[Collection[int]]], seconds: float) -> list[float]:
-    """How much of one core, in per cent, each group of processes uses during the next ``seconds``.
+    """Return each process group's CPU usage over the next ``seconds``, in per cent of one core.
 
-    ``groups`` is asked before and after, so that a process begun in between counts; one that ended in between does not.
+    ``groups`` is called before and after, so processes that start in the interval are counted; those that exit in it are not.
     """
     started = time.monotonic()
     before = [_used(group) for group in groups()]
@@ -47,7 +47,7 @@ def processor_share(groups: Callable[[], Collection[Collection[int]]], seconds: 
 
 
 def proportional_set_size(pids: Collection[int]) -> int:
-    """Bytes of memory that these processes hold; pages shared with others count by the part."""
+    """Return the total PSS of these processes in bytes, which counts shared pages proportionally."""
     total = 0
     for pid in pids:
         with contextlib.suppress(FileNotFoundError, ProcessLookupError):

@@ -18,9 +18,9 @@ CLUSTERS = {"three": (1, 2, 3), "qdevice": (1, 2)}
 """The members of each cluster. In the second, host 3 runs corosync-qnetd."""
 ENGINES = ("cmap", "cfg", "cpg", "quorum", "votequorum", "pload")
 CONTROLLER = 1
-"""Pacemaker's designated controller (DC). It is fixed, because an election would add to some measurements only."""
+"""Pacemaker's designated controller (DC). It is fixed, because an election would skew some of the measurements."""
 VICTIM = 2
-"""In a tie, the quorum device votes against it."""
+"""The node that suffers the fault. In a tie, the quorum device votes against it."""
 STABLE_SECONDS = 4.0
 """Longer than the intervals at which Pacemaker and systemd restart a process."""
 CONFIGURATION = f"""
@@ -89,7 +89,7 @@ class Cluster:
         wait_until(probe, what, lambda: f"{self.problem()}\n{history(self.lab)}")
 
     def running(self) -> set[str]:
-        """The hosts that run the resource now. Fails if two ever did."""
+        """Return the hosts that currently run the resource. Fails if it ever ran on two at the same time."""
         hosts: set[str] = set()
         for event in history(self.lab):
             hosts = hosts | {event.host} if event.kind == "start" else hosts - {event.host}
@@ -100,7 +100,7 @@ class Cluster:
         return [host for host in self.hosts if not host.is_fenced()]
 
     def problem(self) -> str | None:
-        """What is wrong on a host that has not been fenced, or None."""
+        """Describe the first problem found on an unfenced host, or return None."""
         hosts = self.powered()
         expected = [
             ("corosync-quorumtool -s", rf"Total votes: +{len(hosts) + self.has_device}\n"),
@@ -116,7 +116,7 @@ class Cluster:
         return None
 
     def strike(self, fault: str) -> float:
-        """Inject the fault, and return when that was."""
+        """Inject the fault, and return the time of injection."""
         if fault == "partition":  # Both sides still reach the quorum device.
             struck = now()
             for host in self.hosts:
@@ -133,7 +133,7 @@ class Cluster:
         return pid
 
     def is_stable(self) -> bool:
-        """Whether the cluster keeps its processes for STABLE_SECONDS and is then healthy. Fails if one of them spins."""
+        """Return whether the cluster is healthy after STABLE_SECONDS without a process restart. Fails if a process spins."""
         before = self._runnable_seconds()
         time.sleep(STABLE_SECONDS)
         after = self._runnable_seconds()
@@ -145,7 +145,7 @@ class Cluster:
         return {process: seconds for host in self.hosts for process, seconds in host.runnable_seconds().items()}
 
     def check_control(self) -> None:
-        """Pacemaker on the victim can still stop the resource and hand it over."""
+        """Check that Pacemaker on the victim can still stop the resource and hand it over."""
         self.victim.node.run("crm_resource", "--resource=service", "--ban", f"--node={self.victim.name}")
         self.wait(lambda: self.running() - {self.victim.name}, "the resource to move")
         assert not self.victim.is_fenced()

@@ -83,7 +83,7 @@ def seed_state(state: Path) -> None:
 
 
 def now() -> float:
-    """Seconds on the clock of the history."""
+    """Return the current time in seconds, on the clock that the history uses."""
     return time.clock_gettime(time.CLOCK_BOOTTIME)
 
 
@@ -143,7 +143,7 @@ class Host:
             (units / "corosync.service").write_text(str(unit.content))
 
     def output(self, command: str) -> str:
-        """What a command prints on this host, even if it fails."""
+        """Run a command on this host and return its output, even if it fails."""
         return self.node.run(*command.split(), check=False).stdout
 
     def systemctl(self, *arguments: str, check: bool = True) -> str:
@@ -160,7 +160,7 @@ class Host:
         return pid
 
     def processes(self) -> dict[int, str]:
-        """The command line of each process, by pid."""
+        """Return the command line of each process, by pid."""
         pids: list[str] = []
         found = {}
         for cgroup, _, _ in os.walk(self._cgroup):
@@ -172,7 +172,7 @@ class Host:
         return found
 
     def runnable_seconds(self) -> dict[tuple[int, str], float]:
-        """How long each process has run or waited for a CPU, by pid and command line."""
+        """Return the seconds that each process has spent running or waiting for a CPU, by pid and command line."""
         found = {}
         for pid, title in self.processes().items():
             with contextlib.suppress(OSError):
