@@ -1,4 +1,4 @@
-"""A client process of its own, for connections that must survive what happens to the test's process."""
+"""A separate client process, for connections that must survive whatever happens to the test process."""
 
 import sys
 from contextlib import ExitStack, contextmanager
@@ -12,7 +12,7 @@ from tests.support.engine_calls import LIBRARIES, answered
 def bystander(node, names):
     """Connect to these engines; "manager" is a cfg connection that tracks shutdown.
 
-    Yields a function that fails unless each connection still answers.
+    Yields a function that asserts that every connection still works.
     """
     process = node.popen(sys.executable, "-m", __name__, *names)
 

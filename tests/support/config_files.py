@@ -1,4 +1,4 @@
-"""Helpers of the configuration's tests: files, and a host of which everything is known."""
+"""Helpers for the configuration tests: sample files and a fake host."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from corosyncd.config.problems import Outcome
 
 @dataclass
 class FakeResolver:
-    """Names and addresses as the test says; numeric addresses resolve to themselves."""
+    """A resolver backed by tables that the test supplies. Numeric addresses resolve to themselves."""
 
     names: dict[str, list[str]] = field(default_factory=dict)
     reverses: dict[str, str] = field(default_factory=dict)
@@ -20,7 +20,7 @@ class FakeResolver:
     asked: list[str] = field(default_factory=list)
 
     def prepare(self, names: Iterable[str]) -> None:
-        """Nothing takes time here."""
+        """Do nothing; lookups are instantaneous."""
 
     def addresses(self, name: str) -> list[str]:
         self.asked.append(name)
@@ -62,7 +62,7 @@ def load_text(
     name: str = "corosync.yaml",
     starting: bool = False,
 ) -> Outcome:
-    """Load a file with this text on a host that has the users haclient (90, group 91) and nobody else."""
+    """Write ``text`` to a file and load it, on a fake host whose only user is haclient (uid 90, gid 91)."""
     path = directory / name
     path.write_text(text, errors="surrogateescape")
     known = resolver or FakeResolver()
@@ -84,20 +84,20 @@ def load_text(
 
 
 def errors(loaded: Outcome) -> list[str]:
-    """Errors as ``line:column: key: message`` without the file."""
+    """Return the errors as ``line:column: key: message``, without the file name."""
     return [":".join(str(problem).split(":")[1:]) if problem.line else str(problem) for problem in loaded.errors]
 
 
 def warnings(loaded: Outcome) -> list[str]:
-    """Warnings in the same form."""
+    """Return the warnings in the same format as ``errors``."""
     return [":".join(str(problem).split(":")[1:]) if problem.line else str(problem) for problem in loaded.warnings]
 
 
 def with_section(section: str) -> str:
-    """The smallest good file and one more section, which begins in line 8."""
+    """Return the minimal valid file plus one section, which starts on line 8."""
     return _BEGIN + section + ("" if section.startswith("quorum") else QUORUM)
 
 
 def with_totem(line: str) -> str:
-    """The smallest good file with one more key of totem; it stands in line 4, column 3."""
+    """Return the minimal valid file plus one totem key, at line 4, column 3."""
     return MINIMAL.replace("  transport: udpu\n", f"  transport: udpu\n  {line}\n")

@@ -1,4 +1,4 @@
-"""Makes the real processes of a lab node try what confinement forbids, and looks into their memory."""
+"""Makes a lab node's processes attempt operations that confinement forbids, and searches their memory for secrets."""
 
 import ctypes
 import fcntl
@@ -38,7 +38,7 @@ def _c(function, *arguments):
 
 
 def _actions(executive, folder):
-    """Each is harmless where it succeeds: it touches only the node's own files and processes."""
+    """Return the operations to attempt, by name. They affect only the node's own files and processes, so success is harmless."""
     key, spare = folder / "etc/authkey", folder / "etc/spare"
 
     def opening(path, flags):
@@ -101,7 +101,7 @@ def _actions(executive, folder):
 
 
 def install():
-    """In the daemon: on SIGRTMIN, a process tries every action and writes the results to its standard error."""
+    """Install a SIGRTMIN handler in the daemon that attempts every action and writes the results to standard error."""
     actions = _actions(os.getpid(), Path.cwd())
     done = []
 
@@ -122,7 +122,7 @@ def install():
 
 
 def prepare(lab):
-    """Call before the start, and put the directory that it returns on PYTHONPATH."""
+    """Create the probe's files before the lab starts. Return a directory that the caller must put on PYTHONPATH."""
     site = lab.folder / "site"
     site.mkdir()
     (site / "sitecustomize.py").write_text(SITECUSTOMIZE)
@@ -132,7 +132,7 @@ def prepare(lab):
 
 
 def attempts(node, role):
-    """Whether each action succeeds in the process with this role."""
+    """Return whether each action succeeds in the process with this role."""
     from corosynclab import wait_until  # Not at the top, because the daemon loads this file too.
 
     pid = node.pid_of(role)
@@ -149,12 +149,12 @@ def successes(node, role):
 
 
 def secrets_in(pid, secrets):
-    """Those whose first or last 32 bytes are in the process's private memory. The first are the cipher's key."""
+    """Return the secrets whose first 32 bytes (the cipher key) or last 32 bytes appear in the process's private memory."""
     found = set()
-    with suppress(FileNotFoundError, ProcessLookupError), open(f"/proc/{pid}/mem", "rb", 0) as memory:  # A helper may end.
+    with suppress(FileNotFoundError, ProcessLookupError), open(f"/proc/{pid}/mem", "rb", 0) as memory:  # A helper may exit.
         for span, mode, *_ in map(str.split, Path(f"/proc/{pid}/maps").read_text().splitlines()):
             start, end = (int(each, 16) for each in span.split("-"))
-            with suppress(OSError):  # It was unmapped meanwhile.
+            with suppress(OSError):  # The region may have been unmapped.
                 content = os.pread(memory.fileno(), end - start, start) if mode == "rw-p" else b""
                 found |= {secret for secret in secrets if secret[:32] in content or secret[-32:] in content}
     return found

@@ -8,7 +8,7 @@ PAGES = ("docs/start/install.md", "docs/howto/monitoring.md", "docs/howto/troubl
 
 
 def commands():
-    """Every distinct command line that starts with a Corosync tool, the exporter or curl."""
+    """Return every distinct command line that starts with a Corosync tool, the exporter or curl."""
     texts = [(ROOT / page).read_text().partition("## Rotating the key")[0] for page in PAGES]  # Rotation needs ssh.
     texts.append((ROOT / "docs/howto/migrating.md").read_text().split("## Rolling restart")[1])
     lines = (line for text in texts for line in text.splitlines())
@@ -17,6 +17,6 @@ def commands():
 
 
 def documented(program):
-    """The only command line that runs this program."""
+    """Return the only documented command line that runs this program."""
     (command,) = (command for command in commands() if command.split()[0] == program)
     return command

@@ -1,4 +1,4 @@
-"""One call for each engine that its clients may connect to: how tests see whether an engine serves, and a connection lives."""
+"""One probe call per engine, with which tests check that the engine is serving and a connection is still alive."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from libquorum import Quorum
 from libvotequorum import Votequorum
 
 RETURN_SECONDS = 2.0
-"""From an engine's death until the restarted engine serves."""
+"""Time allowed from an engine's death until its replacement serves clients."""
 LIBRARIES: dict[str, tuple[Callable[..., Any], Callable[[Any], object]]] = {
     "cmap": (Cmap, lambda cmap: cmap.get("totem.cluster_name")),
     "cpg": (Cpg, lambda cpg: cpg.local_nodeid()),
@@ -23,11 +23,11 @@ LIBRARIES: dict[str, tuple[Callable[..., Any], Callable[[Any], object]]] = {
     "quorum": (Quorum, lambda quorum: quorum.getquorate()),
     "cfg": (Cfg, lambda cfg: cfg.local_nodeid()),
 }
-"""Each engine's library, and a call that its engine answers by itself."""
+"""Each engine's client class, and a call that the engine handles locally."""
 
 
 def answered(connection: object, call: Callable[[Any], object]) -> bool:
-    """A call on a connection that must have lived on: TryAgain is allowed (False), an error is not."""
+    """Make a call and return True, or False on TryAgain. Other errors propagate."""
     try:
         call(connection)
     except TryAgain:
@@ -36,7 +36,7 @@ def answered(connection: object, call: Callable[[Any], object]) -> bool:
 
 
 def wait_closed(connection: Any) -> None:
-    """Until the daemon has closed the connection."""
+    """Wait until the daemon closes the connection."""
     poller = select.poll()
     poller.register(connection.fileno(), select.POLLRDHUP)
     assert poller.poll(DEADLINE * 1000), "the connection is still open"

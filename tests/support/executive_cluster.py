@@ -1,4 +1,4 @@
-"""Several executives in one total order, with engines that are scripts: for the executive's tests."""
+"""An in-memory cluster of executives with scripted engines and a shared total order."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ PROGRESS_LIMIT = 3.65 + 4.38 + 1.0
 
 
 class ScriptedRing:
-    """What an executive sends, in order; the cluster delivers it."""
+    """A fake ring that queues an executive's messages for the cluster to deliver."""
 
     def __init__(self, node_id: int, order: deque[tuple[int, Group, bytes]]) -> None:
         self.node_id = node_id
@@ -62,7 +62,7 @@ class ScriptedRing:
         self.hold_sync = False
         self.delivered = 0
         self.proved = True
-        """Whether tokens have counted all that was delivered."""
+        """Whether the token has confirmed all delivered messages."""
         self.received_everywhere = True
 
     def submit(self, group: Group, messages: Sequence[bytes], queue: Queue = Queue.NORMAL, tag: int = 0) -> None:
@@ -106,7 +106,7 @@ class ScriptedRing:
 
 
 class ScriptedEngine:
-    """Answers every word at once, unless told to keep silent about some."""
+    """A fake engine that replies to every message immediately, except for the types in ``silent``."""
 
     def __init__(
         self,
@@ -132,18 +132,18 @@ class ScriptedEngine:
         self.name = name
         self.service_id = service_id
         self.heard: list[Any] = []
-        """The executive's messages."""
+        """The messages received from the executive."""
         self.delivered: list[tuple[int, int, bytes]] = []
         self.silent: set[type] = set()
-        """Messages that it does not answer."""
+        """The message types that get no reply."""
         self.sync_data: list[bytes] = []
         self.slow_start = False
         self.alive = True
         self.hangs = False
-        """It stands still: nothing is answered, until the restarted engine comes."""
+        """If set, the engine replies to nothing until it is restarted."""
 
     def received(self, kind: type) -> list[Any]:
-        """The executive's messages of one kind."""
+        """Return the received messages of one type."""
         return [message for message in self.heard if type(message) is kind]
 
     def message(self, function: int, text: bytes) -> bytes:
@@ -167,7 +167,7 @@ class ScriptedNode:
         self.executive.receive(engine.name, Frame(ring_id or self.executive.ring_id, [message]), self.now)
 
     def settle(self) -> bool:
-        """Carry out actions and let engines answer; True when something happened."""
+        """Perform the executive's actions and let the engines reply. Return whether anything happened."""
         busy = False
         for action in self.executive.actions():
             busy = True
@@ -230,7 +230,7 @@ class ScriptedNode:
 
 
 class ScriptedCluster:
-    """Nodes that share one order of messages."""
+    """Nodes that share one total order of messages."""
 
     def __init__(self, nodes: int = 1, **extra: Any) -> None:
         self.order: deque[tuple[int, Group, bytes]] = deque()
@@ -254,7 +254,7 @@ class ScriptedCluster:
         self.settle()
 
     def settle(self, messages: int = 10_000) -> None:
-        """Run until nothing moves, delivering at most so many messages."""
+        """Run until the cluster is idle, delivering at most ``messages`` messages."""
         while True:
             busy = False
             for node in self.nodes:
@@ -270,7 +270,7 @@ class ScriptedCluster:
                 return
 
     def configure(self, transitional: Sequence[int] = ()) -> RingId:
-        """Install a configuration of all nodes at all nodes."""
+        """Install a configuration that contains all nodes, on every node."""
         members = tuple(node.executive.node_id for node in self.nodes)
         self.sequence += 4
         ring_id = RingId(members[0], self.sequence)
@@ -284,7 +284,7 @@ class ScriptedCluster:
 
 
 def idle_node() -> tuple[ScriptedCluster, ScriptedNode]:
-    """A node alone that has synchronised."""
+    """Return a single-node cluster that has completed synchronisation, and its node."""
     cluster = ScriptedCluster()
     cluster.configure()
     cluster.settle()
@@ -292,7 +292,7 @@ def idle_node() -> tuple[ScriptedCluster, ScriptedNode]:
 
 
 def at_the_end_of_a_round() -> tuple[ScriptedCluster, ScriptedNode, RingId]:
-    """All barriers are delivered; votequorum has still to activate."""
+    """Return a cluster in which all sync barriers have been delivered, but votequorum has not yet activated."""
     cluster = ScriptedCluster()
     node = cluster.nodes[0]
     node.engines["votequorum"].silent = {SyncActivate}
@@ -303,7 +303,7 @@ def at_the_end_of_a_round() -> tuple[ScriptedCluster, ScriptedNode, RingId]:
 
 
 def let_time_pass(node: ScriptedNode, seconds: float) -> None:
-    """The executive's timers come when it wants them."""
+    """Advance the clock, firing the executive's timers as they fall due."""
     end = node.now + seconds
     while (due := node.executive.next_timer()) <= end:
         node.now = due
@@ -312,5 +312,5 @@ def let_time_pass(node: ScriptedNode, seconds: float) -> None:
 
 
 def words(engine: ScriptedEngine) -> list[type]:
-    """What an engine heard of the round, keys and deliveries left out."""
+    """Return the types of the messages that an engine received, omitting key changes, deliveries and credit."""
     return [type(message) for message in engine.heard if type(message) not in (KeysChanged, Deliver, Credit, KeysResult)]

@@ -1,4 +1,4 @@
-"""A machine whose readings a test sets, and which records what is done to it."""
+"""A fake machine that returns readings set by the test and records the operations performed on it."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from corosyncd.engines.machine import Machine
 
 
 class FakeWatchdog:
-    """Records signs of life; ``insists_on`` is a timeout that the device keeps whatever is wished."""
+    """Counts keep-alives. If ``insists_on`` is set, the device uses that timeout regardless of the requested one."""
 
     def __init__(self) -> None:
         self.signs_of_life = 0
@@ -30,7 +30,7 @@ class FakeMachine(Machine):
 
     def __init__(self) -> None:
         self.memory: int | None = 40
-        """None: the reading fails."""
+        """None makes the reading fail."""
         self.load = 0.5
         self.watchdog = FakeWatchdog()
         self.opened: list[str] = []

@@ -27,7 +27,7 @@ def deviations(value, kind, path="$"):
 
 
 def checked(command, line):
-    """Return one line of the command's output, parsed, if it has the documented shape."""
+    """Parse one line of the command's output, assert that it has the documented shape, and return it."""
     words = command.split()
     name = max((name for name in OUTPUTS if name.split()[0] == words[0] and set(name.split()) <= set(words)), key=len)
     value = json.loads(line)

@@ -1,4 +1,4 @@
-"""Knet cores joined by networks in memory, on virtual time."""
+"""Knet cores connected by in-memory networks, in virtual time."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ DELAY = 0.001
 
 
 def crypto(name: str = "key", cipher: str = "aes256", hash_name: str = "sha256") -> Crypto:
-    """A key made of a name; its random bytes are always the same."""
+    """Return a Crypto whose key and random bytes are derived deterministically from ``name``."""
     counter = itertools.count()
 
     def random(size: int) -> bytes:
@@ -26,7 +26,7 @@ def crypto(name: str = "key", cipher: str = "aes256", hash_name: str = "sha256")
 
 
 class Network:
-    """Nodes 1 to n with some links each; ``lose`` says which datagrams do not arrive: (link, sender, receiver, packet)."""
+    """Nodes 1 to n, with ``links`` links each. A datagram is dropped if ``lose(link, sender, receiver, packet)`` is true."""
 
     def __init__(
         self,
@@ -57,7 +57,7 @@ class Network:
         self.nodes = {node: Knet(config, self.now, (keys or {}).get(node)) for node, config in self.configs.items()}
 
     def run(self, seconds: float) -> None:
-        """Let time pass."""
+        """Advance virtual time, delivering datagrams and firing timers."""
         end = self.now + seconds
         while True:
             self._collect()
@@ -92,10 +92,10 @@ class Network:
 
 
 def address(link: int, node: int) -> str:
-    """Of a node on a link."""
+    """Return a node's address on a link."""
     return f"10.{link}.0.{node}"
 
 
 def frame(content: bytes, target: int = 0) -> bytes:
-    """Something that has a frame's header, as far as knet reads it."""
+    """Prefix ``content`` with the part of a Totem header that knet reads."""
     return b"\x70\xc0\x03\x01\x02" + (1).to_bytes(4, "little") + target.to_bytes(4, "little") + content

@@ -1,4 +1,4 @@
-"""Records which test observes the effect of which live setting."""
+"""Records the live settings whose effect is covered by a test."""
 
 OBSERVED = set()
 

@@ -21,7 +21,7 @@ class Access(NamedTuple):
     place: str = ""
     value: int = 0
     before: int = 0
-    """What the place held before."""
+    """The location's previous value."""
 
 
 class Tracer:
@@ -51,7 +51,7 @@ class Tracer:
         return self.accesses
 
     def wake_up(self):
-        """Return the accesses of a link's writer and of its reader, which is about to sleep, up to their decisions."""
+        """Return the accesses of a link's writer and of its reader, up to the decisions to ring the doorbell and to sleep."""
         writer, description, doorbell = link.LinkEnd.create("trace", ring_bytes=link.SMALLEST_RING)
         reader = link.LinkEnd.attach(description, doorbell)
         try:

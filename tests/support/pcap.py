@@ -12,7 +12,7 @@ _UDP = 8
 
 
 def udp_payloads(path: Path) -> list[tuple[float, str, bytes]]:
-    """(time in seconds, source address, payload) of every datagram."""
+    """Return (time in seconds, source address, payload) for every datagram."""
     data = path.read_bytes()
     assert data[:4] == b"\xd4\xc3\xb2\xa1", "a little endian pcap with microseconds"
     found = []

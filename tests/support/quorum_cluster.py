@@ -1,4 +1,4 @@
-"""Votequorum engines in memory, with the two steps that a sync round takes for them: a decision goes out, then is confirmed."""
+"""An in-memory cluster of votequorum engines, whose quorum decisions are first published and then confirmed."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from libvotequorum import messages
 
 
 def configuration(nodes: Sequence[int] = (), votes: Mapping[int, int] | None = None, **options: int | str) -> dict[str, Value]:
-    """Keys of a nodelist and of ``quorum.``; ``device_votes`` stands for ``device.votes``."""
+    """Return the map keys of a nodelist and of ``quorum.`` options; ``device_votes`` stands for ``device.votes``."""
     keys = {"quorum.provider": text("corosync_votequorum")}
     for position, node in enumerate(nodes):
         keys[f"nodelist.node.{position}.nodeid"] = uint32(node)
@@ -30,11 +30,11 @@ def configuration(nodes: Sequence[int] = (), votes: Mapping[int, int] | None = N
 
 
 class QuorumCluster(Cluster):
-    """Nodes of one configuration, which form their first ring together; every decision is confirmed at once."""
+    """Identically configured nodes that form their first ring together. Every quorum decision is confirmed immediately."""
 
     def __init__(self, nodes: Sequence[int], keys: Mapping[str, Value], *, form: bool = True) -> None:
         self.decisions: dict[int, list[tuple[bool, tuple[int, ...], RingId]]] = {}
-        """What each node published, in order."""
+        """The quorum decisions that each node published, in order."""
         super().__init__(VoteQuorumEngine, (), dict.fromkeys(nodes, keys))
         for node in nodes:
             self.start(node)
@@ -42,7 +42,7 @@ class QuorumCluster(Cluster):
             self.form(nodes)
 
     def form(self, node_ids: Sequence[int]) -> Ring:
-        """A ring of these nodes and its whole round; nothing for no nodes."""
+        """Form a ring of these nodes and complete its sync round. With no nodes, return an empty ring."""
         return super().form(node_ids) if node_ids else Ring([], NO_RING)
 
     def synchronise(self, ring: Ring) -> None:
@@ -51,17 +51,17 @@ class QuorumCluster(Cluster):
         self.finish(ring)
 
     def steps(self, ring: Ring) -> list[int]:
-        """All nodes send their data; the nodes whose barrier has to wait."""
+        """Have all nodes send their sync data, and return those that are holding back their barrier."""
         waiting = [node.node_id for node in ring.nodes if not node.engine.sync_process()]
         self.run_round(ring)
         return waiting
 
     def run_round(self, ring: Ring) -> None:
-        """Deliver what the open round has; nothing is confirmed."""
+        """Deliver the pending messages of the sync round, without confirming any decision."""
         super().run(ring)
 
     def finish(self, ring: Ring) -> None:
-        """All barriers are there: activate, confirm, complete."""
+        """Finish the sync round after all barriers have arrived: activate, confirm and complete."""
         for node in ring.nodes:
             node.previous = ring.members
             assert node.engine.sync_activate() is False
@@ -74,7 +74,7 @@ class QuorumCluster(Cluster):
         self.run(ring)
 
     def run(self, ring: Ring | None = None) -> None:
-        """Deliver and confirm until nothing happens any more."""
+        """Deliver messages and confirm decisions until the cluster is idle."""
         for each in [ring] if ring is not None else list(self.rings):
             super().run(each)
             while self.confirm(each):
@@ -85,11 +85,11 @@ class QuorumCluster(Cluster):
             self.run(ring)
 
     def ring_of(self, node: Node) -> Ring | None:
-        """The ring that a node is on."""
+        """Return the ring that a node belongs to, or None."""
         return next((ring for ring in self.rings if node in ring.nodes), None)
 
     def confirm(self, ring: Ring) -> bool:
-        """Play the executive for decisions; whether there was one."""
+        """Confirm pending quorum decisions as the executive would. Return whether there were any."""
         any_decision = False
         for node in ring.nodes:
             while node.host.quorate:
@@ -99,50 +99,50 @@ class QuorumCluster(Cluster):
         return any_decision
 
     def expire(self, node_id: int, token: str) -> None:
-        """A node's timer runs out."""
+        """Fire one of a node's timers."""
         node = self[node_id]
         node.host.expire(node.engine, token)
         self.run()
 
     def change(self, node_id: int, keys: Mapping[str, Value | None]) -> None:
-        """The map of one node changes (None deletes)."""
+        """Change keys in one node's map; a value of None deletes the key."""
         set_keys(self[node_id], keys)
         self.run()
 
-    # Looking ----------------------------------------------------------------------------------------------------------------
+    # Inspection.
 
     def vote_count(self, node_id: int) -> VoteCount:
-        """The count of one node."""
+        """Return a node's vote count."""
         engine = self[node_id].engine
         assert isinstance(engine, VoteQuorumEngine)
         return engine._vote_count
 
     def quorate(self, *node_ids: int) -> list[bool]:
-        """What these nodes decided; all nodes where none is named."""
+        """Return whether each of these nodes is quorate; all nodes by default."""
         return [self.vote_count(node_id).votes.quorate for node_id in node_ids or sorted(self.nodes)]
 
     def quorum(self, node_id: int = 1) -> int:
-        """Votes that a node thinks are needed."""
+        """Return the number of votes that a node requires for quorum."""
         return self.vote_count(node_id).votes.quorum
 
     def expected(self, node_id: int = 1) -> int:
-        """What a node expects."""
+        """Return a node's expected votes."""
         return self.vote_count(node_id).votes.us.expected_votes
 
     def info(self, node_id: int = 1, about: int = 0) -> messages.Info:
-        """getinfo, as a program sees it."""
+        """Return the reply to a client's getinfo request."""
         node = self[node_id]
         (response,) = node.request(node.connect(), encode(messages.GetinfoRequest(about)))
         return decode(messages.Info, response)
 
     def key(self, name: str, node_id: int = 1) -> object:
-        """A key below runtime.votequorum. as the map of a node has it."""
+        """Return the value of a key under ``runtime.votequorum.`` in a node's map, or None."""
         value = self[node_id].host.map.get("runtime.votequorum." + name)
         return None if value is None else value.python()
 
 
 def set_keys(node: Node, keys: Mapping[str, Value | None]) -> None:
-    """Change a node's map in one batch and tell its engine."""
+    """Change a node's map in one batch and notify its engine."""
     changes = []
     for name, value in keys.items():
         if value is None:
@@ -156,7 +156,7 @@ def set_keys(node: Node, keys: Mapping[str, Value | None]) -> None:
 
 
 def quorum_engine(keys: Mapping[str, Value] | None = None, saved_state: bytes | None = None) -> tuple[QuorumEngine, FakeHost]:
-    """A started quorum engine alone."""
+    """Return a started, standalone quorum engine and its host."""
     host = FakeHost(1, keys)
     engine = QuorumEngine(host, saved_state)
     engine.start()

@@ -21,7 +21,7 @@ def install(source, folder):
 
 
 def use_everything(lab):
-    """Make node 1 of two do what it has not done since its start, and could need more code for."""
+    """Exercise the code paths that could import further modules, on node 1 of a two-node lab."""
     node = lab[1]
     with node.connect(Cmap, Map.STATS) as statistics:
         assert statistics.get("stats.knet.node2.link0.connected") == 1

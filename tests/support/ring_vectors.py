@@ -1,4 +1,4 @@
-"""Captured ring messages in short: hex, ``[00*7]`` a byte repeated, ``..`` a byte that upstream daemons leave undefined."""
+"""Captured ring messages in hex. ``[00*7]`` is a repeated byte, and ``..`` is a byte that upstream leaves undefined."""
 
 from __future__ import annotations
 
@@ -8,14 +8,14 @@ _TOKEN = re.compile(r"\[(..)\*(\d+)\]|(..)")
 
 
 class Vector:
-    """A captured message; undefined bytes equal anything."""
+    """A captured message. Undefined bytes match any value in comparisons."""
 
     def __init__(self, notation: str) -> None:
         cells: list[str] = []
         for repeated, times, single in _TOKEN.findall(re.sub(r"\s", "", notation)):
             cells.extend([repeated] * int(times) if repeated else [single])
         self.data = bytes(0xEE if cell == ".." else int(cell, 16) for cell in cells)
-        """The message with garbage where it is undefined, as it comes from an upstream node."""
+        """The message with garbage in its undefined bytes, as an upstream node would send it."""
         self._defined = [cell != ".." for cell in cells]
 
     def __eq__(self, other: object) -> bool:

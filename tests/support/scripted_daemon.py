@@ -1,4 +1,4 @@
-"""A daemon that is a script, in the place of the callers of the client libraries: no sockets, no clock."""
+"""A scripted daemon that replaces the client libraries' IPC layer, so that tests need neither sockets nor a clock."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ OK = status_response(0)
 
 
 class Daemon:
-    """Answers requests by a script, notes them, and hands out events; what both callers would talk to."""
+    """Records requests, replies through ``answer`` and supplies events, for both the blocking and the asyncio caller."""
 
     def __init__(self) -> None:
         self.requests: list[bytes] = []
@@ -93,7 +93,7 @@ class AsyncScriptedCaller(ScriptedCaller):
 
 
 def install(monkeypatch: pytest.MonkeyPatch) -> Daemon:
-    """Every connection that a library makes from now on goes to this daemon; pauses are noted, not made."""
+    """Route all new library connections to a scripted daemon, and return it. Sleeps are recorded instead of performed."""
     script = Daemon()
 
     async def pause(seconds: float) -> None:

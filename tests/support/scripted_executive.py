@@ -1,4 +1,4 @@
-"""A toy engine, and an executive that does what a test says, at the other end of a real link to a real process."""
+"""A toy engine in a real process, and a test-driven executive connected to it by a real engine link."""
 
 from __future__ import annotations
 
@@ -41,11 +41,11 @@ RING = RingId(1, 4)
 LIMIT_SECONDS = 20.0
 
 ECHO, MULTICAST, EVENTS, FAIL, TIMER, DIE = range(6)
-"""The toy engine's requests: answered locally; to the ring, unanswered; so many events; a handler's error; a timer; its end."""
+"""The toy engine's requests: local reply, one-way multicast, a number of events, handler exception, timer and crash."""
 
 
 class ToyEngine(Engine):
-    """Has a request for everything that a host must cope with; what is delivered goes to all its clients as events."""
+    """An engine with a request for each case that a host must handle. It forwards deliveries to all its clients as events."""
 
     description: ClassVar[Description] = Description(
         name="toy",
@@ -107,7 +107,7 @@ class ToyEngine(Engine):
 
 
 class StateEchoEngine(ToyEngine):
-    """Saves the state that it was started with when it is stopped."""
+    """When stopped, saves the state that it was started with."""
 
     def __init__(self, host, saved_state=None):
         super().__init__(host, saved_state)
@@ -118,7 +118,7 @@ class StateEchoEngine(ToyEngine):
 
 
 class Executive:
-    """Speaks and listens at the executive's end; ``heard`` are all messages of the engine that nobody has waited for."""
+    """The executive's end of the link. ``heard`` holds the engine's messages that ``expect`` has not consumed."""
 
     def __init__(
         self,
@@ -143,7 +143,7 @@ class Executive:
         self._heartbeat = threading.Thread(target=self._show_life, daemon=True)
 
     def _show_life(self) -> None:
-        """The test's own thread cannot answer pings while it waits for a reply."""
+        """Send pongs in the background, because the test's thread cannot while it waits for a reply."""
         while not self._closing.wait(VALIDITY / 4):
             self.send(Pong())
 
@@ -158,7 +158,7 @@ class Executive:
         self.send(Deliver([(2, 1, bytes(16) + body) for body in bodies]))
 
     def expect(self, kind: type) -> Any:
-        """The next message of that kind; what comes before it stays in ``heard``."""
+        """Wait for the next message of this type and return it. Other messages remain in ``heard``."""
         position = 0
         while True:
             while position < len(self.heard):
@@ -178,7 +178,7 @@ class Executive:
             self.heard += [(frame.ring_id, message) for message in frame.messages]
 
     def multicasts(self, count: int) -> list[bytes]:
-        """The next so many ring messages, without their headers."""
+        """Return at least ``count`` further ring messages, without their headers."""
         bodies: list[bytes] = []
         while len(bodies) < count:
             bodies += [body[16:] for body in self.expect(Multicast).bodies]
@@ -190,7 +190,7 @@ class Executive:
         self.expect(Ready)
 
     def serve(self, credit: int = 2 << 20) -> None:
-        """Bring the engine to where programs may connect."""
+        """Start and synchronise the engine, so that clients can connect."""
         self.start()
         self.end.writer.ring_id = RING
         self._heartbeat.start()
@@ -199,7 +199,7 @@ class Executive:
         self.complete()
 
     def complete(self) -> None:
-        """End the round, and wait until the engine has seen it."""
+        """Complete the sync round, and wait for the engine's acknowledgement."""
         self.send(SyncComplete())
         self.expect(AdmissionOpened)
 
@@ -210,7 +210,7 @@ class Executive:
         return [(event.level, event.text) for event in read_events(self.log, "TOY") or []]
 
     def wait_for_end(self) -> list[tuple[str, str]]:
-        """Until the engine's process has closed its doorbell; its log lines."""
+        """Wait until the engine's process closes its doorbell, and return its log lines."""
         while not self.end.peer_gone:
             self.end.receive(8)
             if self.end.sleep_prepare():
@@ -228,7 +228,7 @@ class Executive:
 
 
 def reports(fork_server: ForkServer, count: int) -> list[Report]:
-    """The next so many reports of a fork server."""
+    """Wait for at least ``count`` reports from a fork server, and return them."""
     found: list[Report] = []
     while len(found) < count:
         assert select.select([fork_server], [], [], LIMIT_SECONDS)[0], "the fork server says nothing"
@@ -239,7 +239,7 @@ def reports(fork_server: ForkServer, count: int) -> list[Report]:
 
 @contextmanager
 def running_fork_server() -> Iterator[ForkServer]:
-    """A fork server that has loaded the toy engine; it and everything it forked is gone afterwards."""
+    """Run a fork server with the toy engine loaded. On exit, stop it and all its children."""
     server = ForkServer.start()
     try:
         server.load([__name__])
@@ -250,6 +250,6 @@ def running_fork_server() -> Iterator[ForkServer]:
 
 
 def leftovers(*creators: int) -> list[str]:
-    """corosyncd Names in /dev/shm: links of this process, and IPC files of the processes given."""
+    """Return the names in /dev/shm of this process's engine links and of the given processes' IPC files."""
     prefixes = (f"corosyncd-{os.getpid()}-", f"sem.corosyncd-{os.getpid()}-", *(f"qb-{pid}-" for pid in creators))
     return [path.name for path in Path("/dev/shm").iterdir() if path.name.startswith(prefixes)]

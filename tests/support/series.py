@@ -1,4 +1,4 @@
-"""The marker ``extensive``: ``make test`` leaves such tests out, ``make check`` runs everything."""
+"""Applies the ``extensive`` marker, which excludes test cases from ``make test``."""
 
 from __future__ import annotations
 
@@ -9,5 +9,5 @@ import pytest
 
 
 def series(cases: Iterable[Any], first: int = 1) -> list[Any]:
-    """Parameters of a test, of which all but the ``first`` are extensive: the first ones find nearly everything."""
+    """Return test parameters with all but the ``first`` cases marked extensive; the first few catch nearly every bug."""
     return [case if place < first else pytest.param(case, marks=pytest.mark.extensive) for place, case in enumerate(cases)]

@@ -1,6 +1,6 @@
-"""Rings in memory, joined by a network without delay, on a clock that only moves when nobody has anything to do.
+"""In-memory rings, connected by a network without delay, in virtual time.
 
-Every node has the least possible executive: it ends a synchronisation round as soon as every member has sent one barrier.
+Each node has a minimal executive, which completes a sync round as soon as every member has sent one barrier.
 """
 
 from __future__ import annotations
@@ -29,35 +29,35 @@ from tests.support.totem_frames import Mcast, classify, encode
 Filter = Callable[[int, int, bytes], bool]
 """(sender, receiver, frame) → whether the frame arrives."""
 Refuser = Callable[[int, int], int | None]
-"""(sender, receiver) → the node whose host answers that the port is closed, 0 for another host; None where nobody answers."""
+"""(sender, receiver) → the node whose host reports a closed port, 0 for any other host, or None if there is no report."""
 MAXIMUM_STEPS = 200_000
 
 
 @dataclass
 class Node:
-    """A ring with its executive, and the record of what came out."""
+    """A ring with its executive, and a record of its outputs."""
 
     node_id: int
     ring: Ring
     cluster: Cluster
     inbox: deque[tuple[int, bytes]] = field(default_factory=deque)
-    """(host that sent it, frame)."""
+    """Received frames, as (sending host, frame)."""
     refusals: deque[tuple[int, int]] = field(default_factory=deque)
-    """(peer, offender) of datagrams that came back."""
+    """Pending closed-port reports, as (peer, reporting host)."""
     alive: bool = False
     synchronized: bool = False
     stored: int = 0
     trace: list[Configuration | tuple[int, bytes]] = field(default_factory=list)
-    """Configurations and (originator, body) of the engines' messages, in the order in which they came out."""
+    """Configurations and engine messages, the latter as (originator, body), in delivery order."""
     marked: list[tuple[Group, bytes]] = field(default_factory=list)
-    """Safe messages that came out without their guarantee."""
+    """Safe messages that were delivered without the safe guarantee."""
     sent: list[tuple[float, int | None, bytes]] = field(default_factory=list)
     """(time, receiver or None, frame) of everything sent."""
     notices: list[LogEvent] = field(default_factory=list)
     barriers: set[int] = field(default_factory=set)
     ring_id: RingId | None = None
     listed: dict[int, int] = field(default_factory=dict)
-    """This host's node list, node id to host; empty: every host has its number as its node id, and nothing is checked."""
+    """This host's node list, from node id to host. If empty, each host's number is its node id, and nothing is checked."""
 
     @property
     def messages(self) -> list[tuple[int, bytes]]:
@@ -70,11 +70,11 @@ class Node:
         return [item for item in self.trace if isinstance(item, Configuration)]
 
     def knows(self, host: int) -> bool:
-        """Whether datagrams go to a host, and are taken from it."""
+        """Return whether this node exchanges datagrams with a host."""
         return not self.listed or host in self.listed.values()
 
     def owner(self, host: int) -> int:
-        """The node that a host is by this node's list."""
+        """Return a host's node id according to this node's list."""
         return next(node for node, where in self.listed.items() if where == host) if self.listed else host
 
     def send(self, *bodies: bytes, tag: int = 0) -> None:
@@ -82,7 +82,7 @@ class Node:
         self.ring.submit(Group.ENGINES, bodies, Queue.NORMAL, tag)
 
     def act(self) -> None:
-        """Carry out the outputs."""
+        """Process the ring's outputs."""
         for output in self.ring.outputs():
             match output:
                 case Multicast(frames):
@@ -127,7 +127,7 @@ class Node:
 
 
 class Cluster:
-    """Nodes 1..n. ``run`` advances the virtual time; ``passes`` may lose frames."""
+    """Nodes 1..n. ``run`` advances virtual time; a frame is dropped unless ``passes`` returns True."""
 
     def __init__(self, count: int, settings: dict[str, int] | None = None) -> None:
         self.parameters: TotemConfig = derive(settings or {}, count)
@@ -149,38 +149,38 @@ class Cluster:
             self.nodes[node_id].act()
 
     def form(self) -> None:
-        """Start all nodes and wait until they are one synchronised ring."""
+        """Start all nodes and run until they form one synchronised ring."""
         self.start()
         self.run_until(lambda: self.formed(tuple(self.nodes)))
 
     def formed(self, members: Sequence[int]) -> bool:
-        """Whether exactly these are one synchronised ring."""
+        """Return whether exactly these nodes form one synchronised ring."""
         nodes = [self.nodes[node_id] for node_id in members]
         return len({node.ring.ring_id for node in nodes}) == 1 and all(
             node.ring.state is State.OPERATIONAL and node.ring.members == tuple(members) and node.synchronized for node in nodes
         )
 
     def configure(self, host: int, listed: dict[int, int], node_id: int = 0) -> Node:
-        """A new life of a host with this node list, and another id than its number if ``node_id`` says so. ``start`` follows."""
+        """Replace a host's node with a new, unstarted one that has this node list. Its id defaults to the host's number."""
         ring = Ring(node_id or host, self.parameters, 0, self.now)
         self.nodes[host] = Node(host, ring, self, listed=listed)
         ring.set_nodes(addresses(listed), self.now)
         return self.nodes[host]
 
     def reload(self, host: int, listed: dict[int, int]) -> None:
-        """The running node of a host takes another node list."""
+        """Give a running node a new node list."""
         node = self.nodes[host]
         node.listed = listed
         node.ring.set_nodes(addresses(listed), self.now)
         node.act()
 
     def kill(self, node_id: int) -> None:
-        """The process ends without a word."""
+        """Stop a node abruptly, without notifying its peers."""
         self.nodes[node_id].alive = False
         self.nodes[node_id].inbox.clear()
 
     def restart(self, node_id: int, *, remembers: bool = True) -> Node:
-        """A new life of a node, with or without its stored ring sequence number."""
+        """Restart a node, with or without its stored ring sequence number."""
         stored = self.nodes[node_id].stored if remembers else 0
         node = Node(node_id, Ring(node_id, self.parameters, stored, self.now), self, alive=True, stored=stored)
         self.nodes[node_id] = node
@@ -189,14 +189,14 @@ class Cluster:
         return node
 
     def multicast(self, sender: int, frames: Sequence[bytes]) -> None:
-        """One copy for every other node."""
+        """Send the frames to every other node that the sender lists."""
         for node_id in self.nodes:
             if node_id != sender and self.nodes[sender].knows(node_id):
                 for frame in frames:
                     self.transmit(sender, node_id, frame)
 
     def transmit(self, sender: int, receiver: int, frame: bytes) -> None:
-        """One frame to one node."""
+        """Send one frame to one node."""
         assert sender != receiver, "a node's own frames loop inside the core"
         node = self.nodes[receiver]
         offender = self.refuses(sender, receiver)
@@ -206,7 +206,7 @@ class Cluster:
             node.inbox.append((sender, frame))
 
     def step(self) -> bool:
-        """Let every node act once at this instant; False when nobody had anything to do."""
+        """Let every node act once at the current time. Return False if all were idle."""
         busy = False
         for node in list(self.nodes.values()):
             if not node.alive:
@@ -215,7 +215,7 @@ class Cluster:
                 busy = True
                 while node.inbox:
                     host, frame = node.inbox.popleft()
-                    if node.knows(host):  # Not where the list has changed while the frame was on its way.
+                    if node.knows(host):  # The node list may have changed while the frame was in flight.
                         node.ring.receive(frame, 0, self.now, node.owner(host))
                 node.act()
             while node.refusals:
@@ -231,7 +231,7 @@ class Cluster:
         return busy
 
     def run(self, seconds: float) -> None:
-        """Let virtual time pass. A round of steps takes 50 µs, so that a rotating token does not stop the clock."""
+        """Advance virtual time. Each step takes 50 µs, so that a rotating token does not stop the clock."""
         end = self.now + seconds
         for _ in range(MAXIMUM_STEPS):
             if self.step():
@@ -243,7 +243,7 @@ class Cluster:
         raise AssertionError("the cluster never comes to rest")
 
     def run_until(self, condition: Callable[[], bool], seconds: float = 60.0) -> None:
-        """Run until the condition holds; fails when it does not within that virtual time."""
+        """Run until the condition holds. Fails if that takes more than ``seconds`` of virtual time."""
         end = self.now + seconds
         for _ in range(MAXIMUM_STEPS):
             if condition():
@@ -264,26 +264,26 @@ class Cluster:
 
 
 def addresses(listed: dict[int, int]) -> dict[int, str]:
-    """A node list as the ring takes it."""
+    """Convert a node list to the form that ``Ring.set_nodes`` expects."""
     return {node: f"10.0.0.{host}" for node, host in listed.items()}
 
 
 def formed(count: int, settings: dict[str, int] | None = None) -> Cluster:
-    """That many nodes, started and one synchronised ring."""
+    """Return a cluster of ``count`` nodes that have formed one synchronised ring."""
     cluster = Cluster(count, settings)
     cluster.form()
     return cluster
 
 
 def last_token(cluster: Cluster, receiver: int) -> OrfToken:
-    """The last one that went to a node."""
+    """Return the latest token sent to a node."""
     sent = [item for node in cluster.nodes.values() for item in node.sent if item[1] == receiver]
     tokens = [decode_orf_token(frame) for _, _, frame in sent if classify(frame)[0] is FrameType.ORF_TOKEN]
     return max(tokens, key=lambda token: token.token_seq)
 
 
 def inject(cluster: Cluster, receiver: int, *frames: OrfToken | Mcast) -> None:
-    """These frames come to one node, from nobody that the cluster knows."""
+    """Feed frames directly to one node's ring, as if from an unknown sender."""
     for frame in frames:
         cluster[receiver].ring.receive(encode(frame), 0, cluster.now)
     cluster[receiver].act()

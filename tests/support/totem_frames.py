@@ -1,6 +1,6 @@
-"""Any frame of the ring as a value, and back: what tests compare with captured bytes, and what they send.
+"""Encodes and decodes every type of Totem frame, so that tests can build frames and compare them with captures.
 
-The ring itself reads and writes each kind of frame where it is at home, ordinary ones without taking them apart
+The ring has no such general codec: it handles each type where it is used, and never fully decodes an ordinary mcast
 (``corosyncd.totem.wire``, ``assembly`` and ``packing``). Source: docs/protocol/totem.md §1 and §2.
 """
 
@@ -15,7 +15,7 @@ from corosyncd.totem.wire import FrameType, MalformedFrame, Reason
 
 
 class Mcast(NamedTuple):
-    """A frame with a place in the total order (§1.3); the payload is ``Packed`` or, encapsulated, a whole inner frame."""
+    """A totally ordered frame (§1.3). The payload is an encoded ``Packed`` or, if encapsulated, a whole inner frame."""
 
     encapsulated: int
     nodeid: int
@@ -71,7 +71,7 @@ _KINDS: dict[FrameType, tuple[type[Frame], wire.Layout, Callable[[bytes, bool], 
 
 
 def classify(frame: bytes) -> tuple[FrameType, bool]:
-    """Type of a frame, and whether it has the other byte order. Raises ``MalformedFrame`` for a header that is not Totem's."""
+    """Return a frame's type and whether it is byte-swapped. Raises ``MalformedFrame`` if it has no Totem header."""
     known = wire.SIGNATURES.get(frame[:4])
     if known is None or len(frame) < wire.HEADER.size:
         raise MalformedFrame(wire.header_fault(frame))
@@ -79,13 +79,13 @@ def classify(frame: bytes) -> tuple[FrameType, bool]:
 
 
 def decode(frame: bytes) -> Frame:
-    """Any frame, in either byte order. Raises ``MalformedFrame``."""
+    """Decode any frame, in either byte order. Raises ``MalformedFrame``."""
     kind, swapped = classify(frame)
     return _KINDS[kind][2](frame, swapped)
 
 
 def encode(frame: Frame, swapped: bool = False) -> bytes:
-    """The bytes of any frame; ``swapped``: as a host of the other byte order sends it, but for an mcast's payload."""
+    """Encode any frame. With ``swapped``, use the opposite byte order for everything except an mcast's payload."""
     kind, layout, write = next((kind, layout, write) for kind, (cls, layout, _, write) in _KINDS.items() if type(frame) is cls)
     octets = write(frame)
     if not swapped:
@@ -102,7 +102,7 @@ def encode(frame: Frame, swapped: bool = False) -> bytes:
 
 
 def _reversed(octets: bytes, codes: Sequence[str]) -> bytes:
-    """The bytes of each of these numbers in reverse; what stands behind them stays."""
+    """Byte-swap the leading fields described by the struct ``codes``, leaving the rest unchanged."""
     parts, start = [], 0
     for code in codes:
         end = start + calcsize(f"<{code}")
@@ -112,7 +112,7 @@ def _reversed(octets: bytes, codes: Sequence[str]) -> bytes:
 
 
 def decode_packed(payload: bytes, swapped: bool = False) -> Packed:
-    """The chunks of an ordinary mcast. Raises ``MalformedFrame`` unless the length is the exact sum (§2.1)."""
+    """Decode the payload of an ordinary mcast. Raises ``MalformedFrame`` unless the chunks fill it exactly (§2.1)."""
     if len(payload) < wire.PACKED.size:
         raise MalformedFrame(Reason.PACKING)
     *head, count = wire.PACKED.order(swapped).unpack_from(payload)
@@ -129,7 +129,7 @@ def decode_packed(payload: bytes, swapped: bool = False) -> Packed:
 
 
 def encode_packed(packed: Packed, swapped: bool = False) -> bytes:
-    """The payload of an ordinary mcast."""
+    """Encode the payload of an ordinary mcast."""
     head = wire.PACKED.order(swapped).pack(*packed[:4], len(packed.chunks))
     lengths = Struct(f"{'>' if swapped else '<'}{len(packed.chunks)}H").pack(*map(len, packed.chunks))
     return b"".join((head, lengths, *packed.chunks))

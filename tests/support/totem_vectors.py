@@ -1,4 +1,4 @@
-"""Frames captured from upstream daemons, and what they say (docs/protocol/totem.md §9)."""
+"""Frames captured from upstream daemons, and their decoded values (docs/protocol/totem.md §9)."""
 
 from __future__ import annotations
 
