@@ -1,1 +1,1 @@
-"""Trials of rings of real daemons under random faults, judged by the simulator's checkers: ``make chaos``."""
+"""Runs real daemons under random faults, and verifies them with the simulator's checkers: ``make chaos``."""

@@ -1,6 +1,7 @@
-"""Rings of real daemons under random faults: ``make chaos``, or ``python -m tests.chaos --help``. Needs what make interop needs.
+"""Rings of real daemons under random faults: ``make chaos``, or ``python -m tests.chaos --help``.
 
-Exit status: 0 when every property held, 1 when one was violated, 2 for a missing requirement or a wrong command line.
+It has the same requirements as ``make interop``. Exit status: 0 if every property held, 1 if one was violated, 2 for a missing
+requirement or an invalid command line.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ SHOWN_LIMIT = 8
 
 
 def main() -> int:
-    """Run the trial and print what it found."""
+    """Run the trial and print its results."""
     options = _options()
     plan = Plan(options.seed, options.minutes, options.corosyncd, options.upstream, options.transport)
     again = (
@@ -40,7 +41,7 @@ def run(kind: type[Trial], plan: Plan, results: Path, again: str) -> int:
     if missing:
         print(f"chaos: needs {'; '.join(missing)}", file=sys.stderr)
         return EXIT_MISSING
-    signal.signal(signal.SIGTERM, _terminated)  # As an exception, so that everything is removed.
+    signal.signal(signal.SIGTERM, _terminated)  # Raise an exception, so that cleanup runs.
     results = _unused(results / f"seed-{plan.seed}")
     nodes = f"{plan.corosyncd} corosyncd nodes, {plan.upstream} upstream nodes"
     print(f"seed {plan.seed}: {nodes}, {plan.transport}, {plan.minutes:g} minutes", flush=True)
@@ -84,7 +85,7 @@ def _options() -> argparse.Namespace:
 
 
 def _unused(path: Path) -> Path:
-    """The path, or with a number behind it: what an earlier violation left is kept."""
+    """Return the path, with a numeric suffix if it exists, so that earlier results are not overwritten."""
     names = itertools.chain([path], (path.with_name(f"{path.name}.{number}") for number in itertools.count(2)))
     return next(name for name in names if not name.exists())
 

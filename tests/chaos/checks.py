@@ -1,4 +1,4 @@
-"""What a round showed, through the simulator's checkers."""
+"""Checks the observations of a round with the simulator's checkers."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ STALE_REPLY_SECONDS: Final = 1.0
 
 
 def of_programs(members: Sequence[Member], quiet: Quiet) -> Iterator[Violation]:
-    """Virtual synchrony as the programs of the group saw it; its node id is the place in ``members``, from 1."""
+    """Check virtual synchrony as the clients observed it. A violation's node id is the 1-based index in ``members``."""
     programs = [member.program for member in members]
     yield from check_history(groups.read(programs, quiet))
     yield from group_changes.check(programs)
 
 
 def undelivered(members: Sequence[Member]) -> tuple[tuple[Process, Message], ...]:
-    """What living programs sent and some living program was not delivered, of everything that they were asked for last."""
+    """Return (receiver, message) for each live client that has not received the last message of a live sender."""
     names = groups.processes([member.program for member in members])
     live = [member for member in members if member.ended_at is None]
     missing = []
@@ -37,7 +37,7 @@ def undelivered(members: Sequence[Member]) -> tuple[tuple[Process, Message], ...
 
 
 def of_nodes(beliefs: Sequence[Belief], votes: int) -> Iterator[Violation]:
-    """Quorum, and the rings that the nodes' quorum services told: one meaning each, with numbers that grow across restarts."""
+    """Check quorum, and that each reported ring id has one membership and that ring ids increase across restarts."""
     yield from quorum.check(beliefs, votes)
     history = History()
     for number in sorted({belief.node_id for belief in beliefs}):
@@ -47,7 +47,7 @@ def of_nodes(beliefs: Sequence[Belief], votes: int) -> Iterator[Violation]:
         last: Ring | None = None
         for belief in (belief for belief in beliefs if belief.node_id == number):
             ring = Ring(*belief.ring_id)
-            if ring != last:  # The same ring again is another word about quorum, or a watcher that has connected again.
+            if ring != last:  # A ring is reported again when quorum changes or the watcher reconnects.
                 members = tuple(sorted(belief.members))
                 events.append(Installed(len(events), belief.begins, ConfigurationKind.REGULAR, ring, members))
             last = ring
@@ -56,7 +56,7 @@ def of_nodes(beliefs: Sequence[Belief], votes: int) -> Iterator[Violation]:
 
 
 def stale_replies(node: int, replies: Sequence[tuple[float, float]], stopped: float, continued: float) -> Iterator[str]:
-    """A node whose executive is stopped must not answer for longer than STALE_REPLY_SECONDS.
+    """Check that a node stops replying within STALE_REPLY_SECONDS of its executive being stopped.
 
     ``replies`` has the times at which each request was sent and its reply was seen, so a delayed watcher raises no false alarm.
     """

@@ -1,4 +1,4 @@
-"""Does to real nodes what the plan says, undoes it in time, and knows which ends of daemons are its own doing."""
+"""Injects a plan's faults into real nodes, reverts them on schedule, and detects unexpected daemon exits."""
 
 from __future__ import annotations
 
@@ -17,26 +17,29 @@ from tests.chaos.plan import Fault, Kind
 from tests.chaos.workload import Member, Workload
 
 GAVE_UP: Final = 15
-"""Exit status of a node that an engine's deaths have ended."""
+"""Exit status of a daemon that shuts down after repeated engine deaths."""
 DEATHS_SECONDS: Final = 75.0
-"""An engine that we struck so often within that time may end its node: a third death in a minute does, and the supervisor may add
-deaths of its own where a loaded machine keeps a restarted engine from being ready in time."""
+"""For this long after an engine fault, the daemon may exit with GAVE_UP.
+
+Three deaths in a minute cause that, and on a loaded machine the supervisor may also kill a restarted engine that is not ready in
+time.
+"""
 READY_SECONDS: Final = 20.0
-"""A daemon that is told to end before it listens to signals ends by the signal, having done nothing yet."""
+"""For this long after its start, a daemon may die of SIGTERM, because it may not have installed its signal handlers yet."""
 RESTART_AFTER_END_SECONDS: Final = 1.0
 
 
 class Injector:
-    """The faults of a round, and the daemons' lives under them. ``notes`` tells what happened when, for people."""
+    """Applies a round's faults and restarts the daemons. ``notes`` is a human-readable timeline."""
 
     def __init__(self, lab: Lab, corosyncd: Sequence[int], workload: Workload | None, origin: float) -> None:
-        """``origin``: the time of the monotonic clock from which the plan counts. Only faults of programs need a workload."""
+        """``origin`` is the plan's time zero on the monotonic clock. Only client faults need a workload."""
         self._lab, self._corosyncd, self._workload, self._origin = lab, frozenset(corosyncd), workload, origin
         self._due: list[tuple[float, int, Callable[[], None]]] = []
         self._count = itertools.count()
         self._down: set[int] = set()
         self._stopping: dict[int, float] = {}
-        """Nodes on their way to an orderly end, and since when."""
+        """The nodes that are shutting down, with the time of the request."""
         self.started: dict[int, float] = {}
         """When a node was last started."""
         self._paused: dict[int, float] = {}
@@ -46,17 +49,17 @@ class Injector:
         self._parted = False
         self._unplugged: set[int] = set()
         self.struck: dict[int, float] = {}
-        """When an engine of a node was last struck."""
+        """The time of each node's last engine fault."""
         self.done: Counter[Kind] = Counter()
         self.left_out: Counter[Kind] = Counter()
         self.gave_up = 0
         self.notes: list[str] = []
         self.complaints: list[str] = []
         self.servers: set[int] = set()
-        """Processes of corosyncd that were about to be killed."""
+        """The pids of corosyncd processes that may have been killed, for the /dev/shm leak check."""
 
     def schedule(self, faults: Sequence[Fault]) -> None:
-        """Take a round's plan."""
+        """Schedule a round's faults."""
         for fault in faults:
             self._at(fault.at, lambda fault=fault: self._strike(fault))  # type: ignore[misc]
 
@@ -72,11 +75,11 @@ class Injector:
         return time.monotonic() - self._origin
 
     def note(self, text: str) -> None:
-        """One line of what happened."""
+        """Add a line to the timeline."""
         self.notes.append(f"{self.now:9.3f} {text}")
 
     def step(self) -> None:
-        """Do what is due, and see to daemons that have ended."""
+        """Run the actions that are due, and handle daemons that have exited."""
         while self._due and self._due[0][0] <= self.now:
             heapq.heappop(self._due)[2]()
         for number, node in self._lab.nodes.items():
@@ -87,7 +90,7 @@ class Injector:
                 self._stopping.pop(number)
 
     def recover(self) -> None:
-        """Undo everything now; daemons that are down are started."""
+        """Revert all faults now, and start the daemons that are down."""
         self._due.clear()
         for number in list(self._rules):
             self._rules[number].clear()
@@ -104,15 +107,15 @@ class Injector:
                 _signal(pid, signal.SIGCONT)
         for number in list(self._down - self._stopping.keys()):
             self._start(number)
-        for number in self._stopping:  # Their start was among what is not due any more.
+        for number in self._stopping:  # Clearing the schedule cancelled their restart.
             self._await_end(number, 0.0)
 
     def is_idle(self) -> bool:
-        """Whether every fault has struck and has been undone."""
+        """Return whether every fault has been injected and reverted."""
         return not self._due and self.all_run()
 
     def all_run(self) -> bool:
-        """Whether every node's daemon runs, as far as can be seen from outside."""
+        """Return whether no daemon is known to be down or shutting down."""
         return not self._down and not self._stopping
 
     # Daemons
@@ -133,7 +136,7 @@ class Injector:
             self.note(f"node {number} starts (pid {node.process.pid if node.process else 0})")
 
     def _ended(self, number: int) -> None:
-        """A daemon has ended: as it was asked to, because its engines died by our hand, or against the rules."""
+        """Handle a daemon's exit, and record a complaint unless it was requested or caused by injected engine faults."""
         status = self._lab[number].wait_end()
         self._down.add(number)
         asked = self._stopping.pop(number, None) is not None
@@ -191,7 +194,7 @@ class Injector:
         return True
 
     def _await_end(self, number: int, seconds: float) -> None:
-        """Start the node again ``seconds`` after it has ended."""
+        """Restart the node ``seconds`` after its daemon has exited."""
 
         def look() -> None:
             if number in self._stopping:
@@ -212,7 +215,7 @@ class Injector:
         return True
 
     def _process(self, fault: Fault, name: str) -> int | None:
-        """The pid of one of a node's processes, while the node runs."""
+        """Return the pid of the node's process with this name, or None if it is absent or the node is not running."""
         (number,) = fault.nodes
         if not self._runs(number):
             return None
@@ -325,7 +328,7 @@ class Injector:
         return True
 
     def _lose_both_ways(self, fault: Fault) -> bool:
-        """Outbound packets are lost at the receivers: a local drop would fail the ``sendmsg``, which real loss does not."""
+        """Drop packets both ways. Outbound ones are dropped by the receivers, since a local drop would fail ``sendmsg``."""
         (number,) = fault.nodes
         sources = ", ".join(self._lab.network.addresses(number))
         lost = f"ip saddr {{ {sources} }} meta l4proto udp numgen random mod 1000 < {fault.detail}"
@@ -338,7 +341,7 @@ class Injector:
         self._lab[number].run("nft", f"{chain}; add rule inet chaos input {match} drop")
 
     def _rule(self, number: int, seconds: float, rule: Callable[[], None]) -> None:
-        """A firewall rule of a node, for that long."""
+        """Apply a firewall rule on a node for ``seconds``."""
         key = next(self._count)
         self._rules.setdefault(number, {})[key] = rule
         rule()
@@ -355,7 +358,7 @@ class Injector:
         for rule in self._rules[number].values():
             rule()
 
-    # Programs
+    # Client faults
 
     @property
     def _programs(self) -> Workload:
@@ -414,7 +417,7 @@ class Injector:
 
 
 def _signal(pid: int, number: int) -> bool:
-    """Send a signal to a process that may have ended meanwhile."""
+    """Send a signal; return False if the process no longer exists."""
     try:
         os.kill(pid, number)
     except ProcessLookupError:

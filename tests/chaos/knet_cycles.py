@@ -22,7 +22,7 @@ _IP_AND_UDP_HEADERS: Final = 28
 
 
 class CycleCounter:
-    """A lower bound of the cycles that one node has sent. A restart of the daemon discards the incomplete cycle."""
+    """A lower bound on one node's sequence number cycles. A restart of the daemon discards the incomplete cycle."""
 
     def __init__(self, node: Node) -> None:
         self._node = node

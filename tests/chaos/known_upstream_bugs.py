@@ -1,4 +1,4 @@
-"""Known defects of the upstream daemon that a trial meets: excused at upstream nodes only, each by its place in docs/protocol."""
+"""Known upstream bugs that a trial can trigger. They are excused only on upstream nodes, and each cites docs/protocol."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.chaos.workload import Member
 
 
 class Where(Enum):
-    """Which node's upstream daemon has to be at fault."""
+    """Which client must be on an upstream node for an excuse to apply."""
 
     OBSERVER = "the program that was told"
     SENDER = "the program that is spoken of"
@@ -21,13 +21,13 @@ class Where(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Excuse:
-    """A defect, and the violations that it makes."""
+    """A known bug, and the violations that it causes."""
 
     name: str
     properties: frozenset[int]
     where: Where
     text: re.Pattern[str]
-    """What the violation says. Group "id" or "address" names the program that is spoken of."""
+    """Matches the violation's text. The group "id" or "address" captures the client that it refers to."""
 
 
 EXCUSES: Final = (
@@ -52,7 +52,7 @@ EXCUSES: Final = (
     ),
     Excuse(
         "docs/protocol/services.md §8 P13: a node that was on a ring of its own between aborted rounds passes for a companion",
-        # 11: what such a node had said behind a hole is rightly left out.
+        # 11: such a node's messages after a sequence gap are correctly omitted.
         frozenset({6, 8, 11}),
         Where.OBSERVER,
         re.compile(
@@ -70,7 +70,7 @@ EXCUSES: Final = (
 
 
 def find(violation: Violation, members: Sequence[Member], upstream: Sequence[int]) -> str | None:
-    """The known defect that explains a violation; None where none does."""
+    """Return the known bug that explains a violation, or None."""
     if not 1 <= violation.node_id <= len(members):
         return None
     observer = members[violation.node_id - 1]
@@ -85,7 +85,7 @@ def find(violation: Violation, members: Sequence[Member], upstream: Sequence[int
 
 
 def _node_of(named: dict[str, str | None], members: Sequence[Member]) -> int | None:
-    """The node of the program that a violation speaks of."""
+    """Return the node of the client that a violation refers to."""
     if (index := named.get("id")) is not None and 1 <= int(index) <= len(members):
         return members[int(index) - 1].node.number
     address = named.get("address")

@@ -1,7 +1,7 @@
-"""What the daemons hold: processes, descriptors, memory and files in /dev/shm, compared while nothing but the daemons runs.
+"""Detects leaks of processes, descriptors, memory and /dev/shm files, by sampling the daemons between rounds.
 
-A process is compared with itself: from the first quiet moment of its life to the last one. Nodes are compared as wholes: the same
-processes must be there. In /dev/shm there may be nothing of a process that has ended, once every node was started again.
+Each process is compared with its own first sample, and each node must keep the same set of processes. Once every node has been
+restarted, /dev/shm must hold no files of processes that have exited.
 """
 
 from __future__ import annotations
@@ -17,19 +17,19 @@ from corosynclab.processes import shared_files
 
 DESCRIPTORS_GROWTH: Final = 4
 MEMORY_GROWTH_KIB: Final = 8 << 10
-"""Anonymous memory of one process. Python's allocator keeps what a busy moment needed; a leak goes on growing past it."""
+"""Allowed growth of one process's anonymous memory. Python's allocator retains its peak usage; a leak grows beyond that."""
 
 
 @dataclass(frozen=True, slots=True)
 class Holding:
-    """What one process holds."""
+    """The resource usage of one process."""
 
     descriptors: int
     memory_kib: int
 
 
 class Life(NamedTuple):
-    """A process; process ids come back, its start (clock ticks since boot) does not."""
+    """Identifies a process by pid and start time (clock ticks since boot), because pids are reused."""
 
     pid: int
     started: int
@@ -37,17 +37,17 @@ class Life(NamedTuple):
 
 @dataclass(slots=True)
 class Ledger:
-    """The holdings of our nodes' processes, from quiet moment to quiet moment."""
+    """Tracks the resource usage of the corosyncd nodes' processes across rounds."""
 
     memory_growth_kib: int = MEMORY_GROWTH_KIB
     first: dict[Life, tuple[int, str, Holding]] = field(default_factory=dict)
-    """Node, title, and what it held at its first quiet moment."""
+    """Each process's node, title and first sample."""
     last: dict[Life, Holding] = field(default_factory=dict)
     titles: dict[int, list[str]] = field(default_factory=dict)
-    """By node: its processes at its first quiet moment."""
+    """Each node's process titles at its first sample."""
 
     def look(self, node: Node) -> Iterator[str]:
-        """Enter what a node's processes hold now; complaints about what has grown."""
+        """Sample a node's processes, and yield a complaint for each that has grown too much."""
         titles = node.processes()
         expected = self.titles.setdefault(node.number, sorted(titles.values()))
         if sorted(titles.values()) != expected:
@@ -63,7 +63,7 @@ class Ledger:
                     yield f"node {node.number}, {title}: {before.memory_kib} KiB have become {holding.memory_kib} KiB"
 
     def largest_growth(self) -> str:
-        """The process that grew most, for the summary."""
+        """Describe the process that grew most, for the summary."""
         growths = [
             (self.last[life].memory_kib - before.memory_kib, self.last[life].descriptors - before.descriptors, title, number)
             for life, (number, title, before) in self.first.items()
@@ -75,7 +75,7 @@ class Ledger:
 
 
 def anonymous_kib(node: Node) -> int:
-    """The anonymous memory of a node's processes."""
+    """Return the total anonymous memory of a node's processes."""
     total = 0
     for pid in node.processes():
         with contextlib.suppress(OSError):
@@ -95,9 +95,9 @@ def _holding(pid: int) -> Holding:
 
 
 def left_in_shared_memory(living: set[int], ended: set[int]) -> list[str]:
-    """Names in /dev/shm that hold a connection of a dead program to one of the ``living`` servers, or anything of ``ended`` ones.
+    """Return the leaked names in /dev/shm: dead clients' connections to ``living`` servers, and all files of ``ended`` ones.
 
-    Process ids come back: what belongs to a process that lives now is its own.
+    Files whose pid belongs to a live process are ignored, because pids are reused.
     """
     return [
         name

@@ -1,7 +1,7 @@
-"""Which faults strike when: drawn from a seed, before anything runs.
+"""Generates the schedule of faults from a seed, before anything runs.
 
-Times are seconds from the beginning of the round. Each run of a seed has the same plan; what the daemons make of it depends on
-the machine. A fault that finds its target down already is left out and counted as such.
+Times are seconds from the start of the round. A seed always yields the same plan, but the daemons' behaviour depends on the
+machine. A fault whose target is already down is skipped and counted.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from typing import Final
 
 
 class Kind(StrEnum):
-    """What happens; the words of the summary."""
+    """The kinds of fault. The values appear in the summary."""
 
     KILL_NODE = "node killed"
     RESTART_NODE = "node restarted in order"
@@ -66,11 +66,11 @@ WEIGHTS: Final = {
     Kind.CUT_LINK: 5,
     Kind.LOSSY_LINK: 4,
 }
-"""How often each kind is drawn, before a round favours some of them."""
+"""The relative frequency of each kind, before per-round reweighting."""
 COROSYNCD_ONLY: Final = frozenset({Kind.KILL_ENGINE, Kind.PAUSE_ENGINE, Kind.KILL_FORK_SERVER})
-"""Upstream nodes have no such processes."""
+"""Faults of processes that upstream nodes do not have."""
 ONE_OF_SEVERAL_LINKS: Final = frozenset({Kind.CUT_LINK, Kind.LOSSY_LINK})
-"""A ring with one link has other kinds for that."""
+"""Faults that need redundant links. With one link, other kinds have the same effect."""
 DURATIONS: Final = {
     Kind.KILL_NODE: (0.2, 8.0),
     Kind.RESTART_NODE: (0.0, 4.0),
@@ -89,13 +89,13 @@ DURATIONS: Final = {
     Kind.LOSSY_LINK: (1.0, 15.0),
     Kind.PAUSE_PROGRAM: (0.1, 6.0),
 }
-"""Seconds until a fault is undone, least and most; kinds without an entry need nothing undone."""
+"""Minimum and maximum duration in seconds. Kinds without an entry are instantaneous."""
 ENGINES: Final = ("cmap", "cfg", "cpg", "quorum", "votequorum")
 LOSS_PERMILLE: Final = (10, 300)
 MEAN_GAP_SECONDS: Final = 2.5
-"""Between the beginnings of two faults."""
+"""Mean time between the starts of consecutive faults."""
 FAULTS_LIMIT: Final = 1000
-"""A round draws no more."""
+"""Maximum number of faults in a round."""
 ISOLATIONS: Final = (Kind.REJECT_ALL, Kind.PAUSE_NODE, Kind.CUT_INBOUND, Kind.CUT_OUTBOUND)
 ISOLATION_SECONDS: Final = 4.5
 """Long enough for the majority to continue and for stale replies to show."""
@@ -104,7 +104,7 @@ ISOLATION_PERIOD: Final = 7.0
 
 @dataclass(frozen=True, slots=True)
 class Fault:
-    """One fault. ``nodes``: the targets, or one side of a partition; ``detail`` is what its kind needs besides."""
+    """One fault. ``nodes`` are the targets, or one side of a partition; ``detail`` is a parameter specific to the kind."""
 
     at: float
     kind: Kind
@@ -112,7 +112,7 @@ class Fault:
     seconds: float
     detail: float | str = 0
     link: int | None = None
-    """The only one that it strikes; None: all."""
+    """The affected link, or None for all links."""
 
     def __str__(self) -> str:
         detail = f" ({self.detail})" if self.detail else ""
@@ -122,7 +122,7 @@ class Fault:
 
 
 def isolations(seed: int, nodes: Sequence[int]) -> list[Fault]:
-    """Every way to exclude a live node, one at a time. A short run of random faults could miss them."""
+    """Return one fault for each way of isolating a live node, in sequence. A short random run could miss them."""
     random = Random(f"{seed}/isolations")
     return [
         Fault((index + 1) * ISOLATION_PERIOD - ISOLATION_SECONDS, kind, (random.choice(nodes),), ISOLATION_SECONDS)
@@ -133,7 +133,7 @@ def isolations(seed: int, nodes: Sequence[int]) -> list[Fault]:
 def draw(
     seed: int, number: int, corosyncd: Sequence[int], upstream: Sequence[int], seconds: float, links: int = 1
 ) -> list[Fault]:
-    """The faults of a round. Each round favours some kinds and leaves some out (swarm)."""
+    """Generate a round's faults. Each round favours some kinds and omits others (swarm testing)."""
     random = Random(f"{seed}/{number}")
     possible = {
         kind: weight
@@ -178,6 +178,6 @@ def _fault(random: Random, at: float, kind: Kind, corosyncd: tuple[int, ...], ev
         case Kind.KILL_PROGRAM | Kind.PAUSE_PROGRAM | Kind.END_PROGRAM:
             detail = random.choice(("c", "python"))
     least, most = DURATIONS.get(kind, (0.0, 0.0))
-    # Short ones as often as long ones: a pause of 100 ms and one of 5 s are different faults.
+    # Skew towards short durations: a pause of 100 ms exercises different code from one of 5 s.
     seconds = least + (most - least) * random.random() ** 2
     return Fault(at, kind, nodes, seconds, detail, link)

@@ -15,9 +15,9 @@ from corosynclab import Node
 from libcmap import Cmap
 
 QUARANTINE: Final = {"quarantine_hold": DEFAULTS["quarantine_hold"]}
-"""The product's default under ``totem``, which a lab turns off."""
+"""Restores the default ``totem`` setting, because labs disable quarantine."""
 RELEASE_SECONDS: Final = 1.0
-"""Between two releases, and the longest wait for a daemon's answer."""
+"""The interval between releases, and the timeout for a daemon's reply."""
 
 
 class Releaser:
@@ -29,7 +29,7 @@ class Releaser:
         self._last = -math.inf
 
     def step(self) -> None:
-        """On each corosyncd node that answers, release the repaired nodes that are not in its ring."""
+        """On each responsive corosyncd node, release the repaired nodes that are not in its ring."""
         if not self._repaired or time.monotonic() < self._last + RELEASE_SECONDS:
             return
         for node in self._nodes:
@@ -37,7 +37,7 @@ class Releaser:
                 for number in self._repaired:
                     if not _is_member(cmap, number):
                         with suppress(NotExist):
-                            cmap.delete(RELEASE_KEY)  # Setting an unchanged value notifies nobody.
+                            cmap.delete(RELEASE_KEY)  # Setting an unchanged value triggers no notification.
                         cmap.set(RELEASE_KEY, number)
         self._last = time.monotonic()
 

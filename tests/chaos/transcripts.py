@@ -1,4 +1,4 @@
-"""What programs wrote down (tests/interop/participant.c and .py, tests/chaos/watcher.py), read as it grows."""
+"""Incrementally parses the output of the test clients (tests/interop/participant.c and .py, tests/chaos/watcher.py)."""
 
 from __future__ import annotations
 
@@ -12,18 +12,18 @@ from corosyncsim.checkers.quorum import Belief
 from corosyncsim.record.group_views import Address, Changed, DeliveredMessage, GroupEvent, Program, RingChange
 
 ROUND_REASONS = frozenset({3, 4, 5})
-"""Of cpg: node down, node up, process down. A join (1) and a leave (2) never come from a synchronisation."""
+"""The CPG reasons that a sync round produces: node down, node up, process down. It never produces join (1) or leave (2)."""
 
 
 class Transcript:
-    """A file that a program is writing; ``more`` returns the lines that were completed since the last call."""
+    """Follows a file that a client is writing."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
         self._position = 0
 
     def more(self) -> list[list[str]]:
-        """The words of each new line, the time first."""
+        """Return the lines completed since the last call, split into words. The first word is the time."""
         with self.path.open("rb") as file:
             file.seek(self._position)
             text = file.read()
@@ -33,9 +33,9 @@ class Transcript:
 
 
 def told(words: list[str], origin: float) -> GroupEvent | None:
-    """What a participant's line says; None for "lost", which says nothing of the group. Raises ValueError for no such line.
+    """Parse a participant's line into an event, or None for "lost". Raises ValueError if it is malformed.
 
-    Times are counted from ``origin``, a time of the monotonic clock.
+    Times are relative to ``origin``, on the monotonic clock.
     """
     match words:
         case [time, "message", sender, number, size]:
@@ -54,19 +54,19 @@ def told(words: list[str], origin: float) -> GroupEvent | None:
 
 
 def address(text: str) -> Address:
-    """NODE:PID, and :REASON where the list has reasons."""
+    """Parse NODE:PID, ignoring any :REASON suffix."""
     node, pid = text.split(":")[:2]
     return Address(int(node), int(pid))
 
 
 def ring_id(text: str) -> RingId:
-    """NODE.SEQUENCE."""
+    """Parse NODE.SEQUENCE."""
     node, sequence = text.split(".")
     return RingId(int(node), int(sequence))
 
 
 def beliefs(node_id: int, lines: list[list[str]], origin: float, end: float) -> list[Belief]:
-    """What a node's watcher was told, each with the time until which it was the last word; times are counted from ``origin``."""
+    """Return the quorum states that a watcher saw, each with the interval in which it held, relative to ``origin``."""
     found: list[Belief] = []
     times = [float(words[0]) - origin for words in lines]
     for words, begins, ends in zip(lines, times, [*times[1:], end], strict=False):
@@ -77,7 +77,7 @@ def beliefs(node_id: int, lines: list[list[str]], origin: float, end: float) -> 
 
 
 def around(program: Program, time: float, lines: int) -> list[str]:
-    """What a program was told before and after ``time``; messages of one sender in a row are one line."""
+    """Describe a client's events around ``time``. Consecutive messages from one sender are merged into one line."""
     told: list[tuple[float, str]] = []
     for sender, run in groupby(program.told, lambda event: getattr(event, "sender", None)):
         events = list(run)

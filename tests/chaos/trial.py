@@ -1,4 +1,4 @@
-"""A trial: rounds of faults under load, each followed by quiet in which the cluster must become one, and judged then."""
+"""A trial: rounds of faults under load, each followed by a quiet phase in which the cluster must converge, and by checks."""
 
 from __future__ import annotations
 
@@ -38,16 +38,18 @@ TOTEM: Final[dict[str, dict[str, object]]] = {
     "knet": {"transport": "knet", "token": 1000, "token_coefficient": 0, "crypto_cipher": "aes256", "crypto_hash": "sha256"},
 }
 LINKS: Final = {"udpu": 1, "udp": 1, "knet": 2}
-"""Of each node."""
+"""Links per node, by transport."""
 ROUND_SECONDS: Final = 60.0
-"""With faults; the quiet phase comes on top."""
+"""Duration of a round's faults, excluding the quiet phase."""
 WARM_UP_SECONDS: Final = 5.0
-"""A first round without faults: what it leaves is what leaks are measured against."""
+"""Duration of the first, fault-free round, which sets the baseline for leak detection."""
 QUIET_SECONDS: Final = 120.0
-"""Within that the cluster must be one after the last fault, and again as long to deliver everything. Generous: the machine's load
-is not our matter; what never happens shows all the same."""
+"""Time allowed to converge after the last fault, and then again to deliver all messages.
+
+It is generous, so that a loaded machine passes and only a real liveness failure does not.
+"""
 CLEAN_UP_SECONDS: Final = 30.0
-"""For engines to remove the files of programs that have ended."""
+"""Time allowed for engines to remove the files of clients that have exited."""
 STEP_SECONDS: Final = 0.02
 EXCERPT_LINES: Final = 12
 SMALL_NETMTU: Final = 1600
@@ -59,7 +61,7 @@ AGED_RING_SEQUENCE: Final = (1 << 32) - 24
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """What to run: a seed, how long, on how many nodes of each kind, over which transport (a key of TOTEM)."""
+    """A trial's seed, duration, number of nodes of each kind, and transport (a key of TOTEM)."""
 
     seed: int
     minutes: float
@@ -84,7 +86,7 @@ class Round:
 
 @dataclass(slots=True)
 class Outcome:
-    """What a trial did and found."""
+    """A trial's statistics and violations."""
 
     rounds: int = 0
     faults: Counter[Kind] = field(default_factory=Counter)
@@ -101,26 +103,26 @@ class Outcome:
     excused: Counter[str] = field(default_factory=Counter)
     violations: list[str] = field(default_factory=list)
     excerpts: list[str] = field(default_factory=list)
-    """What the program of the first violation was told around it, and what one of another node was."""
+    """The events around the first violation, as seen by the affected client and by a client on another node."""
     growth: str = ""
 
 
 class Watcher:
-    """What one node's quorum service said, from the beginning of the trial on."""
+    """Records one node's quorum notifications throughout the trial."""
 
     def __init__(self, node: Node, path: Path) -> None:
-        """Starts it; it waits for the daemon itself."""
+        """Start the watcher process, which retries until the daemon is up."""
         self.node = node
         self._transcript = Transcript(path)
         self._lines: list[list[str]] = []
         self.replies: list[tuple[float, float]] = []
-        """When it asked, and when it saw the reply. The trial removes those it has checked."""
+        """The send and reply times of each quorum poll. The trial removes those it has checked."""
         with path.open("w") as output:
             command = (sys.executable, "-m", "tests.chaos.watcher")
             self.process = node.popen(*command, stdout=output, stderr=subprocess.STDOUT)
 
     def beliefs(self, origin: float, now: float) -> list[Belief]:
-        """Everything that it was told."""
+        """Return all quorum states seen so far."""
         for words in self._transcript.more():
             if words[1] == "answered":
                 self.replies.append((float(words[2]), float(words[0])))
@@ -130,7 +132,7 @@ class Watcher:
 
 
 def _lists_statistics(node: Node) -> bool:
-    """A node that hangs is a violation like any other: an exception would lose the round's logs and its other violations."""
+    """Return whether the node lists its statistics. A hang returns False, as an exception would lose the round's results."""
     try:
         return "stats.ipcs.service" in node.run("corosync-cmapctl", "-m", "stats", check=False).stdout
     except subprocess.TimeoutExpired:
@@ -138,12 +140,12 @@ def _lists_statistics(node: Node) -> bool:
 
 
 class Trial:
-    """One lab, from its building to its end."""
+    """Builds a lab, runs the rounds and tears the lab down."""
 
     client_kinds: ClassVar[tuple[str, ...]] = KINDS
 
     def __init__(self, plan: Plan, results: Path, say: Callable[[str], None]) -> None:
-        """``results``: the folder that is made for histories and logs where something was violated."""
+        """``results`` is the directory in which histories and logs are saved after a violation."""
         self._plan, self._results, self._say = plan, results, say
         self._corosyncd = tuple(range(1, plan.corosyncd + 1))
         self._upstream = tuple(range(plan.corosyncd + 1, plan.corosyncd + plan.upstream + 1))
@@ -155,7 +157,7 @@ class Trial:
         """Nodes whose engines a fault has killed or paused."""
 
     def run(self) -> Outcome:
-        """Raises LabError where the lab cannot be built."""
+        """Run the trial. Raises LabError if the lab cannot be built."""
         plan = self._plan
         nodes, links = plan.corosyncd + plan.upstream, LINKS[plan.transport]
         totem = self._totem() | QUARANTINE
@@ -192,7 +194,7 @@ class Trial:
         node.run("ip", "link", "set", "eth0", "gso_max_segs", "1")
         (node.state / f"ringid_{node.number}").write_bytes(AGED_RING_SEQUENCE.to_bytes(8, sys.byteorder))
         if node.upstream:
-            # Corosync busy-waits during a synchronisation. In real time, a few of them would take all CPUs from the other nodes.
+            # Corosync busy-waits during synchronisation. At real-time priority, a few such nodes would starve the others.
             lab.configure(node, system={"sched_rr": "no"})
         elif self._plan.packages == PACKAGES:
             command = [sys.executable, "-m", "tests.chaos.aged_daemon", "-c", str(node.file)]
@@ -261,10 +263,10 @@ class Trial:
         if not self.outcome.violations:
             shutil.rmtree(folder)
 
-    # Quiet
+    # Quiet phase
 
     def _quiet(self, workload: Workload, injector: Injector, watchers: Sequence[Watcher]) -> Quiet:
-        """Faults have ended: wait for one ring with all nodes and one view with all programs, then for all messages."""
+        """Wait until all nodes are in one ring and all clients in one group view, then until all messages are delivered."""
         began = injector.now
         releaser = Releaser((watcher.node for watcher in watchers), (*self._corosyncd, *self._upstream))
 
@@ -284,11 +286,10 @@ class Trial:
         spoken_on: dict[Member, RingId | None] = {}
 
         def heard() -> bool:
-            """Whether all have heard the final messages of all.
+            """Return whether every client has received every client's final message.
 
-            The ring that all believe in may have lost its token to the last faults, and end with what is said on it before it is
-            noticed that somebody has to be left out. So who is told another ring says a last word there, too, behind all that it
-            had to say before: what began on an earlier ring need not reach everybody.
+            The current ring may already have lost its token to the last faults, and messages begun on an earlier ring need not
+            reach all members. A client therefore sends another final message after each ring change.
             """
             for member in workload.live():
                 said = member in spoken_on and spoken_on[member] == member.ring_id
@@ -302,7 +303,7 @@ class Trial:
         return Quiet(began, began + QUIET_SECONDS, one_at, injector.now, drained_at, missing, apart)
 
     def _apart(self, workload: Workload, injector: Injector, watchers: Sequence[Watcher]) -> list[str]:
-        """What is still missing to one cluster with everybody in it."""
+        """Return the reasons why the cluster has not yet converged."""
         apart = [] if injector.all_run() else ["not all daemons run"]
         views = {}
         for watcher in watchers:
@@ -323,7 +324,7 @@ class Trial:
                 apart.append(f"{member} sees the members {sorted(map(tuple, member.members))}")
         return apart
 
-    # Judgement
+    # Checks
 
     def _judge(self, number: int, workload: Workload, injector: Injector, watchers: Sequence[Watcher], quiet: Quiet) -> None:
         now = time.monotonic()
@@ -386,13 +387,13 @@ class Trial:
         self.outcome.violations += [f"left in /dev/shm: {name}" for name in left]
 
     def _stop(self, lab: Lab) -> None:
-        """Stop everything in order; nothing of corosyncd is left."""
+        """Shut down the corosyncd nodes, and check that they exit cleanly and leave nothing in /dev/shm."""
         for number in self._corosyncd:
             if (status := lab[number].stop()) != 0:
                 self.outcome.violations.append(f"node {number} ended with status {status} when it was stopped")
         self._complain_of_shared_memory(set(), self._servers)
 
-    # Account
+    # Statistics
 
     def _account(self, workload: Workload, injector: Injector) -> None:
         outcome = self.outcome

@@ -1,8 +1,8 @@
-"""Writes down what a node's quorum service tells its programs: ``python -m tests.chaos.watcher``, inside the node.
+"""Records a node's quorum notifications: ``python -m tests.chaos.watcher``, run on the node.
 
-A line a word: the seconds of the monotonic clock, then ``quorum yes|no NODE.SEQUENCE MEMBER ...``, or ``lost`` when there is no
-daemon to ask. It connects again as long as it lives. It also polls for quorum, and records each reply as
-``answered SECONDS`` with the time of the request.
+Each line has the monotonic time in seconds, then ``quorum yes|no NODE.SEQUENCE MEMBER ...``, or ``lost`` if the daemon is
+unreachable. The watcher reconnects indefinitely. It also polls for quorum, and records each reply as ``answered SECONDS`` with
+the time of the request.
 """
 
 from __future__ import annotations
@@ -23,13 +23,13 @@ STATISTICS_SECONDS = 3.0
 
 
 def write(text: str) -> None:
-    """A line with the time."""
+    """Print a timestamped line."""
     sys.stdout.write(f"{time.monotonic():.9f} {text}\n")
     sys.stdout.flush()
 
 
 def watch() -> None:
-    """One connection, until it fails."""
+    """Connect, and record events until the connection fails."""
     with Quorum() as quorum:
         quorum.trackstart(Track.CURRENT | Track.CHANGES)
         while True:
@@ -53,7 +53,7 @@ def read_statistics() -> None:
 
 
 def main() -> None:
-    """Watch for ever."""
+    """Watch until killed."""
     threading.Thread(target=read_statistics, daemon=True).start()
     while True:
         try:

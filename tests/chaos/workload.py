@@ -1,7 +1,7 @@
-"""The programs: one in C and one in Python on every node, members of one group, that send all the time.
+"""The load: one C and one Python client on every node, all sending continuously in one group.
 
-Each sends a batch, waits until it was delivered the whole of it, pauses, and sends the next. Numbers name their senders, so that
-a message given to the wrong one would show. A program whose connection fails ends; another takes its place.
+Each sends a batch, waits for its delivery, pauses, and sends the next. Senders use disjoint message numbers, so a message
+attributed to the wrong sender is detected. A client exits when its connection fails, and is then replaced.
 """
 
 from __future__ import annotations
@@ -26,39 +26,39 @@ KINDS: Final = ("c", "python")
 LOST: Final = 3
 """A participant's exit status when its connection has failed."""
 SIZES: Final = ((8, 200), (8, 200), (8, 200), (1000, 4000), (20_000, 60_000))
-"""Bytes of a message, least and most; one line is drawn for a batch."""
+"""Ranges of message sizes in bytes. One range is chosen for each batch."""
 BATCH: Final = (1, 20)
 LARGE_BATCH: Final = 3
-"""Messages of a batch whose sizes are the last line's."""
+"""Maximum number of messages in a batch from the largest size range."""
 FLOOD: Final = (8, 60_000)
 """Number and size of the messages in a batch of a flooding client."""
 PAUSE_SECONDS: Final = (0.0, 0.6)
 RESTART_SECONDS: Final = 0.5
-"""From a program's end until the next takes its place."""
+"""Delay before a client that has exited is replaced."""
 NUMBERS_EACH: Final = 1 << 32
 
 
 class Member:
-    """One program, from its start to its end."""
+    """One client process."""
 
     def __init__(self, node: Node, kind: str, group: str, participant: Path, path: Path, index: int) -> None:
-        """``index`` makes its numbers its own. Does not wait for its join."""
+        """Start the client without waiting for its join. ``index`` selects its range of message numbers."""
         self.node, self.kind = node, kind
         self.transcript = Transcript(path)
         command: list[str | Path] = [participant, group, "timed"]
         if kind == "python":
             command = [sys.executable, "-m", "tests.interop.participant", group, "timed"]
         with path.open("w") as output:
-            # nsenter and env execute the next program in their own process: this pid is the member's.
+            # nsenter and env both exec, so this is the client's pid.
             self.process = node.popen(*command, stdout=output, stderr=subprocess.STDOUT)
         self.program = Program(Address(node.number, self.process.pid))
         self.members: frozenset[Address] = frozenset()
         self.ring_id: RingId | None = None
-        """The ring that it was told last."""
+        """The last ring reported to the client."""
         self.last: dict[Address, int] = {}
-        """The highest number that it was delivered of each sender."""
+        """The highest message number received from each sender."""
         self.strange: list[str] = []
-        """Lines that no participant should write."""
+        """Unexpected output lines and exit statuses."""
         self.next_number = index * NUMBERS_EACH
         self.ready_at = 0.0
         self.ended_at: float | None = None
@@ -68,7 +68,7 @@ class Member:
         return f"{self.kind} program {self.process.pid} of node {self.node.number}, {self.transcript.path.name}"
 
     def read(self, origin: float) -> None:
-        """Take what it has written since."""
+        """Process the client's new output."""
         for words in self.transcript.more():
             try:
                 event = told(words, origin)
@@ -87,11 +87,11 @@ class Member:
 
     @property
     def own_delivered(self) -> bool:
-        """Whether everything that it was asked to send came back to it."""
+        """Whether the client has received all of its own messages."""
         return not self.program.sizes or self.last.get(self.program.address) == self.next_number - 1
 
     def send(self, count: int, size: int) -> None:
-        """Ask it for a batch; the last one must have been delivered."""
+        """Ask the client to send a batch. The previous batch must have been delivered."""
         self.program.sizes.update(dict.fromkeys(range(self.next_number, self.next_number + count), size))
         assert self.process.stdin is not None
         with contextlib.suppress(BrokenPipeError):
@@ -100,24 +100,24 @@ class Member:
         self.next_number += count
 
     def signal(self, number: int) -> None:
-        """Send it a signal, unless it has ended."""
+        """Send the client a signal, unless it has exited."""
         if self.process.poll() is None:
             os.kill(self.process.pid, number)
 
     def close_input(self) -> None:
-        """Ask it to finalize its connection and end."""
+        """Ask the client to close its connection and exit."""
         assert self.process.stdin is not None
         with contextlib.suppress(BrokenPipeError):
             self.process.stdin.close()
 
 
 class Workload:
-    """The programs of a round."""
+    """The clients of a round."""
 
     def __init__(
         self, nodes: list[Node], group: str, participant: Path, folder: Path, random: Random, origin: float, kinds: Sequence[str]
     ) -> None:
-        """Nothing runs before ``attend``."""
+        """No client starts until ``attend`` is called."""
         self._nodes, self._group, self._participant, self._folder = nodes, group, participant, folder
         self._random, self.origin = random, origin
         self._kinds = kinds
@@ -127,7 +127,7 @@ class Workload:
         self.current: dict[tuple[int, str], Member] = {}
 
     def attend(self, now: float, sending: bool) -> None:
-        """Read what all have written, replace who has ended, and give the next batch to who waits for one."""
+        """Read the clients' output, replace those that have exited, and give the next batch to those that are ready."""
         for node in self._nodes:
             for kind in self._kinds:
                 member = self.current.get((node.number, kind))
@@ -148,7 +148,7 @@ class Workload:
     def _attend_one(self, member: Member, now: float, sending: bool) -> None:
         if member.ended_at is not None:
             return
-        ended = member.process.poll() is not None  # Asked before reading, so that the last lines are read too.
+        ended = member.process.poll() is not None  # Check before reading, so that the last lines are not missed.
         member.read(self.origin)
         if ended:
             self._note_end(member, now)
@@ -171,17 +171,17 @@ class Workload:
             member.strange.append(f"exit status {status}")
 
     def live(self) -> list[Member]:
-        """Who has not ended."""
+        """Return the clients that have not exited."""
         return [member for member in self.current.values() if member.ended_at is None]
 
     def complaints(self) -> Iterator[str]:
-        """What programs wrote that they should not, and ends with a status that says no reason."""
+        """Yield the clients' unexpected output and exit statuses."""
         for member in self.all:
             for line in member.strange:
                 yield f"{member}: {line}"
 
     def kill(self, member: Member, *, orderly: bool) -> None:
-        """End a program: by SIGKILL, or by the end of its input."""
+        """Stop a client, by closing its input if ``orderly``, otherwise with SIGKILL."""
         member.expected_end = True
         if orderly:
             member.close_input()
@@ -189,7 +189,7 @@ class Workload:
             member.signal(signal.SIGKILL)
 
     def end(self) -> None:
-        """Let everybody finalize and end. Programs that do not are killed, and complained of."""
+        """Shut down all clients. Any that fail to exit are killed and reported."""
         for member in self.live():
             member.signal(signal.SIGCONT)
             self.kill(member, orderly=True)
