@@ -1,8 +1,8 @@
-"""A program that joins a group, sends its share of messages as fast as it may, and judges all that it is delivered.
+"""A client that joins a group, sends its messages at full speed, and verifies every delivery.
 
-``python -m tests.cluster.cpg_load MEMBERS SENDERS COUNT``: once MEMBERS processes are in the group, SENDERS of them,
-this one too, each send COUNT messages of 4 to 2,000 bytes; when all have come it prints one JSON object. Content follows
-from the sender and the first bytes, so that a lost, doubled, swapped or damaged one is noticed where it happens.
+``python -m tests.cluster.cpg_load MEMBERS SENDERS COUNT``: once the group has MEMBERS processes, SENDERS of them, including this
+one, each send COUNT messages of 4 to 2,000 bytes. When all have arrived, it prints one JSON object. Content is derived from the
+sender and the message number, so loss, duplication, reordering and corruption are detected immediately.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from libcpg import ConfigurationChange, Cpg, Deliver
 GROUP = b"load"
 SMALLEST, LARGEST = 4, 2000
 BURST = 32
-"""Messages sent before events are taken."""
+"""Messages sent between reads of the event queue."""
 PATIENCE = 60.0
 """Seconds without any event after which the program gives up."""
 _NUMBER = struct.Struct("=I")
@@ -28,7 +28,7 @@ _FILLING = random.Random(7).randbytes(1 << 16)
 
 
 def message(sender: int, number: int) -> bytes:
-    """The message that a node sends as its ``number``-th."""
+    """Return the content of a sender's message with this number."""
     mixed = (number * 2654435761 + sender * 40503) & 0xFFFFFFFF
     size = SMALLEST + (mixed >> 7) % (LARGEST - SMALLEST + 1)
     start = mixed % (len(_FILLING) - LARGEST)
@@ -36,7 +36,7 @@ def message(sender: int, number: int) -> bytes:
 
 
 class Load:
-    """One process's part."""
+    """The state of one client."""
 
     def __init__(self, cpg: Cpg, members: int, senders: int, count: int) -> None:
         self.cpg = cpg
@@ -51,7 +51,7 @@ class Load:
         self.order = hashlib.blake2b()
 
     def take(self, timeout: float) -> bool:
-        """Judge the events that wait, the first for up to ``timeout`` seconds; whether there was one."""
+        """Verify all pending events, waiting up to ``timeout`` seconds for the first. Return whether there were any."""
         event = self.cpg.next_event(timeout)
         if event is None:
             return False
@@ -69,7 +69,7 @@ class Load:
         return True
 
     def send(self, nodeid: int) -> bool:
-        """A burst; False when the daemon wants a pause."""
+        """Send a burst; return False on TryAgain."""
         for _ in range(min(BURST, self.count - self.to_send)):
             try:
                 self.cpg.mcast(message(nodeid, self.to_send))
@@ -80,7 +80,7 @@ class Load:
         return True
 
     def run(self) -> None:
-        """Until everything has come."""
+        """Send and receive until all messages have been delivered, then print the result."""
         nodeid = self.cpg.local_nodeid()
         self.cpg.join(GROUP)
         while self.present < self.members:

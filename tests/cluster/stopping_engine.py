@@ -1,4 +1,4 @@
-"""A service engine that stops a process at a set moment of a round: for the tests of engines that hang there."""
+"""A service engine that sends SIGSTOP to a process at a chosen point of a sync round, to test hung engines."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ from corosyncd.engines.engine import Description, Engine
 
 IN_STEP = "stopping.in_step"
 AT_ACTIVATION = "stopping.at_activation"
-"""Keys: the process to stop when this engine's step comes, and when it is to apply it. No engine admits requests then."""
+"""Keys holding the pid to stop in ``sync_process`` and in ``sync_activate``. No engine accepts requests at those points."""
 
 
 class Stopping(Engine):
-    """Service 8: the last of a round. May name its own process."""
+    """Service 8, the last to synchronise. The keys may name its own process."""
 
     description: ClassVar[Description] = Description(
         name="stopping",
@@ -27,17 +27,17 @@ class Stopping(Engine):
     )
 
     def sync_process(self) -> bool:
-        """Done, unless it names itself."""
+        """Stop the process in IN_STEP, if any."""
         self._stop(IN_STEP)
         return True
 
     def sync_activate(self) -> bool:
-        """Done."""
+        """Stop the process in AT_ACTIVATION, if any."""
         self._stop(AT_ACTIVATION)
         return True
 
     def _stop(self, key: str) -> None:
         value = self.host.key(key)
         if value is not None:
-            with suppress(ProcessLookupError):  # A round or two later what was stopped is dead.
+            with suppress(ProcessLookupError):  # In later rounds, the stopped process has been killed.
                 os.kill(int.from_bytes(value.data, "little"), signal.SIGSTOP)

@@ -1,4 +1,4 @@
-"""A test's view of a supervised program: what it writes, and what the map shows of it."""
+"""Helpers that observe a supervised program through its output and its keys in the map."""
 
 from __future__ import annotations
 
@@ -20,10 +20,10 @@ QUORUM_RESTART = Policy.QUORUM_RESTART | Policy.CMAP
 
 
 class Supervised:
-    """``supervised_program``, started by somebody else in a process of its own."""
+    """A handle on a running ``supervised_program`` process."""
 
     def __init__(self, process: subprocess.Popen[str]) -> None:
-        """Read its first line, with which it is registered."""
+        """Read the first line, which the program prints once it has registered."""
         self.process = process
         self._buffer = b""
         line = self.line()
@@ -34,7 +34,7 @@ class Supervised:
                 raise AssertionError(line)
 
     def line(self) -> str:
-        """The next line that it writes."""
+        """Return the program's next line of output."""
         assert self.process.stdout is not None
         while b"\n" not in self._buffer:
             ready, _, _ = select.select([self.process.stdout], [], [], DEADLINE)
@@ -46,38 +46,38 @@ class Supervised:
         return line.decode()
 
     def expect(self, *lines: str) -> None:
-        """These lines come next."""
+        """Assert that these are the next lines of output."""
         for line in lines:
             assert self.line() == line
 
     def tell(self, command: str) -> None:
-        """Have it do something."""
+        """Send the program a command."""
         assert self.process.stdin is not None
         self.process.stdin.write(f"{command}\n")
         self.process.stdin.flush()
 
     def end(self) -> int:
-        """Until the supervisor has ended: its exit status."""
+        """Wait for the supervisor to exit, and return its status."""
         return self.process.wait(DEADLINE)
 
     def keys(self, cmap: Cmap) -> dict[str, Plain]:
-        """What the map shows of it."""
+        """Return the program's keys in the map, without their prefix."""
         prefix = f"resources.process.{self.supervisor}."
         return {key.removeprefix(prefix): value.value for key, value in cmap.items(prefix)}
 
     def state(self, cmap: Cmap) -> Plain:
-        """Its key ``state``."""
+        """Return the value of the program's ``state`` key."""
         return cmap.get(f"resources.process.{self.supervisor}.state")
 
     def forget(self, cmap: Cmap) -> None:
-        """Remove what it left in the map."""
+        """Delete the program's keys from the map."""
         for name in KEYS:
             with contextlib.suppress(NotExist):
                 cmap.delete(f"resources.process.{self.supervisor}.{name}")
 
 
 def next_update(supervised: Supervised, cmap: Cmap) -> Any:
-    """The next change of ``last_updated``."""
+    """Wait for the next change of ``last_updated``, and return the event."""
     tracker = cmap.track(f"resources.process.{supervised.supervisor}.last_updated")
     event = cmap.next_event(DEADLINE)
     cmap.untrack(tracker)
@@ -85,7 +85,7 @@ def next_update(supervised: Supervised, cmap: Cmap) -> Any:
 
 
 def check_that_a_hung_program_is_restarted(supervised: Supervised, cmap: Cmap) -> None:
-    """Warning, kill, and the next instance has the data; the map shows it all. The program ends in order."""
+    """A hung program is warned, killed and restarted with its data. The map tracks its state until it exits cleanly."""
     supervised.expect("started")
     seen = supervised.keys(cmap)
     assert sorted(seen) == KEYS
@@ -104,7 +104,7 @@ def check_that_a_hung_program_is_restarted(supervised: Supervised, cmap: Cmap) -
 
 
 def check_that_a_program_marked_failed_stays_in_the_map(supervised: Supervised, cmap: Cmap) -> None:
-    """It is killed without a warning, its supervisor ends, and its keys say so."""
+    """A program marked failed is killed without warning. Its supervisor exits, and its keys remain with the state "failed"."""
     supervised.expect("started")
     supervised.tell("fail")
     assert supervised.end() == 128 + signal.SIGKILL

@@ -1,8 +1,8 @@
-"""A supervised program with quorum and the map: it writes a line for what happens to it, and does what its input says.
+"""A libsam-supervised program that prints its state changes and takes commands on standard input.
 
-``python -m tests.cluster.supervised_program INTERVAL_MS POLICY``. Lines: ``instance NUMBER SUPERVISOR DATA``,
-``started``, ``warned``, ``stopped``. Input, for whichever instance lives: ``hang``, ``store TEXT``, ``stop``, ``start``,
-``fail``, ``exit STATUS``; heartbeats come from a callback until ``hang``. All instances share the input, and read it by lines.
+``python -m tests.cluster.supervised_program INTERVAL_MS POLICY``. Output: ``instance NUMBER SUPERVISOR DATA``, ``started``,
+``warned``, ``stopped``. Commands: ``hang``, ``store TEXT``, ``stop``, ``start``, ``fail``, ``exit STATUS``. A callback sends
+heartbeats until ``hang``. Successive instances share the input.
 """
 
 from __future__ import annotations
@@ -15,15 +15,15 @@ from libsam import Policy, Sam
 
 
 def say(*words: object) -> None:
-    """A line in one write: a handler of a signal may interrupt anything but that."""
+    """Print a line with a single write, so that a signal handler's output cannot interleave with it."""
     os.write(1, (" ".join(map(str, words)) + "\n").encode())
 
 
 def command() -> list[str]:
-    """The next line of the input; the end of it ends the program."""
+    """Return the next command. End of input is treated as ``exit 0``."""
     line = bytearray()
     while not line.endswith(b"\n"):
-        byte = os.read(0, 1)  # No more than the line: what follows may be for the next instance.
+        byte = os.read(0, 1)  # Do not read ahead: later lines may be meant for the next instance.
         if not byte:
             return ["exit", "0"]
         line += byte
@@ -31,7 +31,7 @@ def command() -> list[str]:
 
 
 def main(interval_ms: str, policy: str) -> None:
-    """Run as the module says."""
+    """Register with libsam and execute commands."""
     sam = Sam()
     sam.initialize(int(interval_ms), Policy(int(policy)))
     well = [True]
