@@ -1,4 +1,4 @@
-/* A C program against libcmap: a thousand gets, then every event of a tracker, in order. Exit status 0 when all was right. */
+/* A libcmap client: does a thousand gets, then checks that a tracker's events arrive in order. Exits with 0 on success. */
 #include <stdint.h>
 #include <stdio.h>
 #include <string.h>

@@ -1,8 +1,8 @@
-"""A cmap service for one key, on coroipc's server: what unmodified C programs are tried against.
+"""A minimal cmap service on coroipc's server, for testing against unmodified C clients.
 
-Answers set_current_map, get (totem.version, u32 2) and track_add; after a track_add it sends EVENTS notifications of 16,000
-bytes, each beginning with its number. It prints "ready" when it listens, and ends when its standard input has and the last
-client has gone.
+It handles set_current_map, get (totem.version, u32 2) and track_add. After a track_add it sends EVENTS notifications of 16,000
+bytes, each starting with its number. It prints "ready" once it is listening, and exits when its standard input is closed and the
+last client has disconnected.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ KEY = struct.Struct("=H6x256s")
 
 
 class OneKey:
-    """The handler."""
+    """A request handler that serves a single key."""
 
     def __init__(self) -> None:
         self.clients = 0

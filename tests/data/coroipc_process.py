@@ -1,4 +1,4 @@
-"""The test server as a context manager, and a client without manners for it."""
+"""The test server as a context manager, and a raw client that can violate the protocol."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ class ServerProcess:
         self._reports.put(None)
 
     def expect(self, what: str, **fields: object) -> dict[str, Any]:
-        """The first report of that kind with those fields; the others are kept for later."""
+        """Wait for a report of this kind with these fields, and return it. Other reports are kept for later."""
         wanted = {"what": what, **fields}.items()
         for index, report in enumerate(self._backlog):
             if all(report.get(name) == value for name, value in wanted):
@@ -81,7 +81,7 @@ class ServerProcess:
         return result
 
     def stop(self) -> dict[str, Any]:
-        """An orderly end; the server's last words."""
+        """Shut the server down cleanly, and return its final report."""
         assert self.process.stdin is not None
         self.process.stdin.close()
         return self.expect("closed")
@@ -105,7 +105,7 @@ class ServerProcess:
 
 @contextmanager
 def running_server(**options: Any) -> Iterator[ServerProcess]:
-    """A server process in a fresh directory; everything is removed at the end."""
+    """Run a server process in a temporary directory."""
     directory = tempfile.mkdtemp(prefix="coroipc-")
     server = None
     try:
@@ -126,7 +126,7 @@ def running_server(**options: Any) -> Iterator[ServerProcess]:
 
 
 class RawClient:
-    """A connection whose rings and socket the test writes as it likes."""
+    """A connection that gives the test direct access to its ring buffers and socket."""
 
     def __init__(self, address: bytes | str, max_message_size: int = handshake.LARGE_MESSAGES) -> None:
         self.socket, self.accepted = handshake.connect(address, max_message_size, PATIENCE)
@@ -137,7 +137,7 @@ class RawClient:
         self.event_header, self.event_data = _map_ring(event)
 
     def commit(self, payload: bytes, *, size: int | None = None, magic: int = 0xA1A1A1A1, tokens: int = 1) -> None:
-        """Write a chunk into an unwrapped part of the request ring, with lies where given; no wake-up."""
+        """Write a chunk to the request ring, without wrapping or waking the server. The keywords can falsify its metadata."""
         header, data = self.request_header, self.request_data
         position = struct.unpack_from("=I", header)[0] * 4
         struct.pack_into("=II", data, position, len(payload) if size is None else size, magic)
@@ -146,7 +146,7 @@ class RawClient:
         self.set_semaphore(self.semaphore() + tokens)
 
     def wake(self, count: int = 1) -> None:
-        """Send wake-up bytes; the server may have ended the connection already."""
+        """Send wake-up bytes; the server may have closed the connection already."""
         with suppress(BrokenPipeError, ConnectionResetError):
             self.socket.sendall(bytes(count))
 
@@ -161,7 +161,7 @@ class RawClient:
         struct.pack_into("=I", self.request_header, 8208, value)
 
     def closed_by_server(self) -> bool:
-        """Wait for the server's end of the connection; False when something else arrives."""
+        """Wait for the server to close the connection. Return False if data arrives instead."""
         try:
             return self.socket.recv(1) == b""
         except ConnectionResetError:
@@ -183,7 +183,7 @@ def _map_ring(prefix: str) -> tuple[mmap.mmap, mmap.mmap]:
 
 
 def raw_connection(directory: str) -> socket.socket:
-    """A socket that has not shaken hands."""
+    """Return a connected socket, without performing the handshake."""
     connection = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     connection.settimeout(PATIENCE)
     connection.connect(handshake.socket_address(SERVICE, None, directory))

@@ -1,10 +1,10 @@
-"""A small server for the tests of coroipc, run as a process of its own.
+"""A small server for the coroipc tests, run as a separate process.
 
-Usage: python coroipc_server.py SERVICE SOCKET_DIRECTORY RINGS_DIRECTORY [OPTIONS as JSON]. It prints one JSON line for
-everything that its handler is told, and takes commands as JSON lines on its standard input; it ends when that is closed.
+Usage: python coroipc_server.py SERVICE SOCKET_DIRECTORY RINGS_DIRECTORY [OPTIONS as JSON]. It reports handler callbacks as JSON
+lines, reads JSON commands from standard input, and exits when that is closed.
 
-Requests: id 1 echo the body; 2 no answer, counted; 3 answer with status 12; 4 send N events of S bytes; 5 never answer;
-6 raise; 7 set the flow-control word and answer; 8 answer late, after M ms.
+Request ids: 1 echo the body; 2 count without replying; 3 reply with status 12; 4 send N events of S bytes; 5 never reply; 6
+raise; 7 set the flow-control word and reply; 8 reply after M ms.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ ECHO, COUNT, FAIL, EVENTS, SILENCE, RAISE, FLOW, LATE = range(1, 9)
 
 
 class Recorder:
-    """A handler that reports what it is told."""
+    """A handler that reports its callbacks on standard output."""
 
     def __init__(self, options: dict[str, Any]) -> None:
         self.allowed = int(options.get("authorize", 0))
