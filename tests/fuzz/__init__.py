@@ -1,1 +1,1 @@
-"""Hostile input for everything that decodes what it is sent: ``make fuzz``."""
+"""Fuzzing of all code that decodes external input: ``make fuzz``."""

@@ -1,7 +1,7 @@
-"""Hostile input by the million: ``make fuzz INPUTS=10000000``, or ``python -m tests.fuzz --help``.
+"""Runs the fuzzers: ``make fuzz INPUTS=10000000``, or ``python -m tests.fuzz --help``.
 
-Half of the inputs are drawn by mutation alone, which needs nothing and repeats with its seed; half are guided by coverage, where
-atheris is installed. Exit status: 0 when every claim held, 1 when one was broken, 2 for a wrong command line.
+Inputs come from seeded, reproducible mutation. If atheris is installed, half are coverage-guided instead. Exit status: 0 if every
+claim held, 1 if one was violated, 2 for an invalid command line.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ LARGEST_GUIDED_SEED = (1 << 31) - 1
 
 
 def main() -> int:
-    """Run what was asked for."""
+    """Fuzz the selected targets, or replay one input."""
     options = _options()
     names = [options.target] if options.target else list(TARGETS)
     if options.replay is not None:

@@ -1,4 +1,4 @@
-"""What upstream daemons sent: the datagrams of tests/data/captures, and the messages in them."""
+"""The seed corpus: upstream's datagrams in tests/data/captures, and the messages in them."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ from tests.support.totem_frames import Mcast, decode
 
 CAPTURES = Path(__file__).resolve().parent.parent / "data" / "captures"
 EACH = 400
-"""Datagrams taken from a capture, evenly spread."""
+"""Number of datagrams sampled from each capture, at even intervals."""
 
 
 @cache
 def datagrams() -> tuple[bytes, ...]:
-    """Different datagrams, in the order in which they were captured."""
+    """Return the distinct sampled datagrams, in capture order."""
     found: dict[bytes, None] = {}
     for path in sorted(CAPTURES.glob("*.pcap")):
         payloads = [payload for _, _, payload in udp_payloads(path)]
@@ -30,7 +30,7 @@ def datagrams() -> tuple[bytes, ...]:
 
 @cache
 def messages() -> tuple[tuple[int, Group, bytes], ...]:
-    """(originator, group, message) of all whole messages in them; equal ones once."""
+    """Return (originator, group, message) for each distinct complete message in the captures."""
     found: dict[tuple[int, Group, bytes], None] = {}
     for path in sorted(CAPTURES.glob("*.pcap")):
         effects = EffectQueue(1)

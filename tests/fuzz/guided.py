@@ -1,6 +1,6 @@
-"""The coverage-guided part, started by ``python -m tests.fuzz``; needs atheris.
+"""The coverage-guided fuzzer, started by ``python -m tests.fuzz``; needs atheris.
 
-FOLDER holds the corpus, which grows, and takes the input that broke a claim. Exit status: 0 when no claim was broken.
+The folder argument receives the corpus and any failing input. The exit status is 0 if no claim was violated.
 """
 
 from __future__ import annotations
@@ -14,19 +14,19 @@ import atheris
 from tests.fuzz.target import LARGEST_INPUT
 
 SEEDS_EACH = 300
-"""Valid inputs that the corpus begins with, evenly spread."""
+"""Number of valid inputs sampled for the initial corpus."""
 HANG_SECONDS = 60
-"""After which an input that has not ended is a finding."""
+"""An input that takes longer than this is reported as a hang."""
 INSTRUMENTED = ("corosyncd", "coroipc", "libcpg", "libquorum", "libcmap", "libvotequorum", "libcfg", "libsam")
 
 
 def main() -> None:
-    """Does not return: libFuzzer ends the process."""
+    """Run the fuzzer. Never returns, because libFuzzer exits the process."""
     name, runs, seed, folder = sys.argv[1], sys.argv[2], sys.argv[3], Path(sys.argv[4])
     with atheris.instrument_imports(include=list(INSTRUMENTED)):
         from tests.fuzz.run import run_one
         from tests.fuzz.targets import TARGETS
-    # Whoever started this removes the folder; this process is ended without cleaning up.
+    # This process exits without cleaning up; the parent removes the folder.
     tempfile.tempdir = str(folder)
     target = TARGETS[name]()
     corpus = folder / "corpus"

@@ -1,4 +1,4 @@
-"""Frames of the link between executive and engine, from entries that may be no messages."""
+"""Builds engine link frames from raw entries, which need not be valid messages."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ from corosyncd.totem.events import RingId
 
 
 def entry(content: bytes, kind: int = CODED, source: int = 0) -> bytes:
-    """An entry of a frame."""
+    """Encode one frame entry."""
     return ENTRY.pack(len(content), kind, source) + content
 
 
 def entries_of(codec: Codec, message: Any) -> bytes:
-    """How a message stands in a frame."""
+    """Encode a message as frame entries."""
     if isinstance(message, Multicast):
         return b"".join(entry(body, message.kind) for body in message.bodies)
     if isinstance(message, Deliver):
@@ -26,5 +26,5 @@ def entries_of(codec: Codec, message: Any) -> bytes:
 
 
 def frame_of(ring_id: RingId, entries: Iterable[bytes]) -> bytes:
-    """A frame with these entries."""
+    """Build a frame from these entries."""
     return HEAD.pack(*ring_id) + b"".join(entries)

@@ -1,7 +1,7 @@
-"""One real engine behind its real host, started, synchronised and with one client, for whatever others could send.
+"""A fuzzing harness: one real engine in its real host, started, synchronised and with one client.
 
-The rest of a node stands in: what the engine multicasts comes back to it as the ring would bring it, and its wishes to change
-keys meet a real map, whose changes it hears.
+The rest of the node is simulated. The engine's multicasts are delivered back to it, and its key changes are applied to a real
+map, which notifies it.
 """
 
 from __future__ import annotations
@@ -44,10 +44,10 @@ ENGINES: Final[tuple[type[Engine], ...]] = (
 NODE, MEMBERS, RING = 1, (1, 2, 3), RingId(1, 8)
 CREDIT: Final = 4 << 20
 WORDS_LIMIT: Final = 10_000
-"""Most that an engine may say because of one input."""
+"""Maximum number of messages that an engine may send in response to one input."""
 EVENTS_LIMIT: Final = 10_000
 ROUNDS: Final = 8
-"""In which what was said and multicast is worked off and may bring forth more."""
+"""Maximum rounds of processing the engine's output, which can trigger further output."""
 KEYS: Final = {
     "totem.cluster_name": text("fuzz"),
     "quorum.provider": text("corosync_votequorum"),
@@ -59,7 +59,7 @@ KEYS: Final = {
 
 
 class LoneEngine(Clients):
-    """Built anew for each input. ``failures``: handlers that raised, as the host logged them."""
+    """Created for each input. ``failures`` holds the logged tracebacks of handlers that raised."""
 
     def __init__(self, engine: type[Engine]) -> None:
         self.ring_id = RING
@@ -69,10 +69,10 @@ class LoneEngine(Clients):
         self.disconnected: list[str] = []
         self.failures: list[str] = []
         self.refused: list[str] = []
-        """Why it ended: messages after which the executive stops the node, or the engine."""
+        """The reasons in the engine's Refused and Fatal messages, which make the executive stop the engine or the node."""
         self.said = 0
         self.file = b""
-        """What a file holds that a client shares."""
+        """The content of any file that the client shares."""
         self._sent: list[messages.ToExecutive] = []
         self._multicasts: list[bytes] = []
         self.record = EngineState(engine.description.name)
@@ -93,15 +93,15 @@ class LoneEngine(Clients):
         self.said = 0
 
     def hear(self, *said: messages.ToEngine) -> None:
-        """Messages of the executive."""
+        """Pass messages from the executive to the engine."""
         self.host.receive(Frame(RING, list(said)))
 
     def deliver(self, source: int, function: int, body: bytes) -> None:
-        """A ring message."""
+        """Deliver a ring message."""
         self.hear(messages.Deliver([(source, function, body)]))
 
     def change(self, operation: KeyOperation) -> int:
-        """A client changes a key; the status."""
+        """Change a key on behalf of a client, and return the status."""
         asked = EngineState("client")
         self.keeper.change(asked, 0, [operation])
         self.work()
@@ -109,7 +109,7 @@ class LoneEngine(Clients):
         return result.statuses[0]
 
     def expire(self) -> None:
-        """The time of the next timer has come."""
+        """Advance the clock to the next timer and fire it."""
         due = self.host.next_timer()
         if due is not None:
             self.now = max(self.now, due)
@@ -119,7 +119,7 @@ class LoneEngine(Clients):
             self.work()
 
     def work(self) -> None:
-        """Work off what was said: the map answers, multicasts come round."""
+        """Process the engine's output: reply to its requests and deliver its multicasts back to it."""
         for _ in range(ROUNDS):
             said, self._sent = self._sent, []
             multicasts, self._multicasts = self._multicasts, []
@@ -158,12 +158,12 @@ class LoneEngine(Clients):
     # The host's writer.
 
     def send(self, message: messages.ToExecutive) -> None:
-        """A message for the executive."""
+        """Queue a message for the executive."""
         self.said += 1
         self._sent.append(message)
 
     def multicast(self, kind: int, pieces: Sequence[Buffer], length: int) -> None:
-        """A ring message."""
+        """Queue a ring message."""
         body = b"".join(pieces)
         assert len(body) == length, "the length that is said is the length that is sent"
         self._multicasts.append(body)
@@ -190,7 +190,7 @@ class LoneEngine(Clients):
 
 
 class _File:
-    """A file that a client shares, and does not cut."""
+    """A fake shared file that the client never truncates."""
 
     def __init__(self, content: bytes, size: int) -> None:
         self._content = bytearray(content)

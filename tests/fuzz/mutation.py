@@ -1,4 +1,4 @@
-"""Inputs drawn from a seed: valid ones with damage, pieces of several, and plain noise."""
+"""Generates inputs from a seed: corrupted valid inputs, splices of several, and random noise."""
 
 from __future__ import annotations
 
@@ -9,13 +9,13 @@ from typing import Final
 from tests.fuzz.target import LARGEST_INPUT
 
 NOISE: Final = 0.05
-"""Share of inputs that begin with no valid one."""
+"""Fraction of inputs that are pure noise."""
 INTACT: Final = 0.02
-"""Share of valid ones left as they are."""
+"""Fraction of valid inputs left unchanged."""
 CHANGES: Final = 4
-"""Most changes of one input."""
+"""Maximum number of mutations per input."""
 WORDS: Final = (0, 1, 2, 3, 0x7F, 0x80, 0xFF, 0x100, 0x7FFF, 0x8000, 0xFFFF, 0x10000, 0x7FFFFFFF, 0x80000000, 0xFFFFFFFF, 1 << 63)
-"""Where arithmetic and limits are crossed."""
+"""Boundary values."""
 
 
 class Mutator:
@@ -26,7 +26,7 @@ class Mutator:
         self._random = Random(seed)
 
     def next(self) -> bytes:
-        """The next input, at most LARGEST_INPUT bytes."""
+        """Return the next input, of at most LARGEST_INPUT bytes."""
         random = self._random
         if not self._seeds or random.random() < NOISE:
             return random.randbytes(random.choice((0, 1, 4, 13, 45, 53, 200, 1500)))

@@ -1,4 +1,4 @@
-"""Inputs that are several things in a row: each behind its length, so that damage to one leaves the others where they are."""
+"""Inputs made of length-prefixed pieces, so that corrupting the content of one leaves the others intact."""
 
 from __future__ import annotations
 
@@ -6,12 +6,12 @@ from collections.abc import Iterable
 
 
 def joined(pieces: Iterable[bytes]) -> bytes:
-    """Pieces of at most 65,535 bytes as one input."""
+    """Join pieces of at most 65,535 bytes into one input."""
     return b"".join(len(piece).to_bytes(2, "little") + piece for piece in pieces)
 
 
 def cut(data: bytes, most: int) -> list[bytes]:
-    """The pieces of an input, at most so many; the last one may be shorter than its length says."""
+    """Split an input into at most ``most`` pieces. The last one may be truncated."""
     pieces: list[bytes] = []
     position = 0
     while position + 2 <= len(data) and len(pieces) < most:

@@ -1,4 +1,4 @@
-"""Runs a target over so many inputs, and holds the claims on time and memory."""
+"""Runs a target on mutated inputs, and enforces the limits on time and memory."""
 
 from __future__ import annotations
 
@@ -14,25 +14,25 @@ from tests.fuzz.mutation import Mutator
 from tests.fuzz.target import LONGEST_CPU_SECONDS, MEMORY_GROWTH_KIB, Finding, Target, claim
 
 WARM_UP: Final = 1000
-"""Inputs before memory is first looked at: imports, caches and the allocator's arenas."""
+"""Inputs to run before taking the memory baseline, which lets imports, caches and the allocator's arenas settle."""
 MEMORY_EVERY: Final = 5000
 
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """What a run did."""
+    """The statistics of a run."""
 
     inputs: int
     seconds: float
     longest_cpu_seconds: float
     grown_kib: int
     peak_kib: int
-    """Of the whole process so far."""
+    """Peak resident memory of the whole process so far."""
     dropped: Counter[str]
 
 
 class Broken(Exception):
-    """An input that broke a claim, or let an exception escape (the cause)."""
+    """An input violated a claim or raised an exception, which is chained as the cause."""
 
     def __init__(self, data: bytes, number: int) -> None:
         super().__init__(f"input {number}, {len(data)} bytes: {data[:200].hex()}{'…' if len(data) > 200 else ''}")
@@ -41,7 +41,7 @@ class Broken(Exception):
 
 
 def run(target: Target, inputs: int, seed: int | str, tick: Callable[[int], None] = lambda done: None) -> Report:
-    """Equal seeds run equal inputs. Raises Broken at the first input that breaks a claim."""
+    """Run ``inputs`` inputs, which are determined by ``seed``. Raises Broken at the first failure."""
     mutator = Mutator(target.seeds, seed)
     began, longest, base, grown = time.perf_counter(), 0.0, 0, 0
     for number in range(inputs):
@@ -61,7 +61,7 @@ def run(target: Target, inputs: int, seed: int | str, tick: Callable[[int], None
 
 
 def run_one(target: Target, data: bytes) -> float:
-    """One input; the processor time that it took. Raises Finding, or what escapes."""
+    """Run one input and return its CPU time. Raises Finding; other exceptions propagate."""
     began = time.thread_time()
     target.run(data)
     spent = time.thread_time() - began
@@ -71,6 +71,6 @@ def run_one(target: Target, data: bytes) -> float:
 
 
 def memory_kib() -> int:
-    """What this process has resident."""
+    """Return this process's resident memory."""
     fields = Path("/proc/self/statm").read_text().split()
     return int(fields[1]) * 4

@@ -1,8 +1,8 @@
-"""The claims that hold for every hostile input, and the interface of what is fuzzed.
+"""The interface of a fuzz target, and the limits that apply to every input.
 
-A target takes one input as bytes and raises nothing but ``Finding``. Whatever else escapes is a finding too. Each input begins
-from the same state, so an input alone reproduces what it did. Bounds have names; time is the processor time of this thread, which
-other load on the machine does not touch.
+A target takes one input as bytes, and raises ``Finding`` if a claim is violated. Any other exception is a failure too. Every
+input starts from the same state, so it can be replayed alone. Time is measured as this thread's CPU time, which other load on the
+machine does not affect.
 """
 
 from __future__ import annotations
@@ -12,35 +12,35 @@ from collections import Counter
 from typing import Final, Protocol
 
 LONGEST_CPU_SECONDS: Final = 2.0
-"""For one input of at most LARGEST_INPUT bytes. An input that hangs is found; how fast one is handled is for ``bench``."""
+"""CPU time limit for one input. It only detects hangs; ``bench`` measures speed."""
 LARGEST_INPUT: Final = 65_536
-"""A datagram."""
+"""The maximum input size, which covers any datagram."""
 MEMORY_GROWTH_KIB: Final = 96 << 10
-"""Of this process over a run of any length."""
+"""Allowed memory growth of this process over a run of any length."""
 
 
 class Finding(AssertionError):
-    """A claim that did not hold; the text says which."""
+    """A claim was violated; the message names it."""
 
 
 class Target(Protocol):
-    """Something that decodes what it is sent."""
+    """A wrapper around code that decodes external input."""
 
     seeds: list[bytes]
     """Valid inputs, from which mutation starts."""
     dropped: Counter[str]
-    """What the code under test has dropped, by the reasons that it counts."""
+    """Counts of the input that the code under test dropped, by reason."""
 
     def run(self, data: bytes) -> None:
-        """One input. Raises Finding."""
+        """Run one input. Raises Finding."""
 
 
 def claim(holds: bool, what: str) -> None:
-    """Raise Finding where a claim does not hold."""
+    """Raise Finding unless the claim holds."""
     if not holds:
         raise Finding(what)
 
 
 def without_numbers(reason: str) -> str:
-    """A reason that holds numbers and details, as one to be counted by."""
+    """Strip numbers and details from a reason, so that similar reasons are counted together."""
     return re.sub(r" at word.*| a ring of.*|:.*|-?\b[0-9]+ ?", "", reason).strip()

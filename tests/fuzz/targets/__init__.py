@@ -1,4 +1,4 @@
-"""What is fuzzed: one module each, from a single frame to a whole engine."""
+"""The fuzz targets, one per module, ranging from a single frame to a whole engine."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ TARGETS: Final[dict[str, Callable[[], Target]]] = {
     "configuration": ConfigurationTarget,
     "log records": LogRecordsTarget,
 }
-"""By the names of the command line."""
+"""The targets by command-line name."""
 SHARES: Final[dict[str, int]] = {
     "frames": 320,
     "knet": 30,
@@ -66,4 +66,4 @@ SHARES: Final[dict[str, int]] = {
     "configuration": 10,
     "log records": 30,
 }
-"""Of a thousand inputs: fewer of what takes longer."""
+"""Each target's share per thousand inputs. Slower targets get fewer."""

@@ -1,4 +1,4 @@
-"""Ordered frames becoming messages: every frame gives messages, or is counted, or is kept within a limit."""
+"""Fuzzes message reassembly. Every frame must yield messages, be counted as dropped, or be buffered within a limit."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ from tests.fuzz.target import claim
 from tests.support.totem_frames import decode_packed
 
 FRAMES_EACH = 64
-"""Most frames that one input is cut into."""
+"""Maximum number of frames per input."""
 
 
 class AssemblyTarget:
-    """``Assembly.accept`` of a run of frames. An input is frames, each behind its length as u16."""
+    """Feeds ``Assembly.accept``. Input: frames, each prefixed with its length as u16."""
 
     def __init__(self) -> None:
         self.dropped: Counter[str] = Counter()
@@ -26,7 +26,7 @@ class AssemblyTarget:
         self.seeds = [joined(frames[start : start + 6]) for start in range(0, len(frames), 3)]
 
     def run(self, data: bytes) -> None:
-        """One run of frames."""
+        """Process a sequence of frames."""
         effects, statistics = EffectQueue(1), Statistics()
         assembly = Assembly(effects, statistics)
         for frame in cut(data, FRAMES_EACH):
@@ -43,7 +43,7 @@ class AssemblyTarget:
 
 
 def _malformed(frame: bytes) -> bool:
-    """Whether the lengths in a frame's payload do not add up."""
+    """Return whether a frame is truncated or its chunk lengths are inconsistent."""
     if len(frame) < MCAST.size:
         return True
     try:

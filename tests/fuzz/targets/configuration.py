@@ -1,7 +1,7 @@
-"""A configuration file of either format, as a slip of a hand or a broken disk leaves it: read, checked and resolved whole.
+"""Fuzzes the parsing, validation and resolution of configuration files in both formats.
 
-Claims: every fault is a problem with a place in the file and an exit status, or the file is good and then can be handed to the
-daemon as it is: its answer survives the way between the processes, the timers derive, the log settings are read.
+Claims: every error has a message and an exit status. The result survives serialisation between the helper and the daemon. A valid
+file yields timers and log settings, and the map accepts all its keys.
 """
 
 from __future__ import annotations
@@ -76,7 +76,7 @@ service: {
 : }
 """
 LARGEST_FILE: Final = 6000
-"""Bytes of one input: reading YAML takes a millisecond a hundred of them."""
+"""Maximum input size in bytes. Parsing YAML takes about 1 ms per 100 bytes."""
 STRICT, WITHOUT_HINT = 1, 2
 """Flags in an input's first byte."""
 SECTIONS: Final = (
@@ -95,7 +95,7 @@ SECTIONS: Final = (
 
 
 class ConfigurationTarget:
-    """An input: flags, then the file."""
+    """Input: flags, then the file's content."""
 
     def __init__(self) -> None:
         self.dropped: Counter[str] = Counter()
@@ -115,7 +115,7 @@ class ConfigurationTarget:
         )
 
     def run(self, data: bytes) -> None:
-        """One file."""
+        """Load one file."""
         flags, content = (data[0] if data else 0), data[1:LARGEST_FILE]
         os.ftruncate(self._file, 0)
         os.pwrite(self._file, content, 0)
@@ -135,7 +135,7 @@ class ConfigurationTarget:
 
 
 class _Numeric:
-    """A host without names."""
+    """A resolver that accepts only numeric addresses."""
 
     def prepare(self, names: Iterable[str]) -> None:
         pass

@@ -1,7 +1,7 @@
-"""A server's end of one connection: rings that its client shares and a socket that the client writes, in any order of turns.
+"""Fuzzes the server's end of a connection, through the shared ring buffers and the socket, in any interleaving.
 
-Claims: nothing escapes into the event loop; the connection ends once, and with a reason; what waits for a client, and the turns
-that the loop takes for it, are bounded.
+Claims: no exception reaches the event loop; the connection is closed exactly once, with a reason; the client's backlog and the
+loop iterations spent on it are bounded.
 """
 
 from __future__ import annotations
@@ -28,12 +28,12 @@ STEPS_EACH: Final = 16
 TURNS_LIMIT: Final = 2000
 OVERFLOW_LIMIT: Final = 32 << 10
 COMMIT, LIE, WAKE, NOTIFY, LOOK, ADMISSION, LEAVE = range(7)
-"""What a step does: the client's request, lie and wake-ups; the engine's events; statistics; the budget; the client's end."""
+"""Step types: a request, ring corruption, wake-ups, events, a statistics read, a budget change, and disconnection."""
 _CLIENT: Final = ClientProcess(0, 0, 0)
 
 
 class ConnectionsTarget:
-    """An input: steps, each behind its length: what, then its bytes. After each the loop works until nothing is to be done."""
+    """Input: length-prefixed steps, each a type byte and its data. After each step, the loop runs until it is idle."""
 
     def __init__(self) -> None:
         self.dropped: Counter[str] = Counter()
@@ -53,7 +53,7 @@ class ConnectionsTarget:
         ]
 
     def run(self, data: bytes) -> None:
-        """One life of a connection."""
+        """Run one connection from start to close."""
         server = _Server()
         rings = [_Ring() for _ in range(3)]
         other, own = socket.socketpair()
@@ -68,7 +68,7 @@ class ConnectionsTarget:
                     server.work()
             other.close()
             server.work()
-            # What it had committed before is handed over, under the budget.
+            # Requests that the client committed before it left are still processed, subject to the budget.
             server.credit = DATA_BYTES
             connection.resume()
             server.work()
@@ -106,7 +106,7 @@ def _act(connection: Connection, server: _Server, rings: list[_Ring], other: soc
 
 
 class _Ring:
-    """One ring, the server's side and the client's; 0: requests."""
+    """The server's and the client's view of one ring buffer. Ring 0 carries requests."""
 
     def __init__(self) -> None:
         self.header, self.data = ctypes.create_string_buffer(HEADER_SIZE), ctypes.create_string_buffer(DATA_BYTES)
@@ -128,7 +128,7 @@ class _Files:
 
 
 class _Server:
-    """Registry and handler of a connection, and the loop that it runs in."""
+    """Acts as a connection's server, handler and event loop."""
 
     def __init__(self) -> None:
         self.handler = self
@@ -187,7 +187,7 @@ class _Server:
         return 0.0
 
     def work(self) -> None:
-        """Sockets, what is to be done soon, and one expiry of every timer."""
+        """Run the socket callbacks, each timer once, and then the ready callbacks."""
         for callback in [*self._readers.values(), *self._writers.values()]:
             callback()
         timers, self.timers = self.timers, []

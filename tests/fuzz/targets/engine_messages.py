@@ -1,7 +1,7 @@
-"""What an engine says to the executive over its link, as a process would say it whose memory is not its own any more.
+"""Fuzzes the executive with messages from a compromised engine.
 
-Claims: a frame is refused with ValueError, whereupon the engine is killed and the node goes on, or its messages are handled; what
-they bring about is bounded.
+Claims: a frame is either handled, or rejected with ValueError, after which the engine is killed and the node continues. The
+resulting work is bounded.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ WORDS_EACH: Final = 16
 ARGUMENTS_EACH: Final = 8
 FOREIGN: Final = RING._replace(sequence=RING.sequence + 4)
 BODY: Final = (2 << 16 | 1).to_bytes(16, "little")
-"""A ring message of cpg."""
+"""A CPG ring message."""
 KEY: Final = "resources.process.7.state"
 COUNTERS: Final = {"stats.ipcs.service2.77.0x1.requests": uint64(0), "stats.ipcs.cpg\0closed": uint64(0)}
 SAID: Final[tuple[messages.ToExecutive, ...]] = (
@@ -62,14 +62,14 @@ SAID: Final[tuple[messages.ToExecutive, ...]] = (
     messages.ConnectionChanged(True, COUNTERS),
     messages.AdmissionOpened(),
 )
-"""Every message, with arguments as engines give them."""
+"""One instance of every message, with realistic arguments."""
 READY, MULTICAST = 2, 3
 
 
 class EngineMessagesTarget:
-    """An input: engine, flags, then words, each behind its length: the kind, then arguments, each behind its length, as msgpack.
+    """Input: engine, flags, then length-prefixed messages, each a type byte and length-prefixed msgpack arguments.
 
-    So an argument that is damaged is mostly another value in the same place, and no broken frame: these are ``link``'s.
+    Mutation therefore mostly changes values and keeps the framing intact. The ``link`` target covers malformed frames.
     """
 
     def __init__(self) -> None:
@@ -83,7 +83,7 @@ class EngineMessagesTarget:
         ]
 
     def run(self, data: bytes) -> None:
-        """One frame, and what the node does next."""
+        """Pass one frame to the executive, then let the node run."""
         if len(data) < HEAD:
             return
         words = [_word(piece) for piece in cut(data[HEAD:], WORDS_EACH)]
@@ -110,7 +110,7 @@ def _word(piece: bytes) -> list[Any]:
     word = [kind, *map(_argument, cut(piece[1:], ARGUMENTS_EACH))]
     fits = len(word) == 3 and type(word[2]) is list and all(type(size) is int and 0 <= size < LARGEST_INPUT for size in word[2])
     if kind == MULTICAST and not (fits and type(word[1]) is int and 0 <= word[1] < 1 << 31):
-        return [kind, 0, []]  # No frame: its bodies would not be where it says.
+        return [kind, 0, []]  # These arguments cannot be encoded as a frame.
     return word
 
 
@@ -136,7 +136,7 @@ def _entries(word: list[Any]) -> bytes:
 
 
 def _go_on(node: ScriptedNode) -> None:
-    """Engines answer, also with their counters, the ring delivers, time passes, and a program asks for statistics."""
+    """Let the node run: reply for the engines, deliver ring messages, advance the clock and request statistics."""
     executive = node.executive
     for step in range(2, 5):
         words = sum(len(record.pending_messages) for record in executive.engines.values()) + len(node.ring.order)

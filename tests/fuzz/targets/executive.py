@@ -1,4 +1,4 @@
-"""What the executive does with delivered messages: it routes each to an engine, takes it for its round, or counts it."""
+"""Fuzzes the executive's deliveries. Each message must go to an engine or the sync round, or be counted as dropped."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ MEMBERS: Final = (1, 2)
 RING: Final = RingId(1, 8)
 WORDS_LIMIT: Final = 10_000
 IN_A_ROUND: Final = 1
-"""Flag in an input's first byte: a round of synchronisation is open."""
+"""Flag in an input's first byte: a sync round is in progress."""
 
 
 class ExecutiveTarget:
-    """An input: flags, group, source, then the message."""
+    """Input: flags, group, source, then the message."""
 
     def __init__(self) -> None:
         self.dropped: Counter[str] = Counter()
@@ -28,7 +28,7 @@ class ExecutiveTarget:
         self.seeds += [bytes((0, group is Group.SYNC, source & 0xFF)) + body for source, group, body in corpus.messages()[::4]]
 
     def run(self, data: bytes) -> None:
-        """One message, twice."""
+        """Deliver one message twice."""
         if len(data) < 3:
             return
         node = configured_node(in_a_round=bool(data[0] & IN_A_ROUND))
@@ -48,7 +48,7 @@ class ExecutiveTarget:
 
 
 def configured_node(*, in_a_round: bool) -> ScriptedNode:
-    """A node whose engines are scripts, on a ring of two; its round is open, or has not got further than the first question."""
+    """Return a node with scripted engines on a ring of two. Unless ``in_a_round``, they have not yet seen the configuration."""
     node = ScriptedCluster().nodes[0]
     for kind in (ConfigurationKind.TRANSITIONAL, ConfigurationKind.REGULAR):
         members = MEMBERS if kind is ConfigurationKind.REGULAR else MEMBERS[:1]
@@ -59,7 +59,7 @@ def configured_node(*, in_a_round: bool) -> ScriptedNode:
 
 
 def _accepts(group: Group, message: bytes, node: ScriptedNode) -> bool:
-    """Whether a message is well-formed and for somebody."""
+    """Return whether a message is well-formed and has a handler."""
     if group is Group.SYNC:
         try:
             sync_wire.decode(message)

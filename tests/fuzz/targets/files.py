@@ -1,7 +1,7 @@
-"""Files in /dev/shm that others own: the rings as a client opens them, what a program shares with cpg, what dead daemons leave.
+"""Fuzzes the handling of other processes' files in /dev/shm: ring buffers, CPG zero-copy files and dead daemons' leftovers.
 
-Claims: RingCorrupt or OSError for a ring, CorosyncError for a shared file, nothing for a sweep; a sweep removes nothing but
-rings, and only of processes that are dead.
+Claims: opening a ring raises only RingCorrupt or OSError, and taking a shared file only CorosyncError. A sweep never raises, and
+removes only the rings of dead processes.
 """
 
 from __future__ import annotations
@@ -32,18 +32,18 @@ from tests.fuzz.target import claim
 
 DATA_BYTES: Final = data_size(1)
 INNER_WORDS: Final = slice(SEMAPHORE_OFFSET + 4, SEMAPHORE_OFFSET + 12)
-"""Of the semaphore: see ``rings``."""
+"""The semaphore's internal words, which are not fuzzed; see ``rings``."""
 CHANGES_EACH: Final = 8
 RING, SHARED, LEFT = range(3)
-"""What an input's first byte says."""
+"""Input types, selected by the first byte."""
 SHARED_FILE: Final = FILE_PREFIX + "abcdef"
 PRECIOUS: Final = "qb-1-2-3-abcdef"
-"""The rings of a process that lives."""
+"""The ring directory of a live process, which a sweep must keep."""
 NAMES: Final = ("qb-4194305-2-3-abcdef", PRECIOUS, f"qb-{'9' * 40}-2-3-abcdef", "qb-²-2-3-abcdef", "qb-0-2-3-abcdef", "precious")
 
 
 class FilesTarget:
-    """An input: which files, then pieces: for a ring the sizes, then words of its header; a path and numbers; a name."""
+    """Input: a type byte, then pieces. RING: file sizes and header changes. SHARED: path, size and offset. LEFT: a name."""
 
     def __init__(self) -> None:
         self.dropped: Counter[str] = Counter()
@@ -52,7 +52,7 @@ class FilesTarget:
         self._prefix = os.path.join(self._folder, "qb-request-fuzz")
         ring = RingBuffer.create(self._prefix, 1, os.getuid(), os.getgid())
         ring.close()
-        # Kept open: a file that is truncated to nothing and closed is written out at once by some file systems.
+        # Keep them open: some file systems flush a file that is truncated to zero and then closed.
         self._header = os.open(self._prefix + "-header", os.O_RDWR | os.O_CLOEXEC)
         self._data = os.open(self._prefix + "-data", os.O_RDWR | os.O_CLOEXEC)
         self._whole = os.pread(self._header, CREATED_HEADER_SIZE, 0)
@@ -70,7 +70,7 @@ class FilesTarget:
         return [bytes((SHARED,)) + joined((path, size, b"\x08" + bytes(7))) for path in paths for size in sizes]
 
     def run(self, data: bytes) -> None:
-        """One look at files."""
+        """Open a ring, take a shared file, or sweep."""
         pieces = cut(data[1:], CHANGES_EACH)
         if data and pieces:
             (self._open_ring, self._take, self._sweep)[data[0] % 3](pieces)
@@ -128,7 +128,7 @@ class FilesTarget:
         try:
             os.mkdir(path)
         except OSError:
-            return  # It is there already, or no name.
+            return  # The name already exists or is invalid.
         os.close(os.open(os.path.join(path, b"qb-request-fuzz-header"), os.O_CREAT | os.O_CLOEXEC))
         removed = sweep(is_dead, self._folder)
         claim(not removed or [os.fsencode(gone) for gone in removed] == [path], f"nothing else is removed: {removed}")

@@ -1,4 +1,4 @@
-"""The decoder of the ring's frames: it raises MalformedFrame with a reason, or what it read encodes to the same bytes again."""
+"""Fuzzes the Totem frame decoders. A frame must raise MalformedFrame or re-encode to the same bytes."""
 
 from __future__ import annotations
 
@@ -11,14 +11,14 @@ from tests.support.totem_frames import Mcast, decode, decode_packed, encode, enc
 
 
 class FramesTarget:
-    """``decode`` of one datagram, and ``decode_packed`` of what it carries."""
+    """Runs ``decode`` on a datagram, and ``decode_packed`` on an mcast's payload."""
 
     def __init__(self) -> None:
         self.seeds = list(corpus.datagrams())
         self.dropped: Counter[str] = Counter()
 
     def run(self, data: bytes) -> None:
-        """One datagram."""
+        """Decode and re-encode one datagram."""
         try:
             frame = decode(data)
         except wire.MalformedFrame as fault:

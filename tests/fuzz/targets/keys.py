@@ -1,7 +1,6 @@
-"""What programs may write into the configuration map, and every engine that goes by it: wd and mon have no other input.
+"""Fuzzes the engines with clients' changes to the configuration map, which are the only input of wd and mon.
 
-Claims: a key that the map takes ends no engine and stops no node, also not by the timers that follow; what it brings about is
-bounded.
+Claims: no accepted key stops an engine or the node, even through the timers that follow. The resulting work is bounded.
 """
 
 from __future__ import annotations
@@ -19,10 +18,10 @@ from tests.fuzz.pieces import cut, joined
 from tests.fuzz.target import claim
 
 CHANGES_EACH: Final = 12
-"""Most changes and expired timers in one input."""
+"""Maximum number of changes and timer expiries per input."""
 OPERATIONS: Final = ("set", "delete", "adjust")
 EXPIRE: Final = len(OPERATIONS)
-"""Not a change: the next timer expires."""
+"""A pseudo-operation that fires the next timer."""
 SECOND: Final = 1_000_000_000
 PROGRAM: Final = "resources.process.77."
 MEMORY: Final = "resources.system.memory_used."
@@ -58,11 +57,11 @@ RUNS: Final[tuple[tuple[tuple[str, Value] | None, ...], ...]] = (
     (("cfg.shutdown_timeout", uint32(0)), ("runtime.force_gather", text("yes")), ("stats.srp.x", number(ValueType.DOUBLE, 0.5))),
     (("logging.debug", text("trace")), ("uidgid.uid.1000", number(ValueType.UINT8, 1)), ("nodelist.node.9.nodeid", uint32(9))),
 )
-"""Ways in which keys are used; None: a timer expires."""
+"""Typical sequences of key changes, used as seeds. None fires the next timer."""
 
 
 class KeysTarget:
-    """An input: engine, then changes, each behind its length: operation, length of the name, name, type, value or step."""
+    """Input: engine, then length-prefixed changes, each with operation, name length, name, type, and value or step."""
 
     def __init__(self) -> None:
         self.dropped: Counter[str] = Counter()
@@ -73,7 +72,7 @@ class KeysTarget:
         ]
 
     def run(self, data: bytes) -> None:
-        """One run of changes."""
+        """Apply a sequence of changes."""
         if not data:
             return
         engine = ENGINES[data[0] % len(ENGINES)]
@@ -84,7 +83,7 @@ class KeysTarget:
                 lone.expire()
             else:
                 self.dropped[Status(lone.change(_operation(change))).name.lower()] += 1
-        # The load test ends every daemon: who starts it has written that he knows.
+        # pload is exempt: it stops every daemon by design, and its start key requires an explicit acknowledgement.
         claim(not lone.refused or engine is PloadEngine, f"{name} stops the node: {lone.refused}")
         claim(lone.said <= WORDS_LIMIT and len(lone.events) <= EVENTS_LIMIT, f"what keys bring about in {name} is bounded")
 
@@ -94,7 +93,7 @@ def _set(name: str, value: Value) -> bytes:
 
 
 def _operation(change: bytes) -> KeyOperation:
-    """As the cmap engine asks for it on behalf of a program."""
+    """Decode a change into the operation that the cmap engine would request for a client."""
     size = change[1] if len(change) > 1 else 0
     name = change[2 : 2 + size].decode("utf-8", "surrogateescape")
     rest = change[2 + size :]

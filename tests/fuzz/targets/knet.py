@@ -1,7 +1,7 @@
-"""knet, fed packets of every type: as strangers send them, and as a node with the key does, replayed and out of order.
+"""Fuzzes knet with packets of every type, from senders with and without the key, including replays and reordering.
 
-Claims: nothing raises; a datagram that comes again at once delivers nothing; what is answered is one packet for each, and hardly
-longer; no frame is longer than a message can be.
+Claims: nothing raises; an immediate duplicate delivers nothing; each packet gets at most one reply, which is not much longer; no
+frame exceeds the maximum message size.
 """
 
 from __future__ import annotations
@@ -20,20 +20,20 @@ from tests.fuzz.target import claim
 from tests.support.knet_network import Network, address, crypto, frame
 
 OWN: Final = 1
-"""The node that is fed; 2 and 3 are its hosts, and it knows no node 0."""
+"""The node under test. Its peers are 2 and 3; node 0 is unknown to it."""
 LINKS: Final = 2
 PACKETS_EACH: Final = 64
-"""Most packets of one input."""
+"""Maximum number of packets per input."""
 SEALED: Final = 0x80
-"""Flag of a packet: whoever sends it has the key. The other bits are the link and the host that it comes from."""
+"""Flag in a packet's source byte: encrypt it with the valid key. The other bits select the link and the sending host."""
 BACKWARDS, TOGETHER = 1, 2
-"""Flags of an input: in the opposite order; all in one call, from the address of the first."""
+"""Input flags: reverse the packets; pass them in one call, with the source address of the first."""
 ANSWER_GROWTH: Final = 96
-"""Bytes by which an answer may be longer than its question: it is encrypted where the question was not."""
+"""Bytes by which a reply may exceed its request, since the reply may be encrypted when the request was not."""
 
 
 class KnetTarget:
-    """An input: the state's number, flags, then packets, each behind its length and with a byte that says where it is from."""
+    """Input: state index, flags, then length-prefixed packets, each starting with a source byte."""
 
     def __init__(self) -> None:
         self.dropped: Counter[str] = Counter()
@@ -54,7 +54,7 @@ class KnetTarget:
         ]
 
     def run(self, data: bytes) -> None:
-        """One input."""
+        """Feed the packets to a copy of the selected state."""
         if len(data) < 2:
             return
         snapshot, key = self._states[data[0] % len(self._states)]
@@ -84,13 +84,13 @@ class KnetTarget:
 
 
 def _datagram(piece: bytes, key: Crypto | None) -> tuple[str, bytes]:
-    """Where a packet comes from, and what travels."""
+    """Return a piece's source address and datagram."""
     source, packet = piece[0], piece[1:]
     return address(source % LINKS, source // LINKS % 4), key.seal([packet])[0] if source & SEALED and key else packet
 
 
 def _history(key: Crypto | None) -> tuple[Knet, list[bytes]]:
-    """A node whose links are up, and what it was sent until then and afterwards: each packet behind the byte of its source."""
+    """Return a node whose links are up, and the packets sent to it before and after, each prefixed with its source byte."""
     network = Network(nodes=3, links=LINKS, keys=dict.fromkeys((1, 2, 3), key))
     packets: dict[bytes, None] = {}
 
@@ -109,7 +109,7 @@ def _history(key: Crypto | None) -> tuple[Knet, list[bytes]]:
 
 
 def _packed() -> list[bytes]:
-    """A message of node 2 on link 0 by each algorithm of compression, behind the byte of its source."""
+    """Return a message from node 2 on link 0 in each compression format, each packet prefixed with its source byte."""
     packets = []
     for sequence, model in enumerate(NUMBERS, 100):
         number, message = Compression(model, 0, 1).compress(frame(b"again and " * 100))

@@ -1,6 +1,6 @@
-"""What client libraries decode: responses, events, the answer to a connection request; and what a supervisor is told.
+"""Fuzzes the client libraries' decoders: responses, events, the handshake reply, and the libsam supervisor's commands.
 
-Claims: only CorosyncError escapes, which is what programs expect; nothing that came out is longer than what went in.
+Claims: only CorosyncError is raised, and the supervisor stores no more data than it was sent.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ from tests.fuzz.targets.requests import BODIES, as_request
 
 Decoder = Callable[[bytes], Any]
 TRACKERS: Final = 4
-"""Of a cmap connection, so that its events mean something."""
+"""Number of trackers open on the cmap connection, so that its events are not discarded."""
 CHANGE: Final = Notification(1, "resources.x.state", Track.MODIFY, ValueType.STRING, b"new\0", ValueType.UINT32, b"\1\0\0\0")
 LIBRARIES: Final[dict[type[Engine], tuple[ModuleType, Callable[[], Decoder]]]] = {
     CmapEngine: (libcmap.messages, lambda: _cmap_session().event),
@@ -50,11 +50,11 @@ LIBRARIES: Final[dict[type[Engine], tuple[ModuleType, Callable[[], Decoder]]]] =
     QuorumEngine: (libquorum.messages, lambda: libquorum.messages.decode_event),
     VoteQuorumEngine: (libvotequorum.messages, lambda: libvotequorum.messages.decode_event),
 }
-"""Engine to its library's messages, and to what reads the events of a new connection."""
+"""For each engine, its library's message module and a factory for a new connection's event decoder."""
 
 
 class LibrariesTarget:
-    """An input: decoder, then the message; an event comes twice."""
+    """Input: decoder index, then the message. Events are decoded twice."""
 
     def __init__(self) -> None:
         self.dropped: Counter[str] = Counter()
@@ -84,7 +84,7 @@ class LibrariesTarget:
         self._decoders.append(decoder)
 
     def run(self, data: bytes) -> None:
-        """One message."""
+        """Decode one message."""
         if not data:
             return
         try:
@@ -94,7 +94,7 @@ class LibrariesTarget:
 
 
 def _sent(engine: type[Engine]) -> tuple[list[bytes], list[bytes]]:
-    """Different responses and events that an engine sends its client, over requests of every shape, two in a row."""
+    """Return the distinct responses and events that an engine sends for short sequences of requests of every shape."""
     responses: dict[bytes, None] = {}
     events: dict[bytes, None] = {}
     requests = range(engine.description.requests)

@@ -1,4 +1,4 @@
-"""Frames of the link between executive and engine: a frame or ValueError, and a frame that was read is written the same again."""
+"""Fuzzes the engine link's frame decoder. A frame must raise ValueError or survive a round trip."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ TOLD = (
 
 
 class LinkTarget:
-    """An input: the direction, then the chunk."""
+    """Input: the direction, then the chunk."""
 
     def __init__(self) -> None:
         self.dropped: Counter[str] = Counter()
@@ -39,7 +39,7 @@ class LinkTarget:
             self.seeds += [bytes((direction,)) + chunk for chunk in (*alone, together)]
 
     def run(self, data: bytes) -> None:
-        """One chunk."""
+        """Decode and re-encode one chunk."""
         if not data:
             return
         codec = CODECS[data[0] % 2]

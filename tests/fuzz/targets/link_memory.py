@@ -1,6 +1,6 @@
-"""The memory of a link between executive and engine, whose other side writes what it likes.
+"""Fuzzes an engine link whose peer corrupts the shared memory.
 
-Claims: only LinkBroken escapes, whereupon the driver ends the engine (or the engine itself); what is received is frames.
+Claim: only LinkBroken is raised, which makes the driver kill the engine, or the engine exit.
 """
 
 from __future__ import annotations
@@ -27,13 +27,16 @@ FIELDS: Final = (
     *range(0, 16, 4),
     *(PAGE + ring + offset for ring in (0, HEADER_BYTES + RING_BYTES) for offset in (0, 4, 8, 8204, 8240, 12288, 12292, 12296)),
 )
-"""Words of the segment that mean something: notes; of each ring the pointers, the counts, the user word, the first chunk."""
+"""Offsets of the significant words: the notes, and each ring's pointers, counts, user word and first chunk."""
 LIES: Final = (0, 7, RING_BYTES // 4, 0x7FFFFFFF, 0x80000000)
 
 
 class LinkMemoryTarget:
-    """An input: our side, then steps, each behind its length: 0 the other side says something, 1 it lies, 2 it writes a chunk,
-    3 we receive, 4 we speak, 5 we go to sleep; then its bytes."""
+    """Input: the side under test, then length-prefixed steps, each a type byte and its data.
+
+    Types: the peer sends a message (0), corrupts a word (1) or writes a raw chunk (2); this side receives (3), sends (4) or
+    prepares to sleep (5).
+    """
 
     def __init__(self) -> None:
         self.dropped: Counter[str] = Counter()
@@ -43,7 +46,7 @@ class LinkMemoryTarget:
         ]
 
     def run(self, data: bytes) -> None:
-        """One life of a link."""
+        """Run the steps on a new link."""
         memory = _Memory()
         executive = LinkEnd(memory, RING_BYTES, _Doorbell(), TO_EXECUTIVE, create=True)  # type: ignore[arg-type]
         engine = LinkEnd(memory, RING_BYTES, _Doorbell(), TO_ENGINE, create=False)  # type: ignore[arg-type]
@@ -54,7 +57,7 @@ class LinkMemoryTarget:
                     case b"\1", rest:
                         memory.lie(rest)
                     case b"\2", rest if rest:
-                        with suppress(RingCorrupt):  # Its own trouble.
+                        with suppress(RingCorrupt):  # The peer's errors are not under test.
                             other._outgoing.write((rest[: RING_BYTES // 2],))
                     case b"\3", _:
                         own.receive(FRAMES_AT_ONCE)
@@ -75,7 +78,7 @@ def _speak(end: LinkEnd, rest: bytes) -> None:
 
 
 class _Memory:
-    """A segment in this process."""
+    """A fake shared memory segment, private to this process."""
 
     def __init__(self) -> None:
         self.characters: Any = (ctypes.c_char * (PAGE + 2 * (HEADER_BYTES + RING_BYTES)))()
@@ -86,7 +89,7 @@ class _Memory:
         self.description: list[Any] = []
 
     def lie(self, step: bytes) -> None:
-        """Change one word: of the fields, or of a semaphore."""
+        """Overwrite one word of FIELDS or of a semaphore."""
         place, value = (step[0] if step else 0) % (len(FIELDS) + 2), step[1:5].ljust(4, b"\0")
         if place < len(FIELDS):
             ctypes.memmove(ctypes.addressof(self.characters) + FIELDS[place], value, 4)
@@ -101,7 +104,7 @@ class _Memory:
 
 
 class _Doorbell:
-    """Nobody listens."""
+    """A doorbell that discards all rings."""
 
     def setblocking(self, flag: bool) -> None:
         pass

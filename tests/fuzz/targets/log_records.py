@@ -1,6 +1,6 @@
-"""What the log process is sent, and what it makes of texts that come from the ring and from programs.
+"""Fuzzes the log process with datagrams, and with untrusted text from the ring and from clients.
 
-Claims: a datagram is a record or is refused; a record becomes lines that forge no other line and drive no terminal.
+Claims: a datagram is logged or rejected; a record cannot inject further lines or terminal control characters.
 """
 
 from __future__ import annotations
@@ -17,15 +17,15 @@ from tests.fuzz.target import claim
 
 CONTROLS: Final = frozenset(map(chr, (*range(0x20), 0x7F, *range(0x80, 0xA0)))) - {"\t"}
 LONGEST_LINE: Final = 1024
-"""Bytes in the upstream layout, head included."""
+"""Maximum line length in bytes in upstream's layout, including the prefix."""
 DATAGRAM, TEXT, LINE = range(3)
-"""What an input's first byte says: a datagram, the text of a record, an engine's datagram."""
+"""Input types, selected by the first byte: a raw datagram, a record's text, or an engine's datagram."""
 FORMATS: Final = ("corosync", "json")
 TEXTS: Final = ("plain", "two\nlines", "\x1b[31mred\x07", "\udcff not UTF-8", "\x85\u2028", "x" * 3000, "a\rb\tc", "\n" * 300)
 
 
 class LogRecordsTarget:
-    """An input: what it is, the format, then its bytes."""
+    """Input: type, log format, then the data."""
 
     def __init__(self) -> None:
         self.dropped: Counter[str] = Counter()
@@ -37,7 +37,7 @@ class LogRecordsTarget:
         self.seeds = [bytes((kind, form)) + piece for kind, pieces in kinds for piece in pieces for form in range(len(FORMATS))]
 
     def run(self, data: bytes) -> None:
-        """One datagram or text."""
+        """Log one datagram or text."""
         if len(data) < 2:
             return
         kind, form, rest = data[0], data[1], data[2:]
@@ -60,7 +60,7 @@ class LogRecordsTarget:
 
 
 def _settings(datagram: bytes) -> bool:
-    """Whether they are settings: the files that they name would be opened."""
+    """Return whether a datagram holds settings. Those are skipped, because the sink would open the files that they name."""
     try:
         return isinstance(parse(datagram), Settings)
     except ValueError:
@@ -72,7 +72,7 @@ def _record(text: str) -> Record:
 
 
 class _Output:
-    """Standard error and syslog at once."""
+    """Captures the output to both standard error and syslog."""
 
     def __init__(self) -> None:
         self.lines: list[str] = []

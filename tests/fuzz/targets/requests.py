@@ -1,7 +1,7 @@
-"""Each engine's IPC requests, as a hostile program would send them.
+"""Fuzzes each engine's IPC requests.
 
-Claims: no handler fails; a request is answered once (or not at all where it has no answer), or its connection ends; and what the
-engine sends to the ring because of it is understood by every member.
+Claims: no handler fails; a request gets at most one reply, and a one-way request none; every ring message that results can be
+decoded.
 """
 
 from __future__ import annotations
@@ -30,15 +30,15 @@ BODIES: Final = (
     (10).to_bytes(8, "little") + b"a.key.name".ljust(256, b"\0") + (4).to_bytes(8, "little") + b"\6" + bytes(7) + b"\1\0\0\0",
     ADDRESS.pack(DATA_OFFSET + 16) + b"/dev/shm/corosync_zerocopy-abcdef".ljust(128, b"\0"),
 )
-"""Shapes that requests have: nothing, numbers, a group with a pid, a key with a value in either order, a shared file."""
+"""Typical request bodies: empty, numbers, a group with a pid, a key with a value in either order, and a shared file."""
 REQUESTS_EACH: Final = 4
-"""Most requests in one input: a later one finds what an earlier one has left."""
+"""Maximum number of requests per input. They share the engine's state."""
 
 
 class RequestsTarget:
-    """An input: engine, then requests, each behind its length as u16; a request is id, size and body.
+    """Input: engine, then requests, each prefixed with its length as u16. A request is an id, a size and a body.
 
-    A file that a client shares holds, where its message stands, what the input ends with.
+    The end of the input doubles as the message in the client's shared file.
     """
 
     def __init__(self) -> None:
@@ -49,7 +49,7 @@ class RequestsTarget:
                 self.seeds.append(bytes((number,)) + joined((as_request(first, body), as_request(second, body))))
 
     def run(self, data: bytes) -> None:
-        """One run of requests."""
+        """Serve a sequence of requests."""
         if not data:
             return
         engine = ENGINES[data[0] % len(ENGINES)]
@@ -81,5 +81,5 @@ def _word(status: int) -> str:
 
 
 def as_request(identifier: int, body: bytes) -> bytes:
-    """A request with that id."""
+    """Build a request with this id and body."""
     return HEADER.pack(identifier, HEADER.size + len(body)) + body

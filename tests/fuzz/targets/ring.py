@@ -1,7 +1,7 @@
-"""The whole protocol core in each of its states, fed hostile datagrams, with the timers that follow.
+"""Fuzzes the Totem core with datagrams in each of its states, and runs the timers that follow.
 
-Claims: nothing raises; a malformed datagram is counted, by its reason or where its type means nothing in that state by its type;
-what the core sends, delivers and keeps because of one input stays within bounds.
+Claims: nothing raises; a malformed datagram is counted, by reason, or by type if the state ignores that type; the data sent,
+delivered and retained because of one input is bounded.
 """
 
 from __future__ import annotations
@@ -22,20 +22,20 @@ from tests.support.totem_cluster import Cluster
 from tests.support.totem_frames import decode
 
 OWN: Final = 2
-"""The node that is fed; 1 is the representative, 3 the third member."""
+"""The node under test. Node 1 is the representative, and node 3 the third member."""
 FRAMES_OUT: Final = 4096
-"""Most frames that one input may make the core send, over the timers that follow too."""
+"""Maximum number of frames sent for one input, including those sent by timers."""
 BYTES_OUT: Final = 8 << 20
 KEPT_BYTES: Final = 2 << 20
-"""By which one input may make the core's state longer, as pickled."""
+"""Maximum growth of the core's pickled state for one input."""
 TIMERS: Final = 3
-"""Expiries that follow an input which asks for them."""
+"""Number of timers fired after an input with MORE_TIMERS."""
 MORE_TIMERS, IN_A_TRAIN = 1, 2
 """Flags in an input's second byte."""
 
 
 class RingTarget:
-    """An input: the state's number, flags, then one datagram or a train of equal halves."""
+    """Input: state index, flags, then one datagram, or two halves received as one GRO batch."""
 
     def __init__(self) -> None:
         copyreg.pickle(MappingProxyType, _reduce_proxy)
@@ -49,7 +49,7 @@ class RingTarget:
         ]
 
     def run(self, data: bytes) -> None:
-        """One input."""
+        """Feed the datagram to a copy of the selected state."""
         if len(data) < 2:
             return
         state, snapshot, now = self._states[data[0] % len(self._states)]
@@ -92,7 +92,7 @@ class RingTarget:
 
 
 def _counted(ring: Ring) -> int:
-    """What was dropped for a reason, and what was received, by type."""
+    """Return the sum of the drop and receive counters."""
     statistics = ring.statistics
     received: int = sum(getattr(statistics, name) for name in COUNTERS if name.endswith("_rx"))
     return received + sum(statistics.dropped.values())
@@ -107,7 +107,7 @@ def _malformed(frame: bytes) -> bool:
 
 
 def _history() -> tuple[dict[State, tuple[Ring, float]], list[bytes]]:
-    """A ring of three loses one under load and takes it back; node OWN as it was in each state, and what was on the wire."""
+    """Fail and restart one of three nodes under load. Return node OWN's snapshot in each state, and sample frames."""
     cluster = Cluster(3)
     states: dict[State, tuple[Ring, float]] = {}
     frames: dict[bytes, None] = {}

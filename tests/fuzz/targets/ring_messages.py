@@ -1,4 +1,4 @@
-"""Each engine's ring messages, as a hostile member would send them: applied, or counted; never more than a bounded answer."""
+"""Fuzzes each engine's ring messages. Each must be applied or counted as invalid, and the engine's output is bounded."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ HEADER = 16
 
 
 class RingMessagesTarget:
-    """An input: engine, source, function, then the message."""
+    """Input: engine, source, function, then the message."""
 
     def __init__(self) -> None:
         self.dropped: Counter[str] = Counter()
@@ -25,7 +25,7 @@ class RingMessagesTarget:
                 self.seeds.append(bytes((services[identifier >> 16], originator & 0xFF, identifier & 0xFF)) + body)
 
     def run(self, data: bytes) -> None:
-        """One message, twice: the second finds what the first has left."""
+        """Deliver one message twice, so that the second copy meets the state left by the first."""
         if len(data) < 3:
             return
         engine = ENGINES[data[0] % len(ENGINES)]
@@ -33,7 +33,7 @@ class RingMessagesTarget:
         before = sum(lone.host.decode_errors.counts.values())
         claim(before == 0, f"{engine.description.name} understands its own messages")
         for _ in range(2):
-            # The executive hands over nothing shorter than a header.
+            # The executive never delivers a message shorter than a header.
             lone.deliver(data[1], data[2], data[3:].ljust(HEADER, b"\0"))
             lone.work()
         claim(lone.said <= WORDS_LIMIT and len(lone.events) <= EVENTS_LIMIT, "what an engine says is bounded")

@@ -1,6 +1,6 @@
-"""A ring in shared memory whose other side writes what it likes, into the chunks as into the header.
+"""Fuzzes a shared-memory ring buffer whose peer corrupts the chunks and the header.
 
-Claims: only RingCorrupt escapes; what is taken out of a ring is no more than it holds, and than was asked for.
+Claims: only RingCorrupt is raised; a read returns no more than the ring holds or the caller requested.
 """
 
 from __future__ import annotations
@@ -19,14 +19,15 @@ WORDS: Final = DATA_BYTES // 4
 STEPS_EACH: Final = 12
 LIES: Final = (0, 7, WORDS, 0x7FFFFFFF, 0x80000000)
 HEADER_WORDS: Final = (0, 1, 2, REFERENCE_COUNT, SEMAPHORE_OFFSET // 4, USER_WORD)
-"""Those that mean something: pointers, word count, reference count, the semaphore's value, user word.
+"""The significant header words: pointers, word count, reference count, the semaphore's value and the user word.
 
-Not the semaphore's inner words, by which the C library ends the process: docs/internals/architecture.md, "Failure recovery".
+The semaphore's internal words are excluded, because corrupting them makes the C library abort: see
+docs/internals/architecture.md, "Failure recovery".
 """
 
 
 class RingsTarget:
-    """An input: steps, each behind its length: 0 write, 1 lie, 2 read many, 3 read one, 4 open; then its bytes."""
+    """Input: length-prefixed steps, each a type byte (0 write, 1 corrupt, 2 read many, 3 read one, 4 open) and its data."""
 
     def __init__(self) -> None:
         self.dropped: Counter[str] = Counter()
@@ -35,7 +36,7 @@ class RingsTarget:
         self.seeds = [joined([*steps, lie, *then]) for lie in lies for then in ((b"\2\x40", b"\4"), (b"\3", steps[1], b"\2\4"))]
 
     def run(self, data: bytes) -> None:
-        """One life of a ring: a writer, a reader, and a hand that changes words of the memory in between."""
+        """Run the steps on a new ring with one writer and one reader."""
         header, memory = ctypes.create_string_buffer(HEADER_SIZE), ctypes.create_string_buffer(DATA_BYTES)
         semaphore = ProcessSharedSemaphore(header, SEMAPHORE_OFFSET, initialise=True)
         writer = RingBuffer(header, memory, semaphore, initialise=True)
@@ -63,7 +64,7 @@ class RingsTarget:
 
 def _write(writer: RingBuffer, chunk: bytes) -> None:
     if len(chunk) > writer.largest:
-        return  # Our own mistake, which is a ValueError.
+        return  # An oversized chunk is the caller's error, and raises ValueError.
     if len(chunk) % 2:
         writer.write((chunk[:5], chunk[5:]))
     else:
@@ -71,7 +72,7 @@ def _write(writer: RingBuffer, chunk: bytes) -> None:
 
 
 def lie(header: Any, memory: Any, step: bytes) -> None:
-    """Change a word of a ring's memory: which, then its new value."""
+    """Overwrite one word of a ring's memory. ``step`` holds its index, then the new value."""
     place, value = (step[0] if step else 0), step[1:5].ljust(4, b"\0")
     if place < len(HEADER_WORDS):
         ctypes.memmove(ctypes.addressof(header) + 4 * HEADER_WORDS[place], value, 4)

@@ -1,6 +1,7 @@
-"""The files in which numbers survive a restart, as a broken disk or a slip of a hand leaves them.
+"""Fuzzes the files that persist the ring sequence number and the expected votes.
 
-Claims: a number is read, or StoreError says which file is to blame; with the number that was read a node forms its ring.
+Claims: loading returns a number or raises a StoreError that names the file; a node can form a ring from any accepted sequence
+number.
 """
 
 from __future__ import annotations
@@ -20,15 +21,15 @@ from tests.fuzz.target import claim
 
 NODE: Final = 1
 STEPS: Final = 12
-"""Timers in which a lone node has formed its ring."""
+"""Steps within which a single node must form its ring."""
 
 
 class StoredTarget:
-    """An input: which file, then its content."""
+    """Input: a byte that selects the file, then its content."""
 
     def __init__(self) -> None:
         self.dropped: Counter[str] = Counter()
-        # In memory: truncating a file that exists makes some file systems write it out at once.
+        # Use a memfd: some file systems flush an existing file when it is truncated.
         self._file = memfd_create("stored number")
         path = Path(f"/proc/self/fd/{self._file}")
         self._files = tuple(replace(stored, path=path) for stored in (ring_sequence(path, NODE), highest_expected_votes(path)))
@@ -40,7 +41,7 @@ class StoredTarget:
         ]
 
     def run(self, data: bytes) -> None:
-        """One start of a daemon."""
+        """Load the file, as a starting daemon would."""
         if not data:
             return
         stored = self._files[data[0] % 2]
