@@ -1,7 +1,7 @@
 /*
- * churn COUNT KILLED: connects COUNT times to the cpg and the cmap service in turn, and leaves in every manner there is. Of each
- * hundred connections KILLED end by SIGKILL at one of several places, in a process of their own; the others finalize. Prints one
- * line: how many connections were let in.
+ * churn COUNT KILLED: connects COUNT times to the cpg and the cmap service in turn, and disconnects in every possible way. KILLED
+ * out of every hundred connections run in a child process that gets SIGKILL at one of several points; the others finalize.
+ * Prints the number of accepted connections.
  */
 
 #include <corosync/cmap.h>
@@ -31,7 +31,7 @@ static void require(const char *what, cs_error_t status)
 	}
 }
 
-/* Joins a group of its own process, so that no two members of one process meet there, and says something. */
+/* Joins a group that is specific to this process, and sends a message. */
 static cpg_handle_t use_cpg(int number)
 {
 	static char text[5000];

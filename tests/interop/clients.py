@@ -1,4 +1,4 @@
-"""Connections to the nodes of a lab, and how the library tests wait for what comes over them."""
+"""Helpers for the library tests: connecting to lab nodes and waiting for events."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from libcpg import ConfigurationChange, Cpg, Reason
 
 NODES = (1, 2, 3)
 SHORT = 0.3
-"""Seconds in which an event that must not come would have come."""
+"""Seconds to wait when checking that an event does not arrive."""
 OURSELVES = os.getpid()
 
 L = TypeVar("L", bound=BlockingLibrary[Any])
@@ -22,21 +22,21 @@ E = TypeVar("E")
 
 
 class Clients:
-    """Makes connections to nodes, and closes them with the test."""
+    """Opens connections to nodes, and closes them when the test ends."""
 
     def __init__(self, lab: Lab, stack: contextlib.ExitStack) -> None:
         self.lab = lab
         self._stack = stack
 
     def open(self, kind: Callable[..., L], *arguments: Any, node: int = 1, **named: Any) -> L:
-        """Connect to a node, once its daemon lets programs in."""
+        """Connect to a node, waiting until its daemon accepts clients."""
         library = self.lab[node].connect(kind, *arguments, **named)
         self._stack.callback(library.close)
         return library
 
 
 def event_of(library: BlockingLibrary[Any], kind: type[E], accept: Callable[[E], bool] = lambda _: True) -> E:
-    """The next event of that kind that is accepted; others before it are passed over."""
+    """Return the next event of this type that satisfies ``accept``, discarding earlier ones."""
     for event in library.events(DEADLINE):
         if isinstance(event, kind) and accept(event):
             return event
@@ -44,7 +44,7 @@ def event_of(library: BlockingLibrary[Any], kind: type[E], accept: Callable[[E],
 
 
 def persist(call: Callable[[], object], *others: type[Exception]) -> None:
-    """Repeat a call that the daemon has no room or no time for now (TryAgain), or that raises one of the ``others``."""
+    """Retry a call for as long as it raises TryAgain or one of ``others``."""
 
     def attempt() -> bool:
         try:
@@ -57,7 +57,7 @@ def persist(call: Callable[[], object], *others: type[Exception]) -> None:
 
 
 def joined(clients: Clients, group: str, node: int = 1, **named: Any) -> Cpg:
-    """A member of a group, once its own join was delivered."""
+    """Join a group on a new connection, and return it once the join has been delivered."""
     cpg = clients.open(Cpg, node=node, **named)
     persist(lambda: cpg.join(group))
     event_of(cpg, ConfigurationChange, lambda change: (node, OURSELVES, Reason.JOIN) in change.joined)

@@ -1,4 +1,4 @@
-"""What interop tests need, root and the distribution's packages, and a ring of three daemons for the client libraries."""
+"""Fixtures for the interop tests: a check for root and the required packages, and a ring of three daemons."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def pytest_collection_modifyitems(items):
 
 @pytest.fixture(scope="session", autouse=True)
 def requirements() -> None:
-    """A test that cannot run is a failure: a skip would look like success."""
+    """Fail if a requirement is missing, because a skip would look like success."""
     missing = missing_requirements()
     if missing:
         pytest.fail(f"interop tests need {'; '.join(missing)}", pytrace=False)
@@ -55,7 +55,7 @@ def clients(lab: Lab) -> Iterator[Clients]:
 
 @pytest.fixture
 def cmap(clients: Clients) -> Iterator[Cmap]:
-    """A connection to node 1's map; what a test leaves below ``lab.`` is removed."""
+    """A connection to node 1's map. Keys under ``lab.`` are deleted after the test."""
     library = clients.open(Cmap)
     yield library
     for entry in list(library.iterate("lab.")):

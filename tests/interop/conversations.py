@@ -1,8 +1,7 @@
 """Requests with special values: 0, -1, an empty name, the node's own id, unknown nodes, flags, types, handles and requests.
 
-Each conversation is one connection to one service of a node alone, whose id is 1. ``answers`` holds it with a daemon.
-Requests that the C library refuses itself are left out, as is an unknown flag of ``corosync_cfg_try_shutdown``: upstream takes it
-for a request to stop, and stops.
+Each conversation uses one connection to one service of a single node with id 1; ``answers`` runs it. Requests that the C library
+rejects locally are omitted. So is an unknown flag of ``corosync_cfg_try_shutdown``, which makes upstream shut down.
 """
 
 from __future__ import annotations
@@ -23,19 +22,19 @@ from libvotequorum import messages as votequorum
 
 LARGEST = 0xFFFFFFFF
 NODES = (0, 1, 2, LARGEST)
-"""Nobody, the node itself, one that nobody knows, the largest id."""
+"""Node ids to try: zero, the local node, an unknown node and the maximum."""
 FLAGS = (0, 1, 2, 4, 8, LARGEST)
 
 
 class Conversation(NamedTuple):
-    """Requests in a row, each sent when the one before was answered."""
+    """A sequence of requests, each sent after the reply to the previous one."""
 
     service: str
     requests: tuple[bytes, ...]
 
 
 def _key(request_id: int, name: bytes, tail: bytes = b"", length: int | None = None) -> bytes:
-    """A cmap request: ``length`` is what it says of its name."""
+    """Build a cmap request. ``length`` overrides the declared length of the name."""
     size = len(name) if length is None else length
     return request(request_id, size.to_bytes(2, "little") + bytes(6) + name.ljust(256, b"\0") + tail)
 
@@ -45,17 +44,17 @@ def _set(name: str, kind: int, value: bytes = b"") -> bytes:
 
 
 def _group(name: bytes, length: int | None = None) -> bytes:
-    """A group name in a cpg request."""
+    """Encode a group name for a cpg request."""
     return (len(name) if length is None else length).to_bytes(8, "little") + name.ljust(128, b"\0")
 
 
 def _word(number: int) -> bytes:
-    """A 32-bit field and its padding."""
+    """Encode a 32-bit field and its padding."""
     return (number & LARGEST).to_bytes(8, "little")
 
 
 def _device(*names: str, tail: bytes = b"") -> bytes:
-    """Names of quorum devices, each in its field of 255 bytes; no library sends an empty one."""
+    """Encode quorum device names, each in a 255-byte field. No library sends an empty name."""
     return b"".join(name.encode().ljust(255, b"\0") for name in names) + bytes(len(names)) + tail
 
 
@@ -271,11 +270,11 @@ CONTENT: dict[tuple[str, int], type[tuple[Any, ...]]] = {
     ("cpg", cpg.Response.MEMBERSHIP_GET): cpg.MembershipResponse,
     ("cpg", cpg.Response.LOCAL_GET): cpg.LocalResponse,
 }
-"""Answers whose content must be the same with every daemon, too; addresses are left out."""
+"""The replies whose content, apart from addresses, must also match between the daemons."""
 
 
 def answers(node: Node, conversation: Conversation) -> list[str]:
-    """What the node's daemon answers: a line a request, with the events that came before its answer."""
+    """Run a conversation, and return one line per request with the reply and the events that preceded it."""
     service = conversation.service
     with node.network():
         channel = Channel.connect(service, timeout=DEADLINE)
@@ -294,7 +293,7 @@ def _answer(channel: Channel, service: str, body: bytes) -> str:
     words = [f"answer {number} of {size} bytes, status {status}"]
     if status == Status.OK and (service, number) in CONTENT:
         words.append(_without_addresses(decode(CONTENT[service, number], answer)))
-    if service != "cpg":  # there events come round the ring
+    if service != "cpg":  # CPG events go through the ring, so their timing varies.
         words += [_event(service, event) for event in channel.take_events(64)]
     return "; ".join(words)
 

@@ -1,7 +1,6 @@
-"""A Debian with a systemd of its own, booted in seconds.
+"""A Debian container with its own systemd, which boots in seconds.
 
-What happens in a machine goes with it: it is an overlay over a tree of files, which stays as it is and can carry several. Its
-network is its own.
+Each machine has a private network and a disposable overlay on a read-only root file system, which machines can share.
 """
 
 from __future__ import annotations
@@ -22,21 +21,21 @@ from corosynclab import DEADLINE, LabError
 from corosynclab.waiting import execute
 
 NAME: Final = "node1"
-"""Its hostname."""
+"""The machine's hostname."""
 _PROGRAMS: Final = {"mmdebstrap": "mmdebstrap", "systemd-nspawn": "systemd-container", "nsenter": "util-linux"}
 _ENVIRONMENT: Final = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "DEBIAN_FRONTEND": "noninteractive", "LC_ALL": "C.UTF-8"}
 _PIP: Final = ("/etc/ssl/certs", "/etc/pip.conf")
-"""What pip needs in a machine to fetch packages as it does on this host."""
+"""Host files that let pip in a machine fetch packages as it does on the host."""
 
 
 def missing_programs() -> list[str]:
-    """What this host lacks for a machine, in words; empty when nothing."""
+    """Describe the required programs that this host lacks."""
     return [f"{name} (package {package})" for name, package in _PROGRAMS.items() if shutil.which(name) is None]
 
 
 @contextlib.contextmanager
 def debian(release: str, packages: Collection[str]) -> Iterator[Path]:
-    """The files of a small Debian with these packages. Raises LabError."""
+    """Yield the root file system of a minimal Debian with these packages. Raises LabError."""
     with tempfile.TemporaryDirectory(prefix="debian-") as folder:
         options = ("--variant=apt", f"--include={','.join(packages)}", "--aptopt=Apt::Install-Recommends false")
         execute("mmdebstrap", "--quiet", "--dpkgopt=force-unsafe-io", *options, release, folder, timeout=5 * DEADLINE)
@@ -44,13 +43,13 @@ def debian(release: str, packages: Collection[str]) -> Iterator[Path]:
 
 
 class Machine:
-    """One machine over ``tree``; used in a ``with`` statement, after which nothing of it is left."""
+    """A machine based on ``tree``. It is a context manager, and deletes its files on exit."""
 
     def __init__(self, tree: Path) -> None:
-        """``tree`` must stay as it is meanwhile; it may be another machine's ``root``."""
+        """``tree`` must not change while the machine exists. It may be another machine's ``root``."""
         self._folder = Path(tempfile.mkdtemp(prefix="machine-"))
         self.root = self._folder / "root"
-        """Its files."""
+        """The machine's root directory."""
         self._tree = tree
         self._console = self._folder / "console"
         self._nspawn: subprocess.Popen[bytes] | None = None
@@ -70,9 +69,9 @@ class Machine:
         shutil.rmtree(self._folder)
 
     def prepare(self, script: str, source: Path, timeout: float = 10 * DEADLINE) -> None:
-        """Run a shell script while the machine is off, with this host's network. Raises LabError.
+        """Run a shell script in the unbooted machine, with the host's network. Raises LabError.
 
-        It runs in a copy of the folder ``source`` of this host, and may change that.
+        The working directory is a writable copy of the host's directory ``source``.
         """
         pip = [f"--bind-ro={path}" for path in _PIP if Path(path).exists()]
         variables = {name: value for name, value in os.environ.items() if name.startswith("PIP_")} | _ENVIRONMENT
@@ -81,7 +80,7 @@ class Machine:
         execute(*self._command(*pip, *copy, *settings), "sh", "-euc", script, timeout=timeout)
 
     def boot(self) -> None:
-        """Switch it on, and wait until systemd says that everything has started. Raises LabError."""
+        """Boot the machine, and wait until systemd reports that startup is complete. Raises LabError."""
         address = self._folder / "notices"
         address.unlink(missing_ok=True)
         with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as notices, self._console.open("ab") as console:
@@ -104,12 +103,12 @@ class Machine:
         self._leader = int(seen["X_NSPAWN_LEADER_PID"])
 
     def run(self, *command: str, check: bool = True, timeout: float = DEADLINE) -> subprocess.CompletedProcess[str]:
-        """Run a command in the machine, as root in /root. Raises LabError where it fails and ``check`` is true."""
+        """Run a command in the machine, as root in /root. Raises LabError if it fails and ``check`` is true."""
         enter = ("nsenter", f"--target={self._leader}", "--all", "--wdns=/root", "--")
         return execute(*enter, *command, check=check, timeout=timeout, env=_ENVIRONMENT)
 
     def power_off(self) -> None:
-        """As if its plug were pulled."""
+        """Kill the machine without a shutdown."""
         if self._nspawn is not None:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(self._leader or self._nspawn.pid, signal.SIGKILL)

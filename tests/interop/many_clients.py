@@ -1,9 +1,10 @@
-"""Programs that attach to a daemon many times over; each connection must be served by itself.
+"""Clients that open many connections to a daemon, and check that each one is served.
 
-``python -m tests.interop.many_clients NAME COUNT``: COUNT cpg connections, each in a group of its own. For each line on standard
-input every connection multicasts and is delivered its own message, and "served COUNT" is printed; they close when standard input
-ends. ``python -m tests.interop.many_clients --stand-by``: one connection to each service; all are asked something, again and
-again, until standard input ends, and "answered N" is printed: after the first time, and at the end.
+``python -m tests.interop.many_clients NAME COUNT`` opens COUNT cpg connections, each in its own group. For each line on standard
+input, every connection multicasts and receives its own message, and "served COUNT" is printed.
+
+``python -m tests.interop.many_clients --stand-by`` opens one connection to each service and polls them all. It prints "answered
+N" after the first round and on exit. Both modes exit when standard input is closed.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ PAUSE = 0.01
 
 
 def served(members: list[Cpg], content: bytes) -> int:
-    """Every connection sends, then each takes its own message; how many did."""
+    """Send a message on every connection, verify its delivery, and return the number of connections."""
     for number, cpg in enumerate(members):
         patiently(lambda cpg=cpg, number=number: cpg.mcast(b"%d %b" % (number, content)))  # type: ignore[misc]
     count = 0
@@ -38,7 +39,7 @@ def served(members: list[Cpg], content: bytes) -> int:
 
 
 def patiently(call: object) -> None:
-    """Repeat a call that the daemon has no room for now."""
+    """Retry a call for as long as it raises TryAgain."""
     while True:
         try:
             call()  # type: ignore[operator]

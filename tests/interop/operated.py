@@ -1,4 +1,4 @@
-"""A lab as an administrator has it: commands on the PATH, default file locations, and ssh between the nodes."""
+"""A lab set up like a production cluster: commands on the PATH, default file locations, and ssh between the nodes."""
 
 import os
 import shlex

@@ -1,7 +1,7 @@
-"""Pacemaker on the nodes of a lab: the distribution's, unmodified, as a client of whichever daemon the node runs.
+"""Runs the distribution's unmodified Pacemaker on lab nodes, with either daemon.
 
-Each node has a hostname of its own, and its own /run/crm and /var/lib/pacemaker inside the lab's private mounts, which end with
-the lab. The log goes to the folder of the daemon's log, so that the lab's errors quote it.
+Each node has its own hostname, and its own /run/crm and /var/lib/pacemaker in the lab's private mounts. Pacemaker logs to the
+daemon's log directory, so that the lab's error messages include its output.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ T = TypeVar("T")
 PROGRAMS = ("pacemakerd", "crm_mon", "crm_node", "crm_resource", "cibadmin")
 AGENT = Path("/usr/lib/ocf/resource.d/pacemaker/Dummy")
 AGENT_STATE = "/run/Dummy-*.state"
-"""What the agent believes to run, as files: a node that loses power has none of them when it comes back."""
+"""The Dummy agent's state files, one per running resource. A power failure clears them."""
 _START = """
 set -e
 hostname "$0"
@@ -38,7 +38,7 @@ exec pacemakerd -f
 
 
 def missing_packages() -> list[str]:
-    """What this machine lacks for Pacemaker, in words; empty when nothing."""
+    """Describe the Pacemaker packages that this machine lacks."""
     missing = [name for name in PROGRAMS if shutil.which(name) is None] + ([] if AGENT.exists() else [str(AGENT)])
     return [f"{', '.join(missing)} (packages pacemaker, pacemaker-cli-utils, resource-agents)"] if missing else []
 
@@ -47,7 +47,7 @@ class Pacemaker:
     """Pacemaker on one node."""
 
     def __init__(self, node: Node) -> None:
-        """Makes the folders; ``start`` starts it."""
+        """Create the state directories, without starting Pacemaker."""
         self.node = node
         self.name = f"node{node.number}"
         self._master: subprocess.Popen[str] | None = None
@@ -55,14 +55,14 @@ class Pacemaker:
         seed_state(self._state)
 
     def start(self) -> None:
-        """Start pacemakerd, which starts the rest; the node's daemon must let programs in by now."""
+        """Start pacemakerd, which starts the other daemons. The node's daemon must already accept clients."""
         with (self.node.folder / "log" / "output").open("a") as output:
-            # unshare and sh execute the next program in their own process: this pid is pacemakerd's.
+            # unshare and sh both exec, so this is pacemakerd's pid.
             command = ("unshare", "--uts", "sh", "-c", _START, self.name, self._state)
             self._master = self.node.popen(*command, stdout=output, stderr=output)
 
     def stop(self) -> None:
-        """An orderly stop, as the init system asks for it: resources go elsewhere first."""
+        """Shut down cleanly, as the init system would. Resources are migrated first."""
         master, self._master = self._running(), None
         master.send_signal(signal.SIGTERM)
         status = master.wait(DEADLINE)
@@ -70,7 +70,7 @@ class Pacemaker:
             raise LabError(f"{self.name}: pacemakerd ended with {status}\n{self.node.log()}")
 
     def kill(self) -> None:
-        """SIGKILL to all of Pacemaker, the master first: it would start the others again."""
+        """Send SIGKILL to all Pacemaker processes, starting with pacemakerd, which would respawn the others."""
         master, self._master = self._running(), None
         master.kill()
         master.wait(DEADLINE)
@@ -83,13 +83,13 @@ class Pacemaker:
             remove_shared_files(pid)
 
     def crash(self) -> None:
-        """The node loses power: SIGKILL to the daemon and to Pacemaker; nothing is said to anybody."""
+        """Simulate a power failure by sending SIGKILL to the daemon and to Pacemaker."""
         self.node.kill()
         self.kill()
         self.node.run("sh", "-c", f"rm -f {AGENT_STATE}")
 
     def close(self) -> None:
-        """End what runs; before the lab's end."""
+        """Kill Pacemaker if it is running. Call this before closing the lab."""
         if self._master is not None:
             self.kill()
 
@@ -99,19 +99,19 @@ class Pacemaker:
         return self._master
 
     def processes(self) -> dict[int, str]:
-        """Pacemaker's daemons on this node: their names (15 characters of them) by process id."""
+        """Return the names of Pacemaker's daemons on this node, truncated to 15 characters, by pid."""
         listing = "exec pgrep --ns $$ --nslist net --list-name ^pacemaker"
         rows = self.node.run("sh", "-c", listing, check=False).stdout.splitlines()
         return {int(pid): name for pid, name in map(str.split, rows)}
 
-    # What the node's administrator sees
+    # Administrative commands
 
     def run(self, *command: str) -> str:
-        """The output of a command on the node; LabError where it fails."""
+        """Run a command on the node and return its output. Raises LabError if it fails."""
         return self.node.run(*command).stdout
 
     def wait(self, command: str, accept: Callable[[str], T], what: str) -> T:
-        """Until the output of a command (words with blanks between) is accepted, and return what ``accept`` made of it."""
+        """Repeat a command, which is split at whitespace, until ``accept(output)`` is true. Return that result."""
         last = ""
 
         def probe() -> T:

@@ -1,18 +1,18 @@
 /*
- * A member of a process group that writes down everything libcpg tells it, for transcripts to be compared between nodes.
+ * A member of a process group that prints every libcpg event, so that transcripts can be compared between nodes.
  *
  *   participant GROUP [timed]
  *
- * Standard input: "send FIRST COUNT SIZE" multicasts COUNT messages numbered from FIRST, of SIZE bytes each (at least 8); its end
- * finalizes the connection. Standard output, a line an event (participant.py writes the same):
+ * Standard input: "send FIRST COUNT SIZE" multicasts COUNT messages numbered from FIRST, of SIZE bytes each (at least 8); EOF
+ * finalizes the connection. Standard output has one line per event, as in participant.py:
  *
  *   message NODE:PID NUMBER SIZE
  *   members NODE:PID ... | left NODE:PID:REASON ... | joined NODE:PID:REASON ...
  *   ring NODE.SEQUENCE NODE ...
  *   lost ERROR        the connection failed with that number; exit status 3
  *
- * With "timed" each line begins with the seconds of the monotonic clock, and the ring at the time of the join is told too.
- * A message whose bytes do not follow from its number ends the program with status 1.
+ * With "timed" each line begins with the seconds of the monotonic clock, and the ring at the time of the join is reported too.
+ * Exits with status 1 if a message's content does not match its number.
  */
 #include <corosync/cpg.h>
 #include <inttypes.h>
@@ -129,7 +129,7 @@ static int read_command(void)
 {
 	char line[128];
 	size_t length = 0;
-	/* Byte by byte: the next command may be there already. */
+	/* Read byte by byte, so as not to consume the next command. */
 	do {
 		if (read(STDIN_FILENO, line + length, 1) != 1) {
 			return 0;

@@ -1,6 +1,6 @@
-"""What participant.c does, with our library: a member of a group that writes down everything it is told.
+"""A Python version of participant.c: a group member that prints every event.
 
-``python -m tests.interop.participant GROUP [timed]``; commands, output and exit status are described there.
+``python -m tests.interop.participant GROUP [timed]``. See participant.c for the commands, output and exit status.
 """
 
 from __future__ import annotations
@@ -20,13 +20,13 @@ NOISE = bytes(index * index % PERIOD & 0xFF for index in range(PERIOD)) * 2
 
 
 def content(number: int, size: int) -> bytes:
-    """A message's bytes follow from its number."""
+    """Return a message's content, which is derived from its number."""
     start = number * 7919 % PERIOD
     return number.to_bytes(8, "little") + NOISE[start : start + size - 8]
 
 
 def describe(event: object) -> str:
-    """The line of an event."""
+    """Format an event as an output line."""
     if isinstance(event, Deliver):
         number = int.from_bytes(event.data[:8], "little")
         if event.data != content(number, len(event.data)):
@@ -44,16 +44,16 @@ def _with_reasons(addresses: tuple[Address, ...]) -> str:
 
 
 class Participant:
-    """One connection, and what it still has to send."""
+    """One connection, and its remaining messages to send."""
 
     def __init__(self, cpg: Cpg, timed: bool) -> None:
-        """The group is joined already."""
+        """The connection must already have joined the group."""
         self.cpg = cpg
         self.timed = timed
         self.number, self.to_send, self.size = 0, 0, 8
 
     def run(self) -> None:
-        """Until standard input ends; raises what the connection raises."""
+        """Process events and commands until standard input is closed. Connection errors propagate."""
         while True:
             waiting = [self.cpg.fileno(), *([] if self.to_send else [0])]
             ready = select.select(waiting, [], [], 0.001 if self.to_send else None)[0]
@@ -68,7 +68,7 @@ class Participant:
             self.send_some()
 
     def command(self) -> bool:
-        """One command from standard input, and no byte of the next; False at its end."""
+        """Read one command from standard input, without reading ahead. Return False at end of file."""
         line = b""
         while not line.endswith(b"\n"):
             byte = os.read(0, 1)
@@ -82,7 +82,7 @@ class Participant:
         return True
 
     def send_some(self) -> None:
-        """As much as the daemon takes, but not so much that nothing is read meanwhile."""
+        """Send up to BATCH messages, stopping at TryAgain, so that events are still read regularly."""
         for _ in range(min(BATCH, self.to_send)):
             try:
                 self.cpg.mcast(content(self.number, self.size))
@@ -93,12 +93,12 @@ class Participant:
 
 
 def stamp(timed: bool) -> str:
-    """What a line begins with."""
+    """Return the timestamp prefix of an output line."""
     return f"{time.monotonic():.9f} " if timed else ""
 
 
 def connect(timed: bool) -> Cpg:
-    """A connection, as soon as the daemon lets programs in."""
+    """Connect, retrying until the daemon accepts clients."""
     while True:
         try:
             return Cpg(initial_totem_configuration=timed)
@@ -107,7 +107,7 @@ def connect(timed: bool) -> Cpg:
 
 
 def join(cpg: Cpg, group: str) -> None:
-    """As soon as no synchronisation is in the way."""
+    """Join the group, retrying while the daemon synchronises."""
     while True:
         try:
             return cpg.join(group)
@@ -116,7 +116,7 @@ def join(cpg: Cpg, group: str) -> None:
 
 
 def main() -> None:
-    """Be a member until standard input ends."""
+    """Take part in the group until standard input is closed."""
     timed = sys.argv[2:] == ["timed"]
     try:
         with connect(timed) as cpg:

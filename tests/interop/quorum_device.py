@@ -1,4 +1,4 @@
-"""A quorum device played by a thread: registered with a node's daemon, it answers every membership with the vote it was told."""
+"""A fake quorum device: a thread that registers with a node's daemon and polls it with the vote that the test sets."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ PERIOD = 0.05
 
 
 class QuorumDevice:
-    """One device on one node. Its connection is its own; commands may be called from any thread."""
+    """One device on one node, with its own connection. Its methods may be called from any thread."""
 
     def __init__(self, connection: Votequorum, name: str) -> None:
-        """Register. Raises what the daemon answers."""
+        """Register the device. Raises CorosyncError if the daemon refuses."""
         self.name = name
         self.casts_vote: bool | None = None
-        """None: it is silent, and does not poll."""
+        """The vote to cast, or None to stop polling."""
         self.connection = connection
         self._ended = threading.Event()
         connection.qdevice_register(name)
@@ -28,19 +28,19 @@ class QuorumDevice:
         self._thread.start()
 
     def rename(self, name: str) -> None:
-        """Give the device another name in the whole cluster."""
+        """Rename the device cluster-wide."""
         self.connection.qdevice_update(self.name, name)
         self.name = name
 
     def close(self) -> None:
-        """End the program; the registration stays."""
+        """Disconnect without unregistering."""
         self._ended.set()
         self._thread.join()
         self.connection.close()
 
     def _run(self) -> None:
         ring: NodeListNotification | None = None
-        with contextlib.suppress(CorosyncError):  # The daemon has ended, in a scenario that ends it.
+        with contextlib.suppress(CorosyncError):  # Some scenarios stop the daemon.
             while not self._ended.is_set():
                 event = self.connection.next_event(PERIOD)
                 if isinstance(event, NodeListNotification):

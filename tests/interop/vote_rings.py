@@ -1,5 +1,4 @@
-"""Rings that play votequorum scenarios: one of upstream nodes, one of corosyncd nodes, and one with both, each in a lab of its
-own.
+"""Runs votequorum scenarios on an upstream ring, a corosyncd ring and a mixed ring, each in its own lab.
 
 The commands: ``start``, ``kill`` and ``stop`` with node ids; ``cut 1 2 | 3`` and ``heal``; ``expect V at N`` (setexpected) and
 ``votes V of M at N`` (setvotes); ``cancel at N`` (cancel_wait_for_all); ``reload KEY VALUE`` and ``relist N...`` (a changed
@@ -22,7 +21,7 @@ from tests.interop.quorum_device import QuorumDevice
 from tests.interop.vote_scenarios import WAITING, Scenario, Step, View
 
 SIZE = 4
-"""Nodes that the largest scenario has."""
+"""Number of nodes in the largest scenario."""
 KINDS: dict[str, tuple[int, ...]] = {"upstream": tuple(range(1, SIZE + 1)), "corosyncd": (), "mixed": (2, 3)}
 """Which nodes of a ring run upstream's daemon."""
 TOTEM = {"token": 1000, "token_coefficient": 0}
@@ -34,44 +33,44 @@ CANCEL_KEY = "quorum.cancel_wait_for_all"
 TRACKING_FILE = "ev_tracking"
 
 Facts = dict[str, object]
-"""All that the programs of the live nodes can see of the votes: what getinfo tells of every node, and votequorum's keys."""
+"""The vote state visible to clients of the live nodes: getinfo's result for every node, and votequorum's keys."""
 
 
 @dataclass
 class Connections:
-    """One life of a node's daemon, as its programs know it."""
+    """The client connections to one run of a node's daemon."""
 
     votequorum: Votequorum
     cmap: Cmap
     devices: list[QuorumDevice] = field(default_factory=list)
 
     def close(self) -> None:
-        """The daemon may have ended before."""
+        """Close the connections. The daemon may have exited already."""
         for closing in (*(device.close for device in self.devices), self.votequorum.close, self.cmap.close):
             with contextlib.suppress(CorosyncError):
                 closing()
 
 
 def lab_of(kind: str) -> Lab:
-    """The lab for a ring of that kind."""
+    """Return the lab for this kind of ring."""
     return Lab(SIZE, namespaces=True, upstream=KINDS[kind], totem=TOTEM)
 
 
 class Ring:
-    """A lab whose nodes are of one kind, or of both."""
+    """Runs scenarios on a lab of upstream, corosyncd or mixed nodes."""
 
     def __init__(self, kind: str, lab: Lab) -> None:
-        """Nothing runs before ``begin`` and a first ``start``."""
+        """No daemon runs until ``begin`` is called and a ``start`` command is performed."""
         self.kind = kind
         self.lab = lab
         self._live: dict[int, Connections] = {}
         self._nodes: tuple[int, ...] = ()
         self._options: dict[str, str] = {}
 
-    # A scenario -------------------------------------------------------------------------------------------------------------
+    # Commands
 
     def begin(self, scenario: Scenario) -> None:
-        """Nothing of an earlier scenario runs or is remembered."""
+        """Stop all daemons, clear the state of any earlier scenario, and configure this one."""
         self.end()
         self.lab.heal()
         for node in self.lab.nodes.values():
@@ -81,7 +80,7 @@ class Ring:
         self._list(scenario.nodes, scenario.votes)
 
     def end(self) -> None:
-        """End every daemon, also one that a failed step left."""
+        """Kill every daemon, including any left behind by a failed step."""
         for node in self.lab.nodes.values():
             if node.process is not None:
                 node.kill()
@@ -89,7 +88,7 @@ class Ring:
             self._live.popitem()[1].close()
 
     def perform(self, step: Step) -> None:
-        """Carry out the command; AssertionError where it meets another error than the scenario names, or none."""
+        """Run a step's command. Fails unless it succeeds, or raises the error, as the scenario specifies."""
         words = list(step.command)
         at = self._live[int(words[-1])] if "at" in words else None
         met = ""
@@ -132,7 +131,7 @@ class Ring:
             case ["votes", votes, "of", number]:
                 at.votequorum.setvotes(int(votes), int(number))
             case ["cancel"]:
-                at.cmap.set(CANCEL_KEY, True)  # As u8: for another type upstream goes by what its stack happens to hold.
+                at.cmap.set(CANCEL_KEY, True)  # Must be u8: for other types, upstream reads uninitialised stack memory.
             case ["device", "register", name]:
                 at.devices.append(QuorumDevice(self.lab[self._number(at)].connect(Votequorum), name))
             case ["device", "rename", name]:
@@ -159,7 +158,7 @@ class Ring:
         return next(number for number, connections in self._live.items() if connections is at)
 
     def _list(self, numbers: tuple[int, ...], votes: Mapping[int, int]) -> None:
-        """Put these nodes, and no others, in the nodelist of what is configured from now on."""
+        """Set the nodelist for all later configuration files."""
         self.lab.nodelist = [
             {"ring0_addr": self.lab[number].address, "name": f"node{number}", "nodeid": number}
             | ({"quorum_votes": votes[number]} if number in votes else {})
@@ -174,7 +173,7 @@ class Ring:
             self._live[number] = Connections(self.lab[number].connect(Votequorum), self.lab[number].connect(Cmap))
 
     def _leave(self, number: int, way: Callable[[Node], int]) -> None:
-        # A device's thread ends after the daemon: until then it is part of the node.
+        # Stop the daemon first, so that it never sees its device disappear.
         way(self.lab[number])
         self._live.pop(number).close()
 
@@ -189,10 +188,10 @@ class Ring:
         quorum = {key: value for key, value in self._options.items() if not key.startswith("device.")}
         self.lab.configure(self.lab[number], quorum=quorum | ({"device": device} if device else {}))
 
-    # Looking ----------------------------------------------------------------------------------------------------------------
+    # Observations
 
     def wait(self, step: Step) -> None:
-        """Until the live nodes show what the step says, with no synchronisation under way."""
+        """Wait until the live nodes report the step's expected state, with no synchronisation in progress."""
         assert set(step.views) == set(self._live), f"{step}: the scenario tells of {set(step.views)}, {set(self._live)} live"
         shown: dict[int, object] = {}
 
@@ -222,7 +221,7 @@ class Ring:
         return None
 
     def _view(self, number: int) -> View:
-        # The map answers only when no synchronisation is under way; the votes would answer earlier.
+        # Read the map first: unlike getinfo, it blocks during synchronisation.
         waiting = self._key(number, WAITING_KEY)
         info = self._live[number].votequorum.getinfo()
         flags = {str(flag.name).lower() for flag in InfoFlag(info.flags)} | ({WAITING} if waiting else set())
@@ -234,18 +233,18 @@ class Ring:
         return None
 
     def facts(self) -> Facts:
-        """As its type says."""
+        """Collect the vote state of all live nodes."""
         found: Facts = {}
         for number, connections in self._live.items():
             for key, value in connections.cmap.items(KEYS):
-                # No tie breaker is no tie breaker: upstream nodes also show that after an order to cancel waiting.
+                # Treat 0 like a missing key: upstream sets it after a request to cancel waiting.
                 if (key, value.value) != (TIE_BREAKER_KEY, 0):
                     found[f"{key} of node {number}"] = value.value
             for about in self._nodes:
                 info = self._info(number, about)
                 for name in Info._fields:
                     if name == "expected_votes" and about != number:
-                        # It depends on whether that node was alone on its first ring; only the highest of all counts.
+                        # This depends on whether that node was alone in its first ring; only the highest value matters.
                         continue
                     found[f"{name} of node {about} as node {number} sees it"] = getattr(info, name, None)
         return found

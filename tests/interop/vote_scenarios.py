@@ -1,18 +1,18 @@
-"""Votequorum scenarios as text: a configuration, then steps, each with the votes, quorum and flags that its nodes then show.
+"""Parses votequorum scenarios: a configuration, then steps, each with the expected votes, quorum and flags.
 
-    # What it shows.
+    # A comment.
     nodes 1 2 3=2                  the nodelist, and quorum_votes where they are not 1
     wait_for_all 1                 options below ``quorum.``
-    rings corosyncd                     where not all three kinds of ring play it
+    rings corosyncd                the kinds of ring that run it, if not all three
 
     start 1 2                      a step: a command ...
       1 2: 2 of 4, quorum 3; wait_for_all waiting
-                                   ... and the rings that there are then: the members of each, with the votes present, the votes
+                                   ... and the resulting rings: the members of each, with the votes present, the votes
                                    expected, the quorum, and the flags of getinfo by name (``waiting``: the wait_for_all status)
     device register Disk at 1 -> Exist
-      1 at 1: ...                  where the nodes of a ring differ, ``at`` says whose view it is
+      1 at 1: ...                  if the nodes of a ring differ, ``at`` selects one node's view
 
-A command that is refused names the error behind ``->``. What commands there are: ``vote_rings``.
+If a command must fail, its error follows ``->``. See ``vote_rings`` for the commands.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ _VIEW = re.compile(r"([\d ]+?)(?: at ([\d ]+))?: (\d+) of (\d+), quorum (\d+)(?:
 
 @dataclass(frozen=True)
 class View:
-    """What a node shows of itself and its ring."""
+    """The vote state that a node reports."""
 
     members: frozenset[int]
     total_votes: int
@@ -43,22 +43,22 @@ class View:
 
 @dataclass(frozen=True)
 class Step:
-    """A command and what follows from it."""
+    """A command and its expected result."""
 
     command: tuple[str, ...]
     refusal: str
-    """The name of the error that the command meets; empty where it succeeds."""
+    """The name of the expected error; empty if the command succeeds."""
     views: dict[int, View]
-    """By live node."""
+    """The expected state of each live node."""
 
     def __str__(self) -> str:
-        """For failures."""
+        """Return the command, for failure messages."""
         return " ".join(self.command)
 
 
 @dataclass(frozen=True)
 class Scenario:
-    """One file."""
+    """The contents of one scenario file."""
 
     nodes: tuple[int, ...]
     votes: dict[int, int]
@@ -68,7 +68,7 @@ class Scenario:
 
 
 def read(name: str) -> Scenario:
-    """The scenario of that name. Raises ValueError with the line that makes no sense."""
+    """Parse the named scenario. Raises ValueError, quoting the malformed line."""
     text = (FOLDER / f"{name}.txt").read_text()
     lines = [line.rstrip() for line in text.splitlines() if not line.startswith("#")]
     end = lines.index("")
@@ -84,7 +84,7 @@ def read(name: str) -> Scenario:
 
 
 def names() -> list[str]:
-    """Every scenario."""
+    """Return the names of all scenarios."""
     return sorted(path.stem for path in FOLDER.glob("*.txt"))
 
 

@@ -1,6 +1,6 @@
 /*
- * A program of libcpg's zero-copy buffers. It writes what every call returned and what was delivered, so that two daemons can be
- * compared by its output. Nothing in it waits except for its own events.
+ * Exercises libcpg's zero-copy buffers. It prints every return value and delivery, so that two daemons can be compared by its
+ * output. It waits only for its own events.
  */
 
 #include <corosync/cpg.h>
