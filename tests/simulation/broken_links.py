@@ -1,10 +1,10 @@
-"""Networks with broken links: every graph for which one ring is promised, and some for which it is not.
+"""Networks with broken links: every graph for which convergence is guaranteed, and some for which it is not.
 
-    python -m tests.simulation.broken_links 1-617       # every graph of the promised class with three to seven nodes
-    python -m tests.simulation.broken_links 618-1234    # the same once more, by other chances
+    python -m tests.simulation.broken_links 1-617       # every graph of the guaranteed class with three to seven nodes
+    python -m tests.simulation.broken_links 618-1234    # the same graphs with different seeds
     python -m tests.simulation.broken_links --others    # how many of the others settle
 
-prints what was broken on which graph, and how many settled. The exit status is 0 if all of the promised ones did.
+It prints each graph's first violation, and how many settled. The exit status is 0 if all guaranteed ones did.
 """
 
 from __future__ import annotations
@@ -27,23 +27,23 @@ from corosyncsim.run import execute
 Pairs = tuple[tuple[int, int], ...]
 
 FEWEST, MOST = 3, 7
-"""Nodes."""
+"""The range of cluster sizes."""
 MOST_PAIRS: Final = 4
 CUTS: Final = (40.0, 40.0, 40.0, 100.0)
-"""Seconds for which the links are broken: one trial falls into them, or two."""
+"""Durations of the fault in seconds, which span one or two readmission trials."""
 OTHERS: Final[dict[str, Pairs]] = {
     "two that share nothing": ((1, 2), (3, 4)),
     "three in a chain": ((1, 2), (2, 3), (3, 4)),
     "five in a ring": ((1, 2), (2, 3), (3, 4), (4, 5), (5, 1)),
 }
-"""Broken pairs among five nodes for which nothing is promised; who is who is drawn."""
+"""Broken pairs among five nodes for which convergence is not guaranteed. Node ids are shuffled."""
 OF_EACH: Final = 12
 OTHERS_NODES: Final = 5
 OTHERS_CUT: Final = 97.0
 JUDGED: Final = 60.0
-"""Seconds at the end of such a cut in which a ring that is stable is formed anew for trials only."""
+"""In this many final seconds of such a fault, a stable ring re-forms only for readmission trials."""
 FORMED: Final = 4
-"""Configurations at most: two for a trial of each of two excluded nodes."""
+"""Maximum configurations in that period: two for the trial of each of two excluded nodes."""
 
 
 def _promised() -> Iterator[tuple[int, Pairs]]:
@@ -52,25 +52,25 @@ def _promised() -> Iterator[tuple[int, Pairs]]:
         yield from ((count, (pair,)) for pair in combinations(nodes, 2))
         for shared in nodes:
             others = [node for node in nodes if node != shared]
-            # Whoever shares all pairs reaches at least one node: else it is alone, and no link is broken but to it.
+            # The shared node must reach at least one other node, or this would be a plain partition.
             for size in range(2, min(MOST_PAIRS, count - 2) + 1):
                 for some in combinations(others, size):
                     yield count, tuple((shared, other) for other in some)
 
 
 GRAPHS: Final = tuple(_promised())
-"""Number of nodes and broken pairs: one pair, or two to four that share a node. Ids count only by their order."""
+"""Each graph's node count and broken pairs: one pair, or two to four that share a node. Only the order of ids matters."""
 
 
 def promised(number: int) -> Plan:
-    """A graph of the promised class, counted from 1, on a network that the number decides as well."""
+    """Return the plan for a graph of the guaranteed class. The 1-based number also seeds the network."""
     count, pairs = GRAPHS[(number - 1) % len(GRAPHS)]
     random = Random(f"broken links {number}")
     return _broken(random, number, count, pairs, random.choice(CUTS))
 
 
 def other(kind: str, number: int) -> Plan:
-    """A graph of a kind for which nothing is promised."""
+    """Return the plan for a graph outside the guaranteed class."""
     random = Random(f"{kind} {number}")
     names = random.sample(range(1, OTHERS_NODES + 1), OTHERS_NODES)
     pairs = tuple((names[one - 1], names[another - 1]) for one, another in OTHERS[kind])
@@ -78,7 +78,7 @@ def other(kind: str, number: int) -> Plan:
 
 
 def _broken(random: Random, number: int, count: int, pairs: Pairs, lasts: float) -> Plan:
-    """A ring with broken pairs, from the start or once it stands."""
+    """Return a plan in which the pairs break at startup or after the ring has formed."""
     nodes = tuple(range(1, count + 1))
     delay = 10 ** random.uniform(-3.5, -2.2)
     token = int(max(200, count * delay * 1000 * random.uniform(15, 40)))
@@ -91,7 +91,7 @@ def _broken(random: Random, number: int, count: int, pairs: Pairs, lasts: float)
 
 
 def stable(plan: Plan, history: History) -> bool:
-    """Whether the largest ring at the end of the cut was formed anew for trials only; promised graphs property 22 judges."""
+    """Return whether the largest final ring re-formed only for trials. Property 22 checks the guaranteed graphs instead."""
     installed = {
         process: [event for event in events if isinstance(event, Installed) and event.time <= plan.duration]
         for process, events in history.events.items()
@@ -112,7 +112,7 @@ def _numbers(text: str) -> range:
 
 
 def main() -> int:
-    """The command."""
+    """Run the selected graphs and return the exit status."""
     parser = argparse.ArgumentParser(prog="python -m tests.simulation.broken_links")
     parser.add_argument("numbers", nargs="?", type=_numbers, default=range(1, len(GRAPHS) + 1), help="first-last, counted from 1")
     parser.add_argument("--others", action="store_true", help="the kinds for which nothing is promised")

@@ -1,4 +1,4 @@
-"""Runs of whole nodes with one cause of trouble, and the flight records that they leave."""
+"""Simulates full nodes under a single known fault, and produces their flight records."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ KILL: Final = "kill"
 OTHER_KEY: Final = "other key"
 BEGINNING: Final = datetime(2026, 1, 1, tzinfo=UTC)
 CLOCKS_APART: Final = 30.0
-"""Seconds: nobody keeps the clocks of these hosts right."""
+"""Maximum clock offset of a host, in seconds."""
 RECORDED: Final = ("emerg", "alert", "crit", "error", "warning", "notice")
 _LINE: Final = re.compile(r" *([\d.]+) (\d+)\.(\d+)(?:/(\S+))? +(.*)")
 _LOGGED: Final = re.compile(r"(?:(\w+) )?(\w+): (.*)")
@@ -39,15 +39,15 @@ _EXIT: Final = re.compile(r"exits with status (\d+): (.*)")
 
 @dataclass(frozen=True)
 class Run:
-    """What a run leaves behind."""
+    """The result of a run."""
 
     cluster: Cluster
     struck: tuple[int, ...]
-    """Whom the cause struck."""
+    """The nodes that the fault targeted."""
     node: int
-    """Who left."""
+    """The node that left the ring."""
     witness: int
-    """One of those whom the cause did not strike."""
+    """A node that the fault did not target."""
     records: dict[int, list[Event]]
 
 
@@ -60,7 +60,7 @@ class FlightRecorders:
         self._ahead = defaultdict(lambda: random.uniform(-CLOCKS_APART, CLOCKS_APART))
 
     def take(self, line: str) -> None:
-        """A line of the trace."""
+        """Process one line of the trace."""
         match = _LINE.match(line)
         if match is None:
             return
@@ -82,7 +82,7 @@ class FlightRecorders:
 
 
 def formed(random: Random, seed: int, knet: KnetOptions | None) -> tuple[Cluster, FlightRecorders]:
-    """A cluster of whole nodes, of three to five, that has come to rest."""
+    """Return a settled cluster of three to five full nodes, and its flight recorders."""
     nodes = tuple(sorted(random.sample(range(1, 20), random.randint(3, 5))))
     token = {"token": random.choice((1000, 3000))}
     load = Load(1.0, 1, 0.0, 0, 0.0)
@@ -97,14 +97,14 @@ def formed(random: Random, seed: int, knet: KnetOptions | None) -> tuple[Cluster
 
 
 def run(kind: str, seed: int) -> Run:
-    """Let one cause strike for long enough that a node leaves, and go on until all are one again, where they can be."""
+    """Apply one fault until a node leaves, then run until the cluster has converged again, if it can."""
     random = Random(seed)
     cluster, recorders = formed(random, seed, KnetOptions(encrypted=True) if kind == OTHER_KEY else None)
     round_seconds = cluster.parameters.token + cluster.parameters.consensus
     length = round_seconds * random.uniform(1.5, 4.0) + 1.0
     count = 2 if kind in (faults.NOT_TRANSITIVE, KILL) else 1
     struck = tuple(random.sample(tuple(cluster.nodes), count))
-    if kind == faults.NOT_TRANSITIVE:  # On an idle ring only neighbours need each other: the token goes from one to the next.
+    if kind == faults.NOT_TRANSITIVE:  # On an idle ring, only the links between token neighbours are used.
         ring = sorted(cluster.nodes)
         struck = (struck[0], ring[(ring.index(struck[0]) + 1) % len(ring)])
     if kind == faults.NOT_TRANSITIVE:
@@ -123,19 +123,19 @@ def run(kind: str, seed: int) -> Run:
     cluster.run(length)
     assert cluster.run_until(lambda: all(node.power is not Power.DOWN for node in cluster.nodes.values()), 40.0)
     assert cluster.run_until(lambda: not cluster.still_apart(), 60.0)
-    if kind == faults.NOT_TRANSITIVE:  # The others have gone on without one of the two.
+    if kind == faults.NOT_TRANSITIVE:  # The ring has excluded one of the two.
         node = next(each for each in struck if any(each in members_changed(event)[1] for event in recorders.records[witness]))
     return Run(cluster, struck, node, witness, dict(recorders.records))
 
 
 def _give_key(knet: Knet, other: Crypto | None) -> None:
-    """The node starts with another key than the others."""
+    """Replace the node's key, so that it differs from its peers'."""
     knet.use_key(knet.add_key(other), knet.next_timer)
     knet.drop_keys()
 
 
 def kill(cluster: Cluster, by: int, node: int) -> None:
-    """One node ends the daemon of another."""
+    """Have node ``by`` kill the daemon of ``node`` through cfg."""
 
     def script() -> Callable[..., object]:
         from coroipc.library import call

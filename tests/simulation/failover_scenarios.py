@@ -1,4 +1,4 @@
-"""Clusters with the default timeouts, for what is claimed of fast failover and of paused nodes."""
+"""Clusters with the default timeouts, for the tests of fast failover and paused nodes."""
 
 from __future__ import annotations
 
@@ -13,9 +13,9 @@ NODES = (1, 2, 3)
 IDLE = Load(pause=1e6, burst=1, large=0.0, largest=1000, answers=0.0)
 BUSY = Load(pause=0.1, burst=3, large=0.0, largest=1000, answers=0.0)
 TOKEN = 3.65
-"""Of three nodes, by default."""
+"""The default token timeout for three nodes, in seconds."""
 SETTLED = 1.0
-"""Seconds in which a ring that has formed comes to rest."""
+"""Seconds for a newly formed ring to settle."""
 
 
 def plan(
@@ -27,16 +27,18 @@ def plan(
     conditions: Conditions | None = None,
     **settings: int,
 ) -> Plan:
-    """A plan on a LAN, with default timeouts but for ``settings`` of the totem section."""
+    """Return a plan on a LAN. ``settings`` override the default totem timeouts."""
     return Plan(
         seed, nodes, settings, conditions or Conditions(delay=0.0002), load, barrier=True, faults=events, duration=duration
     )
 
 
 def suspecting(seed: int) -> Plan:
-    """What tempts a hasty rule: a firewall in one direction, a socket rebuilt, a pair kept apart twice,
-    a node that stands still while it waits for others to agree, until long after it would have given them up, and a firewall
-    that rejects while the others gather since a host has gone down without a word."""
+    """Return a plan with faults that could trigger a premature eviction.
+
+    They are a one-way firewall, a rebuilt socket, a pair separated twice, a node paused past its consensus timeout, and a
+    rejecting firewall during the gather that follows a silent host failure.
+    """
     events = (
         Fault(2.0, faults.REJECT, 0.6, (2, 1), faults.ONE_DIRECTION),
         Fault(3.0, faults.REBUILD, 0.15, (3,)),
@@ -51,7 +53,7 @@ def suspecting(seed: int) -> Plan:
 
 
 def formed(cluster_plan: Plan) -> Cluster:
-    """A cluster that has come to rest as one ring, its programs at work."""
+    """Return a cluster that has settled into one ring, with its clients running."""
     cluster = Cluster(cluster_plan)
     cluster.start()
     cluster.programs.start()
@@ -61,6 +63,6 @@ def formed(cluster_plan: Plan) -> Cluster:
 
 
 def configurations(cluster: Cluster, node_id: int) -> list[tuple[int, ...]]:
-    """The members of every regular configuration that the node's present life installed."""
+    """Return the members of every regular configuration that the node's current incarnation installed."""
     events = cluster.recorder.history.events[cluster.nodes[node_id].process]
     return [tuple(sorted(e.members)) for e in events if isinstance(e, Installed) and e.kind is ConfigurationKind.REGULAR]

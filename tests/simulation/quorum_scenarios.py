@@ -1,4 +1,4 @@
-"""Idle clusters of whole nodes on a LAN, for what is claimed of quorum."""
+"""Idle clusters of full nodes on a LAN, for the quorum tests."""
 
 from corosyncsim.network import Conditions
 from corosyncsim.plan.faults import Fault, Plan
@@ -22,7 +22,7 @@ def plan(count, *events, seed=1, **options):
 
 
 def quorate_nodes(history):
-    """Those whose last decision before the quiet phase was quorate, in the membership that they ended up in."""
+    """Return the membership of each node whose last decision before the quiet phase was quorate."""
     last = {}
     for process, events in history.services.nodes.items():
         for event in events:

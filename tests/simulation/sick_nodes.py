@@ -2,7 +2,7 @@
 
     python -m tests.simulation.sick_nodes 1-500
 
-Each seed draws a cluster, one or two sick nodes, and faults that are nobody's: switch reboots and clean restarts.
+Each seed draws a cluster, one or two sick nodes, and faults that no node is to blame for: switch reboots and clean restarts.
 """
 
 from __future__ import annotations
@@ -101,7 +101,7 @@ def _sickness(random: Random, node: int, begins: float) -> list[Episode]:
 
 
 class Run:
-    """Plays a scenario. ``broken`` has the first violation of each property."""
+    """Runs a scenario. ``broken`` holds the first violation of each property."""
 
     def __init__(self, scenario: Scenario) -> None:
         self.scenario = scenario
@@ -156,10 +156,10 @@ class Run:
     def healthy(self) -> list[int]:
         return [node for node in self.scenario.votes if all(each.ends < self.now for each in self.faults_of(node))]
 
-    # The properties. Each returns what is wrong now.
+    # The properties. Each returns a description of its current violation, or None.
 
     def only_repeated_harm_is_held(self) -> str | None:
-        """One interruption, clean restarts and switch reboots earn no hold-down."""
+        """A single interruption, clean restarts and switch reboots cause no hold-down."""
         for member in self.quorate():
             for node, status in self.holds(member).items():
                 harm = sum(2 if each.fault in DEGRADING else each.fault in INTERRUPTING for each in self.faults_of(node))
@@ -173,7 +173,7 @@ class Run:
         return str(long) if long else None
 
     def holds_cost_no_quorum(self) -> str | None:
-        """If the healthy nodes have a majority, a ring that lacks one holds none of them."""
+        """If the healthy nodes have a majority, a ring without a majority quarantines none of them."""
         healthy = self.healthy()
         if not self.undisturbed() or not self.scenario.has_majority(healthy):
             return None
