@@ -1,4 +1,4 @@
-"""Builders for the observations that the diagnosis takes. Node 1 is the local one."""
+"""Builders for the observations that the diagnosis consumes. Node 1 is the local node."""
 
 from datetime import datetime, timedelta
 

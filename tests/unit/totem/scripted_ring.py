@@ -1,4 +1,4 @@
-"""One real member of an installed ring of three. The test plays the other two, so it decides what every token says and when."""
+"""One real member of an installed ring of three. The test acts as the other two, and controls every token and its timing."""
 
 from corosyncd.log.event import LogEvent
 from corosyncd.totem.events import Group, Multicast, PacketLoss, Unicast
@@ -11,17 +11,17 @@ MAXIMUM_TIMERS = 200
 
 
 class Member:
-    """``outputs`` holds what the last ``visit``, ``receive`` or ``wait`` brought about, with frames decoded."""
+    """``outputs`` holds the outputs of the last ``visit``, ``receive`` or ``wait``, with frames decoded."""
 
     def __init__(self, node=2, **settings):
         cluster = formed(3, SETTINGS | settings)
         cluster.run(0.0003)
         self.ring, self.config, self.now = cluster[node].ring, cluster.parameters, cluster.now
         self.token = last_token(cluster, node % 3 + 1)
-        """The last one that the member has forwarded."""
+        """The last token that the member forwarded."""
         self.predecessor = (node - 2) % 3 + 1
         self.base = self.token.seq
-        """The last frame that all members have."""
+        """The sequence number of the last frame that all members have."""
         self.outputs = []
         self.visit()
 
@@ -29,14 +29,14 @@ class Member:
         self.ring.submit(Group.ENGINES, bodies)
 
     def visit(self, after=0.001, **changes):
-        """Return the token with these changes, and run no timer meanwhile. Returns whether it was forwarded immediately."""
+        """Deliver the token with these changes, without running timers. Return whether it was forwarded immediately."""
         self.now += after
         fields = {"nodeid": self.predecessor, "target_nodeid": self.ring.node_id, "token_seq": self.token.token_seq + 2}
         self.receive(self.token._replace(**fields | changes))
         return bool(self.sent(OrfToken))
 
     def visit_lacking(self, *frames, has=0, **changes):
-        """A visit at which node 3 has only the first ``has`` frames after ``base``, and requests these."""
+        """Deliver a token that shows node 3 with only ``has`` frames after ``base``, and requests retransmits of ``frames``."""
         requests = tuple(RetransmitRequest(*self.ring.ring_id, self.base + frame) for frame in frames)
         return self.visit(aru=self.base + has, aru_addr=3, rtr=requests, **changes)
 
@@ -46,7 +46,7 @@ class Member:
         self._collect()
 
     def receive_message(self, number, size):
-        """Frame ``number`` after ``base``, from the predecessor."""
+        """Deliver frame ``base + number`` from the predecessor."""
         node, payload = self.predecessor, encode_packed(Packed(0, 0, 0, 0, (b"\x01\x00\x01\x00a" + bytes(size),)))
         self.receive(Mcast(ORDINARY, node, 0, node, self.base + number, 1, *self.ring.ring_id, 0, 0, payload))
 
@@ -72,7 +72,7 @@ class Member:
         return [dict(event.fields) for event in self.sent(LogEvent) if event.name == name]
 
     def loss_reports(self):
-        """For each report to the transport, whether it calls the loss persistent."""
+        """Return the ``persistent`` flag of each loss report to the transport."""
         return [report.persistent for report in self.sent(PacketLoss)]
 
     def _collect(self):
