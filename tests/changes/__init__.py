@@ -1,1 +1,1 @@
-"""Random cluster changes under faults, judged from the daemons and their files."""
+"""Random cluster changes under faults, verified against the daemons and their files."""

@@ -1,4 +1,4 @@
-"""Run random cluster changes with real sshd and daemons, under faults. Needs what ``make changes`` needs."""
+"""Run random cluster changes with real sshd and daemons, under faults. Has the same requirements as ``make changes``."""
 
 import argparse
 import secrets

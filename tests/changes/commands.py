@@ -31,18 +31,18 @@ class Command:
     host: int
     line: str
     may_change: str
-    """A pattern for the keys that it may change or delete."""
+    """A pattern for the keys that the command may change or delete."""
     is_done: Callable[[dict], bool]
-    """Whether flattened settings show its result."""
+    """Tests whether the flattened settings contain the command's result."""
     leaver: int | None = None
     edit: dict | None = None
-    """What the administrator writes into the host's file first."""
+    """A manual edit to make to the host's file before the command."""
     status: int | None = None
     output: str = ""
 
 
 def first_configuration(random, seed, addresses):
-    """Consecutive seeds go through all quorum options."""
+    """Return a cluster's initial configuration. Consecutive seeds cycle through all quorum options."""
     options = QUORUM_OPTIONS[seed % len(QUORUM_OPTIONS)]
     size = 2 if options.get("two_node") == "1" else random.choice((2, 3, 3, 4))
     links = range(random.choice((1, 2)))
@@ -72,7 +72,7 @@ class Chooser:
         self.links = [link for link in range(LINKS) if f"ring{link}_addr" in sections["nodelist"]["node"][0]]
 
     def choose(self, hosts):
-        """Return a command for each of these hosts. Neither of two undoes the other."""
+        """Return a command for each of these hosts, such that none undoes another."""
         kinds = [self.node, self.node, self.node, self.link, self.key, self.device]
         kinds += [self.sync] * 2 if len(hosts) == 1 else []  # An edit by hand takes no lock.
         commands = []

@@ -34,7 +34,7 @@ def read(path):
 
 
 def write(path, sections, notes=()):
-    """Write the sections with a comment above and inside each, and then those ``notes`` that are not among these."""
+    """Write the sections with a comment above and inside each, followed by any ``notes`` not already in the text."""
     text = ""
     for name, section in sections.items():
         if path.suffix == ".yaml":

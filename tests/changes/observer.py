@@ -13,7 +13,7 @@ class Observer:
 
     def __init__(self, nodes):
         self.two_node = False
-        """Whether the administrator has chosen it."""
+        """Whether the administrator has opted in to two_node."""
         self.violations = []
         self._views = {}
         self._protected = set()
@@ -37,7 +37,7 @@ class Observer:
             return dict(self._views)
 
     def protect(self, hosts):
-        """From now on, exactly those of these hosts that have quorum must keep it."""
+        """Require that those of these hosts that now have quorum keep it, replacing any earlier requirement."""
         with self._mutex:
             self._protected = {host for host, view in self._views.items() if view.quorate and host in hosts}
 

@@ -110,7 +110,7 @@ class Run:
 
     @contextmanager
     def edited(self, command, random):
-        """Make the command's edit by hand, and take it back if the command is refused."""
+        """Apply the command's manual edit, and revert it if the command is refused."""
         path = files.path_of(self.cluster[command.host])
         text = path.read_text()
         if command.edit:
@@ -150,7 +150,7 @@ class Run:
         for command, skip in pending:
             self.execute(command, skip)
         for command, skip in pending[:-1]:
-            if command.status:  # The other command's unfinished change was in its way.
+            if command.status:  # The other command's unfinished change blocked it.
                 self.execute(command, skip)
         assert not any(each.status and "incomplete" in each.output for each in commands), "a rerun did not finish the change"
         if all(each.status for each in commands):
@@ -169,7 +169,7 @@ class Run:
         self.wait_rings([present, absent] if "cut" in fault else [present])
 
     def cut(self, one, other, *, ssh):
-        """Separate two groups. Both still reach the spare hosts and the quorum device. ssh fails at once, to save time."""
+        """Separate two groups. Both still reach the spare hosts and the quorum device. ssh fails immediately, to save time."""
         for here, there in ((one, other), (other, one)):
             sources = f"ip saddr {{ {', '.join(address for host in there for address in self.addresses(host))} }}"
             rules = f"{sources} meta l4proto udp drop;" + (f" {sources} tcp dport 22 reject with tcp reset;" if ssh else "")
@@ -235,7 +235,7 @@ class Run:
         return files.read(files.path_of(self.cluster[host]))
 
     def content(self, host):
-        """Return a host's settings, with its key among them, and its comments."""
+        """Return a host's settings, including its key, and its comments."""
         node = self.cluster[host]
         return files.flat(self.sections(host)) | {"key": node.key_file.read_bytes()}, files.comments(files.path_of(node))
 
