@@ -9,7 +9,7 @@ from tests.compare.record import Event, Record
 
 
 def violations(record: Record, upstream: Collection[int]) -> Iterator[str]:
-    """What the corosyncd nodes did wrong. Each must also agree with the ``upstream`` nodes on the order."""
+    """Yield the corosyncd nodes' delivery errors, including disagreements with ``upstream`` nodes on the order."""
     for number, node in record.nodes.items():
         if number not in upstream:
             yield from (f"node {number} {problem}" for problem in _of_one_node(node.traffic))

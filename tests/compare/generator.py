@@ -45,23 +45,23 @@ KINDS: Final = {
     Kind.CUT_LINK: 4,
 }
 REPEATABLE: Final = frozenset({Kind.SPLIT, Kind.ONE_WAY, Kind.CUT_LINK})
-"""The other kinds need a node that no such fault has struck, so that they apply on every ring."""
+"""Fault kinds that may hit a node twice. The others need an unaffected node, so that they apply on every ring."""
 FLAPPING: Final = frozenset({Kind.SPLIT, Kind.UNPLUG, Kind.CUT_LINK})
 WIRE_BYTES_PER_SECOND: Final = 12e6
 """The most that a load offers, summed over its receivers: it should saturate slow links, not the host's CPUs."""
 VISIT_MBIT: Final = 17 * 65536 * 8 / 1e6
-"""What Corosync may send to each peer in one token visit: ``max_messages`` full frames."""
+"""The most that Corosync sends to each peer in one token visit: ``max_messages`` full frames."""
 MESSAGES_PER_SECOND: Final = 60
 DEVICE_SECONDS: Final = 12.0
-"""What corosync-qnetd needs to give up a silent client."""
+"""Time for corosync-qnetd to drop a silent client."""
 SICK_SEEDS: Final = range(1000, 2000)
-"""These draw scenarios in which one node is sick."""
+"""The seeds that generate scenarios with one sick node."""
 SICKNESSES: Final = {Kind.UNPLUG: 3, Kind.PAUSE_NODE: 3, Kind.KILL_NODE: 2, Kind.BLACKHOLE: 2, Kind.LOSSY_NODE: 2}
 SICK_SECONDS: Final = 60.0
 
 
 def draw(seed: int) -> Scenario:
-    """Each part has its own stream of random numbers, so a change to one table leaves the other parts as they were."""
+    """Generate a scenario. Each part has its own random stream, so a change to one table does not affect the other parts."""
     if seed in SICK_SEEDS:
         return _sick_scenario(seed)
     cluster = _cluster(Random(f"{seed}/cluster"))
@@ -109,7 +109,7 @@ def _measured_seconds(cluster: Cluster, network: Network) -> float:
 
 def _load(random: Random, cluster: Cluster, network: Network) -> Load:
     probe_seconds = _pick(random, {0.5: 2, 1.0: 1})
-    # A load tells most where the network limits it.
+    # Load is most revealing when the network is the bottleneck.
     if random.random() > (0.8 if network.distant or network.cable.mbit < 100 else 0.25):
         return Load(probe_seconds)
     senders = (random.choice(cluster.nodes),) if random.random() < 0.7 else tuple(cluster.nodes)
@@ -124,7 +124,7 @@ def _faults(random: Random, cluster: Cluster, at: float) -> Iterator[Fault]:
     unstruck = random.sample(cluster.nodes, len(cluster.nodes))
     kind = None
     for _ in range(_pick(random, {1: 3, 2: 5, 3: 2})):
-        # Daemons handle an exit and a silence by different paths, so one of each interact more than two of a kind.
+        # Daemons handle a peer's exit and its silence in different code paths, so prefer mixing the two.
         contrast = ENDS_DAEMON if kind in INTERRUPTS else INTERRUPTS if kind in ENDS_DAEMON else frozenset()
         possible = {
             other: weight * (3 if other in contrast else 1)
@@ -147,7 +147,7 @@ def _faults(random: Random, cluster: Cluster, at: float) -> Iterator[Fault]:
 
 def _sick_scenario(seed: int) -> Scenario:
     random = Random(f"{seed}/sickness")
-    # The larger of two clusters: one of two nodes rarely has a majority without its sick node.
+    # Take the larger of two clusters: a two-node cluster rarely has a majority without its sick node.
     cluster = max(_cluster(random), _cluster(random), key=lambda cluster: len(cluster.nodes))
     sick, other = random.sample(cluster.nodes, 2)
     faults = list(_sickness(random, cluster, sick))
@@ -181,7 +181,7 @@ def _targets(random: Random, cluster: Cluster, kind: Kind) -> tuple[int, ...]:
 
 
 def _duration(random: Random, cluster: Cluster, kind: Kind) -> float:
-    """Long enough for the cluster to decide without the node, or just short of a limit."""
+    """Return a duration that is either long enough to evict the node, or just below one of the timeouts."""
     if kind is Kind.RELOAD:
         return 0.0
     if random.random() < (0.4 if kind is Kind.UNPLUG else 0.65):

@@ -1,4 +1,4 @@
-"""Turns what the observers saw into the figures that are compared. No daemon code takes part."""
+"""Computes the compared metrics from the observers' events, without using any daemon code."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.compare.scenario import INTERRUPTS, Ring, Scenario, separates
 PROBE_SIZE: Final = 16
 """As in observer.c."""
 START_SECONDS: Final = 25.0
-"""A daemon's start takes CPU time, so it measures the host's load. Up to this much of it is left out."""
+"""Startup time is excluded up to this limit, because it is CPU-bound and reflects the host's load."""
 
 
 class Metric(StrEnum):
@@ -29,7 +29,7 @@ class Metric(StrEnum):
     RECOVERY = "recovery"
     EVICTIONS = "evictions"
     NOT_SICK = "not sick"
-    """The evictions that quarantine does not explain."""
+    """Evictions of nodes that quarantine does not account for."""
     THROUGHPUT = "throughput"
 
 
@@ -48,7 +48,7 @@ class View(NamedTuple):
 
 
 def measure(scenario: Scenario, ring: Ring, record: Record) -> Figures:
-    """All figures of one run."""
+    """Return all metrics of one run."""
     views = [view for number, node in record.nodes.items() for view in _quorate_views(number, node, record.end)]
     faults = scenario.faults_on(ring)
     two = undue = old = none = 0.0
@@ -95,7 +95,7 @@ def _quorate_views(number: int, node: NodeRecord, end: float) -> Iterator[View]:
 
 
 def _silent_periods(node: NodeRecord) -> Iterator[tuple[float, float]]:
-    """A hung node claims quorum for as long as it answers, because until then sbd keeps it from being reset."""
+    """Yield the periods in which a paused node did not reply. While it replies, sbd does not reset it, so it claims quorum."""
     for stopped, continued in node.pauses:
         answers = [event.at for event in node.poll if event.name == "answered" and stopped < event.at < continued]
         yield max(answers, default=stopped), continued
@@ -112,7 +112,7 @@ def _starts(faults: Sequence[Fault], record: Record) -> Iterator[tuple[float, fl
 
 
 def _is_stale(view: View, faults: Sequence[Fault], now: float) -> bool:
-    """A quorum that counts an absent member cannot work. Otherwise the ring that is slower to notice would look better."""
+    """Return whether a quorate view includes an absent member. It is then discounted, or slow detection would score better."""
     for fault in faults:
         if fault.at <= now and any(separates(fault, view.node, member) for member in view.members if member != view.node):
             if fault.kind in INTERRUPTS and now < fault.at + fault.seconds:
@@ -123,7 +123,7 @@ def _is_stale(view: View, faults: Sequence[Fault], now: float) -> bool:
 
 
 def _is_outdated(view: View, scenario: Scenario, now: float) -> bool:
-    """Whether the view is a loser's, from before an interruption that justifies its eviction."""
+    """Return whether a view is on the losing side and predates an interruption that justifies its eviction."""
     return not view.wins and any(
         fault.kind in INTERRUPTS and scenario.keeps_away(fault) and view.begins < fault.at <= now
         for fault in scenario.faults
@@ -161,7 +161,7 @@ def _stalls(number: int, traffic: Sequence[Event], end: float) -> Iterator[tuple
 
 
 def _calls(poll: Sequence[Event], end: float) -> Iterator[tuple[float, float]]:
-    """A call to a killed daemon does not count: libqb takes up to 2 s to notice the death, which would hide real waits."""
+    """Yield the intervals of answered calls. Calls to a killed daemon are excluded, as libqb takes up to 2 s to fail them."""
     for event, following in pairwise([*poll, Event(end, "answered")]):
         if (event.name, following.name) == ("asked", "answered"):
             yield event.at, following.at

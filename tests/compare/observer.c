@@ -1,4 +1,4 @@
-/* Clients that watch one node as real programs do. Each reconnects for ever, and prints "TIME EVENT ..." on the monotonic clock.
+/* Clients that watch one node as real programs do. Each reconnects forever, and prints "TIME EVENT ..." on the monotonic clock.
  *
  *     observer quorum      follows notifications, like Pacemaker:  view QUORATE MEMBER...
  *     observer poll        calls votequorum_getinfo, like sbd:     asked, then answered QUORATE DEVICE_VOTES
@@ -6,7 +6,7 @@
  *                          sends and checks messages:              waiting, got NODE STREAM NUMBER SIZE, damaged ..., group MEMBERS
  *
  * All print "lost" when their connection ends. The traffic client sends small probes, one at a time. A byte on stdin suspends
- * them for QUIET_SECONDS and starts the load: RATE messages of SIZE bytes a second for SECONDS, at most WINDOW undelivered. */
+ * them for QUIET_SECONDS and starts the load: RATE messages of SIZE bytes per second for SECONDS, at most WINDOW undelivered. */
 #include <corosync/cpg.h>
 #include <corosync/quorum.h>
 #include <corosync/votequorum.h>

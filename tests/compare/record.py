@@ -33,7 +33,7 @@ class NodeRecord:
 
 @dataclass(slots=True)
 class Record:
-    """``end`` is when the ring had settled, or when the wait for that was given up."""
+    """The record of one run. ``end`` is when the ring settled, or when the wait for that timed out."""
 
     nodes: dict[int, NodeRecord]
     end: float

@@ -35,18 +35,18 @@ VIOLATIONS_LIMIT: Final = 5
 WARM_UP_SECONDS: Final = 2.0
 """For path MTU discovery and the second link."""
 SETTLED_SECONDS: Final = 1.5
-"""A ring must stay whole for this long."""
+"""How long a ring must keep all its members to count as settled."""
 RECOVERY_LIMIT_SECONDS: Final = 30.0
 RECONNECT_SECONDS: Final = 9.0
-"""One attempt of corosync-qdevice to reach its server. How much of it remains when a fault ends is a matter of chance."""
+"""Duration of one connection attempt by corosync-qdevice. A random part of it remains when a fault ends."""
 TOTEM: Final = {"seqno_unchanged_const": 3}
 """The default of 30 idle rotations after each message would take most of the host's CPU time."""
 FIXED_MTU: Final = {"knet_mtu": 1400}
 """Otherwise path MTU discovery would repair a blackhole for large packets."""
 RELOADED: Final = {"join": 60}
-"""What a reload or a restart finds changed."""
+"""The settings that change between the first start and any reload or restart."""
 OWN_SESSION: Final = "setsid"
-"""Linux shares the CPUs between sessions, and each daemon has its own. Programs that shared one would be the first to starve."""
+"""Runs each client in its own session. Linux shares CPU time between sessions, so clients in one session would starve."""
 
 
 class Outcome(NamedTuple):
@@ -68,7 +68,7 @@ class Build:
 
     @classmethod
     def prepare(cls, packages: Path, folder: Path) -> Build:
-        """Raises LabError if the host lacks something."""
+        """Compile the helpers and read the timers of ``config new``. Raises LabError if a requirement is missing."""
         missing = missing_requirements() + [
             name for name in ("tc", "corosync-qdevice", "corosync-qnetd") if not shutil.which(name)
         ]
@@ -85,13 +85,13 @@ class Build:
         return cls(packages, timers, observer, compile_program(DELAY_LINE, folder))
 
     def new_timers(self, links: int) -> dict[str, Any]:
-        """The timers for so many links."""
+        """Return the timers of ``config new`` for this number of links."""
         interfaces = [first | {"linknumber": link} for first in self.timers.get("interface", [])[:1] for link in range(links)]
         return {**self.timers} | ({"interface": interfaces} if interfaces else {})
 
 
 class Host:
-    """The programs beside one node's daemon: three observers, and corosync-qdevice if the cluster has a device."""
+    """The helper processes on one node: three observers, and corosync-qdevice if the cluster has a device."""
 
     def __init__(self, node: Node, scenario: Scenario, observer: Path) -> None:
         self._node, self._cluster = node, scenario.cluster
@@ -137,7 +137,7 @@ class Host:
                 self._device = self._node.popen(OWN_SESSION, "corosync-qdevice", "-f", stdout=output)
 
     def _answer(self) -> tuple[int, ...]:
-        """The poller's latest answer on its present connection."""
+        """Return the poller's latest reply on its current connection."""
         return next((event.values for event in reversed(self._events["poll"]) if event.name != "asked"), ())
 
     def is_whole(self) -> bool:
@@ -165,14 +165,14 @@ class Host:
 
 
 class Stage:
-    """A lab on which one scenario is played."""
+    """Runs one scenario on a lab."""
 
     def __init__(self, lab: Lab, scenario: Scenario, ring: Ring) -> None:
         self._lab, self._scenario, self._ring = lab, scenario, ring
         self._hosts: dict[int, Host] = {}
         self._corosyncd = [number for number in scenario.cluster.nodes if not lab[number].upstream]
         self.injector = Injector(lab, self._corosyncd, None, time.monotonic())
-        """Until the play begins, it only restarts daemons that crash."""
+        """Until the scenario starts, the injector only restarts daemons that crash."""
         self._releaser = Releaser((), ())
         self.lag = 0.0
 
@@ -273,7 +273,7 @@ def run(scenario: Scenario, ring: Ring, build: Build, logs: Path) -> Outcome:
                 (logs / "faults").write_text("\n".join([*stage.injector.notes, *stage.injector.complaints, ""]))
             figures, lag = measure(scenario, ring, record), stage.lag
             errors += islice(deliveries.violations(record, upstream), VIOLATIONS_LIMIT)
-            # A crash of Corosync is no error of ours, but its effects count in the figures.
+            # A Corosync crash does not fail the run, but its effects count in the metrics.
             excused = tuple(f"node {number} " for number in upstream)
             errors += [complaint for complaint in stage.injector.complaints if not complaint.startswith(excused)]
     except (LabError, subprocess.TimeoutExpired) as error:

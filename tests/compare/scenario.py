@@ -1,4 +1,4 @@
-"""What a scenario is: a cluster, its network, a load and faults. Times are seconds from the start of the load."""
+"""A scenario: a cluster, its network, a load and faults. Times are seconds from the start of the load."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ PROMISED_MBIT: Final = 100
 ENDS_DAEMON: Final = frozenset({Kind.KILL_NODE, Kind.RESTART_NODE, Kind.KILL_ENGINE})
 INTERRUPTS: Final = frozenset({Kind.PAUSE_NODE, Kind.UNPLUG, Kind.SPLIT, Kind.ONE_WAY, Kind.CUT_INBOUND, Kind.REJECT_ALL})
 DEGRADES: Final = frozenset({Kind.BLACKHOLE, Kind.LOSSY_NODE})
-"""One such fault harms the ring again and again for as long as it lasts."""
+"""Faults that disrupt the ring repeatedly for as long as they last."""
 
 
 class Ring(StrEnum):
@@ -31,7 +31,7 @@ class Ring(StrEnum):
     DEFAULTS = "upstream, default timers"
     """A second reference for evictions, wherever the manual promises that the timers of ``config new`` cause none."""
     SPARED = "upstream, no crash"
-    """A second reference for engine crashes: the node survives, and meets the other faults as one that has not crashed."""
+    """A second reference for engine crashes: upstream with the other faults but without the crash, which corosyncd survives."""
 
 
 class Quorum(StrEnum):
@@ -138,7 +138,7 @@ class Load:
 
 @dataclass(frozen=True, slots=True)
 class Scenario:
-    """Everything that one seed draws."""
+    """The scenario generated from one seed."""
 
     seed: int
     cluster: Cluster
@@ -167,7 +167,7 @@ class Scenario:
         return {Ring.COROSYNCD: (), Ring.MIXED: self.cluster.upstream}.get(ring, tuple(self.cluster.nodes))
 
     def faults_on(self, ring: Ring) -> list[Fault]:
-        """Corosync's engines are part of its daemon, so there an engine's crash is the daemon's."""
+        """Return the faults for a ring. On an upstream node, an engine crash becomes a crash of the whole daemon."""
         upstream = self.upstream_nodes(ring)
         return [
             replace(fault, kind=Kind.KILL_NODE, detail=0)

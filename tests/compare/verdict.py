@@ -10,7 +10,7 @@ from tests.compare.metrics import Figures, Metric
 from tests.compare.scenario import Ring
 
 RUNS: Final = 3
-"""A difference is a finding if it shows in this many runs out of as many. Timers race, so one run proves little."""
+"""A difference is a finding only if it appears in this many consecutive runs. Timers race, so one run proves little."""
 LAG_LIMIT: Final = 0.5
 """A host that delays a process for longer than this can hide a difference."""
 
@@ -101,7 +101,7 @@ def is_decided(runs: Sequence[Run]) -> bool:
 
 
 def is_doubtful(runs: Sequence[Run]) -> bool:
-    """Whether the scenario has passed by a run on an overloaded host."""
+    """Return whether the scenario passed only in a run on an overloaded host."""
     return not findings(runs) and runs[-1].lag > LAG_LIMIT
 
 

@@ -1,4 +1,4 @@
-"""Runs each ring in a process and session of its own, so that no ring delays the faults of another."""
+"""Runs each ring in its own process and session, so that no ring delays the faults of another."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ class Workers:
         self._stopped = False
 
     def run(self, scenario: Scenario, logs: Path) -> dict[Ring, Outcome]:
-        """Run all rings of the scenario at once."""
+        """Run all rings of the scenario concurrently."""
         started = {}
         with self._lock:
             if self._stopped:
