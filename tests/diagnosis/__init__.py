@@ -1,1 +1,1 @@
-"""Scores the diagnosis on drawn incidents whose cause is known, and on healthy clusters with unusual layouts."""
+"""Scores the diagnosis on generated incidents with known causes, and on healthy clusters with unusual layouts."""

@@ -38,7 +38,7 @@ BUSY_LOAD: Final = 10 * len(os.sched_getaffinity(0))
 
 
 class Result(NamedTuple):
-    """``error`` tells why the incident could not be staged. ``repeated`` tells why a first run was discarded."""
+    """The result of one incident. ``error`` is why it could not be staged; ``repeated`` is why a first run was discarded."""
 
     incident: Incident
     shortcomings: list[Shortcoming]
@@ -193,7 +193,7 @@ def campaign(drawn: list[Incident], jobs: int, output: Path) -> list[Result]:
 
 
 def work(sender: Connection, incident: Incident, build: Build, output: Path) -> None:
-    os.setsid()  # Only the campaign interrupts it, and only once, so that it can remove its lab.
+    os.setsid()  # Ensure that only the parent interrupts this worker, and only once, so that it can remove its lab.
     with suppress(KeyboardInterrupt):
         sender.send(run(incident, build, output))
 

@@ -1,4 +1,4 @@
-"""What is true of each fault. It follows from what the fault does and from docs/reference/findings.md, never from a diagnosis."""
+"""The ground truth for each fault, derived from its effects and docs/reference/findings.md, never from a diagnosis."""
 
 from __future__ import annotations
 
@@ -34,20 +34,20 @@ class Mistake(StrEnum):
 
 
 class Trace(Enum):
-    """Where a fault in force shows. That decides which views must not call the cluster healthy."""
+    """Where an active fault is observable. That determines which views must not report the cluster as healthy."""
 
     MEMBERSHIP = auto()
     """It keeps a node out of the ring, so every view on every node can see it."""
     LINKS = auto()
-    """In the state of the links or the device: every view on a node that it concerns."""
+    """Visible in the state of the links or the device, to every view on an affected node."""
     FILES = auto()
-    """In one node's files: the views on that node that read them."""
+    """Visible in one node's files, to the views on that node that read them."""
     PROBES = auto()
-    """Only to an active probe: ``doctor`` on that node."""
+    """Visible only to an active probe: ``doctor`` on that node."""
     COMPARISON = auto()
-    """Only between nodes: ``explain --ssh``, which sees all of the above as well."""
+    """Visible only by comparing nodes: ``explain --ssh``, which also sees all of the above."""
     NONE = auto()
-    """Nothing remains that the manual calls a fault, or it shows only by chance."""
+    """Not reliably visible, or no longer a fault by the manual's definition."""
 
 
 class Nature(NamedTuple):
@@ -129,7 +129,7 @@ class Cause(NamedTuple):
         return Trace.NONE if self.healed else self.nature.trace
 
     def lies_between(self, one: int, other: int) -> bool:
-        """Whether it affects what one of two nodes sees of the other."""
+        """Return whether the fault affects communication between these two nodes."""
         if self.kind is Kind.SPLIT:
             return (one in self.nodes) != (other in self.nodes)
         return one in self.nodes or other in self.nodes

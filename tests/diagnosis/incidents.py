@@ -40,12 +40,12 @@ LAYOUTS: Final[tuple[dict[str, Any], ...]] = (
     {"totem": {"token": 30_000}},
     {"link_numbers": (0, 1), "totem": {"link_mode": "active", "knet_compression_model": "zlib"}},
 )
-"""Healthy clusters take these in turn. Their seed draws the rest: the daemons, the file formats, the timers and the MTU."""
+"""Healthy clusters cycle through these. The seed picks the rest: the daemons, the file formats, the timers and the MTU."""
 
 
 @dataclass(frozen=True, slots=True)
 class Layout:
-    """What the generator's clusters do not vary. ``conf`` lists the corosyncd nodes whose file is a corosync.conf."""
+    """Settings that the generator's clusters do not vary. ``conf`` lists the corosyncd nodes that use a corosync.conf."""
 
     conf: tuple[int, ...] = ()
     ids: tuple[int, ...] = ()
@@ -71,10 +71,10 @@ class Incident:
 
     @property
     def causes(self) -> list[Cause]:
-        """The truth."""
+        """The true causes of the incident."""
         struck = [Cause(fault.kind, fault.nodes, fault.link, self.healed) for fault in self.faults]
         lossy = [Cause(Kind.LOSS, self.network.distant)] if self.network.cable.loss_percent else []
-        # Corosync puts a replaced key in force when any node reloads.
+        # Corosync activates a replaced key when any node reloads.
         rekeyed = self.cluster.upstream if any(fault.kind is Kind.RELOAD for fault in self.faults) else ()
         mistakes = [
             each._replace(kind=Mistake.WRONG_KEY) if each.kind is Mistake.KEY_REPLACED and each.nodes[0] in rekeyed else each
@@ -90,7 +90,7 @@ class Incident:
 
 
 def incident(seed: int) -> Incident:
-    """One or two faults: the first of a scenario of ``make compare``, mistakes, or one of each."""
+    """Generate an incident with one or two causes: the first faults of a ``make compare`` scenario, mistakes, or both."""
     random = Random(f"{seed}/diagnosis")
     sick = generator.SICK_SEEDS
     scenario = generator.draw(sick[seed // SICK_EVERY % len(sick)] if seed % SICK_EVERY == 0 else sick.stop + seed)
@@ -126,7 +126,7 @@ def incident(seed: int) -> Incident:
 
 
 def _first_faults(scenario: Scenario, ring: Ring, count: int) -> list[Fault]:
-    """The repetitions of a fault count as one."""
+    """Return the scenario's first ``count`` faults. Repetitions of a fault count as one."""
     repeated: dict[object, list[Fault]] = {}
     for fault in scenario.faults_on(ring):
         repeated.setdefault((fault.kind, fault.nodes), []).append(fault)

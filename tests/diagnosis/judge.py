@@ -1,4 +1,4 @@
-"""Judges the views against the scenario's causes, and against what the daemons told their own clients."""
+"""Checks the views against the scenario's causes, and against the state that the daemons report to their clients."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from tests.diagnosis.views import EXPLAIN, PAGE, SCRAPE, View
 Finding = dict[str, Any]
 
 OF_ONE_NODE: Final = re.compile(r"daemon-|config-|engine-|crash-loop|host-failed|key-not-in-force|no-carrier|address-missing")
-"""These ids accuse the nodes that they list. The others list nodes that the observer is parted from."""
+"""These finding ids blame the nodes that they list. The others list nodes that the observer cannot reach."""
 OF_REPETITION: Final = ("quarantined", "node-unstable")
 OF_HISTORY: Final = ("node-flapping", "crash-loop", "packet-loss")
 """These may outlast a fault that has struck more than once."""
@@ -146,7 +146,7 @@ class Judge:
         return None
 
     def _accounts_for(self, cause: Cause, finding: Finding, node: int) -> bool:
-        """Whether the cause makes the finding true of this node."""
+        """Return whether the cause justifies the finding for this node."""
         name, nature, observer = finding["id"], cause.nature, finding["observer"]
         if node not in self._nodes:
             return cause.kind is Mistake.NODE_LIST or (node == 0 and cause.kind is Mistake.TYPO)
@@ -165,7 +165,7 @@ class Judge:
         if finding["links"] and cause.link is not None and cause.link not in {each["link"] for each in finding["links"]}:
             return False
         if OF_ONE_NODE.match(name) and finding["certain"]:
-            # Of two nodes that differ, neither is the odd one.
+            # With only two nodes, a difference cannot be attributed to either.
             concerns = node in cause.nodes or (name == "config-differs" and len(self._nodes - self._seen.unreachable) <= 2)
         else:
             concerns = nature.restless or involved if node == observer else nature.restless or cause.lies_between(observer, node)
@@ -176,7 +176,7 @@ class Judge:
         )
 
     def _blames(self, view: View) -> Iterator[str]:
-        """``explain`` also names culprits, and the causes of departures that have healed."""
+        """Yield the wrong culprits, and wrong causes of healed departures, that ``explain`` reports as certain."""
         guilty = {node for cause in self._causes for node in (self._nodes if cause.kind is Kind.SPLIT else cause.nodes)}
         for each in _explanations(view):
             if each["confidence"] != "certain":
@@ -192,10 +192,10 @@ class Judge:
             if check["result"] == "fail" and check["rule"] not in OF_THE_HOST:
                 yield f"{check['rule']}: {check['measured']}"
 
-    # What must be noticed
+    # Required findings
 
     def _sickness(self, view: View) -> str:
-        """What the view has the means to see; empty if nothing."""
+        """Describe a fault that this view is able to observe; empty if there is none."""
         state = self._seen.states.get(view.node)
         if state and self._seen.steady and set(state.members) != self._nodes:
             return f"its daemon has the members {state.members}"
@@ -213,13 +213,13 @@ class Judge:
 
     def nameable(self) -> list[Cause]:
         """The causes that ``explain --ssh`` can observe: those that leave a trace which no other cause hides."""
-        if self._incident.healed:  # It tells only who left last.
+        if self._incident.healed:  # explain reports only the last departure.
             left = [cause for cause in self._causes if cause.kind in DEPARTURES and self._seen.departed & set(cause.nodes)]
             return left if len({cause.nodes for cause in self._causes if cause.kind in DEPARTURES}) == 1 == len(left) else []
         return [cause for cause in self._causes if cause.trace is not Trace.NONE and not self._is_hidden(cause)]
 
     def _is_hidden(self, cause: Cause) -> bool:
-        """A fault of a path shows only between two running daemons that nothing else parts. Files show only over ssh."""
+        """Return whether other causes mask this one. Path faults need two otherwise connected daemons; file faults need ssh."""
         others = [other for other in self._causes if other != cause and other.trace is Trace.MEMBERSHIP]
         reached = self._nodes - self._seen.unreachable
         if cause.trace in (Trace.FILES, Trace.COMPARISON):
@@ -234,7 +234,7 @@ class Judge:
         )
 
     def _names(self, view: View, cause: Cause) -> bool:
-        """Where ssh cannot reach the other side of a fault, it is enough to list the cause as a candidate."""
+        """Return whether the view names the cause. If ssh cannot reach across the fault, listing it as a candidate suffices."""
         if cause.healed:
             return any(_tells(each, cause) for each in _explanations(view)) or any(
                 each["id"] in (*OF_REPETITION, *OF_HISTORY) and set(each["nodes"]) & set(cause.nodes) for each in view.findings

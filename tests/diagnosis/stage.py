@@ -1,4 +1,4 @@
-"""Stages an incident on real daemons, and collects the views beside what the daemons themselves report."""
+"""Stages an incident on real daemons, and collects both the diagnostic views and the daemons' own state."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ _RESTARTS_WITH: Final[dict[Kind | Mistake, dict[str, Any]]] = {
 
 
 class State(NamedTuple):
-    """What a daemon tells its clients."""
+    """The state that a daemon reports to its clients."""
 
     ring: int
     members: tuple[int, ...]
@@ -76,7 +76,7 @@ class Observed(NamedTuple):
 
 
 class Stage:
-    """A lab on which one incident is played."""
+    """Runs one incident on a lab."""
 
     def __init__(self, lab: Lab, incident: Incident, build: Build, cleanup: ExitStack) -> None:
         self.lab, self.incident, self._build, self._cleanup = lab, incident, build, cleanup
@@ -98,7 +98,7 @@ class Stage:
         lab, cluster, layout = self.lab, self._cluster, self.incident.layout
         for node in lab:
             shape(lab.network, node.number, self.incident.network.cable_of(node.number), self._build.delay_line)
-            node.run("ip", "link", "set", "eth0", "gso_max_segs", "1")  # Or a filter takes a batch for one large packet.
+            node.run("ip", "link", "set", "eth0", "gso_max_segs", "1")  # Otherwise filters see a GSO batch as one large packet.
         lab.nodelist = [self._entry(lab[number], nodeid) for nodeid, number in self._ids.items()]
         if cluster.has_device:
             files = "local_socket_file=/run/qnetd.sock,lock_file=/run/qnetd.pid"
@@ -157,7 +157,7 @@ class Stage:
             node.run("mkdir", "-p", "/run/corosync-qdevice")
             self._devices[node.number] = self._background(node, "corosync-qdevice", "-f")
 
-    # What the daemons say
+    # Daemon state
 
     def _states(self) -> dict[int, State]:
         states = {}
@@ -224,7 +224,7 @@ class Stage:
                 raise LabError(f"timed out waiting for {what}")
 
     def _settle(self, holds: Callable[[dict[int, State]], bool], least: float, most: float) -> None:
-        """Wait for a state that holds and lasts. After ``most`` seconds, the cluster is judged as it is."""
+        """Wait for a stable state that satisfies ``holds``, giving up silently after ``most`` seconds."""
         began = changed = time.monotonic()
         last = None
         while (now := time.monotonic()) < began + most:
@@ -349,7 +349,7 @@ class Stage:
         self._operated.install("ssh", f'while [ "$1" != -- ]; do shift; done\ncase $2 in\n{cases}esac\n{failure}')
 
     def _collect(self, hosts: list[Node], asker: Node) -> list[View]:
-        """A node's commands take turns, so that they do not starve its daemon. With a stopped daemon they only wait."""
+        """Run each node's commands one at a time, so that they do not starve its daemon; concurrently if it is paused."""
         waiting = [(asker, name) for name in views.FROM_ONE_NODE] + [(node, name) for node in hosts for name in views.FROM_ALL]
         running: dict[tuple[Node, str], Command] = {}
         collected = []
@@ -363,13 +363,13 @@ class Stage:
             self._pass(STEP_SECONDS)
             collected += [running.pop(key).view() for key, command in list(running.items()) if command.is_over()]
             if (now := time.monotonic()) > polled + STEADY_SECONDS:
-                if states := self._states():  # A starved daemon answers slowly, however punctual this process is.
+                if states := self._states():  # Slow replies reveal a starved daemon even if this process runs on time.
                     self._lag = max(self._lag, (time.monotonic() - now) / len(states))
                 polled = time.monotonic()
         return collected + [view for node in hosts for view in views.served(node)]
 
     def end(self) -> None:
-        """Kill the daemons: an orderly stop under a fault takes long, and is not the subject here."""
+        """Kill the daemons. A clean shutdown under a fault is slow, and is not under test here."""
         for node in self.lab:
             node.end_programs()
             if node.process is not None:

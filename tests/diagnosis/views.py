@@ -31,14 +31,14 @@ CRASHED: Final = 70
 
 
 class View(NamedTuple):
-    """What one view says on one node. None stands for what it does not state."""
+    """The output of one view on one node. Fields that the view does not report are None."""
 
     node: int
     name: str
     output: str
     status: int | None
     findings: list[dict[str, Any]]
-    """Those of the metrics have only an id and a severity."""
+    """Findings from the metrics have only an id and a severity."""
     quorate: bool | None = None
     up: bool = True
     data: dict[str, Any] | None = None
@@ -65,7 +65,7 @@ class Command:
         self.process.start()
 
     def _run(self, line: str, path: str) -> None:
-        os.setsid()  # Linux shares the CPUs between sessions, and a starved command would take its daemon for hung.
+        os.setsid()  # Linux shares CPU time between sessions, and a starved command would report its daemon as hung.
         for number, file in enumerate(self._files, 1):
             os.dup2(os.open(file, os.O_WRONLY | os.O_CREAT | os.O_TRUNC), number)
         holder = self._node.lab.network._holders[self._node.number].pid
@@ -87,7 +87,7 @@ class Command:
         return not self.process.is_alive() or time.monotonic() > self._deadline
 
     def view(self) -> View:
-        """End the command, and parse its output."""
+        """Kill the command if it is still running, and parse its output."""
         self.end()
         output, errors = map(Path.read_text, self._files)
         number, name, status = self._node.number, self._name, self.process.exitcode
