@@ -16,7 +16,7 @@ KEYS = 16
 LOAD = 0.3
 """The share of the bandwidth that the writers use."""
 WRITES_PER_SECOND = 15
-"""Of all writers together."""
+"""The combined rate of all writers."""
 LIVELOCK = 50
 """Epochs after which a run gives up."""
 COPIES = 2.0
@@ -40,7 +40,7 @@ class Budgets:
         """When the latest confirmed write of each process began."""
 
     def run(self):
-        """Return what was wrong."""
+        """Run the scenario and return its violations."""
         world = self.world
         if not world.run(5, world.ready):
             return ["the group did not form"]
@@ -74,7 +74,7 @@ class Budgets:
             return [f"{fault}: a replica did not catch up"]
         transfer = self._repeated / world.bandwidth / (1 - LOAD)
         self.counts["recoveries under load"] += 1
-        # An epoch when a replica leaves, one when it returns, and one that a former leader calls in vain.
+        # One epoch when a replica leaves, one when it returns, and one for a former leader's failed election.
         figures = {
             f"epochs per fault with {len(world.nodes)} replicas": (self._epoch() - epoch, 2 * len(nodes) + 1),
             "bytes repeated per byte missing": (self._repeated / missing, COPIES),

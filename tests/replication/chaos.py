@@ -1,4 +1,4 @@
-"""The replicated dictionary on a mixed ring of real daemons, under random faults. Needs what `make interop` needs."""
+"""The replicated dictionary on a mixed ring of real daemons, under random faults. Requirements: as for ``make interop``."""
 
 import argparse
 import json
@@ -184,7 +184,7 @@ class Chaos:
         self.lab[node].signal(signal.SIGCONT)
 
     def check(self):
-        """Return what was wrong."""
+        """Return the violations found."""
         calls, leaders, grants, problems = {}, {}, [], []
         for node in self.nodes:
             for line in self.lines(node):

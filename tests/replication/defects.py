@@ -21,7 +21,7 @@ class HalfIsAMajority(Core):
 
 
 class LeaderConfirmsAlone(Core):
-    """Takes its own delivery for an acknowledgement."""
+    """Treats its own delivery as an acknowledgement."""
 
     def _commit(self):
         if self._leads():

@@ -1,4 +1,4 @@
-"""Random users of locks and ephemeral keys in a simulated world, and what must hold for them."""
+"""Random users of locks and ephemeral keys in the simulation, and their invariants."""
 
 import math
 from dataclasses import dataclass
@@ -11,7 +11,7 @@ from tests.replication.linearizability import Grant
 
 
 def expiry_of(owner):
-    """Return how the command that expires an owner begins."""
+    """Return the prefix of the command that expires an owner."""
     return extended_command(Operation.EXPIRE, owner, 0, 0, b"")[: -NUMBER.size]
 
 
@@ -53,7 +53,7 @@ class Owners:
             self._acquire(process, self.world.random.choice("ab"))
 
     def settle(self, seconds):
-        """In a healthy world, every waiter gets its turn, and exactly the keys of departed owners go."""
+        """Check that, without faults, every waiter gets its turn and exactly the keys of departed owners are removed."""
         world = self.world
         if not world.run(seconds, lambda: all(each.request.ended or not self._is_running(each.process) for each in self._users)):
             return ["a waiter never got its lock"]

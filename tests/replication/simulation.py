@@ -1,4 +1,4 @@
-"""One seeded run: random dictionary operations and locks under random faults, then a calm in which everything must recover."""
+"""One seeded run: random dictionary operations and locks under random faults, then a quiet phase in which all must recover."""
 
 import math
 from collections import Counter
@@ -18,7 +18,7 @@ RESUME_SECONDS = 2.0
 FAULTS = ("partition", "heal", "restart", "change sides", "pause", "disconnect", "congestion", "loss", "stall")
 FAULTS_WITH_DIRECTORIES = ("clean restart", "full restart", "power failure")
 MEMORY = "/dev/shm" if Path("/dev/shm").is_dir() else None
-"""Where fsync costs nothing."""
+"""A directory in which fsync is free, if there is one."""
 
 
 class Simulation:
@@ -35,7 +35,7 @@ class Simulation:
         """Counts the power failures. They may lose commands, so each era has its own keys."""
 
     def run(self):
-        """Return what was wrong."""
+        """Run the simulation and return its violations."""
         with TemporaryDirectory(dir=MEMORY, prefix="replication-") as directory:
             self._build(directory)
             return self._run()

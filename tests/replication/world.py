@@ -25,7 +25,7 @@ RING_QUEUE = 1 << 20
 
 
 class Process:
-    """One life of a replica."""
+    """One incarnation of a replica."""
 
     def __init__(self, world, node, create):
         self.world, self.node, self.pid = world, node, next(world.pids)
@@ -142,7 +142,7 @@ class World:
         return all(status.state is State.READY and status.epoch == statuses[0].epoch for status in statuses)
 
     def start(self, node, *, create=False):
-        """Start a replica, in place of any that runs."""
+        """Start a replica, replacing any that is running."""
         self.processes[node] = Process(self, node, create)
         self._announce()
 
