@@ -28,7 +28,7 @@ def differs_by_intent(key, configuration):
 
 
 def required(configuration):
-    """What every node must show, whatever the others do."""
+    """Return the state that every node must report, independently of the other rings."""
     expected = sum(configuration.votes.values())
     facts = {"members": configuration.running, "connected": sorted(configuration.networks), "quorate": True}
     return {key: str(value) for key, value in (facts | {"expected_votes": expected, "quorum": expected // 2 + 1}).items()}

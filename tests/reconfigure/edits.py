@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 NETWORKS = 4
 PERMANENT = (1, 2, 3)
 OPTIONAL = 4
-"""Runs whenever it is listed."""
+"""The node that may be added and removed. It runs whenever it is listed."""
 NEVER_STARTED = 5
 
 
