@@ -33,7 +33,7 @@ def group(lab):
 
 
 def exchange(lab, clients, size):
-    """Send a compressible message from each client. All must receive all of them in one order, and nobody may leave."""
+    """Send a compressible message from each client. Check that all receive them in the same order, and that none leaves."""
     sent = [(os.urandom(16) * size)[:size] for _ in clients]
     for cpg, message in zip(clients, sent, strict=True):
         patiently(lab, cpg.mcast, message)
