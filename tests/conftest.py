@@ -4,6 +4,6 @@ from __future__ import annotations
 
 from hypothesis import settings
 
-# A busy machine makes a test slow, not wrong.
+# A test must not fail merely because the machine is busy.
 settings.register_profile("corosyncd", deadline=None)
 settings.load_profile("corosyncd")

@@ -1,8 +1,8 @@
 """Mutation testing of the protocol core and the IPC server: ``make mutate``, or ``python -m tests.mutation --help``.
 
 A mutant is the code with one small change: a comparison that is off by one, a condition that never holds, a statement left out.
-A mutant that no test notices ("survives") shows a rule that no test checks. ``docs/internals/verification.md`` says how to read
-the result.
+A mutant that no test notices ("survives") shows a rule that no test checks. ``docs/internals/verification.md`` explains how to
+read the result.
 
 pytest collects the unit tests once, and a first run records which test calls which function. Every mutant is then a fork of this
 process that replaces the code of one function and runs the tests that call it, fastest first, until one fails. No file changes.
@@ -41,7 +41,7 @@ PACKAGES = {
     "corosyncd/executive": "executive/test_*.py",
     "coroipc/server": "coroipc/test_*.py",
 }
-"""Where code is changed, and the unit tests that are about it."""
+"""The packages to mutate, and their unit tests."""
 DIFFERENCES: dict[str, tuple[str, ...]] = {
     **{f"corosyncd/totem/{name}.py": () for name in ("congestion", "early_gather", "loss", "pacing")},
     **{f"corosyncd/totem/{name}.py": () for name in ("connectivity", "exclusion", "node_list", "list_mismatch")},
@@ -56,17 +56,17 @@ DIFFERENCES: dict[str, tuple[str, ...]] = {
     "corosyncd/knet/quality.py": (),
     "corosyncd/knet/survey.py": (),
 }
-"""The ring's mechanisms in docs/reference/differences.md: modules, and their functions unless all belong to one."""
+"""The mechanisms in docs/reference/differences.md: each module, with the functions to mutate (empty for all)."""
 DIFFERENCES_TESTS = (
     *("-m", "not extensive", "tests/unit/totem", "tests/unit/knet", "tests/unit/daemon/test_live_extensions.py"),
     *(f"tests/simulation/test_{name}.py" for name in ("failover", "node_lists", "outages", "packet_loss", "slow_links")),
 )
 REPORTING = {"statistics", "log", "notice", "drop"}
-"""Calls and counters that only tell an operator something; statements about them are not changed."""
+"""Statements that use these names only log or count, and are not mutated."""
 PROCESSOR_FACTOR, PROCESSOR_MARGIN = 10, 3
-"""With a mutant, a test may take this many times the processor time that it took before, and these seconds more."""
+"""A test's CPU time limit with a mutant: its normal CPU time multiplied by the factor, plus the margin in seconds."""
 WALL_FACTOR, WALL_MARGIN = 10, 10
-"""The same for the test's elapsed time: a mutant may wait for ever. Time in which it lacked a processor is free."""
+"""Likewise for elapsed time, since a mutant may block forever. Time spent waiting for a CPU is not counted."""
 
 KILLED, SURVIVED, TIMED_OUT, NOT_REACHED, INVALID = "killed", "survived", "timed out", "not reached", "invalid"
 EXIT_KILLED, EXIT_INVALID = 1, 3
@@ -83,7 +83,7 @@ def get_code(self, name):
 SourceFileLoader.get_code = get_code
 runpy.run_path(sys.argv[0], run_name="__main__")
 """
-"""Runs a script in an interpreter of its own, with one module of changed source."""
+"""Runs a script in a separate interpreter, with one module replaced by its mutated source."""
 
 OPPOSITES: dict[type[ast.AST], type[ast.AST]] = {
     ast.Lt: ast.LtE,
@@ -128,7 +128,7 @@ class Mutant(NamedTuple):
     change: str
 
     def code(self) -> CodeType:
-        """The changed function. Changes the tree, so a process can do this for one mutant only."""
+        """Return the mutated function's code. This modifies the tree, so a process can call it for one mutant only."""
         if isinstance(self.holder, list):
             self.holder[self.key] = self.new
         else:
@@ -138,16 +138,16 @@ class Mutant(NamedTuple):
 
 
 class TestRun(NamedTuple):
-    """What a test took in seconds, and the functions that it called."""
+    """A test's elapsed and CPU time in seconds, and the functions that it called."""
 
     elapsed: float
     processor: float
     functions: frozenset[Function]
     scripts: frozenset[str]
-    """Names of the scripts that it, or a test before it in its module, ran in interpreters of their own."""
+    """The scripts run in separate interpreters by this test or an earlier one in its module."""
 
     def concerns(self, mutant: Mutant) -> bool:
-        """Whether it calls the function, or runs a script that is named after the package."""
+        """Return whether the test calls the mutated function, or runs a script named after its package."""
         return mutant.function in self.functions or any(name.startswith(mutant.path.partition("/")[0]) for name in self.scripts)
 
 
@@ -163,7 +163,7 @@ def _functions(code: CodeType) -> Iterator[CodeType]:
 
 
 def mutants(path: str) -> Iterator[Mutant]:
-    """All mutants of a module's functions. Defaults, annotations, texts and reports to the operator stay as they are."""
+    """Yield all mutants of a module's functions. Defaults, annotations, strings and logging are not mutated."""
     file = importlib.import_module(path.removesuffix(".py").replace("/", ".")).__file__
     assert file is not None
     tree = ast.parse(Path(file).read_text(encoding="utf-8"))
@@ -182,7 +182,7 @@ def mutants(path: str) -> Iterator[Mutant]:
 
 
 def _places(holder: Any) -> Iterator[tuple[Any, Any, Any]]:
-    """Every expression and statement below ``holder``, with the place that holds it."""
+    """Yield (holder, key, node) for every expression and statement below ``holder``."""
     children = enumerate(holder) if isinstance(holder, list) else ast.iter_fields(holder)
     for key, child in children:
         if isinstance(child, list):
@@ -238,10 +238,10 @@ def _short(node: ast.AST) -> str:
 
 
 class Mutation:
-    """The pytest plugin that takes the place of the usual test loop."""
+    """A pytest plugin that replaces the usual test loop."""
 
     def __init__(self, chosen: list[Mutant], seconds: float, source: Path) -> None:
-        """``source``: where a changed module may be written."""
+        """``source`` is a scratch file for the mutated module."""
         self._chosen = chosen
         self._source = source
         self._seconds = seconds
@@ -249,7 +249,7 @@ class Mutation:
         self._functions: dict[Function, list[FunctionType]] = {}
 
     def pytest_runtestloop(self, session: pytest.Session) -> bool:
-        """Record the tests' calls, then try mutants until the time is over."""
+        """Record the tests' calls, then try mutants until the time budget is used up."""
         if session.testsfailed:
             raise session.Interrupted("errors during collection")
         began = time.monotonic()
@@ -258,7 +258,7 @@ class Mutation:
         for each in gc.get_objects():
             if isinstance(each, FunctionType):
                 self._functions.setdefault(_identity(each.__code__), []).append(each)
-        gc.freeze()  # or the first collection of every fork would copy all that is here
+        gc.freeze()  # Otherwise the first collection in every fork would copy the whole heap.
         recorded = _processor_time()
         scores: dict[str, Counter[str]] = defaultdict(Counter)
         for mutant in self._chosen:
@@ -280,7 +280,7 @@ class Mutation:
         if not items:
             return NOT_REACHED
         items.sort(key=lambda item: runs[item.nodeid].elapsed)
-        started = memoryview(mmap.mmap(-1, 4)).cast("I")  # shared with the fork: which test is running
+        started = memoryview(mmap.mmap(-1, 4)).cast("I")  # Shared with the fork: the index of the running test.
         child = os.fork()
         if child == 0:
             os.setpgid(0, 0)
@@ -294,13 +294,13 @@ class Mutation:
 
 
 def _processor_time() -> float:
-    """Seconds that all processes have used that this one has started and waited for."""
+    """Return the CPU seconds used by this process's reaped children."""
     times = os.times()
     return times.children_user + times.children_system
 
 
 def _record(session: pytest.Session) -> dict[str, TestRun]:
-    """Run all tests in a fork. Those that fail without any change are named and left out."""
+    """Profile all tests in a fork. Those that fail without any mutation are reported and excluded."""
     with tempfile.TemporaryFile() as answer:
         child = os.fork()
         if child == 0:
@@ -320,7 +320,7 @@ def _record(session: pytest.Session) -> dict[str, TestRun]:
                         time.perf_counter() - elapsed, time.process_time() - processor, called, frozenset(scripts)
                     )
                 if following is None or following.path != item.path:
-                    scripts.clear()  # until then the fixtures of a module may keep them running
+                    scripts.clear()  # Until the module ends, its fixtures may keep them running.
             pickle.dump(runs, answer)
             answer.flush()
             os._exit(0)
@@ -334,19 +334,19 @@ def _record(session: pytest.Session) -> dict[str, TestRun]:
 
 
 def _become(mutant: Mutant, functions: list[FunctionType], source: Path) -> None:
-    """In the fork: change the function; ``source`` is where scripts that tests run find the changed module."""
+    """Apply the mutant in the fork, and write the mutated module to ``source`` for scripts that the tests run."""
     changed = mutant.code()
     source.write_text(ast.unparse(mutant.tree), encoding="utf-8")
     _intercept(lambda command: [command[0], "-c", LOADER, mutant.function.file, str(source), *command[1:]])
     try:
         for function in functions:
             function.__code__ = changed
-    except ValueError:  # the change has taken the only use of a variable of an enclosing scope
+    except ValueError:  # The mutation removed the only use of a closure variable.
         os._exit(EXIT_INVALID)
 
 
 def _intercept(change: Callable[[list[str]], list[str]]) -> None:
-    """In a fork: change the commands by which tests run scripts in interpreters of their own."""
+    """Patch Popen, in a fork, to pass the commands that run Python scripts through ``change``."""
     usual = subprocess.Popen.__init__
 
     def start(process: subprocess.Popen[bytes], command: Any, *arguments: Any, **options: Any) -> None:
@@ -358,7 +358,7 @@ def _intercept(change: Callable[[list[str]], list[str]]) -> None:
 
 
 def _run(session: pytest.Session, items: list[pytest.Item], processor: list[float], started: memoryview) -> None:
-    """In the fork: run the tests, and exit at the first that fails. One that takes much longer than before ends the process."""
+    """Run the tests in the fork, and exit at the first failure. A test that exceeds its CPU limit kills the process."""
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
     for index, (item, following, usual) in enumerate(zip(items, [*items[1:], None], processor, strict=True)):
         started[0] = index
@@ -377,10 +377,10 @@ def _silence() -> None:
 
 
 def _wait(child: int, seconds: Sequence[float], started: Sequence[int] | memoryview) -> int:
-    """The wait status of a fork. It is ended, with all that it has started, when a test has taken too long.
+    """Wait for a fork and return its wait status. Kill its process group if a test exceeds its time limit.
 
-    ``seconds`` is a limit for each test, ``started[0]`` the number of the one that is running.
-    Time in which one of its processes was ready to run and others had the processor does not count.
+    ``seconds`` holds each test's limit, and ``started[0]`` the index of the running test. Time spent waiting for a CPU is not
+    counted.
     """
     handle, last, starved, used, test = pidfd_open(child), time.monotonic(), 0.0, 0.0, 0
     while not select.select([handle], [], [], 1.0)[0] and used <= seconds[test]:
@@ -398,19 +398,19 @@ def _wait(child: int, seconds: Sequence[float], started: Sequence[int] | memoryv
 
 
 def _starved(group: int) -> float:
-    """Seconds for which the threads of a process group were ready to run and others had the processor."""
+    """Return the total seconds that a process group's threads have spent waiting for a CPU."""
     total = 0
     for process in Path("/proc").glob("[0-9]*"):
         try:
             if os.getpgid(int(process.name)) == group:
                 total += sum(int(thread.read_text(encoding="ascii").split()[1]) for thread in process.glob("task/*/schedstat"))
         except OSError:
-            continue  # it has ended
+            continue  # The process has exited.
     return total / 1e9
 
 
 def main() -> int:
-    """Draw mutants with the seed, and try them until the time is over."""
+    """Shuffle the mutants by seed, and try them until the time budget is used up."""
     parser = argparse.ArgumentParser(prog="mutation", description="Find rules that no unit test checks.")
     parser.add_argument("--module", default="", help="path prefix, with :LINE for one line: corosyncd/totem/ring.py:80")
     parser.add_argument("--seconds", type=float, default=1800, help="of processor time for the mutants' tests (1800)")
