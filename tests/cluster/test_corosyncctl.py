@@ -1,4 +1,4 @@
-"""``corosyncctl`` on a cluster that loses its nodes one by one: what it shows, what it refuses, and its exit status."""
+"""The output, refusals and exit status of ``corosyncctl`` as a cluster loses its nodes one by one."""
 
 from __future__ import annotations
 

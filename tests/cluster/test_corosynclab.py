@@ -1,4 +1,4 @@
-"""corosynclab as its users meet it: the session of docs/howto/testing.md, the fixture, and the end by a signal."""
+"""corosynclab's public interface: the session in docs/howto/testing.md, the fixture, and cleanup after a signal."""
 
 from __future__ import annotations
 

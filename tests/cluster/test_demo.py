@@ -1,4 +1,4 @@
-"""The demo proves what it shows, ends by itself, and leaves nothing, whoever runs it."""
+"""The demo verifies what it shows, exits by itself and cleans up, for any user."""
 
 from __future__ import annotations
 

@@ -1,5 +1,4 @@
-"""An engine stands still while somebody waits for its word: it is ended soon, the restarted engine serves, and nobody waits for
-ever."""
+"""An engine that hangs while a reply is awaited is killed promptly and restarted, and nothing blocks forever."""
 
 from __future__ import annotations
 

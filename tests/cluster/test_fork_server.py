@@ -1,4 +1,4 @@
-"""The fork server makes engines quickly and small, reaps and reports them, and leaves nobody behind."""
+"""The fork server starts engines quickly and cheaply, reaps and reports them, and leaves no orphans."""
 
 from __future__ import annotations
 

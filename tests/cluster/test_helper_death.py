@@ -1,4 +1,4 @@
-"""A helper process is killed: it is replaced, or the node ends with that very reason."""
+"""A killed helper process is replaced, or the daemon exits and reports that as the reason."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a node costs its host: System V segments where they are configured, and hardly any processor time when idle."""
+"""A node's use of host resources: System V segments if configured, and almost no CPU time when idle."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Datagrams and programs that lie to a running node: the ring and everybody else's connections go on."""
+"""Malformed datagrams and misbehaving clients do not disturb the ring or other connections."""
 
 from __future__ import annotations
 

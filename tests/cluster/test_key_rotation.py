@@ -1,4 +1,4 @@
-"""``corosyncctl key rotate``: every node of a running ring gets another key, or every node keeps the old one."""
+"""``corosyncctl key rotate``: either every node of a running ring gets the new key, or every node keeps the old one."""
 
 from __future__ import annotations
 

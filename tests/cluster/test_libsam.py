@@ -1,4 +1,4 @@
-"""Supervised programs and our daemon: hung programs start again, and those that lose quorum end until quorum is back."""
+"""libsam on corosyncd: hung programs are restarted, and those that lose quorum are stopped until it returns."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Nodes die, leave and return: the others go on, and the ring's sequence numbers never go back."""
+"""Nodes crash, leave and return. The others continue, and ring sequence numbers never decrease."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Total order: what one program of a group is delivered, all are, in the same order, whatever its size."""
+"""Total order: all members of a group receive the same messages in the same order, regardless of size."""
 
 from __future__ import annotations
 

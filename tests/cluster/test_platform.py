@@ -1,4 +1,4 @@
-"""The daemon on a Python, a C library or a kernel that lacks something."""
+"""The daemon on platforms whose Python, C library or kernel lacks a feature."""
 
 import pytest
 

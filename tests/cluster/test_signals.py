@@ -1,4 +1,4 @@
-"""Signals to the daemon's processes: those that ask for something do no harm, whenever and to whomever they come."""
+"""Control signals are harmless, whichever of the daemon's processes receives them and at any time."""
 
 from __future__ import annotations
 

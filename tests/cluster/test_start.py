@@ -1,4 +1,4 @@
-"""A daemon that cannot start says why in words, ends with the status that stands for it, and leaves nobody behind."""
+"""A daemon that cannot start explains why, exits with the corresponding status, and leaves no processes behind."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Sums of votes whose majority does not fit upstream nodes' eight bits are refused wherever they come from, with the reason."""
+"""Vote totals whose majority overflows upstream's 8-bit field are rejected with a reason, from any source."""
 
 from __future__ import annotations
 
