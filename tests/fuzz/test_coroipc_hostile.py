@@ -1,4 +1,4 @@
-"""Clients that lie: each loses its own connection, and nobody else notices."""
+"""A client that violates the IPC protocol loses its own connection, without affecting others."""
 
 from __future__ import annotations
 
