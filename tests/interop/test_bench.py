@@ -1,4 +1,4 @@
-"""``python -m bench`` measures both daemons, tells all it promises, leaves nothing, and fails where a node saw something else.
+"""``python -m bench`` reports all figures for both daemons, cleans up, and fails if nodes deliver different messages.
 
 Nothing here asserts a speed.
 """

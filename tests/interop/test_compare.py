@@ -1,7 +1,7 @@
-"""Three fixed scenarios of ``make compare``, run at once. Version 0.1.0 fails the first.
+"""Three fixed scenarios of ``make compare``, run concurrently. Version 0.1.0 fails the first.
 
-A busy host moves most figures by seconds. So only those are compared that these scenarios change by a whole timeout, and the
-other assertions are bounds that a slow host cannot cross.
+A busy host shifts most metrics by seconds, so only those that these scenarios change by a whole timeout are compared. The other
+assertions are bounds that a slow host cannot violate.
 """
 
 import select

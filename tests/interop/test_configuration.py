@@ -1,4 +1,4 @@
-"""One corosync.conf for both daemons: what Corosync accepts, which keys it makes of it, and a ring that is started from it."""
+"""One corosync.conf for both daemons: what Corosync accepts, the resulting keys, and a ring started from it."""
 
 from __future__ import annotations
 

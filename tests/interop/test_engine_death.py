@@ -1,7 +1,7 @@
-"""An engine of our node dies in a ring with two upstream nodes: its own programs get an error, nobody else loses anything.
+"""An engine dies in a ring with two upstream nodes. Its own clients get an error, and no other client loses anything.
 
-What upstream programs may see is one membership event with the same members and a new ring id, and the dead engine's processes
-leaving their groups. Source: docs/internals/architecture.md "Failure recovery".
+Upstream's clients may see one membership event with the same members and a new ring id, and the dead engine's clients leaving
+their groups. Source: docs/internals/architecture.md "Failure recovery".
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Deaths found through exit notices or, beside upstream, timeouts; a firewall that rejects; daemons that are not scheduled."""
+"""Failure detection by exit notice, or by timeout in mixed rings; rejecting firewalls; and paused daemons."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""mon, wd and pload in real daemons, the distribution's and corosyncd's: what they notice, and how a load test ends."""
+"""mon, wd and pload on both daemons: the failures that they detect, and how a load test terminates."""
 
 from __future__ import annotations
 

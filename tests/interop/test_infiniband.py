@@ -1,6 +1,6 @@
-"""Interfaces as IP over InfiniBand has them: MTU 2044 in datagram mode, 65520 in connected mode, and both in one network.
+"""The MTUs of IP over InfiniBand: 2044 in datagram mode, 65520 in connected mode, and both in one network.
 
-They are Ethernet devices of these sizes, in network namespaces: the tests need no InfiniBand hardware, and say nothing of it.
+The tests use Ethernet devices with these MTUs, so they neither need nor validate InfiniBand hardware.
 """
 
 from __future__ import annotations

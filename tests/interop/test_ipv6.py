@@ -1,4 +1,4 @@
-"""Two corosyncd nodes on IPv6, with an engine that their configuration loads: one line comes out of both, by one order."""
+"""Two corosyncd nodes on IPv6, with a loadable engine: both produce the same output in the same order."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Supervised programs and real daemons, the distribution's or corosyncd's: hung ones start again, quorum decides who may run."""
+"""libsam on both daemons: hung programs are restarted, and quorum decides which may run."""
 
 from __future__ import annotations
 

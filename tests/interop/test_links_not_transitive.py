@@ -1,5 +1,4 @@
-"""A firewall between two of three nodes: with our node between them one ring stands, and corosyncd nodes name the two where they
-see it."""
+"""A firewall between two of three nodes. With corosyncd as the third, the ring is stable; corosyncd reports the pair."""
 
 from __future__ import annotations
 

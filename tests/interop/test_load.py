@@ -1,6 +1,6 @@
-"""Many programs, programs that come and go by the thousand, and no room for them: the daemon serves, and keeps nothing.
+"""Many clients, heavy connection churn and resource exhaustion: the daemon keeps serving and leaks nothing.
 
-One corosyncd daemon in a network and a /dev/shm of its own, so that whatever is found there is its.
+The daemon has a private network and /dev/shm, so everything found there belongs to it.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""corosyncd and upstream nodes in one ring: one membership, one quorum, one total order, through deaths, returns and leaves."""
+"""corosyncd and upstream nodes in one ring agree on membership, quorum and order through crashes, leaves and rejoins."""
 
 from __future__ import annotations
 

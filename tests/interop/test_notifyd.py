@@ -1,4 +1,4 @@
-"""corosync-notifyd from the distribution: what happens on a corosyncd ring is told in the same words as on an upstream one."""
+"""The distribution's corosync-notifyd reports the same events on a corosyncd ring as on an upstream ring."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Pacemaker, the distribution's and unmodified, runs a resource on corosyncd rings and on a ring with one upstream node.
+"""The distribution's unmodified Pacemaker runs a resource on corosyncd rings and on a ring with one upstream node.
 
-It is the program that uses most of what the daemon offers: cmap for the node list, cpg for all that its daemons say to one
-another, quorum for membership, cfg to hear of a shutdown. Every test leaves three nodes online and the resource started.
+Pacemaker uses most of the daemon's services: cmap for the node list, cpg for messaging, quorum for membership, and cfg for
+shutdown notification. Every test leaves three nodes online and the resource started.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Who may connect to the daemon: root, its own user, and whom the configuration names. Needs root, to be somebody else."""
+"""Only root, the daemon's user and configured users may connect. Needs root, to switch users."""
 
 from __future__ import annotations
 

@@ -1,5 +1,4 @@
-"""The calls of a quorum device and the order of notifications, on three upstream nodes and on three corosyncd nodes: one suite
-for both."""
+"""The quorum device API and the order of notifications, on three upstream nodes and on three corosyncd nodes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A path that silently loses trains (UDP_SEGMENT) but carries single datagrams."""
+"""A path that silently drops UDP_SEGMENT batches but carries single datagrams."""
 
 import pytest
 

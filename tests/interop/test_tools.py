@@ -1,8 +1,7 @@
-"""The distribution's commands, unmodified, on a corosyncd ring and on an upstream ring with the same configuration: no
-difference.
+"""The distribution's unmodified tools give the same output on identically configured corosyncd and upstream rings.
 
-What cannot be equal is masked (dates, ring ids, pids, connection pointers, the lab's number in addresses) or is a counter; what
-differs on purpose stands in a list with its reason, and an entry of such a list that is not needed any more fails the test too.
+Values that must vary are masked (dates, ring ids, pids, connection pointers, the lab's number in addresses) or are counters.
+Intentional differences are listed with their reasons, and an obsolete entry fails the test too.
 """
 
 from __future__ import annotations

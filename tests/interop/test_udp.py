@@ -1,4 +1,4 @@
-"""The transport udp beside upstream's: what both show of it, IPv6, an interface that is replaced, a network without multicast."""
+"""The udp transport, compared with upstream's: status output, IPv6, a replaced interface, and a network without multicast."""
 
 from __future__ import annotations
 

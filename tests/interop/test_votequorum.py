@@ -1,8 +1,7 @@
-"""Every option of votequorum(5): the same scenario on a ring of upstream nodes, of corosyncd nodes, and of both, step by step the
-same.
+"""Every option of votequorum(5) behaves the same, step by step, on upstream, corosyncd and mixed rings.
 
-The scenarios are texts in tests/data/votequorum, with the votes, quorum and flags that every step leads to; all else that
-programs can see of the votes is compared between the rings.
+The scenarios in tests/data/votequorum give the expected votes, quorum and flags after every step. All other vote state that
+clients can see is compared between the rings.
 """
 
 from __future__ import annotations
