@@ -1,4 +1,4 @@
-"""What needs another CPU or a kernel of its own."""
+"""Tests that need a different CPU architecture or their own kernel."""
 
 from contextlib import closing
 
