@@ -1,4 +1,4 @@
-"""Each checker, judged on small histories written by hand: it passes the good one and catches the bad one."""
+"""Each checker accepts a small, valid, hand-written history and rejects an invalid one."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The command: what ``corosyncsim run`` writes, over one process and several, and how it ends."""
+"""The output and exit status of ``corosyncsim run``, with one process and with several."""
 
 from __future__ import annotations
 

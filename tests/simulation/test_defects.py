@@ -1,7 +1,7 @@
-"""Every checker catches the defect that was made for it, in a short scenario, and nothing where there is none.
+"""Every checker catches its injected defect in a short scenario, and reports nothing without it.
 
-``tests/data/defect_seeds.json`` has the first seed of the scenario, among two hundred, that shows each defect; ``REWRITE=1`` in
-the environment looks for them anew.
+``tests/data/defect_seeds.json`` has the first seed, out of two hundred, that exposes each defect. Set ``REWRITE=1`` in the
+environment to repeat the search.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""``corosyncctl explain`` on the flight records of simulated clusters, each with one cause of trouble that is known."""
+"""``corosyncctl explain`` on the flight records of simulated clusters, each with a single known fault."""
 
 from __future__ import annotations
 

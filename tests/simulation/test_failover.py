@@ -1,4 +1,4 @@
-"""What is claimed of fast failover, and of nodes that are not scheduled, shown on whole rings with the default timeouts."""
+"""Fast failover and paused nodes, on simulated rings with the default timeouts."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What programs were told, read as a history: the checkers of the ring judge views of a group, and catch what is broken there."""
+"""The ring's checkers also detect violations in histories built from clients' group events."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Virtual time and the simulated network keep their promises."""
+"""The guarantees of the simulator's virtual time and network."""
 
 from __future__ import annotations
 

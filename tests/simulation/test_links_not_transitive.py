@@ -1,4 +1,4 @@
-"""Two nodes that do not reach each other, with others who reach both: one ring stands, and after the mend all are one again."""
+"""If two nodes cannot reach each other but the rest reach both, one stable ring forms, and all merge after the repair."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The timers that ``corosyncctl config new`` writes: how long a lost host costs, and which pauses they tolerate."""
+"""The timers that ``corosyncctl config new`` writes: the failover time for a lost host, and the pauses that they tolerate."""
 
 from dataclasses import replace
 

@@ -1,4 +1,4 @@
-"""Clusters in which some nodes have a wrong node list: those that agree go on, and the odd ones are named."""
+"""Clusters in which some nodes have a wrong node list. The nodes that agree continue, and the others are reported."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Work spread over processes: everything comes back in order, and nothing that goes wrong with one thing touches another."""
+"""The parallel map returns results in order, and a failure of one item does not affect the others."""
 
 from __future__ import annotations
 

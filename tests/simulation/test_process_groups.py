@@ -1,4 +1,4 @@
-"""Property 17 on histories made by hand: when two members of a group may have been told different things."""
+"""Property 17 on hand-written histories: when two members of a group may receive different events."""
 
 from __future__ import annotations
 

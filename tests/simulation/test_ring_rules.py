@@ -1,4 +1,4 @@
-"""The rules inside the ring, judged on single steps."""
+"""The checks of the ring's internal invariants, on single steps."""
 
 from __future__ import annotations
 

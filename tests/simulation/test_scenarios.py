@@ -1,4 +1,4 @@
-"""The scenarios as text do what they say; ``REWRITE=1`` in the environment writes what they do now into the files."""
+"""The scenario files produce their recorded output. Set ``REWRITE=1`` in the environment to update them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Fifty clusters under faults keep every property, and a seed means one history."""
+"""Fifty clusters under faults satisfy every property, and a seed always produces the same history."""
 
 from __future__ import annotations
 

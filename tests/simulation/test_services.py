@@ -1,4 +1,4 @@
-"""Whole nodes on virtual time: members of a group under partitions, deaths of engines, and seeds of chance."""
+"""Full nodes in virtual time: group members under partitions, engine deaths and random faults."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Every checker of a property above the ring catches the defects made for it, by seeds that are written down here."""
+"""Every checker of a service-level property catches its injected defects, with the seeds listed here."""
 
 from __future__ import annotations
 

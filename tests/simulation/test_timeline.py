@@ -1,4 +1,4 @@
-"""The drawing of a run says what the history says, in one file that needs no other."""
+"""The timeline matches the history, and is a single self-contained file."""
 
 from __future__ import annotations
 
