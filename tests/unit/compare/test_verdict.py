@@ -1,4 +1,4 @@
-"""When the comparison fails a scenario, and what its generator draws."""
+"""The comparison's verdicts and its scenario generator."""
 
 import json
 from itertools import pairwise

@@ -1,4 +1,4 @@
-"""The list of interfaces, where hardware addresses are longer than Ethernet's."""
+"""Listing interfaces whose hardware addresses are longer than Ethernet's."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""The grammar of corosync.conf, and what a file in that format may do that YAML may not (docs/protocol/configuration.md §1, §2).
+"""The grammar of corosync.conf, and what it permits that YAML does not (docs/protocol/configuration.md §1, §2).
 
-``tests/interop/test_configuration.py`` asks Corosync itself about the same files.
+``tests/interop/test_configuration.py`` checks the same files against Corosync itself.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The helper process: the daemon's way to a configuration without importing what reads it."""
+"""The helper process, which loads the configuration so that the daemon need not import the parsers."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The configuration of knet: links, encryption and its key, compression; each mistake with what to do."""
+"""The configuration of knet: links, encryption, keys and compression, and the advice given for each error."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a starting daemon does about names and addresses that are not there yet."""
+"""Startup with names that do not resolve yet, or addresses that the host does not have yet."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Which file is read, in which format, and what happens where there are two."""
+"""The choice of configuration file and format, including when both formats are present."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Files as people type and paste them."""
+"""Common typing and pasting mistakes in configuration files."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""The transport udp in the configuration: the multicast address, broadcast, and what the map shows of them."""
+"""The configuration of the udp transport: the multicast address, broadcast, and the resulting map keys."""
 
 from __future__ import annotations
 

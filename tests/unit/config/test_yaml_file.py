@@ -1,4 +1,4 @@
-"""The tree of a YAML file: untyped scalars with their places, and what is refused."""
+"""The YAML parser: untyped scalars with their positions, and rejected constructs."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Events that wait for a client, and the requests of such a client: real rings and sockets, and a clock that the test moves."""
+"""A slow client's event backlog and requests, with real ring buffers and sockets and a fake clock."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Both callers against a server in a process of its own."""
+"""The blocking and asyncio callers, against a server in a separate process."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Whether a process lives, asked by its pid."""
+"""Checking by pid whether a process is alive."""
 
 from __future__ import annotations
 

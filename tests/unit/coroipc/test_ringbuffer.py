@@ -1,4 +1,4 @@
-"""The ring: its bytes as a C peer sees them, its limits, and what it makes of lies."""
+"""The ring buffer: its layout as a C peer sees it, its limits, and its handling of corruption."""
 
 from __future__ import annotations
 

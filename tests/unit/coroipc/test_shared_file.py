@@ -1,4 +1,4 @@
-"""Files that clients share: what is no plain file of the client's own is refused and left where it is."""
+"""A client's shared file is rejected, and left in place, unless it is a regular file that the client owns."""
 
 from __future__ import annotations
 

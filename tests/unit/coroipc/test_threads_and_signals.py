@@ -1,4 +1,4 @@
-"""A blocking caller whose program has several threads, and handlers of signals that raise or close."""
+"""The blocking caller with several threads, and with signal handlers that raise or close the connection."""
 
 from __future__ import annotations
 

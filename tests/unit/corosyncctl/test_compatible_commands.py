@@ -1,4 +1,4 @@
-"""What the commands do with their command lines, before they ask a daemon. Source: docs/protocol/tools.md §1 to §5."""
+"""Command-line parsing in the Corosync-compatible tools. Source: docs/protocol/tools.md §1 to §5."""
 
 from __future__ import annotations
 

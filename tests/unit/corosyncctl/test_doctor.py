@@ -1,4 +1,4 @@
-"""``corosyncctl doctor``: every rule lets a sound host pass, and finds what is wrong with another one."""
+"""``corosyncctl doctor``: every rule passes a healthy host and detects a faulty one."""
 
 from __future__ import annotations
 

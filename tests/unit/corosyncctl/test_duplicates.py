@@ -1,4 +1,4 @@
-"""ARP replies from several cards of one host are no duplicate address."""
+"""ARP replies from several interfaces of one host do not count as a duplicate address."""
 
 import socket
 from unittest.mock import MagicMock

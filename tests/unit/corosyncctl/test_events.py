@@ -1,4 +1,4 @@
-"""What the log of either daemon tells, in order and by kind."""
+"""Parsing either daemon's log into ordered, classified events."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""How ``corosyncctl explain`` puts a cause into words. Which cause it finds: tests/simulation/test_explained_runs.py."""
+"""The wording of ``corosyncctl explain``. tests/simulation/test_explained_runs.py tests that it finds the right cause."""
 
 from __future__ import annotations
 

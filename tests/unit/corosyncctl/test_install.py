@@ -1,4 +1,4 @@
-"""What ``corosyncctl install`` puts in place, leaves alone, and takes away again."""
+"""The files that ``corosyncctl install`` creates, preserves and removes."""
 
 from __future__ import annotations
 

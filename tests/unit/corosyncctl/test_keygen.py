@@ -1,4 +1,4 @@
-"""corosync-keygen: what it writes, says and ends with, as upstream's does."""
+"""corosync-keygen's file, output and exit status match upstream's."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Logs as people keep them yield the same events, and whatever is left out is reported."""
+"""Common log storage formats all yield the same events, and skipped input is reported."""
 
 import bz2
 import gzip

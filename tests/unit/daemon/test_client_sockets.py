@@ -1,4 +1,4 @@
-"""The executive's copies of client sockets: a process loses all its connections together, and nobody else loses any."""
+"""The executive's copies of client sockets: a process loses all its connections together, and other processes lose none."""
 
 import asyncio
 import resource

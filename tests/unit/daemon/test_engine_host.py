@@ -1,4 +1,4 @@
-"""An engine in a process of its own, driven over a real link by a scripted executive and used by real client connections."""
+"""An engine in its own process, driven over a real link by a scripted executive, with real client connections."""
 
 from __future__ import annotations
 

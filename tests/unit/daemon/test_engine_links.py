@@ -1,4 +1,4 @@
-"""How the end of an engine's process is put, and who is not let in again for it."""
+"""How an engine's exit is described, and which clients are banned for causing it."""
 
 from __future__ import annotations
 

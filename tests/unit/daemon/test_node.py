@@ -1,4 +1,4 @@
-"""The executive's driver: what becomes of the node when a step fails."""
+"""The executive's driver: how the node handles a failed step."""
 
 from __future__ import annotations
 

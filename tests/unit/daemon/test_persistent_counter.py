@@ -1,4 +1,4 @@
-"""Numbers on disk: what is read at a start, and what a writer leaves behind."""
+"""Persistent counters: loading at startup, and the files that a write produces."""
 
 from __future__ import annotations
 

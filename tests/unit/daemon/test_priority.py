@@ -1,4 +1,4 @@
-"""Claims on the executive's priority in the mode ``auto``."""
+"""The executive's scheduling priority in ``auto`` mode."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the driver knows of an engine's process: only one that is ready to run can have been kept from it."""
+"""The driver's view of an engine's process: only a runnable process can be starved of CPU time."""
 
 from __future__ import annotations
 

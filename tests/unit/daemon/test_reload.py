@@ -1,4 +1,4 @@
-"""What becomes of a configuration that is read again."""
+"""Applying a reloaded configuration."""
 
 from __future__ import annotations
 

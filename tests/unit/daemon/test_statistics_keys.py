@@ -1,4 +1,4 @@
-"""The executive's keys of the statistics map: ring, transport, and the times that it was not scheduled."""
+"""The executive's keys in the statistics map: ring, transport and scheduling pauses."""
 
 from __future__ import annotations
 

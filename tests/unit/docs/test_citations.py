@@ -1,4 +1,4 @@
-"""Every citation of a document leads somewhere: to a file that exists, and to a section, pitfall or title that it has.
+"""Every citation refers to an existing file, and to an existing section, pitfall or title in it.
 
 The forms are ``docs/protocol/totem.md §3.4``, ``docs/protocol/services.md §8 P12`` and ``docs/internals/architecture.md
 "Limits"``.

@@ -1,4 +1,4 @@
-"""docs/reference/limits.md against the code: every row's number is its constant's, and no limit is missing."""
+"""docs/reference/limits.md lists every limit, with the value of its constant."""
 
 from __future__ import annotations
 

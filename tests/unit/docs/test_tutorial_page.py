@@ -1,4 +1,4 @@
-"""What the tutorial and the guides to testing show of programs stands in files that other tests run."""
+"""The code in the tutorial and the testing guides comes from files that other tests run."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The cpg engine on one node: what a client may ask in each state, and what it is told."""
+"""The cpg engine on one node: the requests permitted in each client state, and the resulting replies and events."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Random histories of three nodes' cpg engines: what every client was told adds up, and no process is lost or haunts a group."""
+"""Random histories of three cpg engines: each client's events are consistent, and groups have no missing or stale members."""
 
 from __future__ import annotations
 

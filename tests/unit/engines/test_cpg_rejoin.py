@@ -1,4 +1,4 @@
-"""After an engine dies under a cluster manager, other nodes see its clients leave only when they rejoin, or time is up."""
+"""After an engine dies under a cluster manager, other nodes see its clients leave only on their rejoin or a timeout."""
 
 import pytest
 

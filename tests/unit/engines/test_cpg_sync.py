@@ -1,4 +1,4 @@
-"""The cpg engines of several nodes over changes of the ring: who is told what, in which order."""
+"""The cpg engines of several nodes across ring changes: which events each client receives, and in which order."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Zero-copy buffers in the cpg engine: what is sent from them, what is refused, and when they are let go."""
+"""Zero-copy buffers in the cpg engine: sending, rejected requests and release."""
 
 from __future__ import annotations
 

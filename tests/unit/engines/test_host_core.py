@@ -1,4 +1,4 @@
-"""The engine's end of the link: every word is answered as the boundary demands, requests are judged, replicas follow."""
+"""The engine's end of the link: replies to the executive, validation of requests, and updates of replicated state."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""mon: readings become keys, and one above its limit makes the resource fail until its configuration changes."""
+"""mon: readings are published as keys, and one above its limit fails the resource until it is reconfigured."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Votequorum on one to five nodes in memory: formation, loss and return, and every option of votequorum(5) at work."""
+"""Votequorum on one to five in-memory nodes: formation, node loss and return, and every option of votequorum(5)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The quorum section: what it means, what is refused at a start, and what a reload does instead."""
+"""The quorum section: its meaning, and how invalid settings are handled at startup and on reload."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The quorum device: registration, polls, silence, and what it does to a round and to the count."""
+"""The quorum device: registration, polls, timeouts, and its effect on sync rounds and the vote count."""
 
 from __future__ import annotations
 

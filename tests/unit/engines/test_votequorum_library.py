@@ -1,4 +1,4 @@
-"""What votequorum answers to programs, and in which order events reach them."""
+"""Votequorum's replies to clients, and the order of its events."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A votequorum engine that dies is followed by one that knows what it knew; a node that restarts is not."""
+"""Votequorum's state survives a restart of the engine, but not of the node."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""wd: the watchdog gets signs of life while the executive answers; a resource that fails is recovered as its keys say."""
+"""wd: the watchdog is fed while the executive responds, and a failed resource triggers its configured recovery."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Claims on messages that can stop a node: an engine gets them when the ring has confirmed that a member sent them."""
+"""A message that can stop a node reaches its engine only after the ring has confirmed that a member sent it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The executive: what it does when an engine's process dies, and with what the restarted engine starts."""
+"""How the executive handles an engine's death, and the state that the restarted engine receives."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The executive: which silence of an engine is its death, and which is not."""
+"""When the executive treats an unresponsive engine as dead."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The executive: the sync round, routing, the map's changes, the engines' lives."""
+"""The executive: sync rounds, routing, map changes and the engines' life cycle."""
 
 from __future__ import annotations
 

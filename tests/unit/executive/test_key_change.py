@@ -1,4 +1,4 @@
-"""Real rings whose frames are sealed by real links, while the key changes: nobody may become unreadable."""
+"""Key rotation on real rings with real encryption: every node must remain able to decrypt the others' frames."""
 
 from __future__ import annotations
 

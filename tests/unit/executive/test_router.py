@@ -1,4 +1,4 @@
-"""What the router keeps while a round is being applied, and hands over behind it."""
+"""The router holds messages while a sync round is being applied, and delivers them afterwards."""
 
 from __future__ import annotations
 

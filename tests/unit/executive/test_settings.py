@@ -1,4 +1,4 @@
-"""What the executive does about the map: keys that it goes by itself, what engines are told, requests to read the file again."""
+"""The executive and the map: its own settings, notifications to engines, and reload requests."""
 
 from __future__ import annotations
 

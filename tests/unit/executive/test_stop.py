@@ -1,4 +1,4 @@
-"""The executive: an orderly stop comes to its end, whatever the engines do, and loses no final message on a working ring."""
+"""A clean shutdown completes regardless of the engines, and loses no final message on a working ring."""
 
 from __future__ import annotations
 

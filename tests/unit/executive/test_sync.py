@@ -1,4 +1,4 @@
-"""The synchronisation round alone: which services it has, and whose barriers count."""
+"""The sync round in isolation: which services take part, and whose barriers count."""
 
 from __future__ import annotations
 

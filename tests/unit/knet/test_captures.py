@@ -1,4 +1,4 @@
-"""Every packet of two captures between Corosync 3.1.7 nodes: read, put together, and written again to the same bytes."""
+"""Every packet of two captures between Corosync 3.1.7 nodes is parsed, reassembled and re-encoded to the same bytes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Which links of a host carry its messages, and what ends with the last of them."""
+"""The selection of a host's active links, and the effects of losing the last one."""
 
 import pytest
 

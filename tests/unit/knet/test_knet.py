@@ -1,4 +1,4 @@
-"""The knet core against itself: links, messages, keys, and paths that lose or swallow packets."""
+"""Knet cores connected to each other: links, messages, keys, lossy paths and black holes."""
 
 from __future__ import annotations
 

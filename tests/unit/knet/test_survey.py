@@ -1,4 +1,4 @@
-"""When links are compared, whose, and what knet does about reported loss."""
+"""When knet compares link quality and for which hosts, and how it reacts to reported loss."""
 
 from dataclasses import replace
 from itertools import pairwise

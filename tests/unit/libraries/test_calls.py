@@ -1,4 +1,4 @@
-"""The client classes over a daemon that is a script: tables of calls, errors, events, closing."""
+"""The client classes against a scripted daemon: calls, errors, events and closing."""
 
 from __future__ import annotations
 

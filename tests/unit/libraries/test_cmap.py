@@ -1,4 +1,4 @@
-"""libcmap's operations of several requests, and its trackers, over a daemon that is a script."""
+"""libcmap's multi-request operations and trackers, against a scripted daemon."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""libcpg's operations of several requests, and its putting together of fragments, over a daemon that is a script."""
+"""libcpg's multi-request operations and fragment reassembly, against a scripted daemon."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""libcpg's zero-copy buffers over a daemon that is a script: the file, the requests, the refusals."""
+"""libcpg's zero-copy buffers against a scripted daemon: the file, the requests and the errors."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Whatever the client libraries' messages carry, the other side reads the same; what is no message is refused."""
+"""The client libraries' messages survive encoding and decoding, and malformed ones are rejected."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Who may listen in the daemon's place: whatever a library is asked for, it tells an impostor nothing."""
+"""The libraries verify the server's user, and send nothing to an impostor."""
 
 from __future__ import annotations
 

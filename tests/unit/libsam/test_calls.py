@@ -1,4 +1,4 @@
-"""libsam's calls: which are possible in which state, what they refuse, and what they tell the supervisor."""
+"""libsam's calls: the states in which each is valid, their errors, and their messages to the supervisor."""
 
 from __future__ import annotations
 

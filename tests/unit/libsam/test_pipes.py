@@ -1,4 +1,4 @@
-"""What a program and its supervisor say over their pipes: layouts, pieces, answers, and what is refused."""
+"""The pipe protocol between a program and its supervisor: layouts, partial reads, replies and rejected input."""
 
 from __future__ import annotations
 

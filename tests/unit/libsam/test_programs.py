@@ -1,4 +1,4 @@
-"""Supervised programs, with real forks: each test is a small program in a process of its own, and what it writes.
+"""Supervised programs with real forks. Each test runs a small program in its own process and checks its output.
 
 Programs wait in ``signal.pause`` or on a pipe; the supervisor's interval is the only clock.
 """

@@ -1,4 +1,4 @@
-"""When a supervised program is warned, killed, started again or let go: the supervisor's table, without processes."""
+"""The supervisor's state machine, without processes: when a program is warned, killed, restarted or released."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Every message survives its encoding, and an entry that is none is refused with a ValueError."""
+"""Every message survives encoding and decoding, and a malformed entry raises ValueError."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What is queued on a link leaves in order, joined into few frames of limited size."""
+"""Messages queued on a link are sent in order, batched into frames of limited size."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Frames survive their encoding, and whatever is not a frame is refused with a ValueError."""
+"""Frames survive encoding and decoding, and malformed ones raise ValueError."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The flight recorder: what is on the disk after a reset, and what a bad disk costs."""
+"""The flight recorder: the records that survive a reset, and the impact of a failing disk."""
 
 from __future__ import annotations
 

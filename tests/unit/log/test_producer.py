@@ -1,4 +1,4 @@
-"""Records on their way to the log process: filtered, never waited for, counted when lost."""
+"""Sending records to the log process: they are filtered, never block, and are counted when dropped."""
 
 from __future__ import annotations
 

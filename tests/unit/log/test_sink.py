@@ -1,4 +1,4 @@
-"""The log process: what it writes where, and that it outlives what it writes to."""
+"""The log process writes each record to the right outputs, and survives their failure."""
 
 from __future__ import annotations
 

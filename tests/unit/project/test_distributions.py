@@ -1,4 +1,4 @@
-"""What is published: the source distribution, the wheel that is built from it, and its commands without any other package."""
+"""The source distribution, the wheel built from it, and its commands without optional dependencies."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Nothing that is shipped, measured or shown needs the tests."""
+"""The shipped code, the benchmarks and the demo do not import the tests."""
 
 from __future__ import annotations
 

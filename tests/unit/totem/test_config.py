@@ -1,4 +1,4 @@
-"""Claims on the parameters: derived values, zeros, limits and their texts.
+"""The Totem parameters: derived values, zeros, limits and error messages.
 
 Source: docs/protocol/totem.md §3.1, docs/protocol/configuration.md §3.2.
 """

@@ -1,4 +1,4 @@
-"""Links that are not transitive: what counts as a suspicion by timeout, which node is left out for it, and for how long."""
+"""Non-transitive connectivity: what counts as a suspicion by timeout, which node is excluded, and for how long."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Each trouble of the ring is told once, with the node that it is about, its cause and the next step."""
+"""Each ring problem is logged once, with the affected node, the cause and the remedy."""
 
 from __future__ import annotations
 

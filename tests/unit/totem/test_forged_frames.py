@@ -1,4 +1,4 @@
-"""Claims on frames that no member has sent, on a ring without encryption: one token visit shows them."""
+"""On an unencrypted ring, forged frames are detected within one token visit."""
 
 from __future__ import annotations
 

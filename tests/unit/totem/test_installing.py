@@ -1,4 +1,4 @@
-"""A configuration that waits behind a barrier of the old ring: nothing leaves on the new one before it is out."""
+"""While a configuration waits for a barrier of the old ring, nothing is sent on the new ring."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Nodes that disagree about who failed, and do not believe each other, wait for the consensus timer instead of shouting."""
+"""Nodes with conflicting failed sets wait for the consensus timeout instead of flooding each other with joins."""
 
 from __future__ import annotations
 

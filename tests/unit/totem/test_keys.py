@@ -1,4 +1,4 @@
-"""The ring's settings as the map has them."""
+"""The ring's settings in the configuration map."""
 
 from __future__ import annotations
 

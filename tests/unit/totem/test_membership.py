@@ -1,4 +1,4 @@
-"""Claims on the membership protocol, shown by whole rings in memory (docs/protocol/totem.md §3.4, §3.5, §3.10)."""
+"""The membership protocol, on in-memory rings (docs/protocol/totem.md §3.4, §3.5, §3.10)."""
 
 from __future__ import annotations
 

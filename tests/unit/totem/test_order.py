@@ -1,4 +1,4 @@
-"""Claims on the total order, hold and cancel, and hostile frames, shown by whole rings (docs/protocol/totem.md §3.7, §3.9)."""
+"""Total order, token hold and cancel, and hostile frames, on in-memory rings (docs/protocol/totem.md §3.7, §3.9)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Claims on sequence numbers, sort queues and single visits of the token (docs/protocol/totem.md §3.2, §3.7)."""
+"""Sequence numbers, sort queues and single token visits (docs/protocol/totem.md §3.2, §3.7)."""
 
 from __future__ import annotations
 

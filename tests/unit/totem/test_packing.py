@@ -1,4 +1,4 @@
-"""Claims on packing and reassembly: what is sent comes out, whatever its size, and what was missed is thrown away whole."""
+"""Packing and reassembly: messages of any size arrive intact, and incomplete ones are discarded entirely."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A process that was not scheduled reads first what waited, and suspects nobody for what it could not hear.
+"""After a pause, a node first reads its pending frames, and does not suspect peers for their apparent silence.
 
 Source: docs/protocol/totem.md §3.4.
 """

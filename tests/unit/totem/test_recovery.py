@@ -1,4 +1,4 @@
-"""Claims on recovery: what members of an old ring owe each other before the new one opens (docs/protocol/totem.md §3.6, §3.8)."""
+"""Recovery: exchanging the old ring's frames before the new ring is installed (docs/protocol/totem.md §3.6, §3.8)."""
 
 from __future__ import annotations
 

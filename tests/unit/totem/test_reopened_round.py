@@ -1,4 +1,4 @@
-"""What a node that was still recovering takes over from one that had installed the ring and gathers again."""
+"""How a node still in recovery handles the join of a node that has installed the ring and restarted the gather."""
 
 from __future__ import annotations
 

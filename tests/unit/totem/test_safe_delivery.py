@@ -1,4 +1,4 @@
-"""Safe delivery in the ring: when a safe message comes out, and how it is marked when the ring changes."""
+"""Safe delivery in the ring: when a safe message is delivered, and how it is marked when the ring changes."""
 
 import pytest
 

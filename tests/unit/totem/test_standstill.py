@@ -1,4 +1,4 @@
-"""Claims on a ring that stops delivering although its token goes round: it ends within two token timeouts, and is explained."""
+"""A ring that stops delivering while its token still rotates re-forms within two token timeouts, and logs why."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Claims on the frames: layouts against real bytes, both byte orders, and every check of docs/protocol/totem.md §6."""
+"""Frame layouts against captured bytes, both byte orders, and every check of docs/protocol/totem.md §6."""
 
 from __future__ import annotations
 

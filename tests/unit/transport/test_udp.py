@@ -1,4 +1,4 @@
-"""The udp transport on loopback addresses, where a node's own multicasts come back as broadcasts do elsewhere."""
+"""The udp transport on loopback addresses, where a node receives its own multicasts, as it would its broadcasts."""
 
 from __future__ import annotations
 
